@@ -30,6 +30,7 @@ var visits = []scenario{
 	{"wait_for_exclusive", waitForExclusive},
 	{"readers", readers},
 	{"table_view", tableView},
+	{"compaction", compaction},
 	{"seek", seek},
 	{"seek_into_batch", seekIntoBatch},
 	{"partitions_by_key", partitionsByKey},

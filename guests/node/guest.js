@@ -48,6 +48,7 @@ const GAPS = {
   schemas: NO('schemas'),
   thousand_producers: NO('shared connections: each producer and consumer opens its own'),
   table_view: NO('table views'),
+  compaction: NO('skipping of messages that compaction removed from a batch'),
 };
 
 async function main([url, http, keys, ...wanted]) {

@@ -833,6 +833,48 @@ def table_view(place):
     client.close()
 
 
+def compact(place: Place, name: str) -> None:
+    path = f"{name.replace('://', '/')}/compaction"
+    put(place, path, "")
+    deadline = time.time() + RECEIVE_MS / 1000
+    status = "RUNNING"
+    while status == "RUNNING" and time.time() < deadline:
+        time.sleep(0.02)
+        with urllib.request.urlopen(f"{place.http}/admin/v2/{path}", timeout=20) as answer:
+            status = json.load(answer)["status"]
+    equal(status, "SUCCESS", "the status of the compaction")
+
+
+def compaction(place: Place) -> None:
+    client = place.client()
+    name = topic("compacted")
+    schema = pulsar.schema.StringSchema()
+    producer = client.create_producer(name, schema=schema, compression_type=pulsar.CompressionType.LZ4,
+                                      batching_enabled=True, batching_max_publish_delay_ms=3_600_000)
+
+    def send(*messages: str) -> None:
+        """Sends one batch. A message is `key=value`; `key=` deletes the key."""
+        for message in messages:
+            key, value = message.split("=")
+            producer.send_async(value, lambda _result, _id: None, partition_key=key)
+        producer.flush()
+
+    send("a=1", "b=1", "c=1", "d=1")
+    send("a=2", "e=1", "c=")
+    compact(place, name)
+    reader = client.create_reader(name, pulsar.MessageId.earliest, schema=schema, is_read_compacted=True)
+    got = []
+    while reader.has_message_available():
+        message = reader.read_next(RECEIVE_MS)
+        got.append(f"{message.partition_key()}={message.value()}")
+    equal(got, ["b=1", "d=1", "a=2", "e=1"], "the latest value of each key")
+    if pulsar.__version__ != "3.5.0":
+        send("b=2", "d=")
+        view = client.create_table_view(name, schema=schema)
+        equal((len(view), [view.get(key) for key in "abe"]), (3, ["2", "2", "1"]), "the table")
+    client.close()
+
+
 def seek(place):
     client = place.client()
     name = topic("seek")
@@ -1448,7 +1490,8 @@ SCENARIOS = [together, exclusive, initial_positions, shared, key_shared, key_sha
              partitions_by_key, partitions_round_robin, pattern, readers, table_view, seek, last_message_id, unsubscribe,
              dead_letters, dead_letters_of_subscription, dead_letters_in_chunks, dead_letters_of_both, retry_topic,
              access_modes, wait_for_exclusive, seek_chunks, schemas, thousand_producers, non_persistent,
-             non_persistent_drops, non_persistent_reader, backlog_quota, partitions_on_use, producer_crash]
+             non_persistent_drops, non_persistent_reader, backlog_quota, partitions_on_use, producer_crash,
+             compaction]
 OWN_SCENARIOS = [kill_with_resend, exactly_once, graceful_stop, migration, filters]
 
 

@@ -10,7 +10,7 @@ use std::fmt::Write;
 mod clients_tests;
 
 /// The matrix rows and their scenarios. Every client must run each scenario or report it as a gap.
-const ROWS: [(&str, &str); 30] = [
+const ROWS: [(&str, &str); 31] = [
     ("Exclusive subscriptions", "exclusive"),
     ("Shared subscriptions", "shared"),
     (
@@ -47,6 +47,7 @@ const ROWS: [(&str, &str); 30] = [
     ("Non-persistent topics", "non_persistent"),
     ("Interoperation with clients in other languages", "together"),
     ("Table views", "table_view"),
+    ("Compacted topics", "compaction"),
 ];
 
 /// Incompatibilities found by the `together` scenario, which runs only the working combinations.

@@ -10,6 +10,7 @@ mod client_setup;
 mod client_test;
 mod clients;
 mod cluster;
+mod compaction_bench;
 mod configuration;
 mod dist;
 mod mutants;
@@ -89,6 +90,8 @@ enum Task {
     Oracle(pulsar_compare::Options),
     /// Benchmarks Apache Pulsar and Hulse alternately with the same clients.
     Beside(pulsar_bench::Options),
+    /// Times a topic compaction beside Apache Pulsar's and measures its memory.
+    CompactionBench(compaction_bench::Options),
     /// Kills the broker repeatedly under load from the Java client.
     Kills {
         /// Number of kills.
@@ -192,6 +195,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         } => recordings::record(&workspace, hulse, &client, &scenarios)?,
         Task::Oracle(options) => drop(pulsar_compare::run(&workspace, options, report)?),
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
+        Task::CompactionBench(options) => compaction_bench::measure(&workspace, &options, report)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
         Task::SecurityTest(options) => security::run(&workspace, &options, report)?,
         Task::Cluster(options) => cluster::run(&workspace, &options)?,

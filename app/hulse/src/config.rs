@@ -15,6 +15,7 @@ mod authentication;
 mod authorization;
 mod check;
 mod cluster;
+mod compaction;
 mod error;
 mod kind;
 mod layers;

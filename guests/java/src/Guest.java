@@ -607,6 +607,7 @@ public final class Guest {
         visits.addAll(Wider.VISITS);
         visits.addAll(Payloads.VISITS);
         visits.addAll(Keyed.VISITS);
+        visits.addAll(Compaction.VISITS);
         visits.addAll(Storms.VISITS);
         for (Map.Entry<String, Scenario> entry : own ? List.copyOf(OWN.entrySet()) : visits) {
             if (!wanted.isEmpty() && !wanted.contains(entry.getKey())) {

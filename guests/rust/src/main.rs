@@ -64,7 +64,11 @@ const VISITS: [&str; 28] = [
 const OWN_VISITS: [&str; 1] = ["kill_with_resend"];
 
 /// What the client lacks, by the scenario that it cannot play.
-const GAPS: [(&str, &str); 7] = [
+const GAPS: [(&str, &str); 8] = [
+    (
+        "compaction",
+        "the Rust client does not skip the messages that compaction removed from a batch",
+    ),
     (
         "batches_and_partial_acks",
         "the Rust client acknowledges a batch only as a whole",

@@ -10,6 +10,7 @@ mod client_driver;
 mod faults;
 mod metadata;
 mod shard_driver;
+mod table_driver;
 mod workload;
 
 use crate::checks::deduplication::DeduplicationChecker;
@@ -21,6 +22,7 @@ use crate::exclusive_producers::ExclusiveProducer;
 use crate::history::History;
 use crate::link::Stream;
 use crate::plan::{ClusterPlan, Plan};
+use crate::table_client::TableClient;
 use crate::trace::{Trace, TraceMode};
 use crate::violation::Violation;
 use bookies::{Bookie, BookieConnection, BookieRequest};
@@ -68,6 +70,9 @@ pub struct ClusterSimulation {
     /// Each with the instance that it is connected to.
     exclusive_producers: Vec<(ExclusiveProducer, Option<u32>)>,
     exclusive_sessions: u64,
+    table_client: Option<TableClient>,
+    /// The instance that serves the current round of the table client.
+    table_instance: u32,
     history: History,
     /// By topic index.
     owners: Vec<TopicOwner>,
@@ -127,6 +132,7 @@ enum Event {
     ClientConnect(usize),
     ClientStep(usize),
     ExclusiveProducerStep(usize),
+    TableClientStep,
     Fault,
 }
 
@@ -183,6 +189,8 @@ impl ClusterSimulation {
             clients: clients.collect(),
             exclusive_producers: exclusive_producers.collect(),
             exclusive_sessions: 0,
+            table_client: TableClient::for_seed(seed),
+            table_instance: 0,
             history: History {
                 deduplication: plan.deduplicates.then(DeduplicationChecker::default),
                 ..History::default()
@@ -260,6 +268,7 @@ impl ClusterSimulation {
             Event::ClientConnect(client) => self.connect_client(client)?,
             Event::ClientStep(client) => self.step_client(client)?,
             Event::ExclusiveProducerStep(number) => self.step_exclusive_producer(number)?,
+            Event::TableClientStep => self.step_table_client()?,
             Event::Fault => self.inject_fault(),
         }
         Ok(())

@@ -21,6 +21,7 @@ pub mod cluster;
 
 pub mod client;
 pub mod exclusive_producers;
+pub mod table_client;
 
 pub mod checks;
 pub mod history;

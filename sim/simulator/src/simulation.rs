@@ -22,6 +22,7 @@ use crate::history::History;
 use crate::link::{Direction, Stream};
 use crate::plan::Plan;
 use crate::power_cuts::name_of_sync;
+use crate::table_client::{STEP_INTERVAL, TableClient};
 use crate::trace::{Trace, TraceMode};
 use crate::violation::Violation;
 pub use faults::FaultLevel;
@@ -49,6 +50,7 @@ pub struct Simulation {
     clients: Vec<ClientSlot>,
     exclusive_producers: Vec<ExclusiveProducer>,
     exclusive_sessions: u64,
+    table_client: Option<TableClient>,
     /// Whether an admin action has set namespace policies that are still in effect.
     has_policies: bool,
     history: History,
@@ -105,6 +107,7 @@ enum Event {
     CheckDiskSpace(u32),
     AdminStep,
     ExclusiveProducerStep(usize),
+    TableClientStep,
 }
 
 impl Simulation {
@@ -136,6 +139,7 @@ impl Simulation {
             clients: clients.collect(),
             exclusive_producers: exclusive_producers.collect(),
             exclusive_sessions: 0,
+            table_client: TableClient::for_seed(seed),
             has_policies: false,
             plan,
             rng: SimRng::new(seed),
@@ -169,6 +173,10 @@ impl Simulation {
         sim.events
             .schedule_after(Duration::ZERO, Event::StartBroker);
         sim.schedule_admin_step();
+        if sim.table_client.is_some() {
+            sim.events
+                .schedule_after(STEP_INTERVAL, Event::TableClientStep);
+        }
         for producer in 0..sim.exclusive_producers.len() {
             let soon = Duration::from_millis(2);
             sim.events
@@ -305,6 +313,7 @@ impl Simulation {
             }
             Event::AdminStep => self.step_admin(),
             Event::ExclusiveProducerStep(number) => self.step_exclusive_producer(number),
+            Event::TableClientStep => self.step_table_client()?,
             Event::FreeDiskSpace => self.free_disk_space(),
             Event::EndDiskStall => self.end_disk_stall(),
             Event::CheckDiskSpace(generation) if generation == self.generation => {

@@ -51,6 +51,18 @@ fn invariants_hold_across_power_cuts() {
 }
 
 #[test]
+fn compacted_tables_survive_power_cuts() {
+    let (mut reads, mut interrupted) = (0, 0);
+    // These seeds have a table client.
+    for seed in [10, 14, 18] {
+        let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cuts(12), None));
+        reads += outcome.counts.get("tables read after a compaction");
+        interrupted += outcome.counts.get("compactions interrupted by an outage");
+    }
+    assert!(reads >= 3 && interrupted > 0, "{reads}, {interrupted}");
+}
+
+#[test]
 fn invariants_hold_under_the_full_workload() {
     for seed in 1..=3 {
         let outcome = assert_passed(run_scenario(seed, None, &Scenario::Full, None));

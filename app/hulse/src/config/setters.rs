@@ -19,6 +19,7 @@ const MIB: u64 = 1024 * 1024;
 pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
     let tables = [
         // One table per feature.
+        super::compaction::SETTERS,
         SETTERS,
         super::authentication::SETTERS,
         super::authorization::SETTERS,

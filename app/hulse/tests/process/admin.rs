@@ -59,25 +59,25 @@ fn responses_match_pulsar() {
 fn unenforced_policies_are_stored_with_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "/admin/v2/namespaces/public/default/compactionThreshold";
-    let (status, warning, _) = call(&broker, "PUT", path, "60");
+    let path = "/admin/v2/namespaces/public/default/antiAffinity";
+    let (status, warning, _) = call(&broker, "POST", path, "g");
     assert_eq!(status, 204);
     let warning = warning.unwrap();
     assert!(
-        warning.contains("not enforced in this version: compaction_threshold"),
+        warning.contains("not enforced in this version: antiAffinityGroup"),
         "{warning}"
     );
     let path = "/admin/v2/namespaces/public/default/dispatchRate";
     let relative = r#"{"dispatchThrottlingRateInMsg":10,"relativeToPublishRate":true}"#;
     let (_, warning, _) = call(&broker, "POST", path, relative);
     assert!(warning.unwrap().contains("not enforced"));
-    let body = r#"{"retention_policies":{"retentionTimeInMinutes":1,"retentionSizeInMB":1},"compaction_threshold":5,"bundles":{"numBundles":8}}"#;
+    let body = r#"{"retention_policies":{"retentionTimeInMinutes":1,"retentionSizeInMB":1},"resource_group_name":"g","bundles":{"numBundles":8}}"#;
     let (status, warning, _) = call(&broker, "PUT", "/admin/v2/namespaces/public/n", body);
     assert_eq!(status, 204);
     assert!(
         warning
             .unwrap()
-            .ends_with(r#"version: compaction_threshold""#)
+            .ends_with(r#"version: resource_group_name""#)
     );
     let (_, _, policies) = call(&broker, "GET", "/admin/v2/namespaces/public/n", "");
     let policies: Value = serde_json::from_str(&policies).unwrap();

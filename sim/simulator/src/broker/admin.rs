@@ -6,6 +6,7 @@ use hulse_events::{AdminOp, Policies, ToTopic, TopicCommand};
 use hulse_model::{NamespaceName, Now, SessionId, TopicName};
 use hulse_resources::{ResourceOp, ResourceRequest, Step};
 use hulse_shard::ShardInput;
+use hulse_topic::Topic;
 use serde_json::Value;
 
 /// Session id for admin operations. Only the shard checker reads the responses. The highest ids
@@ -95,6 +96,12 @@ impl SimBroker {
                 Step::Done(response) => return response.ok(),
             }
         }
+    }
+
+    /// A topic, if it is loaded.
+    #[must_use]
+    pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
+        self.shards[self.shard_of(name)].shard.manager().topic(name)
     }
 
     /// Queues a command at the topic's shard.

@@ -3,9 +3,11 @@
 use super::SimBroker;
 use super::inspection::leak_violation;
 use crate::plan::Plan;
+use crate::table_client::table_topic;
 use crate::violation::Violation;
 use bytes::Bytes;
 use hulse_bookie::paths::ledger_path;
+use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
@@ -39,7 +41,7 @@ impl SimBroker {
         fault_history: FaultHistory,
     ) -> Result<(), Violation> {
         let mut referenced = BTreeSet::new();
-        for topic in &plan.topics {
+        for topic in plan.topics.iter().chain([&table_topic()]) {
             let path = format!("{TOPICS}/{}", topic.local());
             let list = self.read_node(&path, now);
             if let Some(list) = list.and_then(|value| LedgerList::decode(&value).ok()) {
@@ -108,7 +110,8 @@ impl SimBroker {
             let stats = topic.stats();
             !stats.is_open || stats.subscriptions.iter().any(|item| item.name == cursor)
         });
-        let is_planned = plan.subscriptions_of(topic).any(|name| name == cursor);
+        let is_planned = plan.subscriptions_of(topic).any(|name| name == cursor)
+            || (*topic == table_topic() && cursor == COMPACTION_SUBSCRIPTION);
         if cursor.starts_with(INTERNAL_CURSOR_PREFIX) || (exists && is_planned) {
             return Ok(());
         }
@@ -146,8 +149,8 @@ fn cursor_of(key: &Bytes) -> Option<Vec<u8>> {
     Some([first, second].concat())
 }
 
-/// The data ledgers, plus those referenced by properties: delayed-delivery buckets and ledgers
-/// pending deletion.
+/// The data ledgers, plus those referenced by properties: delayed-delivery buckets, the compacted
+/// ledger and ledgers pending deletion.
 fn ledgers_of(list: &LedgerList) -> Vec<i64> {
     let own = list.properties.iter();
     let own = own.filter(|(key, _)| key.starts_with("hulse."));

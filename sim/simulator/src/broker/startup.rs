@@ -12,7 +12,10 @@ use hulse_model::{Now, ShardId};
 use hulse_session::SessionSettings;
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardSettings};
 use hulse_sim_io::SimDisk;
-use hulse_topic::{DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings};
+use hulse_topic::{
+    CompactionSettings, DeduplicationSettings, KeySharedSettings, ProducerNameGenerator,
+    TopicSettings,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,6 +145,12 @@ pub(crate) fn shard_settings(plan: &Plan, number: usize, generation: u32) -> Sha
             is_active: true,
             tick: DELAY_TICK,
             delay_max: Duration::ZERO,
+        },
+        compaction: CompactionSettings {
+            // Too little for all keys of the table client, so that some compactions take rounds.
+            memory_bytes: 1000 * plan.shards,
+            block_bytes: 300,
+            ..CompactionSettings::default()
         },
         message_ttl: plan.message_ttl,
         expiry_check_interval: Duration::from_millis(100),

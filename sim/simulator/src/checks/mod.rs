@@ -22,6 +22,7 @@ pub mod exclusive;
 pub mod key_shared;
 pub mod owners;
 pub mod shard_checker;
+pub mod table;
 pub mod terminations;
 pub mod unsubscribes;
 

@@ -272,6 +272,12 @@ impl ClusterBroker {
         ShardId::for_topic(topic, self.shards.len()).index()
     }
 
+    /// Looks a topic up, which gives it an owner if it has none.
+    pub fn assign(&mut self, now: Now, topic: TopicName) {
+        let lookup = Request::Lookup(Target::Topic(topic), Assign::Authoritative);
+        self.request(now, Requester::Admin("lookups of the table client"), lookup);
+    }
+
     /// The topic, if it is loaded.
     pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
         self.shards[self.shard_of(name)].shard.manager().topic(name)

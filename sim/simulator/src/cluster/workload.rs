@@ -72,6 +72,9 @@ impl ClusterSimulation {
             self.events
                 .schedule_after(soon, Event::ExclusiveProducerStep(producer));
         }
+        if self.table_client.is_some() {
+            self.events.schedule_after(soon, Event::TableClientStep);
+        }
         self.schedule_fault();
     }
 
@@ -138,6 +141,9 @@ impl ClusterSimulation {
             .find(|(it, _)| !it.is_done())
         {
             return Some(format!("{producer:?}"));
+        }
+        if let Some(client) = self.table_client.as_ref().filter(|it| !it.is_done()) {
+            return Some(format!("{client:?}"));
         }
         (!self.history.confirmed.is_complete()).then(|| "undelivered messages".to_owned())
     }

@@ -6,7 +6,11 @@ use crate::counts::Counts;
 /// Runs with at least this many seeds must cover every event.
 pub(super) const SEEDS_FOR_FULL_COVERAGE: u64 = 1000;
 
-const REQUIRED_EVENTS: [&str; 86] = [
+const REQUIRED_EVENTS: [&str; 90] = [
+    "compactions interrupted by an outage",
+    "tables read after a compaction",
+    "tables read during a compaction",
+    "tables read with an uncompacted tail",
     "admin: set backlog quota",
     "admin: lower unacked limits",
     "admin: clear policies",
@@ -106,7 +110,8 @@ pub(super) fn uncovered(counts: &Counts) -> Vec<&'static str> {
 /// A run of this many cluster seeds must cover everything in `CLUSTER_COUNTERS`.
 pub(super) const CLUSTER_SEEDS_FOR_FULL_COVERAGE: u64 = 100;
 
-const CLUSTER_COUNTERS: [&str; 20] = [
+const CLUSTER_COUNTERS: [&str; 21] = [
+    "tables read after a compaction",
     "fault: a broker is killed",
     "fault: a pause outlasts the session",
     "fault: a pause ends within the session",

@@ -1,9 +1,11 @@
-//! Drives the actors that have no connection: admin actions during the workload, and exclusive
-//! producers.
+//! Drives the actors that have no connection: admin actions during the workload, exclusive
+//! producers and the table client.
 
 use super::{Event, FaultLevel, Simulation};
 use crate::exclusive_producers::FIRST_SESSION;
 use crate::plan::AdminAction;
+use crate::table_client::{STEP_INTERVAL, table_topic};
+use crate::violation::Violation;
 use hulse_events::{AdminOp, BacklogQuota, BacklogQuotaPolicy, Policies};
 use hulse_io::Rng;
 use hulse_model::SessionId;
@@ -35,6 +37,20 @@ impl Simulation {
         let pause = Duration::from_millis(1) + self.random_delay(Duration::from_millis(15));
         self.events
             .schedule_after(pause, Event::ExclusiveProducerStep(number));
+    }
+
+    pub(super) fn step_table_client(&mut self) -> Result<(), Violation> {
+        self.events
+            .schedule_after(STEP_INTERVAL, Event::TableClientStep);
+        let (Some(broker), Some(client)) = (&mut self.broker, &mut self.table_client) else {
+            return Ok(());
+        };
+        let events = broker.with_sessions(|sessions| client.take_events(sessions));
+        let (topic, now) = (broker.topic(&table_topic()), self.events.now());
+        for command in client.step(events, topic, now, self.draining, &mut self.counts)? {
+            broker.send_to_topic(command);
+        }
+        Ok(())
     }
 
     /// Runs one random admin action on one topic.

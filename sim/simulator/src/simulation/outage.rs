@@ -219,6 +219,9 @@ impl Simulation {
         self.exclusive_producers
             .iter_mut()
             .for_each(ExclusiveProducer::on_broker_exit);
+        if let Some(client) = &mut self.table_client {
+            client.on_broker_exit(&mut self.counts);
+        }
         let links: Vec<u64> = self
             .links
             .iter()

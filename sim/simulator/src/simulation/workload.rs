@@ -4,6 +4,7 @@ use super::Simulation;
 use crate::broker::{FaultHistory, SimBroker};
 use crate::checks::stalls::CheckContext;
 use crate::exclusive_producers::ExclusiveProducer;
+use crate::table_client::TableClient;
 use crate::violation::Violation;
 use hulse_events::Policies;
 use hulse_io::Rng;
@@ -141,6 +142,8 @@ impl Simulation {
                 .iter()
                 .map(|producer| format!("{producer:?}"));
             let pending = self.clients.iter().map(|at| at.client.describe_pending());
+            let table = self.table_client.iter().filter(|client| !client.is_done());
+            let pending = pending.chain(table.map(|client| format!("{client:?}")));
             let pending: Vec<String> = pending.chain(exclusive_producers).collect();
             let text = format!(
                 "still pending after draining for {DRAIN_TIMEOUT:?}: {}",
@@ -173,6 +176,7 @@ impl Simulation {
                 .exclusive_producers
                 .iter()
                 .all(ExclusiveProducer::is_done)
+            && self.table_client.as_ref().is_none_or(TableClient::is_done)
             && !self.has_deferred_messages()
     }
 

@@ -448,6 +448,7 @@ impl TopicModel {
             | LogReply::CursorDeleted { .. }
             | LogReply::BucketWritten { .. }
             | LogReply::BlockRead { .. }
+            | LogReply::Compaction { .. }
             | LogReply::Deleted { .. }
             | LogReply::TrimDone { .. }
             | LogReply::Offload(_)

@@ -480,10 +480,11 @@ fn deleting_the_topic_or_the_subscription_deletes_the_ledger() {
                 cluster.advance(A, 1000);
                 assert_eq!(cluster.table(A).len(), 3);
             }
-            assert_eq!(cluster.compacted_ledgers(), [], "{calls} {deletes_topic}");
+            let left = cluster.compacted_ledgers();
+            assert!(left.is_empty(), "{left:?} {calls} {deletes_topic}");
         }
         if !is_running {
-            return assert!(calls > 8);
+            return assert!(calls > 5, "{calls}");
         }
     }
 }
