@@ -3,8 +3,8 @@
 //! A topic has at most one log. The log assigns positions and replies to appends in order. An entry
 //! or cursor record reported as stored survives a power loss.
 
-use crate::offload::OffloadEvent;
 use crate::compaction::{CompactedLedger, CompactionRequest};
+use crate::offload::OffloadEvent;
 use bytes::Bytes;
 use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};

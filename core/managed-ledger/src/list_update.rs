@@ -473,8 +473,8 @@ impl ManagedLedger {
         self.outage = Outage::default();
         self.on_properties_stored(effects);
         self.on_termination_stored(effects);
-        let highest_dropped = self.dropped.highest().max(self.list.highest_removed);
         self.on_compaction_stored(effects);
+        let highest_dropped = self.dropped.highest().max(self.list.highest_removed);
         self.delete_dropped(now, effects);
         if trimmed {
             let after_dropped = highest_dropped.map_or(0, |ledger| ledger.saturating_add(1));

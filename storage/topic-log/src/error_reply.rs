@@ -1,7 +1,7 @@
 //! Error replies for requests that cannot be executed.
 
-use hulse_events::offload::OffloadEvent;
 use hulse_events::compaction::CompactionRequest;
+use hulse_events::offload::OffloadEvent;
 use hulse_events::{LogError, LogReply, LogRequest};
 
 /// The reply to a failed request, or `None` if the request has no reply.

@@ -1,6 +1,7 @@
 //! The list of a managed ledger's ledgers: the value of `/managed-ledgers/<persistence name>`,
 //! Pulsar's `ManagedLedgerInfo`.
 
+use super::compacted::COMPACTED;
 use super::offloaded_copy::{ObsoleteCopy, OffloadedCopy};
 use super::proto::managed_ledger_info::LedgerInfo;
 use super::proto::{KeyValue, ManagedLedgerInfo, NestedPositionInfo};
@@ -22,6 +23,9 @@ const REQUIRES: &str = "hulse.requires.";
 
 /// The list has offloaded copies. A broker that ignored them would miss entries and leak objects.
 const REQUIRES_OFFLOAD: &str = "hulse.requires.offload";
+
+/// The list has a compacted ledger. A broker that ignored it would serve tables without their keys.
+const REQUIRES_COMPACTION: &str = "hulse.requires.compaction";
 
 /// One ledger of the list.
 #[derive(Clone, Debug, PartialEq)]
@@ -110,6 +114,7 @@ impl LedgerList {
         let mut info = ManagedLedgerInfo::decode(body)
             .map_err(|error| FormatError::Unreadable("ManagedLedgerInfo", error.to_string()))?;
         let has_copies = take_requirement(&mut info.properties, REQUIRES_OFFLOAD);
+        take_requirement(&mut info.properties, REQUIRES_COMPACTION);
         let mut ledgers: Vec<ListedLedger> = Vec::with_capacity(info.ledger_info.len());
         for listed in info.ledger_info {
             let mut ledger = read_ledger(listed)?;
@@ -198,6 +203,9 @@ impl LedgerList {
         };
         info.properties
             .extend(self.has_copies().then(|| requirement(REQUIRES_OFFLOAD)));
+        let is_compacted = self.properties.iter().any(|(key, _)| key == COMPACTED);
+        info.properties
+            .extend(is_compacted.then(|| requirement(REQUIRES_COMPACTION)));
         info.encode_to_vec().into()
     }
 }

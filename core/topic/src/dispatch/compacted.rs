@@ -163,6 +163,11 @@ impl Dispatcher {
         true
     }
 
+    /// Whether this is the read in flight.
+    pub fn awaits_read(&self, op_id: u64) -> bool {
+        (self.reader.in_flight.as_ref()).is_some_and(|read| read.op_id == op_id)
+    }
+
     /// Handles the result of [`Self::read_compacted`].
     pub fn on_compacted_block(
         &mut self,

@@ -173,7 +173,9 @@ impl LoadedTopic {
                 .on_bucket_written(op_id, result, is_open, ctx),
             // The compaction was aborted.
             LogReply::Compaction { .. } => {}
-            LogReply::BlockRead { op_id, result } if ctx.in_flight.reads.get(&op_id).is_some() => {
+            LogReply::BlockRead { op_id, result }
+                if self.subscriptions.is_compacted_read(op_id, ctx) =>
+            {
                 self.subscriptions
                     .on_compacted_block(&self.ledgers, op_id, result, ctx)
             }

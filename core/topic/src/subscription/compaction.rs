@@ -50,6 +50,13 @@ impl Subscriptions {
         false
     }
 
+    /// Whether a block was read from the compacted ledger, not from the delayed index.
+    pub(crate) fn is_compacted_read(&self, op_id: u64, ctx: &Context<'_>) -> bool {
+        let name = ctx.in_flight.reads.get(&op_id);
+        let subscription = name.and_then(|name| self.by_name.get(name));
+        subscription.is_some_and(|found| found.dispatcher.awaits_read(op_id))
+    }
+
     /// Handles the block that a dispatcher has read.
     pub(crate) fn on_compacted_block(
         &mut self,
