@@ -47,7 +47,7 @@ fn opened(topic: &str) -> ManagerInput {
         sealed: Vec::new(),
         cursors: vec![],
         buckets: vec![],
-compacted: None,
+        compacted: None,
         properties: vec![],
         terminated: None,
     };

@@ -346,7 +346,10 @@ fn encode(updates: &[Update], sequence_id: u64, now: Now) -> bytes::Bytes {
             ..SingleMessageMetadata::default()
         };
         let payload = value.map(u64::to_be_bytes);
-        batch.push(metadata, payload.as_ref().map_or(&[], |bytes| &bytes[..]));
+        batch.push(
+            metadata,
+            payload.as_ref().map_or(&[][..], |bytes| &bytes[..]),
+        );
     }
     let metadata = MessageMetadata {
         producer_name: Some("table".to_owned()),

@@ -53,6 +53,7 @@ fn all_enforced_policies_are_parsed() {
             "relativeToPublishRate":false,"ratePeriodInSecond":2}},
         "subscriptionDispatchRate":{"there":{"dispatchThrottlingRateInMsg":9,"ratePeriodInSecond":1}},
         "clusterSubscribeRate":{"here":{"subscribeThrottlingRatePerConsumer":7,"ratePeriodInSecond":30}},
+        "compaction_threshold":4096,
         "entryFilters":{"entryFilterNames":"hulse:key == 'a, b'"},
         "inactive_topic_policies":{"inactiveTopicDeleteMode":"delete_when_subscriptions_caught_up",
             "maxInactiveDurationSeconds":90,"deleteWhileInactive":true},
@@ -113,6 +114,7 @@ fn all_enforced_policies_are_parsed() {
         message_ttl: Some(Duration::from_secs(60)),
         deduplication: Some(true),
         deduplication_snapshot_interval: Some(Duration::from_secs(7)),
+        compaction_threshold: Some(4096),
         backlog_bytes: Some(quota(1000, BacklogQuotaPolicy::ConsumerBacklogEviction)),
         backlog_age: Some(quota(60, BacklogQuotaPolicy::ProducerException)),
         retention: Some(Retention {

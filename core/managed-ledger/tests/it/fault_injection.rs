@@ -291,6 +291,7 @@ impl Scenario {
                 | LogReply::CursorDeleted { .. }
                 | LogReply::BucketWritten { .. }
                 | LogReply::BlockRead { .. }
+                | LogReply::Compaction { .. }
                 | LogReply::TrimDone { .. }
                 | LogReply::Offload(_)
                 | LogReply::Terminated { .. } => {}

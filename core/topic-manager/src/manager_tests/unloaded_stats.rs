@@ -75,7 +75,7 @@ impl Fixture {
                 sealed: Vec::new(),
                 cursors: self.cursors.clone(),
                 buckets: vec![],
-compacted: None,
+                compacted: None,
                 properties: vec![],
                 terminated: None,
             },
