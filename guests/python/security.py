@@ -23,7 +23,7 @@ def read(name: str) -> str:
 def exchange(authentication: pulsar.Authentication, topic: str, seconds: int = 0) -> None:
     """Sends and receives at least ten messages, for at least the given time."""
     client = pulsar.Client(
-        URL,
+        read("web.url") if topic.endswith("-https") else URL,
         authentication=authentication,
         tls_trust_certs_file_path=str(DIRECTORY / "ca.pem"),
         tls_validate_hostname=True,
@@ -65,6 +65,7 @@ def forbidden(topic: str) -> None:
 
 def run(scenario: str) -> None:
     topic = f"python-{scenario}"
+    scenario = scenario.removesuffix("-https")
     if scenario == "token":
         exchange(pulsar.AuthenticationToken(read("app.token")), topic)
     elif scenario == "tls":

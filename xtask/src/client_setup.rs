@@ -175,8 +175,8 @@ fn rust(workspace: &Workspace) -> Result<PathBuf> {
 }
 
 /// Builds a program in `guests/rust/examples`.
-pub fn rust_example(workspace: &Workspace, name: &str) -> Result<PathBuf> {
-    let programs = build_rust(workspace, &["--example", name])?;
+pub fn rust_example(workspace: &Workspace, name: &str, features: &str) -> Result<PathBuf> {
+    let programs = build_rust(workspace, &["--example", name, "--features", features])?;
     Ok(programs.join("examples").join(name))
 }
 

@@ -6,6 +6,7 @@
 //! | Scenario | Checks |
 //! | --- | --- |
 //! | `token`, `tls`, `basic`, `oauth2` | Messages are sent and received. `oauth2` gets its token from a local issuer, and the broker verifies it by OpenID Connect. |
+//! | `token-https`, … | The same, with lookups over HTTPS. |
 //! | `refresh` | The same for twice the lifetime of a token. |
 //! | `forbidden` | A role without permissions gets `AuthorizationError`. |
 
@@ -42,6 +43,9 @@ pub struct Options {
     /// Use this binary instead of a release build.
     #[arg(long)]
     hulse: Option<PathBuf>,
+    /// Also test the Rust client with OAuth 2.0, for which it builds 100 more crates.
+    #[arg(long)]
+    pub rust_oauth2: bool,
 }
 
 impl Options {
@@ -57,7 +61,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     let mut clients = Vec::new();
     for name in clients::NAMES {
         if options.includes(name) || (name == "java" && options.includes("cluster")) {
-            match Client::prepare(workspace, name) {
+            match Client::prepare(workspace, name, options.rust_oauth2) {
                 Ok(Some(client)) => clients.push(client),
                 Ok(None) => report.skip(&format!("security: {name}"), "it is not on the PATH"),
                 Err(error) => report.fail(&format!("security: {name}"), &format!("{error:#}")),
@@ -129,6 +133,7 @@ impl<'a> Standalone<'a> {
             Broker::start_logged(&mut command, Path::new(&secrets.path("standalone.log")))?;
         let web = format!("https://localhost:{}", ports[1]);
         secrets.grant(&web)?;
+        secrets.write("web.url", &web)?;
         Ok(Standalone {
             _broker: broker,
             _issuer: issuer,
@@ -145,7 +150,7 @@ impl<'a> Standalone<'a> {
         std::thread::scope(|scope| {
             let running: Vec<_> = (clients.iter())
                 .map(|client| {
-                    scope.spawn(|| client.run(&self.url, self.secrets, client.scenarios()))
+                    scope.spawn(|| client.run(&self.url, self.secrets, &client.scenarios))
                 })
                 .collect();
             while running.iter().any(|thread| !thread.is_finished()) {

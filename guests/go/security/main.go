@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,8 +42,14 @@ func readJSON(name string) map[string]string {
 
 // exchange sends and receives at least ten messages, for at least the given time.
 func exchange(authentication pulsar.Authentication, topic string, seconds int) error {
+	url := os.Args[1]
+	if strings.HasSuffix(topic, "-https") {
+		url = read("web.url")
+		// All clients share the default transport, whose connections keep their client certificate.
+		defer http.DefaultClient.CloseIdleConnections()
+	}
 	client, err := pulsar.NewClient(pulsar.ClientOptions{
-		URL:                   os.Args[1],
+		URL:                   url,
 		Authentication:        authentication,
 		TLSTrustCertsFilePath: path("ca.pem"),
 		TLSValidateHostname:   true,
@@ -105,7 +112,7 @@ func refresh(topic string) error {
 
 func run(scenario string) error {
 	topic := "go-" + scenario
-	switch scenario {
+	switch strings.TrimSuffix(scenario, "-https") {
 	case "token":
 		return exchange(pulsar.NewAuthenticationToken(read("app.token")), topic, 0)
 	case "tls":

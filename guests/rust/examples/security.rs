@@ -5,7 +5,6 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use pulsar::authentication::Authentication;
 use pulsar::authentication::basic::BasicAuthentication;
-use pulsar::authentication::token::TokenAuthentication;
 use pulsar::error::AuthenticationError;
 use pulsar::{Consumer, Pulsar, TokioExecutor};
 use std::path::{Path, PathBuf};
@@ -33,11 +32,31 @@ impl Authentication for TokenFile {
     }
 }
 
+fn token(text: String) -> Box<dyn Authentication> {
+    Box::new(pulsar::Authentication {
+        name: "token".to_owned(),
+        data: text.into(),
+    })
+}
+
+#[cfg(feature = "oauth2")]
+fn oauth2(directory: &Path) -> Result<Box<dyn Authentication>, Box<dyn std::error::Error>> {
+    use pulsar::authentication::oauth2::{OAuth2Authentication, OAuth2Params};
+    Ok(OAuth2Authentication::client_credentials(OAuth2Params {
+        issuer_url: std::fs::read_to_string(directory.join("issuer.url"))?,
+        credentials_url: format!("file://{}", directory.join("oauth2-client.json").display()),
+        audience: Some("pulsar".to_owned()),
+        scope: None,
+    }))
+}
+
 async fn run(url: &str, directory: &Path, scenario: &str) -> Outcome {
     let read = |name: &str| std::fs::read_to_string(directory.join(name));
     let authentication: Box<dyn Authentication> = match scenario {
-        "token" => TokenAuthentication::new(read("app.token")?),
-        "forbidden" => TokenAuthentication::new(read("stranger.token")?),
+        "token" => token(read("app.token")?),
+        "forbidden" => token(read("stranger.token")?),
+        #[cfg(feature = "oauth2")]
+        "oauth2" => oauth2(directory)?,
         "basic" => BasicAuthentication::new("myName", "myPassword"),
         "refresh" => Box::new(TokenFile(directory.join("short.token"))),
         _ => return Err("no such scenario".into()),

@@ -13,13 +13,19 @@ pub const NAMES: [&str; 4] = ["java", "python", "go", "rust"];
 
 pub struct Client {
     pub name: &'static str,
+    /// The scenarios that the client supports.
+    pub scenarios: Vec<&'static str>,
     program: PathBuf,
     leading_args: Vec<String>,
 }
 
 impl Client {
     /// Returns `None` if the language is not installed.
-    pub fn prepare(workspace: &Workspace, name: &'static str) -> Result<Option<Client>> {
+    pub fn prepare(
+        workspace: &Workspace,
+        name: &'static str,
+        rust_oauth2: bool,
+    ) -> Result<Option<Client>> {
         let (program, leading_args) = match name {
             "java" if is_installed("javac") => ("java".into(), java(workspace)?),
             "python" if is_installed("python3") => {
@@ -31,24 +37,36 @@ impl Client {
             }
             "go" if is_installed("go") => (go(workspace)?, Vec::new()),
             "rust" => (
-                client_setup::rust_example(workspace, "security")?,
+                client_setup::rust_example(
+                    workspace,
+                    "security",
+                    if rust_oauth2 { "oauth2" } else { "" },
+                )?,
                 Vec::new(),
             ),
             _ => return Ok(None),
         };
+        let mut scenarios = vec!["token", "basic", "forbidden", "refresh"];
+        scenarios.extend(match name {
+            // The `pulsar` crate has neither client certificates nor lookups over HTTP.
+            "rust" if rust_oauth2 => &["oauth2"][..],
+            "rust" => &[],
+            "java" => &["tls", "oauth2"],
+            _ => &[
+                "tls",
+                "oauth2",
+                "token-https",
+                "tls-https",
+                "basic-https",
+                "oauth2-https",
+            ],
+        });
         Ok(Some(Client {
             name,
+            scenarios,
             program,
             leading_args,
         }))
-    }
-
-    /// The `pulsar` crate has no client certificates, and is built without its OAuth 2.0 feature.
-    pub fn scenarios(&self) -> &'static [&'static str] {
-        match self.name {
-            "rust" => &["token", "basic", "forbidden", "refresh"],
-            _ => &["token", "tls", "basic", "oauth2", "forbidden", "refresh"],
-        }
     }
 
     /// Whether the client offers to refresh its token. Otherwise it has to reconnect.

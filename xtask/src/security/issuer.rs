@@ -13,6 +13,9 @@ use std::time::Duration;
 
 pub const AUDIENCE: &str = "pulsar";
 
+/// The `pulsar` crate appends a slash to an issuer without a path, and then rejects its metadata.
+const PATH: &str = "/realm";
+
 /// Stops when dropped.
 pub struct Issuer {
     address: SocketAddr,
@@ -40,6 +43,8 @@ impl Issuer {
         let responses = json!({
             "/.well-known/openid-configuration": {
                 "issuer": url, "token_endpoint": format!("{url}/token"), "jwks_uri": format!("{url}/keys"),
+                "authorization_endpoint": format!("{url}/authorize"), "response_types_supported": ["code"],
+                "subject_types_supported": ["public"], "id_token_signing_alg_values_supported": ["RS256"],
             },
             "/keys": {"keys": [public_key]},
             "/token": {"access_token": token, "token_type": "Bearer", "expires_in": 3600},
@@ -49,6 +54,7 @@ impl Issuer {
         let file = format!("file://{}", secrets.path("oauth2-client.json"));
         let parameters = json!({"type": "client_credentials", "issuerUrl": url, "audience": AUDIENCE, "privateKey": file});
         secrets.write("oauth2.json", parameters.to_string())?;
+        secrets.write("issuer.url", url)?;
         let is_stopped = Arc::clone(&issuer.is_stopped);
         std::thread::spawn(move || {
             let sockets = listener.incoming().flatten();
@@ -61,7 +67,7 @@ impl Issuer {
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        format!("http://{}{PATH}", self.address)
     }
 }
 
@@ -81,7 +87,8 @@ fn answer(mut socket: &TcpStream, responses: &Value) -> io::Result<()> {
         .lines()
         .find_map(|line| line.strip_prefix("content-length:")?.trim().parse().ok());
     io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
-    let found = responses.get(head.split(' ').nth(1).unwrap_or_default());
+    let path = head.split(' ').nth(1).unwrap_or_default();
+    let found = path.strip_prefix(PATH).and_then(|path| responses.get(path));
     let status = found.map_or("404 Not Found", |_| "200 OK");
     let body = found.map(Value::to_string).unwrap_or_default();
     let headers = format!(
