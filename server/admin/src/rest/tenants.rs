@@ -8,7 +8,7 @@ use serde_json::json;
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2/tenants")
         .route(GET, "", Superuser, AnyBroker, list)
-        .route(GET, "/{tenant}", Superuser, AnyBroker, get)
+        .route(GET, "/{tenant}", TenantAdmin, AnyBroker, get)
         .route(PUT, "/{tenant}", Superuser, AnyBroker, put)
         .route(POST, "/{tenant}", Superuser, AnyBroker, put)
         .route(DELETE, "/{tenant}", Superuser, AnyBroker, delete);

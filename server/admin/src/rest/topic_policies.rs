@@ -98,7 +98,7 @@ async fn get(
 /// Sets a policy, or removes it for DELETE.
 async fn set(
     policy: &'static Policy,
-    broker: BrokerFacade,
+    (broker, caller): (BrokerFacade, Caller),
     method: Method,
     Topic(topic): Topic,
     target: Target,
@@ -125,6 +125,16 @@ async fn set(
         _ => json::parse(&body)?,
     };
     if !value.is_null() {
+        if policy.field == "shadow_topics" {
+            let names = value
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
+            for shadow in names.flat_map(TopicName::parse) {
+                caller.require_admin_of(shadow.namespace().tenant())?;
+            }
+        }
         value = validate_topic_policy(&broker, &topic, &entry, query.scope(), value).await?;
     } else if method != DELETE {
         match policy.empty {
