@@ -3,6 +3,7 @@
 //! `cargo xtask test` runs all tests, reports what it skipped and why, and ends with a line `N
 //! passed, N failed, N skipped`. With `CI=true` a skip is a failure.
 
+mod authorization;
 mod broker;
 mod check;
 mod client_compat;
@@ -88,6 +89,8 @@ enum Task {
     },
     /// Sends the same requests to Apache Pulsar and Hulse and compares the responses.
     Oracle(pulsar_compare::Options),
+    /// Checks that Apache Pulsar allows and denies the calls that the tests expect it to.
+    Authorization(authorization::Options),
     /// Benchmarks Apache Pulsar and Hulse alternately with the same clients.
     Beside(pulsar_bench::Options),
     /// Times a topic compaction beside Apache Pulsar's and measures its memory.
@@ -150,8 +153,14 @@ enum Task {
     },
     /// Verifies with strace that each receipt is sent after the fsync that covers it.
     Strace,
-    /// Runs every block of the README's tour.
-    Readme,
+    /// Runs every block of the tours in the README and docs/security.md.
+    Readme {
+        /// Only the tours of these pages.
+        pages: Vec<String>,
+        /// Use this binary instead of a release build.
+        #[arg(long)]
+        hulse: Option<std::path::PathBuf>,
+    },
     /// Writes a tarball, a Debian package and a container image to `target/packages`.
     Dist {
         /// Package this binary instead of building one.
@@ -194,6 +203,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
             hulse,
         } => recordings::record(&workspace, hulse, &client, &scenarios)?,
         Task::Oracle(options) => drop(pulsar_compare::run(&workspace, options, report)?),
+        Task::Authorization(options) => authorization::run(&workspace, &options, report),
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
         Task::CompactionBench(options) => compaction_bench::measure(&workspace, &options, report)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
@@ -229,7 +239,9 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         }
         Task::Mutants { names, write } => mutants::run(&workspace, &names, write, report)?,
         Task::Strace => strace::receipts_after_syncs(&workspace, report)?,
-        Task::Readme => readme::tour(&workspace, report)?,
+        Task::Readme { pages, hulse } => {
+            readme::tour(&workspace, hulse.as_deref(), &pages, report)?
+        }
         Task::Dist { hulse, test } => {
             let packages = dist::build(&workspace, hulse)?;
             if test {

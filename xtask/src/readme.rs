@@ -1,7 +1,7 @@
-//! Runs every block of the README's tour, as a reader would.
+//! Runs every block of the tours in the README and the security page, as a reader would.
 //!
 //! Each `sh` or `python` block in the section "Five minutes" is run and must exit with status 0. The
-//! block that starts the broker with `cargo run` runs the built binary in the background instead.
+//! block that starts the broker runs the built binary in the background instead.
 //! A `text` block lists lines that the preceding block must print in order (`…` matches any text).
 
 use crate::broker::Broker;
@@ -10,6 +10,7 @@ use crate::report::Report;
 use crate::run::run_captured;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -19,9 +20,17 @@ struct Block {
     text: String,
 }
 
-/// Runs the tour.
-pub fn tour(workspace: &Workspace, report: &mut Report) -> Result<()> {
-    workspace.build_binaries()?;
+/// The pages that have a tour.
+const PAGES: [&str; 2] = ["README.md", "docs/security.md"];
+
+/// Runs the tours of `pages`, or of all pages if there are none. `hulse` replaces the built binary.
+pub fn tour(
+    workspace: &Workspace,
+    hulse: Option<&Path>,
+    pages: &[String],
+    report: &mut Report,
+) -> Result<()> {
+    let hulse = std::path::absolute(workspace.hulse(hulse)?)?;
     let python = match client_setup::python(workspace, "python-new") {
         Ok(python) => python,
         Err(reason) => {
@@ -29,47 +38,59 @@ pub fn tour(workspace: &Workspace, report: &mut Report) -> Result<()> {
             return Ok(());
         }
     };
-    report.step("every block of the README's tour", || {
-        let readme = std::fs::read_to_string(workspace.root.join("README.md"))
-            .context("there is no README.md")?;
-        let section = readme
-            .split("## Five minutes")
-            .nth(1)
-            .context("README.md has no section 'Five minutes'")?;
-        let section = section.split("\n## ").next().unwrap_or(section);
-        let blocks = blocks(section);
-        if blocks.len() < 3 {
-            bail!("the tour has only {} blocks", blocks.len());
-        }
-        run_blocks(workspace, &python.to_string_lossy(), &blocks)
-    });
+    let pages = match pages {
+        [] => PAGES.to_vec(),
+        given => given.iter().map(String::as_str).collect(),
+    };
+    for page in pages {
+        report.step(&format!("every block of the tour in {page}"), || {
+            let text = std::fs::read_to_string(workspace.root.join(page))
+                .with_context(|| format!("there is no {page}"))?;
+            let section = text
+                .split("## Five minutes")
+                .nth(1)
+                .with_context(|| format!("{page} has no section 'Five minutes'"))?;
+            let section = section.split("\n## ").next().unwrap_or(section);
+            let blocks = blocks(section);
+            if blocks.len() < 3 {
+                bail!("the tour has only {} blocks", blocks.len());
+            }
+            run_blocks(workspace, &hulse, &python.to_string_lossy(), &blocks)
+        });
+    }
     Ok(())
 }
 
-fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<()> {
+fn run_blocks(workspace: &Workspace, hulse: &Path, python: &str, blocks: &[Block]) -> Result<()> {
     let folder = workspace.scratch("readme")?;
     // The README's commands assume the repository root, with the binary in target/release.
     std::fs::create_dir_all(folder.join("target/release"))?;
-    std::os::unix::fs::symlink(
-        workspace.binary("hulse"),
-        folder.join("target/release/hulse"),
-    )?;
+    std::os::unix::fs::symlink(hulse, folder.join("target/release/hulse"))?;
     let mut broker = None;
     let mut at = 0;
     while let Some(block) = blocks.get(at) {
         at += 1;
         let expected = blocks.get(at).filter(|next| next.language == "text");
         at += usize::from(expected.is_some());
-        if block.text.starts_with("cargo run --release -- standalone") {
-            let mut command = Command::new(workspace.binary("hulse"));
-            command.arg("standalone").current_dir(&folder);
+        let first_line = block.text.lines().next().unwrap_or_default();
+        let starts = ["cargo run --release -- standalone", "hulse standalone"];
+        if let Some(rest) = starts
+            .iter()
+            .find_map(|start| first_line.strip_prefix(start))
+        {
+            let arguments = rest.split_whitespace().take_while(|word| *word != "#");
+            let mut command = Command::new(hulse);
+            command
+                .arg("standalone")
+                .args(arguments)
+                .current_dir(&folder);
             broker = Some(
                 Broker::start_command(&mut command)
                     .context("cannot start the tour's broker on the default ports")?,
             );
             continue;
         }
-        let output = run_block(workspace, &folder, python, block)?;
+        let output = run_block(&folder, python, block)?;
         if let Some(expected) = expected {
             compare(&block.text, &output, &expected.text)?;
         }
@@ -77,19 +98,14 @@ fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<(
     broker.context("the tour starts no broker")?.stop()
 }
 
-fn run_block(
-    workspace: &Workspace,
-    folder: &std::path::Path,
-    python: &str,
-    block: &Block,
-) -> Result<String> {
+fn run_block(folder: &Path, python: &str, block: &Block) -> Result<String> {
     let path = std::env::var("PATH").unwrap_or_default();
-    let python_folder = std::path::Path::new(python)
+    let python_folder = Path::new(python)
         .parent()
         .context("python has no parent directory")?;
     let path = format!(
         "{}:{}:{path}",
-        workspace.binaries().display(),
+        folder.join("target/release").display(),
         python_folder.display()
     );
     let mut command = match block.language.as_str() {
@@ -140,7 +156,7 @@ fn compare(what: &str, output: &str, expected: &str) -> Result<()> {
         };
         if !lines.any(fits) {
             bail!(
-                "this block of the tour:\n{what}\nprinted:\n{output}\nbut the README promises the line:\n{expected_line}"
+                "this block of the tour:\n{what}\nprinted:\n{output}\nbut the page promises the line:\n{expected_line}"
             );
         }
     }

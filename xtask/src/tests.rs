@@ -4,8 +4,8 @@ use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use crate::{
-    check, client_compat, cluster, dist, mutants, offload, prepare, pulsar_compare, readme,
-    simulator, strace,
+    authorization, check, client_compat, cluster, dist, mutants, offload, prepare, pulsar_compare,
+    readme, simulator, strace,
 };
 use anyhow::{Result, anyhow};
 use std::time::Instant;
@@ -24,6 +24,8 @@ pub struct Tier {
     cluster_faults: u32,
     /// Whether all clients run against the cluster, not only Java's.
     all_clients_on_cluster: bool,
+    /// Whether to check Apache Pulsar's recorded authorization outcomes, which needs another Pulsar.
+    authorization_of_pulsar: bool,
     /// Whether to run the stages that compile the workspace once more.
     rebuilds: bool,
 }
@@ -36,6 +38,7 @@ pub const SHORT: Tier = Tier {
     kills: 30,
     cluster_faults: cluster::EACH_FAULT_ONCE,
     all_clients_on_cluster: false,
+    authorization_of_pulsar: false,
     rebuilds: false,
 };
 
@@ -47,6 +50,7 @@ pub const LONG: Tier = Tier {
     kills: 200,
     cluster_faults: 200,
     all_clients_on_cluster: true,
+    authorization_of_pulsar: true,
     rebuilds: true,
 };
 
@@ -112,8 +116,11 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     strace::receipts_after_syncs(workspace, report)?;
     client_compat::run(workspace, &[], false, report)?;
     pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
+    if tier.authorization_of_pulsar {
+        authorization::run(workspace, &authorization::Options::default(), report);
+    }
     client_compat::kills(workspace, tier.kills, 1, report)?;
-    readme::tour(workspace, report)?;
+    readme::tour(workspace, None, &[], report)?;
     offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
     let options =
         cluster::tests::Options::of_tier(tier.cluster_faults, tier.all_clients_on_cluster);

@@ -100,17 +100,31 @@ pub struct RawResponse {
 /// # Errors
 /// If the broker is unreachable or the response is not HTTP.
 pub fn call(web: &str, method: &str, path: &str, body: &str) -> io::Result<RawResponse> {
+    call_with_headers(web, method, path, "", body)
+}
+
+/// Like [`call`]. Each line of `headers` ends with CRLF.
+///
+/// # Errors
+/// As for [`call`].
+pub fn call_with_headers(
+    web: &str,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> io::Result<RawResponse> {
     let mut socket = TcpStream::connect(web)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     let content_type = match body.is_empty() {
         true => "",
         false => "Content-Type: application/json\r\n",
     };
-    write!(
-        socket,
-        "{method} {path} HTTP/1.0\r\nHost: {web}\r\n{content_type}Content-Length: {}\r\n\r\n{body}",
+    let request = format!(
+        "{method} {path} HTTP/1.0\r\nHost: {web}\r\n{headers}{content_type}Content-Length: {}\r\n\r\n{body}",
         body.len()
-    )?;
+    );
+    socket.write_all(request.as_bytes())?;
     let mut response = Vec::new();
     socket.read_to_end(&mut response)?;
     let response = String::from_utf8_lossy(&response);

@@ -6,8 +6,9 @@
 //!
 //! Start with [`table`], then [`protocol`], [`compare`], [`differences`] and [`http`].
 //! [`client_output`] compares what the real admin clients return, and [`schema_verdicts`] the
-//! compatibility of generated schemas.
+//! compatibility of generated schemas. [`authorization`] compares which calls are denied.
 
+pub mod authorization;
 pub mod avro_generator;
 pub mod client_output;
 pub mod compare;

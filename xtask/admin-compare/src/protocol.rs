@@ -378,7 +378,7 @@ fn command(kind: Type, body: Cmd) -> BaseCommand {
 }
 
 /// Encodes a line without checking required fields, so that the broker's validation can be tested.
-fn parse_frame(line: &str) -> io::Result<Bytes> {
+pub(crate) fn parse_frame(line: &str) -> io::Result<Bytes> {
     let parts = hulse_transcript::node::parse(line).map_err(io::Error::other)?;
     let command = parse_command(&parts).map_err(io::Error::other)?;
     let entry = parts.entry.and_then(from_hex);

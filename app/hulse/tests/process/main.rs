@@ -4,6 +4,7 @@ mod admin;
 mod admin_requests;
 mod admin_with_clients;
 mod authentication;
+mod authorization;
 mod bench;
 mod command_line;
 mod configuration;
