@@ -396,7 +396,7 @@ fn wrong_method_gets_405_with_the_allowed_ones() {
     }
     expect(
         &broker,
-        501,
+        400,
         "POST",
         "namespaces/grantPermissionsOnTopics",
         "[]",
