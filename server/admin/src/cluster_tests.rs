@@ -1,5 +1,6 @@
 //! The admin API of two brokers on shared in-memory stores.
 
+mod authorization;
 mod credentials;
 mod leases;
 mod limits;

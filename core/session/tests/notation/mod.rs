@@ -10,6 +10,7 @@
 //! T> ProducerReady request_id=1 ...          a topic sends an event
 //! at 30s                                     time advances
 //! written                                    all queued frames are written
+//! revoke                                     from now on every action is denied
 //! peer gone | shutdown
 //!
 //! B: PONG                                    the broker sends a command
@@ -32,6 +33,7 @@ use hulse_session::{
 };
 use hulse_session::{ServiceAddress, SessionSettings, WrittenFrames};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Rejects all actions except the listed ones.
@@ -77,10 +79,28 @@ impl AuthorizationProvider for AllowOnly {
     }
 }
 
+/// The runner's provider, which denies everything after `revoke`.
+struct Revocable(Arc<dyn AuthorizationProvider>, Arc<AtomicBool>);
+
+impl AuthorizationProvider for Revocable {
+    fn authorize(
+        &self,
+        principal: &Principal,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), ::hulse_events::BrokerError> {
+        match self.1.load(Ordering::Relaxed) {
+            true => AllowOnly(&[]).authorize(principal, action, resource),
+            false => self.0.authorize(principal, action, resource),
+        }
+    }
+}
+
 /// Drives a session from transcript lines.
 pub struct TranscriptRunner {
     settings: SessionSettings,
     authorization: Arc<dyn AuthorizationProvider>,
+    is_revoked: Arc<AtomicBool>,
     session: Option<Session>,
     now: Now,
     unwritten: WrittenFrames,
@@ -95,6 +115,7 @@ impl TranscriptRunner {
         TranscriptRunner {
             settings,
             authorization: Arc::new(AllowAll),
+            is_revoked: Arc::default(),
             session: None,
             now: Now::at_millis(0),
             unwritten: WrittenFrames::new(),
@@ -130,6 +151,15 @@ impl TranscriptRunner {
                 SessionInput::Timeout
             }
             "written" => SessionInput::FramesWritten(std::mem::take(&mut self.unwritten)),
+            "revoke" => {
+                self.is_revoked.store(true, Ordering::Relaxed);
+                let (session, mut effects) = (self.session.as_mut(), Vec::new());
+                session
+                    .expect("a session")
+                    .recheck_permissions(self.now, &mut effects);
+                let print = |effect| print(effect, &mut self.unwritten);
+                return effects.iter().filter_map(print).collect();
+            }
             "peer" => SessionInput::Disconnected,
             "shutdown" => SessionInput::Shutdown,
             _ => panic!("invalid transcript line: {line}"),
@@ -219,7 +249,10 @@ impl TranscriptRunner {
             Session::new(
                 SessionId(7),
                 settings,
-                self.authorization.clone(),
+                Arc::new(Revocable(
+                    self.authorization.clone(),
+                    self.is_revoked.clone(),
+                )),
                 address,
                 Now::at_millis(0),
             )
