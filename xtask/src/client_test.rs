@@ -36,7 +36,8 @@ pub struct Options {
     /// Only these parts.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs the boot storm with 2 GiB instead of 256 MiB, and adds the external project.
+    /// Runs all parts, and the boot storm with 2 GiB and the `pulsar` crate. The default is the boot
+    /// storm with 256 MiB and the Java client.
     #[arg(long)]
     long: bool,
     /// Limits memory with RLIMIT_DATA even if a child cgroup can be created.
@@ -66,7 +67,7 @@ impl Options {
 
     fn includes(&self, part: Part) -> bool {
         match self.only.is_empty() {
-            true => self.long || part != Part::ExternalProject,
+            true => self.long || matches!(part, Part::BootStorm | Part::Java),
             false => self.only.contains(&part),
         }
     }
@@ -124,7 +125,9 @@ fn with_both_brokers(
             ];
             // Selecting only the package would change features and compile everything again.
             let test = ["test", "--locked", "--workspace", "--test", "client"];
-            run_cargo(workspace, &test, &environment)
+            // The security tests start brokers of their own. The others mostly wait.
+            let selection = ["--", "--skip", "security", "--test-threads", "6"];
+            run_cargo(workspace, &[test, selection].concat(), &environment)
         });
     }
     Ok(())

@@ -34,7 +34,7 @@ struct Storm<'a> {
     may_use_cgroup: bool,
 }
 
-/// Runs the three consumers one after the other.
+/// Runs the consumers one after the other.
 pub fn run(workspace: &Workspace, broker: &Endpoints, options: &Options) -> Result<()> {
     // The long run has the default interval between batches.
     let (limit, interval_millis): (u64, u64) = match options.long {
@@ -42,7 +42,6 @@ pub fn run(workspace: &Workspace, broker: &Endpoints, options: &Options) -> Resu
         false => (256 << 20, 200),
     };
     let hulse_client = programs::hulse_client(workspace)?;
-    let pulsar_crate = programs::pulsar_crate(workspace, false)?;
     let mut producer = hulse_client.start(workspace, broker)?;
     let (mut topics, mut count, size) = (Vec::new(), 0, limit >> 15);
     for (name, partitions) in TOPICS {
@@ -69,8 +68,12 @@ pub fn run(workspace: &Workspace, broker: &Endpoints, options: &Options) -> Resu
     println!("{title}");
     let all = format!("storm all {arguments}");
     let all = storm.consume("hulse-client, all at once", &hulse_client, &all)?;
-    let other = format!("storm crate {arguments}");
-    let other = storm.consume("pulsar crate", &pulsar_crate, &other)?;
+    let mut other = None;
+    if options.long || options.write {
+        let program = programs::pulsar_crate(workspace, false)?;
+        let command = format!("storm crate {arguments}");
+        other = Some(storm.consume("pulsar crate", &program, &command)?);
+    }
     let staged = format!("storm staged {arguments} {interval_millis}");
     let staged = storm.consume("hulse-client, staged", &hulse_client, &staged)?;
     ensure!(all.was_killed, "subscribing to all at once survived");
@@ -81,7 +84,7 @@ pub fn run(workspace: &Workspace, broker: &Endpoints, options: &Options) -> Resu
         let backlog = &admin(broker, "GET", &path, "")?["subscriptions"]["staged"]["msgBacklog"];
         ensure!(backlog == 0, "{name} still has a backlog of {backlog}");
     }
-    if options.write {
+    if let Some(other) = other.filter(|_| options.write) {
         let file = workspace.root.join("docs/client-boot-storm.svg");
         std::fs::write(file, plot::svg(&title, PEAK_MAX, &[all, other, staged]))?;
     }
