@@ -12,7 +12,7 @@ use hulse_schema_registry::Effect;
 
 /// The session id of the shard's own requests. Those of connections count up from 1, and those of
 /// dead-letter producers down from `u64::MAX`.
-const INTERNAL_SESSION: SessionId = SessionId(u64::MAX / 2);
+const INTERNAL_SESSION: SessionId = SessionId(u64::MAX / 4);
 
 /// Above any real log's number ([`hulse_topic_log::LOG_NUMBER_MAX`]).
 pub(crate) const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
