@@ -3,7 +3,7 @@
 
 use crate::{Identity, Rejection, SetupError};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use crypt3_rs::crypt::unix;
+use crypt3_rs::crypt::{apr1, unix};
 use std::collections::BTreeMap;
 
 /// htpasswd's limit. The cost of a hash grows with the password's length.
@@ -28,7 +28,7 @@ impl BasicProvider {
                 return Err(SetupError(format!("line {number} is not USER:HASH")));
             };
             let is_crypt = hash.len() == 13 && !hash.starts_with('$');
-            if hash.is_ascii() && is_crypt {
+            if hash.is_ascii() && (hash.starts_with("$apr1$") || is_crypt) {
                 hashes.insert(user.to_owned(), hash.to_owned());
             } else {
                 hashes.remove(user);
@@ -64,7 +64,10 @@ impl BasicProvider {
     reason = "the library's `verify` does not compare in constant time"
 )]
 fn matches(password: &str, hash: &str) -> bool {
-    let computed = unix::hash_with(hash, password);
+    let computed = match hash.starts_with('$') {
+        true => apr1::hash_with(hash, password),
+        false => unix::hash_with(hash, password),
+    };
     computed
         .is_ok_and(|it| verify_slices_are_equal(it.as_str().as_bytes(), hash.as_bytes()).is_ok())
 }

@@ -37,6 +37,7 @@ async fn a_connection_uses_the_method_that_it_names() {
         ("token", token, Some("carol"), Some("alice")),
         ("token", "", Some("carol"), None),
         ("basic", token, None, None),
+        ("basic", "Aladdin:open sesame", None, Some("Aladdin")),
         ("basic", "Aladdin:open sesam", None, None),
         ("basic", "unknown:open sesame", None, None),
         ("basic", "bob:secret", None, Some("bob")),
