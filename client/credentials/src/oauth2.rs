@@ -7,6 +7,9 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use tokio::sync::Mutex;
 
+/// How long a valid token is used without another request after the issuer has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
 /// Where and how to request tokens. Fields name Pulsar's parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OAuth2Settings {
@@ -60,6 +63,8 @@ struct Cached {
     token: Secret,
     requested_at: SystemTime,
     lifetime: Duration,
+    /// The age at which a new token is requested.
+    renew_after: Duration,
 }
 
 impl Cached {
@@ -87,7 +92,7 @@ impl OAuth2 {
     /// fails, the cached one is used until it expires.
     pub async fn token(&self) -> Result<Secret, CredentialsError> {
         let mut cached = self.cached.lock().await;
-        let fresh = |it: &Cached| it.younger_than(it.lifetime / 4 * 3);
+        let fresh = |it: &Cached| it.younger_than(it.renew_after);
         if let Some(token) = cached.as_ref().and_then(fresh) {
             return Ok(token);
         }
@@ -98,6 +103,10 @@ impl OAuth2 {
         let Some(token) = cached.as_ref().and_then(|it| it.younger_than(it.lifetime)) else {
             return Err(CredentialsError::Unavailable(error));
         };
+        if let Some(it) = cached.as_mut() {
+            let age = it.requested_at.elapsed().unwrap_or_default();
+            it.renew_after = it.lifetime.min(age + RETRY_DELAY);
+        }
         tracing::warn!("cannot renew the OAuth 2.0 token: {error}");
         Ok(token)
     }
@@ -126,10 +135,12 @@ impl OAuth2 {
         let seconds = expires_in
             .as_u64()
             .or_else(|| expires_in.as_str()?.parse().ok());
+        let lifetime = Duration::from_secs(seconds.unwrap_or(0));
         Ok(Cached {
             token: Secret::new(token.ok_or("the response has no access_token")?),
             requested_at,
-            lifetime: Duration::from_secs(seconds.unwrap_or(0)),
+            lifetime,
+            renew_after: lifetime / 4 * 3,
         })
     }
 }
@@ -143,5 +154,30 @@ fn read_key(location: &Secret) -> Result<(String, Secret), String> {
     match (key["client_id"].as_str(), key["client_secret"].as_str()) {
         (Some(id), Some(secret)) => Ok((id.to_owned(), Secret::new(secret))),
         _ => Err("privateKey must be a JSON object with client_id and client_secret".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_valid_token_outlasts_a_failed_renewal() {
+        let settings = OAuth2Settings::with_client_secret("http://127.0.0.1", "id", "secret");
+        let mut flow = OAuth2::new(settings).unwrap();
+        // Every request now fails before it is sent.
+        flow.settings.private_key = Secret::new("data:,");
+        for (age_minutes, is_valid) in [(50, true), (61, false)] {
+            let age = Duration::from_mins(age_minutes);
+            *flow.cached.get_mut() = Some(Cached {
+                token: Secret::new("old"),
+                requested_at: SystemTime::now() - age,
+                lifetime: Duration::from_mins(60),
+                renew_after: Duration::from_mins(45),
+            });
+            assert_eq!(flow.token().await.is_ok(), is_valid);
+            let renew_after = flow.cached.get_mut().as_ref().unwrap().renew_after;
+            assert_eq!(renew_after > age, is_valid);
+        }
     }
 }
