@@ -48,6 +48,8 @@ fn main() {
 
     prost_build::Config::new()
         .bytes(["."])
+        // See src/redacted.rs.
+        .skip_debug([".pulsar.proto.CommandConnect", ".pulsar.proto.AuthData"])
         .out_dir(&out)
         .compile_fds(altered(original))
         .expect("the altered descriptors compile");

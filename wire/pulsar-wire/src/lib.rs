@@ -13,6 +13,7 @@
 pub mod frame;
 
 pub mod proto;
+mod redacted;
 pub mod validate;
 
 pub mod attributes;
