@@ -49,6 +49,16 @@ pub struct Options {
 }
 
 impl Options {
+    /// The options of `cargo xtask test`. The cluster part also runs `pulsar-admin`, with a token.
+    pub fn of_tier(is_long: bool) -> Options {
+        let short = clients::NAMES.into_iter().chain(["cluster"]);
+        Options {
+            only: short.filter(|_| !is_long).map(str::to_owned).collect(),
+            hulse: None,
+            rust_oauth2: is_long,
+        }
+    }
+
     fn includes(&self, part: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|name| name == part)
     }

@@ -5,7 +5,7 @@ use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use crate::{
     authorization, check, client_compat, client_test, cluster, dist, mutants, offload, prepare,
-    pulsar_compare, readme, simulator, strace,
+    pulsar_compare, readme, security, simulator, strace,
 };
 use anyhow::{Result, anyhow};
 use std::time::Instant;
@@ -122,6 +122,11 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     if tier.authorization_of_pulsar {
         authorization::run(workspace, &authorization::Options::default(), report);
     }
+    security::run(
+        workspace,
+        &security::Options::of_tier(tier.rebuilds),
+        report,
+    )?;
     client_compat::kills(workspace, tier.kills, 1, report)?;
     readme::tour(workspace, None, &[], report)?;
     offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
