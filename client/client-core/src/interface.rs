@@ -13,10 +13,6 @@ use std::time::Duration;
 
 /// An input to the client state machine.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "boxing each frame costs more than moving it"
-)]
 pub enum ClientInput {
     /// The connection was established.
     Connected,

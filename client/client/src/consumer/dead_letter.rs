@@ -107,9 +107,11 @@ pub(super) struct DeadLetters {
     subscription: String,
     /// `retry_topic` is set if and only if retries are enabled.
     policy: DeadLetter,
-    /// By destination, source topic and schema version.
-    producers: Mutex<HashMap<(String, String, Option<Bytes>), Producer>>,
+    producers: Mutex<HashMap<ProducerKey, Producer>>,
 }
+
+/// The destination, the source topic and the schema version.
+type ProducerKey = (String, String, Option<Bytes>);
 
 impl DeadLetters {
     pub fn new(client: &Client, options: &Options) -> Result<Option<DeadLetters>> {

@@ -277,7 +277,6 @@ fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
             Some(copy) => Some(copy.encode()),
             None => listed.rest.offload_context.clone(),
         },
-        ..listed.rest.clone()
     }
 }
 

@@ -1,6 +1,5 @@
-//! Topic and subscription stats. The fields of features that Hulse lacks (transactions,
-//! compaction, system topics, a broker-wide dispatch rate) are 0, as in a Pulsar that does not use
-//! them.
+//! Topic and subscription stats. The fields of features that Hulse lacks (transactions, system
+//! topics, a broker-wide dispatch rate) are 0, as in a Pulsar that does not use them.
 
 use super::clients::{ConsumerStatsJson, PublisherStatsJson};
 use super::{average, bytes_after, bytes_stored, kind_name, per_second, sum_of};
