@@ -68,7 +68,12 @@ impl AuthorizationService {
             Some(role) => {
                 let principal = Principal::Role(role.clone());
                 let subscription = request.initial_subscription.as_deref();
-                authorize_dead_letter_target(self, &principal, target, subscription)
+                // Otherwise the policy would keep passing messages to a role that may not read them.
+                let source = Resource::Subscription(topic, &request.subscription);
+                self.authorize(&principal, Action::Subscribe, source)
+                    .and_then(|()| {
+                        authorize_dead_letter_target(self, &principal, target, subscription)
+                    })
                     .map_err(|error| error.message)
             }
             None if target.namespace().tenant() == topic.namespace().tenant() => Ok(()),

@@ -244,12 +244,19 @@ async fn a_lost_session_denies_until_everything_is_read_again() {
 #[tokio::test]
 async fn dead_letters_need_the_permissions_of_the_role_that_set_the_policy() {
     let fixture = Fixture::start(false).await;
+    let policies = r#"{"auth_policies": {
+        "namespace_auth": {"writer": ["produce"], "reader": ["consume"]},
+        "destination_auth": {"persistent://t/n/a": {"writer": ["consume"]}}}}"#;
+    fixture.store.write(NAMESPACE, Some(policies));
+    fixture.settle().await;
     for (role, target, initial_subscription, is_allowed) in [
         (Some("writer"), "t/n/b", None, true),
         (Some("writer"), "t/n/b", Some("s"), false),
         (Some("reader"), "t/n/b", None, false),
         (Some("admin"), "t/n/b", Some("s"), true),
         (Some("admin"), "u/n/b", None, false),
+        // It may produce to the target, but no longer consume from the source.
+        (Some("foreign"), "u/n/b", None, false),
         (None, "t/m/b", Some("s"), true),
         (None, "u/n/b", None, false),
     ] {
