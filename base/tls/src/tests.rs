@@ -241,11 +241,13 @@ async fn a_listed_certificate_is_trusted_as_itself() {
     for is_ca in [
         IsCa::Ca(BasicConstraints::Unconstrained),
         IsCa::ExplicitNoCa,
+        // No basic constraints, as from `keytool -genkeypair`.
+        IsCa::NoCa,
     ] {
         let directory = tempfile::tempdir().unwrap();
         let mut own = parameters("node", &["localhost"]);
         own.is_ca = is_ca;
-        let may_issue = own.is_ca != IsCa::ExplicitNoCa;
+        let may_issue = matches!(own.is_ca, IsCa::Ca(_));
         let ca = TestCa::with_parameters(directory.path(), own);
         let files = Issued {
             certificate: ca.certificate_path(),

@@ -28,10 +28,16 @@ pub(crate) struct Trust {
     roots: Arc<RootCertStore>,
 }
 
-/// A certificate that states `CA:FALSE` is trusted only as itself.
+/// An authority states `CA:TRUE`, or is a self-issued X.509 v1 certificate, which cannot state it.
+/// Any other certificate is trusted only as itself, or its holder could issue every role.
 fn may_issue(certificate: &X509Certificate<'_>) -> bool {
-    let constraints = certificate.basic_constraints();
-    constraints.is_ok_and(|found| found.is_none_or(|found| found.value.ca))
+    match certificate.basic_constraints() {
+        Ok(Some(constraints)) => constraints.value.ca,
+        Ok(None) => {
+            is_v1(certificate) && certificate.subject().as_raw() == certificate.issuer().as_raw()
+        }
+        Err(_) => false,
+    }
 }
 
 fn is_v1(certificate: &X509Certificate<'_>) -> bool {
