@@ -26,20 +26,30 @@ const ENTRY_OVERHEAD_BYTES: u32 = 16 * 1024;
 
 /// Keys that turn a protection on. A broker must not start without it because a variable lacks the
 /// prefix.
-const SECURITY_SWITCHES: [&str; 13] = [
+const SECURITY_SWITCHES: [&str; 7] = [
     "authenticationEnabled",
     "authenticateMetricsEndpoint",
-    "authenticateOriginalAuthData",
     "authorizationEnabled",
-    "bookkeeperTLSClientAuthentication",
-    "brokerClientTlsEnabled",
     "brokerServicePortTls",
-    "strictAuthMethod",
     "tlsEnabled",
     "tlsRequireTrustedClientCertOnConnect",
+    "webServicePortTls",
+];
+
+/// Such keys that have an effect only with authentication.
+const AUTHENTICATION_SWITCHES: [&str; 4] = [
+    "authenticateOriginalAuthData",
+    "strictAuthMethod",
     "tokenAudience",
     "tokenAudienceClaim",
-    "webServicePortTls",
+];
+
+/// Such keys that have an effect only in a cluster.
+const CLUSTER_SWITCHES: [&str; 4] = [
+    "bookkeeperTLSClientAuthentication",
+    "bookkeeper_tlsHostnameVerificationEnabled",
+    "brokerClientTlsEnabled",
+    "tlsHostnameVerificationEnabled",
 ];
 
 /// A validated configuration.
@@ -213,7 +223,10 @@ impl Validator {
             .get(name)
             .map_or(key.default, |config| config.text.as_str());
         if !key.is_unset(&value.text) && !key.kind.is_equivalent(&value.text, effective) {
-            if SECURITY_SWITCHES.contains(&name) && !key.is_default(&value.text) {
+            let protects = SECURITY_SWITCHES.contains(&name)
+                || self.settings.authentication.enabled && AUTHENTICATION_SWITCHES.contains(&name)
+                || config.deployment() == Deployment::Cluster && CLUSTER_SWITCHES.contains(&name);
+            if protects && !key.is_default(&value.text) {
                 self.errors.push(ConfigError::Conflict(format!(
                     "{name}={} ({}) must not be ignored: name the variable PULSAR_PREFIX_{name}",
                     printable(&value.text),

@@ -140,3 +140,27 @@ fn authentication_is_not_left_off_because_a_variable_lacks_the_prefix() {
         "{text}"
     );
 }
+
+#[test]
+fn a_variable_without_the_prefix_prevents_startup_only_if_it_would_protect_something() {
+    for (name, is_refused_with_authentication) in [
+        ("strictAuthMethod", true),
+        ("brokerClientTlsEnabled", false),
+    ] {
+        let mut config = RawConfig::default();
+        let variable = (OsString::from(name), OsString::from("true"));
+        config.read_environment([variable].into_iter()).unwrap();
+        assert!(check(&config).is_ok(), "{name}");
+        for set in [
+            "authenticationEnabled=true",
+            "authenticationProviders=org.apache.pulsar.broker.authentication.AuthenticationProviderTls",
+        ] {
+            config.read_set(set).unwrap();
+        }
+        assert_eq!(
+            check(&config).is_err(),
+            is_refused_with_authentication,
+            "{name}"
+        );
+    }
+}
