@@ -222,6 +222,10 @@ impl Index {
         })
     }
 
+    pub(crate) fn block_count(&self) -> usize {
+        self.blocks.len()
+    }
+
     /// The number of the block that holds an entry, from 0.
     pub(crate) fn block_of(&self, entry: i64) -> Option<usize> {
         let after = (self.blocks).partition_point(|block| block.first_entry <= entry);

@@ -6,7 +6,10 @@ use crate::counters::add;
 use crate::errors;
 use crate::format::{Block, Index};
 use crate::offloader::{Shared, lock};
+use crate::upload;
 use bytes::Bytes;
+use futures_util::TryStreamExt;
+use futures_util::stream::FuturesUnordered;
 use hulse_ledger_store::Entry;
 use hulse_managed_ledger::offload::{LedgerObjects, OffloadError};
 use object_store::ObjectStoreExt;
@@ -24,6 +27,8 @@ const CACHED_INDEXES: u64 = 256;
 const INDEX_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 const READ_AHEAD_BLOCKS_MAX: usize = 8;
+
+const VERIFIED_BLOCKS_IN_FLIGHT: usize = 4;
 
 pub(crate) struct Caches {
     indexes: Cache<Index>,
@@ -83,8 +88,28 @@ pub(crate) async fn read(
     Ok(entries.collect())
 }
 
-/// Checks the objects in the store, not the cache.
+/// Checks the objects in the store, not the cache. `Damaged` gets them deleted, so it is returned
+/// only if the local copy can replace them.
 pub(crate) async fn verify(
+    shared: &Shared,
+    objects: &LedgerObjects,
+    entries: i64,
+) -> Result<(), OffloadError> {
+    let _permit = shared.upload_permits.acquire().await;
+    let result = check_objects(shared, objects, entries).await;
+    if let Err(OffloadError::Damaged(damage)) = &result {
+        let mut next = 0;
+        while next < entries {
+            match upload::read(shared, objects.ledger, next, entries).await {
+                Ok(bodies) => next += bodies.len() as i64,
+                Err(error) => return Err(OffloadError::Unavailable(format!("{damage}; {error}"))),
+            }
+        }
+    }
+    result
+}
+
+async fn check_objects(
     shared: &Shared,
     objects: &LedgerObjects,
     entries: i64,
@@ -96,6 +121,14 @@ pub(crate) async fn verify(
     if (index.entries, index.data_bytes) != (entries, data.size) {
         return Err(OffloadError::Damaged(format!("{key} has the wrong size")));
     }
+    let mut downloads = FuturesUnordered::new();
+    for number in 0..index.block_count() {
+        downloads.push(download_block(shared, objects, &index, number));
+        if downloads.len() == VERIFIED_BLOCKS_IN_FLIGHT {
+            downloads.try_next().await?;
+        }
+    }
+    while downloads.try_next().await?.is_some() {}
     Ok(())
 }
 
@@ -132,6 +165,9 @@ fn cached_block(
         let (shared, objects, index) = (Arc::clone(shared), objects.clone(), Arc::clone(index));
         let download = async move {
             let block = download_block(&shared, &objects, &index, number).await;
+            if let Ok(block) = &block {
+                add(&shared.counters.read_bytes, block.bytes.len() as u64);
+            }
             block.inspect_err(|_| lock(&shared.caches).blocks.remove(&key))
         };
         if caches.blocks.start(key, weight, download) {
@@ -181,7 +217,6 @@ async fn download_block(
     let download = store.objects.get_range(&path, range);
     let bytes = shared.counters.data_reads.measure(download).await;
     let bytes = bytes.map_err(|error| errors::convert(&key, &error))?;
-    add(&shared.counters.read_bytes, bytes.len() as u64);
     Block::decode(index, number, bytes).ok_or_else(|| {
         let text = format!("the block at offset {offset} of {key} does not match its checksum");
         OffloadError::Damaged(text)

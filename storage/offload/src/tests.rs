@@ -230,11 +230,39 @@ fn a_damaged_block_fails_only_its_reads_and_only_until_it_is_restored() {
             Err(OffloadError::Damaged(_))
         )
     };
-    assert!(!is_damaged(3) && is_damaged(4));
+    assert!(!is_damaged(3) && is_damaged(2));
     std::fs::write(&path, &intact[1..]).unwrap();
     assert!(is_damaged(3));
     std::fs::remove_file(&path).unwrap();
     assert!(is_damaged(3));
+}
+
+#[test]
+fn verification_finds_a_changed_bit_in_any_block() {
+    let directory = tempfile::tempdir().unwrap();
+    let offloader = on_directory(directory.path(), &ledger([600_000; 6]));
+    run(&offloader, upload(6)).unwrap();
+    let path = directory.path().join(files().data_key());
+    let intact = std::fs::read(&path).unwrap();
+    for block in 0..6 {
+        let mut damaged = intact.clone();
+        damaged[block * 600_000 + 300_000] ^= 1;
+        std::fs::write(&path, &damaged).unwrap();
+        let error = run(&offloader, verify(6)).unwrap_err();
+        assert!(matches!(error, OffloadError::Damaged(_)), "{error}");
+    }
+}
+
+/// The managed ledger deletes the objects after `Damaged`.
+#[test]
+fn damaged_objects_are_kept_if_the_local_copy_is_unreadable() {
+    let directory = tempfile::tempdir().unwrap();
+    let offloader = on_directory(directory.path(), &ledger([5; 3]));
+    run(&offloader, upload(3)).unwrap();
+    std::fs::remove_file(directory.path().join(files().index_key())).unwrap();
+    let offloader = on_directory(directory.path(), &ledger([5; 2]));
+    let error = run(&offloader, verify(3)).unwrap_err();
+    assert!(matches!(&error, OffloadError::Unavailable(text) if text.contains("local copy")));
 }
 
 #[test]

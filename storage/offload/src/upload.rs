@@ -71,7 +71,7 @@ pub(crate) async fn upload(
 }
 
 /// The bodies of some entries from `first` on and before `end`; at least one.
-async fn read(
+pub(crate) async fn read(
     shared: &Shared,
     ledger: i64,
     first: i64,
