@@ -79,11 +79,16 @@ pub(crate) async fn read(
     let (Some((_, head)), Some((_, tail))) = (wanted.first(), wanted.last()) else {
         return Err(missing());
     };
-    // A copy, so that an entry that waits for a consumer does not keep its whole block in memory.
-    let copy = Bytes::copy_from_slice(&block.bytes[head.start..tail.end]);
+    // A small part is copied, so that entries which wait for a consumer do not keep their whole
+    // block in memory.
+    let span = head.start..tail.end;
+    let part = match span.len() >= block.bytes.len() / 2 {
+        true => block.bytes.slice(span),
+        false => Bytes::copy_from_slice(&block.bytes[span]),
+    };
     let entries = wanted.iter().map(|(entry, body)| Entry {
         entry: *entry,
-        body: copy.slice(body.start - head.start..body.end - head.start),
+        body: part.slice(body.start - head.start..body.end - head.start),
     });
     Ok(entries.collect())
 }
