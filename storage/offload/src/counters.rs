@@ -12,7 +12,7 @@ pub struct Counters {
     pub offload_errors: AtomicU64,
     /// Uploads that failed because of the object store.
     pub write_errors: AtomicU64,
-    /// Bytes of blocks that were downloaded.
+    /// Bytes of blocks that were downloaded for reads.
     pub read_bytes: AtomicU64,
     /// Reads that failed.
     pub read_errors: AtomicU64,

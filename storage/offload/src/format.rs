@@ -44,6 +44,9 @@ const CHECKSUMS: &str = "hulse.crc32c";
 /// The most that a block with more than one entry holds.
 pub(crate) const BLOCK_BYTES: usize = 1024 * 1024;
 
+/// A block with one entry of the largest size that `maxMessageSize` can allow.
+const BLOCK_BYTES_MAX: u64 = 128 * 1024 * 1024 + BLOCK_BYTES as u64;
+
 /// The fields of BookKeeper's `LedgerMetadataFormat` that Pulsar's reader needs.
 #[derive(Message)]
 struct LedgerMetadata {
@@ -215,11 +218,25 @@ impl Index {
                 checksum: checksum.get_u32(),
             }
         });
-        Some(Index {
+        let index = Index {
             entries: metadata.last_entry.checked_add(1)?,
             data_bytes,
             blocks: blocks.collect(),
-        })
+        };
+        index.is_consistent().then_some(index)
+    }
+
+    /// A tenant's own store can hold any index with a matching checksum.
+    fn is_consistent(&self) -> bool {
+        let mut end = (self.entries, self.data_bytes);
+        for block in self.blocks.iter().rev() {
+            let bytes = end.1.saturating_sub(block.offset);
+            if block.first_entry >= end.0 || !(1..=BLOCK_BYTES_MAX).contains(&bytes) {
+                return false;
+            }
+            end = (block.first_entry, block.offset);
+        }
+        end == (0, 0)
     }
 
     pub(crate) fn block_count(&self) -> usize {
@@ -270,5 +287,28 @@ impl Block {
             bytes,
             bodies,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BlockWriter, Index};
+
+    #[test]
+    fn an_index_with_impossible_blocks_is_damaged_despite_its_checksum() {
+        let is_accepted = |change: fn(&mut Index)| {
+            let mut writer = BlockWriter::default();
+            for _ in 0..2 {
+                writer.add(b"body");
+                writer.finish_block();
+            }
+            change(&mut writer.index);
+            Index::decode(&writer.encode_index()).is_some()
+        };
+        assert!(is_accepted(|_| {}));
+        assert!(!is_accepted(|index| index.data_bytes = u64::MAX));
+        assert!(!is_accepted(|index| index.blocks[0].first_entry = i64::MIN));
+        assert!(!is_accepted(|index| index.blocks[1].first_entry = 2));
+        assert!(!is_accepted(|index| index.blocks[1].offset = 0));
     }
 }
