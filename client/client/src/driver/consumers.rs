@@ -146,7 +146,10 @@ impl State {
             let missing = self.pool.with_consumer(self.now, id, |consumer, ctx, _| {
                 consumer.update_permits(ctx, credit.incarnation(), released, window)
             });
-            if credit.wait_for(missing.flatten()) {
+            // After the window has shrunk, more than half of it is missing. The core returns the
+            // permits of outdated entries itself, so the leases alone may never make up that many.
+            let wanted_max = u64::from((window / 2).max(1));
+            if credit.wait_for(missing.flatten().map(|it| it.min(wanted_max))) {
                 return;
             }
         }

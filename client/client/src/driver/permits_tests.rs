@@ -352,6 +352,34 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
+#[test]
+fn a_redelivery_after_the_window_has_shrunk_does_not_stall() {
+    let mut world = World::new(Setup {
+        sends_permit_count: true,
+        is_shared: false,
+        is_reader: false,
+        discards: false,
+        has_byte_budget: false,
+    });
+    let deliver_half = |world: &mut World, content: Content| {
+        for _ in 0..WINDOW_MAX / 2 {
+            world.deliver(content, None, 0);
+            world.exchange();
+        }
+    };
+    deliver_half(&mut world, Content::Plain);
+    world.act(Action::SetLimit(2));
+    world.act(Action::Receive { nack: true });
+    world.act(Action::RunDriver);
+    world.act(Action::Wait);
+    world.act(Action::RunDriver);
+    assert_eq!(world.epoch, 1);
+    // The broker had used the other permits before it saw the redelivery request.
+    deliver_half(&mut world, Content::OldEpoch);
+    world.act(Action::RunDriver);
+    assert_eq!(world.balance, Some(2));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 500,
