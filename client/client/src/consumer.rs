@@ -132,6 +132,9 @@ impl<S> Consumer<S> {
 
     /// Acknowledges a message and all before it in its partition. Only for Exclusive and Failover
     /// subscriptions.
+    ///
+    /// That includes the first chunks of another producer's message that is not complete yet, which
+    /// then cannot be redelivered. Use [`Consumer::ack`] if several producers send chunks.
     pub fn ack_cumulative(&self, message: &Message<S>) -> Result<()> {
         if message.envelope.delivery.partition.options.is_shared() {
             let text = "a cumulative ack needs an Exclusive or Failover subscription";

@@ -119,7 +119,8 @@ impl<S> Producer<S> {
     }
 
     /// Sends the open batches, and waits until all queued messages are stored or have failed.
-    /// Returns the first failure since the last flush. Cancel safe.
+    /// Returns the first failure since the last flush of any clone, so only one caller sees it.
+    /// Tasks that share a producer must check their [`Receipt`]s. Cancel safe.
     pub async fn flush(&self) -> Result<()> {
         self.handle.shared.flush().await
     }

@@ -1,7 +1,8 @@
 //! Assembles chunked messages.
 //!
-//! A chunk is acknowledged only with its message, or as a known duplicate. The chunks of a message
-//! that never completes stay unacknowledged, because its producer may still finish it.
+//! A chunk is acknowledged only with its message, as a known duplicate, or by a cumulative ack. The
+//! chunks of a message that never completes stay unacknowledged, because its producer may still
+//! finish it.
 
 use bytes::Bytes;
 use hulse_model::Position;
