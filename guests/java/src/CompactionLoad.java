@@ -48,7 +48,9 @@ final class CompactionLoad {
             }
             producer.flush();
         }
-        Guest.equal(failure.get(), null, "the error of a send");
+        if (failure.get() != null) {
+            throw new IllegalStateException("a send failed", failure.get());
+        }
     }
 
     /** The compacted topic must consist of the last `keys` messages. */

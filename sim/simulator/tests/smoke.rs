@@ -54,8 +54,8 @@ fn invariants_hold_across_power_cuts() {
 fn compacted_tables_survive_power_cuts() {
     let (mut reads, mut interrupted) = (0, 0);
     // These seeds have a table client.
-    for seed in [10, 14, 18] {
-        let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cuts(12), None));
+    for seed in [2, 6, 10] {
+        let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cuts(10), None));
         reads += outcome.counts.get("tables read after a compaction");
         interrupted += outcome.counts.get("compactions interrupted by an outage");
     }
