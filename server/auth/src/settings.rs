@@ -149,6 +149,11 @@ impl AuthenticationSettings {
                 "authenticationEnabled=true needs at least one class in authenticationProviders",
             ));
         }
+        if self.refresh_check_interval.is_zero() {
+            return Err(SetupError::new(
+                "authenticationEnabled=true needs authenticationRefreshCheckSeconds of at least 1",
+            ));
+        }
         let mut warnings = Vec::new();
         for class in classes {
             match class {

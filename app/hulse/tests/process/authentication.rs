@@ -188,6 +188,11 @@ fn settings_that_cannot_authenticate_stop_the_start() {
             "\"com.example.Mine\" is not supported",
         ),
         (
+            &[ENABLED, TOKEN, "authenticationRefreshCheckSeconds=0"],
+            2,
+            "authenticationRefreshCheckSeconds of at least 1",
+        ),
+        (
             &[ENABLED, TOKEN, "tokenSecretKey=file:///missing.key"],
             1,
             "tokenSecretKey: cannot read /missing.key",
