@@ -89,7 +89,8 @@ impl Selection {
 
     fn record(&mut self, key: Option<&[u8]>, uuid: Option<&[u8]>) {
         self.scanned.number += u32::from(key.is_some());
-        let names = [key.map(Name::Key), uuid.map(Name::ChunkedMessage)];
+        let id = uuid.map(|uuid| chunked_message_id(key, uuid));
+        let names = [key.map(Name::Key), id.as_deref().map(Name::ChunkedMessage)];
         for name in names.into_iter().flatten() {
             self.table.insert(name, self.scanned.number);
         }
@@ -122,7 +123,7 @@ impl Selection {
             Content::Single(message) => self.keeps(message, is_new).then(|| record.clone()),
             Content::Chunk { key, uuid, is_last } => {
                 self.copied.number += u32::from(is_new && is_last && key.is_some());
-                let copy = self.copy_chunk(record, key, uuid, is_new);
+                let copy = self.copy_chunk(record, key, uuid, is_last, is_new);
                 self.removed += u64::from(is_last && copy.is_none());
                 if !is_last {
                     return copy;
@@ -160,9 +161,13 @@ impl Selection {
         record: &Record,
         key: Option<&[u8]>,
         uuid: &[u8],
+        is_last: bool,
         is_new: bool,
     ) -> Option<Record> {
-        let own = self.table.get(Name::ChunkedMessage(uuid));
+        let id = chunked_message_id(key, uuid);
+        let own = self.table.get(Name::ChunkedMessage(&id));
+        // A last chunk before this one ended an earlier message with the same id.
+        let own = own.filter(|own| is_last || key.is_none() || *own > self.copied.number);
         let is_incomplete = own.is_none() && (is_new || record.is_incomplete);
         let is_latest = |key| self.table.get(Name::Key(key)) == own;
         (is_incomplete || key.map_or(self.retain_null_keys, is_latest)).then(|| Record {
@@ -201,4 +206,14 @@ impl Selection {
             ..*record
         })
     }
+}
+
+/// Expectation: a chunk's uuid is the producer's name and the sequence id. Without deduplication, a
+/// restarted producer uses the same uuids again, also for other keys.
+fn chunked_message_id(key: Option<&[u8]>, uuid: &[u8]) -> Vec<u8> {
+    let mut id = uuid.len().to_be_bytes().to_vec();
+    id.extend_from_slice(uuid);
+    id.push(u8::from(key.is_some()));
+    id.extend_from_slice(key.unwrap_or_default());
+    id
 }

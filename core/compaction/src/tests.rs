@@ -367,6 +367,23 @@ fn chunks_stay_together_also_across_the_horizon() {
 }
 
 #[test]
+fn chunked_messages_may_reuse_a_uuid() {
+    let whole = |key: &str| [0, 1].map(|id| chunk(&format!("{key}={id}"), "p-0", id, 2));
+    let mut fixture = Fixture::with([whole("a"), whole("b")].concat());
+    assert_eq!(fixture.compact(), ["0 a=0", "1 a=1", "2 b=0", "3 b=1"]);
+    fixture.publish(whole("c"));
+    let all = ["0 a=0", "1 a=1", "2 b=0", "3 b=1", "4 c=0", "5 c=1"];
+    assert_eq!(fixture.compact(), all);
+
+    let mut fixture = Fixture::with(whole("a"));
+    let [first, last] = whole("a");
+    fixture.publish([single("a=x"), first]);
+    assert_eq!(fixture.compact(), ["2 a=x", "3 a=0"]);
+    fixture.publish([last]);
+    assert_eq!(fixture.compact(), ["3 a=0", "4 a=1"]);
+}
+
+#[test]
 fn little_memory_takes_more_rounds_to_the_same_result() {
     let mut state = 7u64;
     let mut below = |limit: u64| {
