@@ -37,6 +37,8 @@ pub(crate) struct Entry<'a> {
     /// The size of the batch, if it is one.
     pub batch_size: Option<u32>,
     pub publish_time_ms: u64,
+    /// The most that reading it may have decompressed.
+    pub stated_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -87,11 +89,13 @@ impl<'a> Entry<'a> {
                 content: content(&headers, &metadata),
                 batch_size: (metadata.num_messages_in_batch).map(|_| metadata.message_count()),
                 publish_time_ms: metadata.publish_time_ms,
+                stated_bytes: (metadata.uncompressed_size as usize).min(BATCH_BYTES_MAX),
             },
             None => Entry {
                 content: Content::Opaque,
                 batch_size: None,
                 publish_time_ms: 0,
+                stated_bytes: 0,
             },
         }
     }

@@ -102,6 +102,7 @@ impl Selection {
             Content::Batch(batch) => {
                 batch.bytes() + entry.batch_size.unwrap_or(1) as usize * MESSAGE_WORK
             }
+            Content::Opaque => body.len().max(entry.stated_bytes) + MESSAGE_WORK,
             _ => body.len() + MESSAGE_WORK,
         };
         entry

@@ -438,6 +438,21 @@ fn a_step_handles_a_bounded_amount_even_of_compressed_batches() {
 }
 
 #[test]
+fn a_step_counts_malformed_batches_by_their_uncompressed_size() {
+    let metadata = MessageMetadata {
+        num_messages_in_batch: Some(2),
+        uncompressed_size: Some(600_000),
+        compression: Some(CompressionType::Lz4 as i32),
+        ..metadata()
+    };
+    let plain = vec![0u8; 600_000];
+    let payload = compress(CompressionType::Lz4, &plain).unwrap();
+    let mut fixture = Fixture::with(vec![encode_entry(&metadata, &payload); 8]);
+    fixture.try_compact().unwrap();
+    assert!(fixture.timeouts >= 16, "{}", fixture.timeouts);
+}
+
+#[test]
 fn a_damaged_entry_fails_the_round_unless_it_may_be_skipped() {
     let mut fixture = Fixture::with(["a=1", "a=2", "b=1"].map(single));
     fixture.damaged.push(Position::new(1, 1));
