@@ -310,6 +310,30 @@ fn partitioned_topic_tolerates_a_deleted_partition() {
 }
 
 #[test]
+fn clearing_all_backlogs_keeps_the_uncompacted_messages() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = ["brokerServiceCompactionThresholdInBytes=1000000"];
+    let broker = Broker::start(folder.path(), &settings);
+    let path = "persistent/public/default/t";
+    assert_eq!(admin(&broker, "PUT", path, "").0, 204);
+    let subscription = format!("{path}/subscription/s");
+    assert_eq!(admin(&broker, "PUT", &subscription, "\"earliest\"").0, 204);
+    broker.produce("t", &["x"]);
+    let backlogs = || {
+        let stats = get_json(&broker, &format!("{path}/stats"));
+        ["s", "__compaction"].map(|name| stats["subscriptions"][name]["msgBacklog"].as_u64())
+    };
+    let clear = "namespaces/public/default/clearBacklog";
+    assert_eq!(admin(&broker, "POST", clear, "").0, 204);
+    let truncate = format!("{path}/truncate");
+    assert_eq!(admin(&broker, "DELETE", &truncate, "").0, 204);
+    assert_eq!(backlogs(), [Some(0), Some(1)]);
+    let named = format!("{clear}/__compaction");
+    assert_eq!(admin(&broker, "POST", &named, "").0, 204);
+    assert_eq!(backlogs(), [Some(0), Some(0)]);
+}
+
+#[test]
 fn http_lookup_does_not_create_the_topic() {
     let folder = tempfile::tempdir().unwrap();
     let settings = [

@@ -4,6 +4,7 @@ use super::BrokerFacade;
 use super::topic_requests::{TopicCall, TopicReply, TopicRequest};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_broker::handle::LastMessage;
+use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::{
     AdminOp, AdminResult, EntrySelector, ErrorCode, SchemaRequest, StoredEntry, VersionedSchema,
 };
@@ -211,13 +212,15 @@ impl BrokerFacade {
         }
     }
 
-    /// Clears the backlog of all subscriptions, or of `only` if it exists.
+    /// Clears the backlog of all subscriptions, or of `only` if it exists. `__compaction` must be
+    /// named: skipping its entries loses updates and tombstones, but keeps the older values.
     pub async fn clear_backlog(&self, topic: &TopicName, only: Option<&str>) -> ApiResult<()> {
         let names = match only {
             Some(name) => vec![name.to_owned()],
             None => {
                 let subscriptions = self.stats(topic).await?.stats.subscriptions;
-                subscriptions.into_iter().map(|found| found.name).collect()
+                let all = subscriptions.into_iter().map(|found| found.name);
+                all.filter(|name| name != COMPACTION_SUBSCRIPTION).collect()
             }
         };
         for subscription in names {
