@@ -81,7 +81,8 @@ impl LoadedTopic {
         self.phase != Phase::Closing
     }
 
-    /// Whether the inactive topic policy applies. Retained dead letters count as a backlog.
+    /// Whether the inactive topic policy applies. Retained dead letters and compacted messages
+    /// count as a backlog.
     pub(crate) fn is_inactive(&self, config: &TopicConfig) -> bool {
         let matches_mode = match config.settings.inactive_topics.mode {
             InactiveTopicMode::NoSubscriptions => self.subscriptions.is_empty(),
@@ -90,7 +91,9 @@ impl LoadedTopic {
                     .is_none_or(|found| found.is_caught_up(self.ledgers.entry_ranges()))
             }
         };
+        let compacted = self.ledgers.compacted();
         matches_mode
+            && compacted.is_none_or(|compacted| compacted.summary.entries == 0)
             && !self.has_clients()
             && !self.publisher.has_pending_appends()
             && !self.backlog(config).has_backlog()

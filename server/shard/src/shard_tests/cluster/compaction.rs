@@ -291,6 +291,26 @@ fn uncompacted_entries_outlast_trimming_ttl_and_expiry() {
 }
 
 #[test]
+fn a_topic_with_compacted_messages_is_not_inactive() {
+    for (last, is_kept) in [("a=2", true), ("a=", false)] {
+        let mut cluster = cluster_with(|topic| {
+            topic.idle_timeout = Duration::MAX;
+            topic.idle_timeout_after_write = Duration::MAX;
+            topic.inactive_topics = hulse_events::InactiveTopicPolicy {
+                is_enabled: true,
+                mode: hulse_events::InactiveTopicMode::SubscriptionsCaughtUp,
+                duration_max: Duration::from_secs(60),
+            };
+        });
+        cluster.put(["a=1", last]);
+        cluster.compact(A);
+        cluster.send(A, TopicCommand::SessionClosed);
+        cluster.advance(A, 1_000_000);
+        assert_eq!(cluster.exists(LOG_NODE), is_kept, "{last}");
+    }
+}
+
+#[test]
 fn individual_acks_pass_the_removed_entries_and_only_those() {
     let mut cluster = cluster();
     let all = cluster.put(["a=1", "a=2", "b=1", "b=2", "c=1", "c="]);
