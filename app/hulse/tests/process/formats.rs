@@ -23,6 +23,19 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+fn unpack(name: &str) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/fixtures")
+        .join(name);
+    text(run(Command::new("tar")
+        .args(["--no-same-owner", "-xf"])
+        .arg(archive)
+        .arg("-C")
+        .arg(folder.path())));
+    folder
+}
+
 /// Copies the format 1 fixture to `folder` and starts a broker on it.
 pub fn open_format_1(folder: &tempfile::TempDir) -> Broker {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1");
@@ -49,13 +62,7 @@ fn format_1_directory_recovers_all_confirmed_data() {
 /// `fixtures/README.md` lists what the released broker stored in this directory.
 #[test]
 fn released_directory_opens_with_all_its_state() {
-    let folder = tempfile::tempdir().unwrap();
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/ed56a8e.tar.gz");
-    text(run(Command::new("tar")
-        .args(["--no-same-owner", "-xf"])
-        .arg(archive)
-        .arg("-C")
-        .arg(folder.path())));
+    let folder = unpack("ed56a8e.tar.gz");
     let broker = Broker::start(folder.path(), &[]);
 
     for (path, pointer, expected) in [
@@ -117,4 +124,32 @@ fn released_directory_opens_with_all_its_state() {
         matches!(&rejected, Cmd::Error(error) if error.message().contains("terminated")),
         "{rejected:?}"
     );
+}
+
+/// `fixtures/README.md` lists what is stored in this directory.
+#[test]
+fn format_2_directory_opens_with_compacted_and_offloaded_topics() {
+    let folder = unpack("format-2.tar.gz");
+    let objects = format!("fileSystemURI={}", folder.path().join("objects").display());
+    let sets = ["managedLedgerOffloadDriver=filesystem", &objects];
+    let broker = Broker::start(&folder.path().join("data"), &sets);
+
+    let messages = broker.consume("old/cold/offloaded", 3, &["-s", "new"]);
+    assert_eq!(messages, ["o0", "o1", "local"]);
+    let get = |path: &str| -> Value {
+        serde_json::from_str(&broker.get(&format!("/admin/v2/{path}")).1).unwrap()
+    };
+    assert_eq!(get("schemas/old/ns/typed/schema")["version"], 1);
+    let grants = get("namespaces/old/ns/permissions");
+    assert_eq!(grants, json!({"shop": ["produce"]}));
+
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let table = runtime.block_on(async {
+        let client = hulse_client::Client::connect(&broker.url).await.unwrap();
+        let view = client.table_view("persistent://old/ns/table").open().await;
+        view.unwrap().snapshot().unwrap()
+    });
+    let expected = [("a", "a2"), ("c", "c1"), ("d", "d1")];
+    let expected = expected.map(|(key, value)| (key.to_owned(), value.into()));
+    assert_eq!(table, expected.into());
 }
