@@ -67,6 +67,12 @@ pub struct Options {
     /// Connect with TLS and a token, and enable authorization.
     #[arg(long)]
     secure: bool,
+    /// Run only `pulsar-perf`.
+    #[arg(long)]
+    perf_only: bool,
+    /// Disable batching in `pulsar-perf`.
+    #[arg(long)]
+    unbatched: bool,
     /// Use this binary instead of a release build.
     #[arg(long)]
     hulse: Option<PathBuf>,
@@ -186,8 +192,10 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             for (at, target) in targets.iter().enumerate() {
                 let _suspended = SuspendGuard::suspend(&targets[1 - at])?;
                 let mut measurements = Vec::new();
-                bench(workspace, &tool, target, &mut measurements)?;
-                perf(&pulsar, target, round, options.messages, &mut measurements)?;
+                if !options.perf_only {
+                    bench(workspace, &tool, target, &mut measurements)?;
+                }
+                perf(&pulsar, target, round, options, &mut measurements)?;
                 if round > 0 {
                     measurements
                         .into_iter()
@@ -214,7 +222,7 @@ fn perf(
     pulsar: &Pulsar,
     target: &Target<'_>,
     round: usize,
-    messages: u64,
+    options: &Options,
     measurements: &mut Vec<Measurement>,
 ) -> Result<()> {
     let topic = format!("persistent://public/default/beside-{round}");
@@ -226,11 +234,13 @@ fn perf(
     ] {
         target.put(&format!("/admin/v2/{path}"), body)?;
     }
+    let messages = options.messages;
     let messages_text = messages.to_string();
     let both = ["-c", "4", "-ioThreads", "2", "-m", &messages_text, &topic];
-    let produce = [
+    let mut produce = vec![
         "produce", "-r", "10000000", "-s", "1024", "-n", "4", "-o", "10000",
     ];
+    produce.extend(options.unbatched.then_some("-db"));
     let consume = [
         "consume", "-ss", "s", "-sp", "Earliest", "-st", "Shared", "-n", "4",
     ];
