@@ -59,12 +59,13 @@ fn responses_match_pulsar() {
 fn unenforced_policies_are_stored_with_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "/admin/v2/namespaces/public/default/antiAffinity";
-    let (status, warning, _) = call(&broker, "POST", path, "g");
+    let path = "/admin/v2/namespaces/public/default/replicatorDispatchRate";
+    let rate = r#"{"dispatchThrottlingRateInMsg":10}"#;
+    let (status, warning, _) = call(&broker, "POST", path, rate);
     assert_eq!(status, 204);
     let warning = warning.unwrap();
     assert!(
-        warning.contains("not enforced in this version: antiAffinityGroup"),
+        warning.contains("not enforced in this version: replicatorDispatchRate"),
         "{warning}"
     );
     let path = "/admin/v2/namespaces/public/default/dispatchRate";
