@@ -7,7 +7,8 @@ use hulse_test_servers::{CLUSTER_NAME, MetadataKind, Storage};
 use zookeeper_client::{Acls, CreateMode};
 
 pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
-    let storage = Storage::shared(kind).unwrap();
+    // A shared store may have been initialized by Hulse.
+    let storage = Storage::start(kind, 1).unwrap();
     let client = Client::connect(storage.metadata.url(), "", &Options::default());
     let (cluster, stat) = client
         .get(&format!("/admin/clusters/{CLUSTER_NAME}"))
