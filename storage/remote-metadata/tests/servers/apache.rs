@@ -41,8 +41,14 @@ pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
     };
     let before = next_id();
     let command = ["simpletest", "-e", "1", "-w", "1", "-a", "1", "-n", "1"];
-    let output = storage.metadata.bookkeeper_shell(&command).unwrap();
-    let (_, rest) = output.split_once("Ledger ID: ").expect(&output);
+    // The test is about the id, not about whether Apache's shell succeeds on a new cluster at once.
+    let attempts = (0..3).map(|_| storage.metadata.bookkeeper_shell(&command));
+    let output = attempts
+        .inspect(|attempt| println!("{attempt:?}"))
+        .flatten()
+        .find(|output| output.contains("Ledger ID: "))
+        .expect("the shell created a ledger");
+    let (_, rest) = output.split_once("Ledger ID: ").unwrap();
     let ledger: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
     let after = next_id();
     assert!(
