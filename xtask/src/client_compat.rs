@@ -77,6 +77,9 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
         "the broker shuts down cleanly after the client tests",
         || broker.stop(),
     );
+    if absent.is_empty() {
+        crate::client_lints::run(workspace, report);
+    }
     match absent.as_slice() {
         [] => report.step("docs/clients.md matches the test results", || {
             clients::page(workspace, &results, write)

@@ -7,6 +7,7 @@ mod authorization;
 mod broker;
 mod check;
 mod client_compat;
+mod client_lints;
 mod client_setup;
 mod client_test;
 mod clients;

@@ -1,0 +1,34 @@
+//! Lints the client scenarios that no other stage lints when it builds them.
+
+use crate::client_setup;
+use crate::report::Report;
+use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::workspace::Workspace;
+use anyhow::Result;
+use std::process::Command;
+
+/// Runs ruff, `javac -Xlint` and `go vet`. Needs the Python, Java and Go clients.
+pub fn run(workspace: &Workspace, report: &mut Report) {
+    let run = |command: &mut Command, directory: &str| -> Result<()> {
+        let directory = workspace.root.join("guests").join(directory);
+        run_checked(command.current_dir(directory), LONG_TIMEOUT).map(drop)
+    };
+    report.step("lints of the client scenarios", || {
+        let python = client_setup::python(workspace, "python-new")?;
+        let install = ["-m", "pip", "install", "--quiet", "ruff==0.14.*"];
+        run(Command::new(&python).args(install), "python")?;
+        let ruff = ["-m", "ruff", "check", "--no-cache", "security.py"];
+        run(Command::new(&python).args(ruff), "python")?;
+
+        let mut javac = Command::new("javac");
+        javac.args(["-Xlint:all", "-Werror", "-proc:none"]);
+        javac.args(["-cp", &client_setup::java(workspace)?, "-d"]);
+        javac.arg(workspace.scratch("java-lints")?);
+        javac.args(["Compaction.java", "CompactionLoad.java"]);
+        run(&mut javac, "java/src")?;
+
+        let mut go = Command::new("go");
+        go.envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]);
+        run(go.args(["vet", "-mod=readonly", "."]), "go")
+    });
+}
