@@ -1,0 +1,1 @@
+//! Re-replication of ledgers on BookKeeper's metadata.

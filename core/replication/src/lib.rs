@@ -1,0 +1,1 @@
+//! Geo-replication: replicators and snapshots of replicated subscriptions.

@@ -1,0 +1,1 @@
+//! A storage node that serves BookKeeper's protocol.

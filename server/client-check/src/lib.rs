@@ -1,0 +1,1 @@
+//! Tests a Pulsar client against unusual but legal broker behaviour.

@@ -1,0 +1,1 @@
+//! SQL queries on a live broker or a recording.

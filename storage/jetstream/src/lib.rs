@@ -1,0 +1,1 @@
+//! Topic logs and metadata in NATS JetStream.
