@@ -13,7 +13,10 @@ pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
     let (cluster, stat) = client
         .get(&format!("/admin/clusters/{CLUSTER_NAME}"))
         .unwrap();
-    assert!(cluster.starts_with(b"{\"serviceUrl\":"));
+    // JSON fields have no fixed order.
+    let cluster = String::from_utf8_lossy(&cluster);
+    let field = r#""serviceUrl":"http://127.0.0.1:1""#;
+    assert!(cluster.contains(field), "{cluster}");
     assert!(!stat.ephemeral);
     assert_eq!(client.get("/admin/clusters/global").unwrap().1.version, 0);
     let namespaces = client.children("/admin/policies/public");
