@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
-/// All checks.
+/// All checks except [`documentation`].
 pub fn all(workspace: &Workspace, report: &mut Report) {
     report.step("cargo fmt", || {
         run_cargo(workspace, &["fmt", "--all", "--check"], &[])
@@ -26,16 +26,6 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         ];
         run_cargo(workspace, &arguments, &[])
     });
-    report.step("cargo doc", || {
-        let arguments = [
-            "doc",
-            "--locked",
-            "--workspace",
-            "--no-deps",
-            "--document-private-items",
-        ];
-        run_cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
-    });
     lint_shell_scripts(workspace, report);
     report.step("cargo package --no-verify", || {
         package(workspace, &["--no-verify"])
@@ -48,6 +38,20 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         "docs/status.md and docs/configuration.md are up to date",
         || crate::status::check_up_to_date(workspace),
     );
+}
+
+/// Checks the rustdoc comments. It compiles the dependencies once more.
+pub fn documentation(workspace: &Workspace, report: &mut Report) {
+    report.step("cargo doc", || {
+        let arguments = [
+            "doc",
+            "--locked",
+            "--workspace",
+            "--no-deps",
+            "--document-private-items",
+        ];
+        run_cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
+    });
 }
 
 /// Runs `cargo package --workspace` with additional options.

@@ -190,7 +190,10 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
     let is_short_tier = matches!(arguments.task, Task::Test { long: false });
     let workspace = Workspace::find(arguments.test_build || is_short_tier)?;
     match arguments.task {
-        Task::Check => check::all(&workspace, report),
+        Task::Check => {
+            check::all(&workspace, report);
+            check::documentation(&workspace, report);
+        }
         Task::Test { long } => {
             let tier = if long { tests::LONG } else { tests::SHORT };
             tests::all(&workspace, &tier, report)?;

@@ -89,6 +89,7 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
         Err(error) => report.fail("dist", &format!("{error:#}")),
     }
     if tier.rebuilds {
+        check::documentation(workspace, report);
         report.step("cargo install --git", || {
             dist::verify::cargo_install(workspace)
         });
