@@ -21,6 +21,7 @@ mod connection_options;
 mod consume;
 mod http_client;
 mod lag;
+mod lens;
 mod message_format;
 mod printer;
 mod produce;
@@ -71,6 +72,9 @@ enum Command {
     Tokens(tokens::TokensCommand),
     /// Proxy clients to a broker and record a protocol transcript
     Record(RecordArguments),
+    /// Inspect a broker or a recording, and test clients
+    #[command(subcommand)]
+    Lens(lens::LensCommand),
     /// Benchmark a broker against the raw disk and network, or compare two results
     Bench {
         #[command(flatten)]
@@ -293,6 +297,7 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Lag(arguments)) => lag::run(&arguments),
         Some(Command::Tokens(command)) => tokens::run(&command),
         Some(Command::Record(arguments)) => record::run(&arguments),
+        Some(Command::Lens(command)) => lens::run(&command),
         Some(Command::Completions { shell }) => print_completions(shell),
         Some(Command::Bench {
             arguments,

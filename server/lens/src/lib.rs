@@ -4,12 +4,17 @@
 //! credentials redacted. A frame is modified only if it would make the client bypass the proxy.
 //!
 //! Start with [`record`], then `relay`, `address_rewrite` and `redirect`.
+//!
+//! [`recording`] reads a transcript back, and [`analysis`] checks it against the protocol's rules.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
 )]
 
+pub mod analysis;
+pub mod describe;
 pub mod record;
+pub mod recording;
 
 mod address_rewrite;
 mod frames;

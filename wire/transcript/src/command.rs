@@ -196,23 +196,26 @@ fn quote(text: &mut String, string: &str) {
 
 /// Appends two hex digits per byte.
 pub fn push_hex(text: &mut String, bytes: &[u8]) {
-    for byte in bytes {
-        push(text, format_args!("{byte:02x}"));
-    }
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+    let pairs: Vec<[u8; 2]> = bytes
+        .iter()
+        .map(|byte| [digit(byte >> 4), digit(byte & 15)])
+        .collect();
+    text.push_str(std::str::from_utf8(pairs.as_flattened()).unwrap_or_default());
 }
 
 /// Decodes the output of [`push_hex`]. Returns `None` for invalid hex.
 #[must_use]
 pub fn from_hex(digits: &str) -> Option<Bytes> {
-    let digits: Vec<u32> = digits
-        .chars()
-        .map(|digit| digit.to_digit(16))
-        .collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks::<2>();
-    rest.is_empty().then(|| {
+    let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
+    // No early exit, so that the compiler vectorizes both loops.
+    let invalid = digits.bytes().filter(|digit| !digit.is_ascii_hexdigit());
+    (rest.is_empty() && invalid.count() == 0).then(|| {
+        // Bit 6 is set in letters and clear in digits.
+        let value = |digit: u8| (digit & 15) + 9 * (digit >> 6);
         let bytes = pairs
             .iter()
-            .filter_map(|[high, low]| u8::try_from(high * 16 + low).ok());
+            .map(|[high, low]| value(*high) << 4 | value(*low));
         bytes.collect()
     })
 }

@@ -20,7 +20,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// One end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Endpoint {
     /// The side that opened the connection.
     Client,
@@ -53,14 +53,18 @@ pub struct Line {
 }
 
 impl Endpoint {
-    fn abbreviation(self) -> char {
+    /// `C` or `B`.
+    #[must_use]
+    pub fn abbreviation(self) -> char {
         match self {
             Endpoint::Client => 'C',
             Endpoint::Broker => 'B',
         }
     }
 
-    fn name(self) -> &'static str {
+    /// `client` or `broker`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Endpoint::Client => "client",
             Endpoint::Broker => "broker",
