@@ -9,6 +9,7 @@
 mod cache;
 mod counters;
 mod deletion;
+mod download;
 mod errors;
 mod format;
 mod ledger_reader;

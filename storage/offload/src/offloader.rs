@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::{AbortHandle, JoinError};
+use tokio::task::AbortHandle;
 
 /// Checksums, signatures and TLS run on these threads, away from the broker's connections.
 const THREADS: usize = 2;
@@ -231,9 +231,7 @@ fn reply_when_done(
 }
 
 /// A request gets its reply even if its task was cancelled or panicked.
-pub(crate) fn joined<T>(
-    task: Result<Result<T, OffloadError>, JoinError>,
-) -> Result<T, OffloadError> {
+pub(crate) fn joined<T, E>(task: Result<Result<T, OffloadError>, E>) -> Result<T, OffloadError> {
     let interrupted = || OffloadError::Unavailable("the request was interrupted".to_owned());
     task.unwrap_or_else(|_| Err(interrupted()))
 }

@@ -3,17 +3,17 @@
 
 use crate::cache::{Cache, Download, Key};
 use crate::counters::add;
-use crate::errors;
 use crate::format::{Block, Index};
 use crate::offloader::{Shared, lock};
 use crate::upload;
+use crate::{download, errors};
 use bytes::Bytes;
-use futures_util::TryStreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::try_join_all;
 use hulse_ledger_store::Entry;
 use hulse_managed_ledger::offload::{LedgerObjects, OffloadError};
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
+use std::ops::Range;
 use std::sync::Arc;
 
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
@@ -23,10 +23,8 @@ const BLOCK_WEIGHT_MIN: u64 = 64 * 1024;
 
 const CACHED_INDEXES: u64 = 256;
 
-/// The index of a ledger of more than 2 TB.
-const INDEX_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
-const READ_AHEAD_BLOCKS_MAX: usize = 8;
+/// Half of them are downloaded with one request.
+const READ_AHEAD_BLOCKS_MAX: usize = 16;
 
 const VERIFIED_BLOCKS_IN_FLIGHT: usize = 4;
 
@@ -96,7 +94,7 @@ pub(crate) async fn read(
 /// Checks the objects in the store, not the cache. `Damaged` gets them deleted, so it is returned
 /// only if the local copy can replace them.
 pub(crate) async fn verify(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     objects: &LedgerObjects,
     entries: i64,
 ) -> Result<(), OffloadError> {
@@ -115,25 +113,21 @@ pub(crate) async fn verify(
 }
 
 async fn check_objects(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     objects: &LedgerObjects,
     entries: i64,
 ) -> Result<(), OffloadError> {
-    let index = download_index(shared, objects).await?;
+    let index = Arc::new(download::index(shared, objects).await?);
     let (store, key) = (shared.stores.get(objects)?, objects.data_key());
     let data = store.objects.head(&Path::from(&*key)).await;
     let data = data.map_err(|error| errors::convert(&key, &error))?;
     if (index.entries, index.data_bytes) != (entries, data.size) {
         return Err(OffloadError::Damaged(format!("{key} has the wrong size")));
     }
-    let mut downloads = FuturesUnordered::new();
-    for number in 0..index.block_count() {
-        downloads.push(download_block(shared, objects, &index, number));
-        if downloads.len() == VERIFIED_BLOCKS_IN_FLIGHT {
-            downloads.try_next().await?;
-        }
+    for first in (0..index.block_count()).step_by(VERIFIED_BLOCKS_IN_FLIGHT) {
+        let numbers = first..index.block_count().min(first + VERIFIED_BLOCKS_IN_FLIGHT);
+        try_join_all(download::blocks(shared, objects, &index, numbers)).await?;
     }
-    while downloads.try_next().await?.is_some() {}
     Ok(())
 }
 
@@ -146,7 +140,7 @@ fn cached_index(shared: &Arc<Shared>, objects: &LedgerObjects) -> Option<Downloa
     if !caches.indexes.contains(&key) {
         let (shared, objects) = (Arc::clone(shared), objects.clone());
         caches.indexes.start(key, 1, async move {
-            let index = download_index(&shared, &objects).await;
+            let index = download::index(&shared, &objects).await;
             index.inspect_err(|_| lock(&shared.caches).indexes.remove(&key))
         });
     }
@@ -161,69 +155,42 @@ fn cached_block(
     number: usize,
     is_range: bool,
 ) -> Option<Download<Block>> {
-    let start = |caches: &mut Caches, number| {
-        let key = key_of(objects, number);
-        let Some(range) = (index.range_of(number)).filter(|_| !caches.blocks.contains(&key)) else {
-            return;
-        };
-        let weight = range.end.saturating_sub(range.start).max(BLOCK_WEIGHT_MIN);
-        let (shared, objects, index) = (Arc::clone(shared), objects.clone(), Arc::clone(index));
-        let download = async move {
-            let block = download_block(&shared, &objects, &index, number).await;
-            if let Ok(block) = &block {
-                add(&shared.counters.read_bytes, block.bytes.len() as u64);
+    let start = |caches: &mut Caches, numbers: Range<usize>| {
+        let downloads = download::blocks(shared, objects, index, numbers.clone());
+        for (number, download) in numbers.zip(downloads) {
+            let (key, shared) = (key_of(objects, number), Arc::clone(shared));
+            let range = index.range_of(number).unwrap_or_default();
+            let weight = range.end.saturating_sub(range.start).max(BLOCK_WEIGHT_MIN);
+            let download = async move {
+                let block = download.await;
+                if let Ok(block) = &block {
+                    add(&shared.counters.read_bytes, block.bytes.len() as u64);
+                }
+                block.inspect_err(|_| lock(&shared.caches).blocks.remove(&key))
+            };
+            if caches.blocks.start(key, weight, download) {
+                caches.read_ahead = caches.read_ahead.div_ceil(2);
             }
-            block.inspect_err(|_| lock(&shared.caches).blocks.remove(&key))
-        };
-        if caches.blocks.start(key, weight, download) {
-            caches.read_ahead = caches.read_ahead.div_ceil(2);
         }
     };
     let (key, mut caches) = (key_of(objects, number), lock(&shared.caches));
     let was_cached = caches.blocks.contains(&key);
     let previous = number.checked_sub(1).map(|before| key_of(objects, before));
     let is_sequential = previous.map_or(is_range, |key| caches.blocks.contains(&key));
-    start(&mut caches, number);
+    if !was_cached {
+        start(&mut caches, number..number + 1);
+    }
     let (download, is_first_use) = caches.blocks.get(&key)?;
     if is_sequential && is_first_use {
         caches.read_ahead = READ_AHEAD_BLOCKS_MAX.min(caches.read_ahead + usize::from(was_cached));
-        for ahead in 1..=caches.read_ahead {
-            start(&mut caches, number + ahead);
+        let is_missing = |number: &usize| {
+            *number < index.block_count() && !caches.blocks.contains(&key_of(objects, *number))
+        };
+        let length = caches.read_ahead.div_ceil(2);
+        if let Some(first) = (number + 1..=number + length).find(is_missing) {
+            let end = first + (first..first + length).take_while(is_missing).count();
+            start(&mut caches, first..end);
         }
     }
     Some(download)
-}
-
-async fn download_index(shared: &Shared, objects: &LedgerObjects) -> Result<Index, OffloadError> {
-    let (store, key) = (shared.stores.get(objects)?, objects.index_key());
-    let _permit = store.downloads.acquire().await;
-    let download = async {
-        let response = store.objects.get(&Path::from(&*key)).await?;
-        match response.meta.size <= INDEX_BYTES_MAX {
-            true => response.bytes().await,
-            false => Ok(Bytes::new()),
-        }
-    };
-    let bytes = shared.counters.index_reads.measure(download).await;
-    let bytes = bytes.map_err(|error| errors::convert(&key, &error))?;
-    Index::decode(&bytes).ok_or_else(|| OffloadError::Damaged(format!("{key} is damaged")))
-}
-
-async fn download_block(
-    shared: &Shared,
-    objects: &LedgerObjects,
-    index: &Index,
-    number: usize,
-) -> Result<Block, OffloadError> {
-    let (store, key) = (shared.stores.get(objects)?, objects.data_key());
-    let range = index.range_of(number).unwrap_or_default();
-    let (offset, path) = (range.start, Path::from(&*key));
-    let _permit = store.downloads.acquire().await;
-    let download = store.objects.get_range(&path, range);
-    let bytes = shared.counters.data_reads.measure(download).await;
-    let bytes = bytes.map_err(|error| errors::convert(&key, &error))?;
-    Block::decode(index, number, bytes).ok_or_else(|| {
-        let text = format!("the block at offset {offset} of {key} does not match its checksum");
-        OffloadError::Damaged(text)
-    })
 }
