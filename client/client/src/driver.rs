@@ -223,6 +223,11 @@ impl Driver {
         }
         self.state.handle_deadlines();
         is_busy |= self.apply_effects();
+        for (id, memory) in self.state.producers.take_expired() {
+            if let Some(link) = self.links.get_mut(&id) {
+                link.hold_until_written(memory);
+            }
+        }
         let links = self.links.iter_mut();
         let failed = links.filter_map(|(id, link)| Some((*id, link.write(cx).err()?)));
         for (id, error) in failed.collect::<Vec<_>>() {

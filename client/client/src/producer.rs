@@ -10,7 +10,7 @@ mod supervisor;
 pub use options::{AccessMode, Batching, Compression, KeyHash, ProducerBuilder};
 pub use receipt::Receipt;
 
-pub(crate) use receipt::PendingSend;
+pub(crate) use receipt::{PendingSend, Reservation};
 
 use crate::driver::Reply;
 use crate::schema::{Raw, Schema};

@@ -31,6 +31,29 @@ fn unconfirmed_batches_are_resent_in_order_and_deduplicated() {
 }
 
 #[test]
+fn timed_out_sends_count_as_pending_while_the_broker_does_not_read() {
+    run(async |it| {
+        let relay = Relay::start(it).await;
+        let client = relay.client().connect().await.unwrap();
+        let producer = client.producer(it.topic("t")).max_pending_bytes(5_000_000);
+        let producer = producer.send_timeout(Some(SOON)).create().await.unwrap();
+        relay.is_stalled.store(true, SeqCst);
+        let enqueue = || producer.message(vec![0; 4_000_000]).enqueue();
+        // The kernel's socket buffers take the first ones.
+        let mut timed_out = 0;
+        while let Ok(receipt) = tokio::time::timeout(10 * SOON, enqueue()).await {
+            let error = receipt.unwrap().await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Timeout);
+            timed_out += 1;
+            assert!(timed_out < 30, "the client buffers without a limit");
+        }
+        relay.is_stalled.store(false, SeqCst);
+        relay.cut();
+        enqueue().await.unwrap();
+    });
+}
+
+#[test]
 fn sending_waits_for_memory_and_times_out() {
     run(async |it| {
         let relay = Relay::start(it).await;

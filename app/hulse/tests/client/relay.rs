@@ -20,6 +20,8 @@ pub struct Relay {
     pub is_muted: AtomicBool,
     /// Whether to close new connections at once.
     pub is_down: AtomicBool,
+    /// Whether to stop reading what the client sends, until the next cut.
+    pub is_stalled: AtomicBool,
     cuts: Notify,
 }
 
@@ -77,9 +79,19 @@ impl Relay {
             }
             Some(())
         };
+        let upstream = async {
+            let mut buffer = vec![0; 64 * 1024];
+            while let Ok(count @ 1..) = from_client.read(&mut buffer).await {
+                if self.is_stalled.load(SeqCst) {
+                    std::future::pending::<()>().await;
+                }
+                to_broker.write_all(&buffer[..count]).await.ok()?;
+            }
+            Some(())
+        };
         tokio::select! {
             () = cut => {}
-            _ = tokio::io::copy(&mut from_client, &mut to_broker) => {}
+            _ = upstream => {}
             _ = downstream => {}
         }
     }

@@ -231,13 +231,14 @@ impl Pool {
         member.client.producers.get(&id)
     }
 
-    /// See [`Producer::abandon_sends`].
-    pub fn abandon_sends(&mut self, id: ProducerId) {
+    /// See [`Producer::abandon_sends`]. Returns the connection that the sends went to.
+    pub fn abandon_sends(&mut self, id: ProducerId) -> ConnectionId {
         let home = self.home(Handle::Producer(id));
         let member = self.members.get_mut(&home);
         if let Some(producer) = member.and_then(|it| it.client.producers.get_mut(&id)) {
             producer.abandon_sends();
         }
+        home
     }
 
     /// A consumer that has not finished.

@@ -2,6 +2,7 @@
 
 use super::Settings;
 use super::outbound::Outbound;
+use crate::producer::Reservation;
 use crate::service_url::host;
 use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
@@ -158,6 +159,10 @@ impl Link {
 
     pub fn send(&mut self, frame: ClientFrame) {
         self.outbound.push(frame);
+    }
+
+    pub fn hold_until_written(&mut self, memory: Reservation) {
+        self.outbound.hold_until_written(memory);
     }
 
     /// Writes as much as the socket takes.

@@ -1,5 +1,6 @@
 //! The bytes waiting to be written to a socket.
 
+use crate::producer::Reservation;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use hulse_client_core::ClientFrame;
 use hulse_pulsar_wire::frame::{encode_command, encode_payload_header};
@@ -22,6 +23,9 @@ pub(super) struct Outbound {
     /// Follows `parts`.
     tail: BytesMut,
     needs_flush: bool,
+    /// The memory of sends that timed out, each with the number of bytes to write before it is free.
+    held: VecDeque<(u64, Reservation)>,
+    written: u64,
 }
 
 impl Outbound {
@@ -36,6 +40,15 @@ impl Outbound {
         } else {
             self.parts.push_back(self.tail.split().freeze());
             self.parts.push_back(entry);
+        }
+    }
+
+    /// Keeps `memory` until all frames so far are written. Otherwise a broker that stops reading
+    /// would let timed-out sends pile up here.
+    pub fn hold_until_written(&mut self, memory: Reservation) {
+        let queued = self.parts.iter().map(Bytes::len).sum::<usize>() + self.tail.len();
+        if queued > 0 {
+            self.held.push_back((self.written + queued as u64, memory));
         }
     }
 
@@ -66,6 +79,10 @@ impl Outbound {
     }
 
     fn advance(&mut self, mut written: usize) {
+        self.written += written as u64;
+        while (self.held.front()).is_some_and(|(end, _)| *end <= self.written) {
+            self.held.pop_front();
+        }
         while let Some(part) = self.parts.front_mut() {
             if written < part.len() {
                 return part.advance(written);

@@ -1,10 +1,10 @@
 //! The driver's side of each partition's producer: receipts and send timeouts.
 
 use super::{Reply, State};
-use crate::producer::{PendingSend, Registration};
+use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
-use hulse_client_core::{ClientRequest, CreateProducer, EncodedEntry};
+use hulse_client_core::{ClientRequest, ConnectionId, CreateProducer, EncodedEntry};
 use hulse_model::{Instant, Position, ProducerId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -25,6 +25,8 @@ pub(super) struct Producers {
     slots: BTreeMap<ProducerId, Slot>,
     /// No send expires before this.
     next_deadline: Option<Instant>,
+    /// The memory of expired sends, whose frames may still wait for that connection's socket.
+    expired: Vec<(ConnectionId, Reservation)>,
 }
 
 struct Slot {
@@ -158,8 +160,10 @@ impl State {
             }
             let (topic, timeout) = (&slot.topic, slot.send_timeout.unwrap_or_default());
             let text = format!("the broker did not confirm a message to {topic} in {timeout:?}");
+            let connection = self.pool.abandon_sends(*id);
+            let memory = slot.pending.iter_mut().map(|it| it.send.take_memory());
+            (self.producers.expired).extend(memory.map(|memory| (connection, memory)));
             slot.fail_sends(&Error::new(ErrorKind::Timeout, text));
-            self.pool.abandon_sends(*id);
         }
         self.producers.next_deadline = next;
     }
@@ -168,6 +172,10 @@ impl State {
 impl Producers {
     pub fn next_deadline(&self) -> Option<Instant> {
         self.next_deadline
+    }
+
+    pub fn take_expired(&mut self) -> Vec<(ConnectionId, Reservation)> {
+        std::mem::take(&mut self.expired)
     }
 
     pub fn complete(&mut self, id: ProducerId, token: u64, result: Result<Position>) {

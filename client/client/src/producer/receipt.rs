@@ -123,6 +123,26 @@ impl PendingSend {
     pub fn complete(mut self, result: Result<Position>) {
         self.result = Some(result);
     }
+
+    /// Takes over its share of the pending memory, which then outlives the send.
+    pub fn take_memory(&mut self) -> Reservation {
+        Reservation {
+            pending: self.pending.clone(),
+            bytes: std::mem::take(&mut self.bytes),
+        }
+    }
+}
+
+/// A share of `max_pending_bytes`, returned when it is dropped.
+pub(crate) struct Reservation {
+    pending: Arc<Pending>,
+    bytes: usize,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.pending.memory.add_permits(self.bytes);
+    }
 }
 
 impl Drop for PendingSend {
