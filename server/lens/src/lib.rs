@@ -3,7 +3,8 @@
 //! Frames are forwarded immediately and in order, and written to a protocol transcript with
 //! credentials redacted. A frame is modified only if it would make the client bypass the proxy.
 //!
-//! Start with [`record`], then `relay`, `address_rewrite` and `redirect`.
+//! Start with [`record`], then `relay`, `address_rewrite` and `redirect`. [`faults`] adds the
+//! rules of `hulse lens proxy`.
 //!
 //! [`recording`] reads a transcript back, and [`analysis`] checks it against the protocol's rules.
 #![cfg_attr(
@@ -13,14 +14,15 @@
 
 pub mod analysis;
 pub mod describe;
+pub mod faults;
+pub mod frames;
 pub mod record;
 pub mod recording;
+pub mod secrets;
 
 mod address_rewrite;
-mod frames;
 mod redirect;
 mod relay;
-mod secrets;
 mod upstream;
 mod writer;
 

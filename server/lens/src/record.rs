@@ -1,9 +1,10 @@
 //! The recorder: accepts connections, relays them and writes the transcript until stopped.
 
 use crate::address_rewrite::{AddressRewriter, host_and_port};
+use crate::faults::Faults;
 use crate::relay::{self, Shared};
 use crate::upstream::Upstream;
-use crate::writer;
+use crate::writer::{self, LineSender};
 use hulse_credentials::Credentials;
 use hulse_tls::Connector;
 use std::io::{self, Write};
@@ -65,6 +66,7 @@ pub struct Recorder {
     address: SocketAddr,
     target: String,
     upstream: Upstream,
+    faults: Arc<Faults>,
 }
 
 impl Recorder {
@@ -91,7 +93,15 @@ impl Recorder {
                     .then(|| settings.tls.clone()),
                 credentials: settings.credentials.clone(),
             },
+            faults: Arc::default(),
         })
+    }
+
+    /// Applies these rules to the relayed frames. A transcript then shows what the client sent and
+    /// received.
+    #[must_use]
+    pub fn with_faults(self, faults: Arc<Faults>) -> Recorder {
+        Recorder { faults, ..self }
     }
 
     /// The service URL for clients.
@@ -110,34 +120,8 @@ impl Recorder {
         transcript: Box<dyn Write + Send>,
         stop: impl Future<Output = ()>,
     ) -> Result<RecordSummary, RecordError> {
-        let shared = Arc::new(Shared {
-            rewriter: AddressRewriter::new(self.url(), self.target.clone()),
-            target: self.target,
-            upstream: self.upstream,
-        });
         let (sender, writer_thread) = writer::start(transcript);
-        let mut connections = JoinSet::new();
-        let mut number = 0;
-        tokio::pin!(stop);
-        loop {
-            tokio::select! {
-                () = &mut stop => break,
-                // The writer's error is returned below.
-                () = sender.closed() => break,
-                _ = connections.join_next(), if !connections.is_empty() => {}
-                accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => {
-                    let Ok((client, _)) = accepted else {
-                        // Probably out of file descriptors. Wait for a connection to close.
-                        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-                        continue;
-                    };
-                    number += 1;
-                    connections.spawn(relay::run(client, number, Arc::clone(&shared), sender.clone()));
-                }
-            }
-        }
-        connections.shutdown().await;
-        drop(sender);
+        self.serve(sender, stop).await;
         let joined = tokio::task::spawn_blocking(move || writer_thread.join()).await;
         let Ok(Ok(outcome)) = joined else {
             return Err(io::Error::other("the writer thread stopped").into());
@@ -147,6 +131,41 @@ impl Recorder {
             lines: written.lines,
             connections: written.connections,
         })
+    }
+
+    /// Relays without recording until `stop` completes, then closes all connections.
+    pub async fn relay(self, stop: impl Future<Output = ()>) {
+        self.serve(LineSender::disabled(), stop).await;
+    }
+
+    async fn serve(self, sender: LineSender, stop: impl Future<Output = ()>) {
+        let shared = Arc::new(Shared {
+            rewriter: AddressRewriter::new(self.url(), self.target.clone()),
+            target: self.target,
+            upstream: self.upstream,
+            faults: self.faults,
+        });
+        let mut connections = JoinSet::new();
+        let mut number = 0_u32;
+        tokio::pin!(stop);
+        loop {
+            tokio::select! {
+                () = &mut stop => break,
+                // The caller reports the writer's error.
+                () = sender.closed() => break,
+                _ = connections.join_next(), if !connections.is_empty() => {}
+                accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => {
+                    let Ok((client, _)) = accepted else {
+                        // Probably out of file descriptors. Wait for a connection to close.
+                        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+                        continue;
+                    };
+                    number = number.wrapping_add(1);
+                    connections.spawn(relay::run(client, number, Arc::clone(&shared), sender.clone()));
+                }
+            }
+        }
+        connections.shutdown().await;
     }
 }
 

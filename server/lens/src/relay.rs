@@ -1,24 +1,28 @@
-//! Relays and records one connection.
+//! Relays and records one connection, and applies the fault rules to its frames.
 
 use crate::address_rewrite::AddressRewriter;
-use crate::frames::{Chunk, FrameReader};
+use crate::faults::{self, Action, Faults, Injector};
+use crate::frames::{Chunk, FrameReader, Selection};
 use crate::redirect::Lookups;
 use crate::secrets;
 use crate::upstream::Upstream;
 use crate::writer::LineSender;
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{Frame, encode_command, encode_payload_header};
-use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
 use hulse_transcript::{Endpoint, LineEvent};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, sleep_until, timeout};
 
 /// Timeout for the client's first frame.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Frames that arrive together are written together, up to this size.
+const WRITE_BYTES: usize = 64 * 1024;
 
 /// State shared by all connections.
 pub struct Shared {
@@ -26,6 +30,7 @@ pub struct Shared {
     pub target: String,
     pub rewriter: AddressRewriter,
     pub upstream: Upstream,
+    pub faults: Arc<Faults>,
 }
 
 /// Relays an accepted connection until either side closes it.
@@ -50,7 +55,7 @@ async fn relay_connection(
     sender: &LineSender,
 ) -> io::Result<Endpoint> {
     client.set_nodelay(true)?;
-    let (from_client, to_client) = client.into_split();
+    let (from_client, mut to_client) = client.into_split();
     let mut from_client = FrameReader::new(from_client);
     let first = timeout(FIRST_FRAME_TIMEOUT, from_client.next()).await;
     let Some(mut first) = first.map_err(|_| {
@@ -63,18 +68,31 @@ async fn relay_connection(
         return Ok(Endpoint::Client);
     };
     let (target, client_version) = route_first_frame(&mut first, shared)?;
+    let injector = Injector::new(&shared.faults);
+    let action = injector.select(Endpoint::Client, &first);
+    if let Some(refusal) = faults::refusal_of(action, &first) {
+        record_chunk(connection, Endpoint::Client, &first, sender).await;
+        record_chunk(connection, Endpoint::Broker, &refusal, sender).await;
+        send(&mut to_client, &into_bytes(refusal)).await?;
+        return Ok(Endpoint::Broker);
+    }
+    if let Some(Action::Delay(time)) = action {
+        sleep(time).await;
+    }
     let broker = shared.upstream.connect(&target).await?;
     let (from_broker, mut to_broker) = tokio::io::split(broker);
     record_chunk(connection, Endpoint::Client, &first, sender).await;
     shared.upstream.authenticate(&mut first).await?;
-    let first = into_bytes(first);
-    send(&mut to_broker, &first).await?;
+    send(&mut to_broker, &faults::apply(action, &first)).await?;
+    if let Some(Action::Cut(_)) = action {
+        return Ok(Endpoint::Broker);
+    }
     let interceptor = Interceptor {
         rewriter: &shared.rewriter,
         client_version,
-        lookups: Lookups::new(first).through(shared.upstream.clone()),
+        lookups: Lookups::new(into_bytes(first)).through(shared.upstream.clone()),
+        injector,
     };
-    let mut to_client = to_client;
     let up = forward(
         &mut from_client,
         &mut to_broker,
@@ -121,9 +139,20 @@ pub(crate) struct Interceptor<'a> {
     rewriter: &'a AddressRewriter,
     client_version: String,
     lookups: Lookups,
+    injector: Injector<'a>,
 }
 
 impl Interceptor<'_> {
+    /// The commands that `intercept` and the fault rules need decoded.
+    fn selection(&self) -> Selection {
+        Selection::of(|kind| {
+            matches!(
+                kind,
+                Type::Lookup | Type::LookupResponse | Type::CloseProducer | Type::CloseConsumer
+            ) || self.injector.inspects(kind)
+        })
+    }
+
     async fn intercept(&self, speaker: Endpoint, connection: u32, chunk: &mut Chunk) {
         let Chunk::Frame(frame, bytes) = chunk else {
             return;
@@ -183,25 +212,76 @@ pub(crate) async fn forward(
     connection: u32,
     sender: &LineSender,
 ) -> Endpoint {
-    loop {
-        let mut chunk = match from.next().await {
-            Ok(Some(chunk)) => chunk,
-            Ok(None) => return speaker,
-            Err(error) => return log_broken(speaker, connection, &error),
-        };
-        // Record the original frame, before any rewrite.
-        record_chunk(connection, speaker, &chunk, sender).await;
-        if let Some(interceptor) = interceptor {
-            interceptor.intercept(speaker, connection, &mut chunk).await;
-        }
-        if let Err(error) = send(to, &into_bytes(chunk)).await {
-            let receiver = match speaker {
-                Endpoint::Client => Endpoint::Broker,
-                Endpoint::Broker => Endpoint::Client,
+    let selection = match interceptor {
+        Some(interceptor) if !sender.is_enabled() => interceptor.selection(),
+        _ => Selection::ALL,
+    };
+    let injector = interceptor.map(|interceptor| &interceptor.injector);
+    let refusals = injector.filter(|_| speaker == Endpoint::Broker);
+    let mut to = BufWriter::with_capacity(WRITE_BYTES, to);
+    let forwarding = async {
+        loop {
+            if !from.has_frame() {
+                to.flush().await?;
+            }
+            let next = match refusals {
+                None => from.next_of(selection).await,
+                Some(refusals) => tokio::select! {
+                    next = from.next_of(selection) => next,
+                    refusal = refusals.next_refusal() => {
+                        record_chunk(connection, speaker, &refusal, sender).await;
+                        to.write_all(&into_bytes(refusal)).await?;
+                        continue;
+                    }
+                },
             };
-            return log_broken(receiver, connection, &error);
+            let mut chunk = match next {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => return Ok(speaker),
+                Err(error) => return Ok(log_broken(speaker, connection, &error)),
+            };
+            let action = injector.and_then(|injector| injector.select(speaker, &chunk));
+            // Record the original frame, before any rewrite.
+            if speaker == Endpoint::Client {
+                record_chunk(connection, speaker, &chunk, sender).await;
+            }
+            if let Some(Action::Delay(time)) = action {
+                to.flush().await?;
+                sleep_until(from.read_at() + time).await;
+            }
+            if speaker == Endpoint::Broker {
+                record_received(connection, action, &chunk, sender).await;
+            }
+            if let (Some(injector), Some(refusal)) = (injector, faults::refusal_of(action, &chunk))
+            {
+                injector.refuse(refusal).await;
+                continue;
+            }
+            if let Some(interceptor) = interceptor {
+                if is_lookup_response(&chunk) {
+                    // Following a redirect must not hold back earlier frames.
+                    to.flush().await?;
+                }
+                interceptor.intercept(speaker, connection, &mut chunk).await;
+            }
+            to.write_all(&faults::apply(action, &chunk)).await?;
+            if let Some(Action::Cut(_)) = action {
+                to.flush().await?;
+                return Ok(Endpoint::Broker);
+            }
         }
-    }
+    };
+    forwarding.await.unwrap_or_else(|error: io::Error| {
+        let receiver = match speaker {
+            Endpoint::Client => Endpoint::Broker,
+            Endpoint::Broker => Endpoint::Client,
+        };
+        log_broken(receiver, connection, &error)
+    })
+}
+
+fn is_lookup_response(chunk: &Chunk) -> bool {
+    matches!(chunk, Chunk::Frame(frame, _) if matches!(frame.command.cmd, Some(Cmd::LookupTopicResponse(_))))
 }
 
 fn log_broken(closed_by: Endpoint, connection: u32, error: &io::Error) -> Endpoint {
@@ -209,7 +289,31 @@ fn log_broken(closed_by: Endpoint, connection: u32, error: &io::Error) -> Endpoi
     closed_by
 }
 
+/// Records what the client receives of a chunk from the broker, but with the original addresses.
+async fn record_received(
+    connection: u32,
+    action: Option<Action>,
+    chunk: &Chunk,
+    sender: &LineSender,
+) {
+    let (Chunk::Frame(frame, _), Some(Action::Corrupt | Action::Cut(_) | Action::Drop), true) =
+        (chunk, action, sender.is_enabled())
+    else {
+        return record_chunk(connection, Endpoint::Broker, chunk, sender).await;
+    };
+    let mut frame = frame.clone();
+    secrets::redact(&mut frame.command);
+    let bytes = encode_frame(&frame);
+    let received = faults::apply(action, &Chunk::Frame(frame, bytes));
+    if let Ok(Some(chunk)) = FrameReader::new(&*received).next().await {
+        record_chunk(connection, Endpoint::Broker, &chunk, sender).await;
+    }
+}
+
 async fn record_chunk(connection: u32, speaker: Endpoint, chunk: &Chunk, sender: &LineSender) {
+    if !sender.is_enabled() {
+        return;
+    }
     let event = match chunk {
         Chunk::Bytes(bytes) => LineEvent::Bytes(speaker, secrets::redact_undecoded(speaker, bytes)),
         Chunk::Frame(frame, _) => {

@@ -20,7 +20,8 @@ const LINE_OVERHEAD_BYTES: usize = 1024;
 #[derive(Clone)]
 pub struct LineSender {
     started: Instant,
-    lines: mpsc::Sender<(Line, u32)>,
+    /// `None` if nothing is recorded.
+    lines: Option<mpsc::Sender<(Line, u32)>>,
     budget: Arc<Semaphore>,
 }
 
@@ -34,9 +35,25 @@ pub struct WriteStats {
 }
 
 impl LineSender {
+    /// A sender that discards all lines.
+    pub fn disabled() -> LineSender {
+        LineSender {
+            started: Instant::now(),
+            lines: None,
+            budget: Arc::new(Semaphore::new(0)),
+        }
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.lines.is_some()
+    }
+
     /// Queues a line, waiting for capacity. If the writer has stopped, the line is dropped and the
     /// connection continues.
     pub async fn record(&self, connection: u32, event: LineEvent) {
+        let Some(lines) = &self.lines else {
+            return;
+        };
         let at_millis = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let weight = weight_of(&event);
         if let Ok(budget) = self.budget.acquire_many(weight).await {
@@ -47,12 +64,15 @@ impl LineSender {
             connection,
             event,
         };
-        let _ = self.lines.send((line, weight)).await;
+        let _ = lines.send((line, weight)).await;
     }
 
     /// Completes when the writer has stopped.
     pub async fn closed(&self) {
-        self.lines.closed().await;
+        match &self.lines {
+            Some(lines) => lines.closed().await,
+            None => std::future::pending().await,
+        }
     }
 }
 
@@ -82,7 +102,7 @@ pub fn start(
     let budget = BudgetGuard(Arc::new(Semaphore::new(QUEUED_BYTES_MAX)));
     let line_sender = LineSender {
         started: Instant::now(),
-        lines: sender,
+        lines: Some(sender),
         budget: Arc::clone(&budget.0),
     };
     let writer_thread = std::thread::spawn(move || {
