@@ -1,0 +1,88 @@
+//! The time that counts towards a timeout: the program's CPU time, and the time in which it has
+//! nothing to run. Waiting for a core or a disk does not count, so load does not cause timeouts.
+//!
+//! Without Linux's `/proc` all time counts.
+
+use std::path::Path;
+use std::time::Duration;
+
+/// The unit of CPU times in `/proc`.
+const CPU_TICK: Duration = Duration::from_millis(10);
+
+/// The threads of a process and its descendants at one moment.
+#[derive(Clone, Copy, Default)]
+pub struct Sample {
+    /// Whether a thread is running, or waits for a core or a disk.
+    is_busy: bool,
+    cpu_ticks: u64,
+}
+
+impl Sample {
+    pub fn take(proc: &Path, pid: u32) -> Sample {
+        let mut sample = Sample::default();
+        let mut processes = vec![pid.to_string()];
+        while let Some(process) = processes.pop() {
+            let threads = std::fs::read_dir(proc.join(process).join("task"));
+            for thread in threads.into_iter().flatten().flatten() {
+                let read =
+                    |name| std::fs::read_to_string(thread.path().join(name)).unwrap_or_default();
+                sample.add(&read("stat"));
+                processes.extend(read("children").split_whitespace().map(str::to_owned));
+            }
+        }
+        sample
+    }
+
+    fn add(&mut self, stat: &str) {
+        // The thread's name is in parentheses and may contain any character.
+        let mut fields = stat
+            .rsplit(')')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace();
+        self.is_busy |= matches!(fields.next(), Some("R" | "D"));
+        let times = fields
+            .skip(10)
+            .take(2)
+            .filter_map(|it| it.parse::<u64>().ok());
+        self.cpu_ticks += times.sum::<u64>();
+    }
+
+    /// How much of the `interval` that ends with this sample counts.
+    pub fn time_since(self, earlier: Sample, interval: Duration) -> Duration {
+        let ticks = self.cpu_ticks.saturating_sub(earlier.cpu_ticks);
+        match self.is_busy {
+            true => interval.min(CPU_TICK.saturating_mul(ticks.try_into().unwrap_or(u32::MAX))),
+            false => interval,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A shell that waits for a child with this state and user time.
+    fn sample(state: char, user_ticks: u64) -> Sample {
+        let proc = tempfile::tempdir().unwrap();
+        for (pid, state, ticks, children) in [(1, 'S', 7, "2 "), (2, state, user_ticks, "")] {
+            let thread = proc.path().join(format!("{pid}/task/{pid}"));
+            std::fs::create_dir_all(&thread).unwrap();
+            let stat =
+                format!("{pid} (a) R b) {state} 0 1 1 0 -1 4194304 99 0 0 0 {ticks} 5 0 0 20");
+            std::fs::write(thread.join("stat"), stat).unwrap();
+            std::fs::write(thread.join("children"), children).unwrap();
+        }
+        Sample::take(proc.path(), 1)
+    }
+
+    #[test]
+    fn only_idle_time_and_cpu_time_count() {
+        let counted = |now: Sample| now.time_since(sample('S', 100), 2 * CPU_TICK);
+        assert_eq!(counted(sample('S', 100)), 2 * CPU_TICK);
+        assert_eq!(counted(sample('R', 100)), Duration::ZERO);
+        assert_eq!(counted(sample('D', 100)), Duration::ZERO);
+        assert_eq!(counted(sample('R', 101)), CPU_TICK);
+        assert_eq!(counted(sample('R', 200)), 2 * CPU_TICK);
+    }
+}
