@@ -95,6 +95,7 @@ impl Consumer {
             subscription_properties: properties(options.subscription_properties.clone()),
             consumer_epoch: self.has_epochs().then_some(self.epoch),
             read_compacted: options.read_compacted.then_some(true),
+            replicate_subscription_state: options.is_replicated.then_some(true),
             schema: options.schema.clone(),
             durable: options.start.map(|_| false),
             start_message_id: options.start.map(to_wire_id),

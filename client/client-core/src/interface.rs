@@ -180,6 +180,8 @@ pub struct Subscribe {
     pub whole_entries: bool,
     /// Whether to read the compacted view of the topic.
     pub read_compacted: bool,
+    /// Whether to mark the subscription as replicated to the topic's other clusters.
+    pub is_replicated: bool,
     /// The schema to check against the topic's.
     pub schema: Option<Schema>,
     /// Makes the subscription non-durable, starting at this entry. After a reconnect it continues

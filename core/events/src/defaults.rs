@@ -22,6 +22,7 @@ impl AddProducer {
             metadata: Vec::new(),
             initial_subscription: None,
             carries_dead_letters: false,
+            uses_source_positions: false,
             client_version: String::new(),
             address: String::new(),
         }
@@ -55,6 +56,7 @@ impl AddConsumer {
             properties: Vec::new(),
             filter: None,
             read_compacted: false,
+            is_replicated: false,
             uses_auto_consume: false,
             client_version: String::new(),
             address: String::new(),

@@ -214,6 +214,10 @@ pub struct AddProducer {
     /// Set for the broker's dead-letter producer. Its messages were never consumed, so they are
     /// kept until there is a subscription.
     pub carries_dead_letters: bool,
+    /// The client announced `supports_repl_dedup_by_lid_and_eid`. If the producer is a replicator,
+    /// its entries and receipts carry positions in the source cluster.
+    #[serde(default)]
+    pub uses_source_positions: bool,
     /// The client's version string, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.
@@ -338,6 +342,9 @@ pub struct AddConsumer {
     pub filter: Option<Filter>,
     /// Whether the consumer requested the compacted view.
     pub read_compacted: bool,
+    /// Marks the subscription as replicated. False leaves it as it is.
+    #[serde(default)]
+    pub is_replicated: bool,
     /// The consumer accepts any schema (AUTO_CONSUME), so it does not constrain the topic's schema.
     pub uses_auto_consume: bool,
     /// The client's version string, for statistics.

@@ -63,6 +63,8 @@ pub enum Action {
     /// from the schema check.
     ForwardDeadLetters,
     Send,
+    /// Publish markers of replicated subscriptions, which can move any subscription of the topic.
+    WriteMarkers,
     CloseProducer,
     Subscribe,
     Flow,

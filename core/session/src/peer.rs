@@ -16,6 +16,8 @@ pub(crate) struct Peer {
     /// Below 1 if the client announced none.
     pub protocol_version: i32,
     pub client_version: String,
+    /// The feature `supports_repl_dedup_by_lid_and_eid`.
+    pub uses_source_positions: bool,
 }
 
 impl Peer {
@@ -25,6 +27,7 @@ impl Peer {
             principal: Principal::Anonymous,
             protocol_version: 0,
             client_version: String::new(),
+            uses_source_positions: false,
         }
     }
 

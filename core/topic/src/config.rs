@@ -1,6 +1,7 @@
 //! What the broker tells a topic. It does not change while an input is handled.
 
 use crate::context::broker_error;
+use crate::publish::inbound::is_replicator;
 use crate::{ProducerNameGenerator, TopicSettings};
 use hulse_events::{AddProducer, BrokerError, DelayedDelivery, ErrorCode};
 use hulse_model::{Domain, Position, TopicName};
@@ -63,15 +64,17 @@ impl TopicConfig {
         })
     }
 
-    /// The error for a producer that must encrypt and does not. The broker's dead-letter producer
-    /// forwards entries as they are, so only its entries are checked.
+    /// The error for a producer that must encrypt and does not. Dead-letter producers and
+    /// replicators forward entries as they are, so only their entries are checked.
     pub(crate) fn encryption_error(&self, add: &AddProducer) -> Option<BrokerError> {
         let settings = &self.settings;
         let is_required = settings.encryption_required || settings.producer_encryption_required;
-        (is_required && !add.encrypted && !add.carries_dead_letters).then(|| {
-            let text = format!("Encryption is required in {}", self.name);
-            broker_error(ErrorCode::MetadataError, text)
-        })
+        (is_required && !add.encrypted && !add.carries_dead_letters && !is_replicator(add)).then(
+            || {
+                let text = format!("Encryption is required in {}", self.name);
+                broker_error(ErrorCode::MetadataError, text)
+            },
+        )
     }
 
     /// The error for an entry that is unencrypted or too large for this topic. Chunks are exempt

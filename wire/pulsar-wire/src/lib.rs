@@ -20,6 +20,7 @@ pub mod attributes;
 pub mod entry;
 pub mod lenient;
 pub mod peek;
+pub mod replication;
 pub mod scan;
 pub mod sticky_key;
 

@@ -66,6 +66,7 @@ pub(crate) struct Options {
     pub priority_level: u32,
     pub properties: Vec<(String, String)>,
     pub read_compacted: bool,
+    pub is_replicated: bool,
     pub prefetch_messages: u32,
     pub prefetch_bytes: Option<usize>,
     pub staging: Option<Staging>,
@@ -89,6 +90,7 @@ impl Options {
             priority_level: 0,
             properties: Vec::new(),
             read_compacted: false,
+            is_replicated: false,
             prefetch_messages: 1000,
             prefetch_bytes: None,
             staging: None,
@@ -233,6 +235,13 @@ impl<S: Schema> ConsumerBuilder<S> {
     /// Default: false.
     pub fn read_compacted(mut self, read_compacted: bool) -> Self {
         self.options.read_compacted = read_compacted;
+        self
+    }
+
+    /// Whether the topic's other clusters follow this subscription's position, so that a consumer
+    /// can continue there. Default: false, which leaves an existing subscription as it is.
+    pub fn replicate_subscription_state(mut self, is_replicated: bool) -> Self {
+        self.options.is_replicated = is_replicated;
         self
     }
 

@@ -66,6 +66,7 @@ impl Subscription {
             priority_level: options.priority_level.try_into().unwrap_or(i32::MAX),
             properties: options.properties.clone(),
             read_compacted: options.read_compacted,
+            is_replicated: options.is_replicated,
             schema: self.wire_schema.clone(),
             start: options.is_reader.then(|| match seek_target(start) {
                 SeekTarget::Entry { position, .. } => position,

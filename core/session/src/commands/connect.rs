@@ -18,6 +18,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     session
         .peer
         .set_versions(command.client_version(), command.protocol_version());
+    session.peer.uses_source_positions = (command.feature_flags.as_ref())
+        .is_some_and(FeatureFlags::supports_repl_dedup_by_lid_and_eid);
     match session.settings.authentication {
         Some(policy) => authentication::start(session, ctx, policy, command),
         None => complete(session, ctx),
@@ -51,6 +53,7 @@ fn supported_features(session: &Session) -> FeatureFlags {
         supports_topic_watchers: Some(watchers),
         supports_topic_watcher_reconcile: Some(watchers),
         supports_get_partitioned_metadata_without_auto_creation: Some(true),
+        supports_repl_dedup_by_lid_and_eid: Some(true),
         ..Default::default()
     }
 }

@@ -16,6 +16,7 @@ pub(crate) mod close_consumer;
 pub(crate) mod consumer_stats;
 pub(crate) mod flow;
 pub(crate) mod get_last_message_id;
+mod markers;
 pub(crate) mod message;
 pub(crate) mod redeliver;
 pub(crate) mod seek;

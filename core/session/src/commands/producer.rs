@@ -170,6 +170,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         metadata: pairs(command.metadata),
         initial_subscription: non_empty(command.initial_subscription_name),
         carries_dead_letters,
+        uses_source_positions: session.peer.uses_source_positions,
         client_version: session.peer.client_version.clone(),
         address: session.peer.address.clone(),
     }

@@ -1,6 +1,6 @@
 //! SEND. Response: SEND_RECEIPT or SEND_ERROR, in each producer's SEND order.
 
-use super::close_producer;
+use super::{close_producer, markers};
 use crate::authorization::{Action, Resource};
 use crate::handles::{HandleState, PendingSend, Producer};
 use crate::interface::CloseReason;
@@ -131,6 +131,9 @@ fn publish(
     if entry.len() > limit {
         return Err(too_large(limit));
     }
+    let replacement =
+        markers::replace_if_forbidden(session, command.producer_id(), &metadata, headers.metadata);
+    let entry = replacement.as_ref().unwrap_or(entry);
     Ok(Publish {
         producer_id: command.producer_id(),
         sequence_id: command.sequence_id(),

@@ -236,6 +236,7 @@ fn add_consumer(
             .consumer_epoch
             .filter(|epoch| has_epochs && *epoch != u64::MAX),
         read_compacted: command.read_compacted(),
+        is_replicated: command.replicate_subscription_state(),
         uses_auto_consume: false,
         subscription: command.subscription.unwrap_or_default(),
         name: command.consumer_name.unwrap_or_default(),

@@ -1,5 +1,5 @@
 //! Entry notation: `"payload"`, `zeros 100` (a payload of that size) or `hex 0e01...`. Optional
-//! flags: `no-checksum`, `bad-checksum`, `batch=3`, `txn`, `broker-metadata`.
+//! flags: `no-checksum`, `bad-checksum`, `batch=3`, `txn`, `marker`, `broker-metadata`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
@@ -34,6 +34,7 @@ pub fn parse(line: &str, sequence_id: u64) -> Bytes {
         publish_time: Some(1),
         num_messages_in_batch: batch,
         txnid_most_bits: flags.contains(&"txn").then_some(1),
+        marker_type: flags.contains(&"marker").then_some(13),
         ..Default::default()
     };
     let entry = encode_entry(&metadata, &payload);

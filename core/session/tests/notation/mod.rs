@@ -45,6 +45,11 @@ impl AllowOnly {
             "closed" => Some(AllowOnly(&[])),
             "connect-only" => Some(AllowOnly(&[Action::Connect])),
             "subscribe-only" => Some(AllowOnly(&[Action::Connect, Action::Subscribe])),
+            "produce-only" => Some(AllowOnly(&[
+                Action::Connect,
+                Action::OpenProducer,
+                Action::Send,
+            ])),
             "open-only" => Some(AllowOnly(&[
                 Action::Connect,
                 Action::OpenProducer,

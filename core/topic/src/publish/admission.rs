@@ -2,6 +2,7 @@
 
 use super::Publisher;
 use super::fencing::AccessDecision;
+use super::inbound::is_replicator;
 use super::producers::Producer;
 use crate::admission_queue::{AdmissionRequest, PendingAdmission, WaitsFor, enqueue_admission};
 use crate::backlog::quota::{QuotaStatus, quota_exceeded_error};
@@ -59,8 +60,11 @@ impl Publisher {
         }
         let max = ctx.config.settings.producers_max;
         // The limit does not apply to exclusive producers, which fence or outwait the others.
-        let is_shared = add.access_mode == AccessMode::Shared;
-        if is_shared && max > 0 && self.producers.len() >= max {
+        // Replicators are neither limited nor counted.
+        let is_limited = add.access_mode == AccessMode::Shared && !is_replicator(add);
+        let counted = self.producers.iter();
+        let counted = counted.filter(|producer| producer.replicator.is_none());
+        if is_limited && max > 0 && self.producers.len() >= max && counted.count() >= max {
             return ProducerAdmission::Reject(
                 ErrorCode::ProducerBusy,
                 format!("Topic '{}' reached max producers limit", ctx.config.name),

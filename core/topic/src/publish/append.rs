@@ -1,10 +1,11 @@
 //! The publish path. Entries are appended to the log and confirmed in arrival order.
 
 use super::Publisher;
-use super::deduplication::{DuplicateStatus, highest};
+use super::deduplication::{DuplicateStatus, EntryIdentity};
 use crate::config::TopicConfig;
 use crate::context::{ClientKey, Context};
 use crate::dispatch::non_persistent::PLACEHOLDER_POSITION;
+use bytes::Bytes;
 use hulse_events::{BrokerError, LogError, LogRequest, Publish, SessionEvent};
 use hulse_model::{Instant, Position};
 use std::sync::Arc;
@@ -25,8 +26,28 @@ pub(crate) struct PendingAppend {
     pub deliver_at_ms: Option<u64>,
     /// Set if the entry was not sent to the log. Its response waits for all earlier appends.
     skipped: Option<SkipReason>,
-    /// The producer name under which deduplication records the sequence id.
-    dedup_name: Option<Arc<str>>,
+    /// What deduplication records once the entry is stored.
+    identity: Option<EntryIdentity>,
+    /// The entry, if it is a marker of replicated subscriptions from a replicator or this broker.
+    pub marker: Option<Box<Bytes>>,
+}
+
+impl PendingAppend {
+    fn new(client_key: Option<ClientKey>, publish: &Publish, ctx: &mut Context<'_>) -> Self {
+        PendingAppend {
+            op_id: ctx.next_op_id(),
+            since: ctx.now.instant,
+            client_key,
+            sequence_id: publish.sequence_id,
+            highest_sequence_id: publish.highest_sequence_id,
+            messages: publish.messages,
+            bytes: publish.entry.len() as u64,
+            deliver_at_ms: publish.deliver_at_ms,
+            skipped: None,
+            identity: None,
+            marker: None,
+        }
+    }
 }
 
 /// Why an entry was not sent to the log.
@@ -54,57 +75,66 @@ impl Publisher {
         publish: Publish,
         ctx: &mut Context<'_>,
     ) -> bool {
-        let bytes = publish.entry.len() as u64;
-
-        if let Some(producer) = self.producers.get_mut(client_key) {
-            producer.pending += 1;
+        let mut append = PendingAppend::new(Some(client_key), &publish, ctx);
+        match self.evaluate_publish(client_key, &publish, &mut append, ctx) {
+            Ok(DuplicateStatus::New(identity)) => append.identity = identity,
+            Ok(DuplicateStatus::Duplicate) => append.skipped = Some(SkipReason::Duplicate),
+            Err(error) => append.skipped = Some(SkipReason::Rejected(Box::new(error))),
         }
-        let op_id = ctx.next_op_id();
-        let (skipped, dedup_name) = self.evaluate_publish(ctx.config, client_key, &publish);
-        let should_append = skipped.is_none();
-        self.producers.pending_bytes += bytes;
-        self.producers.pending_appends.push_back(PendingAppend {
-            op_id,
-            since: ctx.now.instant,
-            client_key: Some(client_key),
-            sequence_id: publish.sequence_id,
-            highest_sequence_id: publish.highest_sequence_id,
-            messages: publish.messages,
-            bytes,
-            deliver_at_ms: publish.deliver_at_ms,
-            skipped,
-            dedup_name,
-        });
-        if !should_append {
-            return false;
-        }
-        ctx.send_log_request(LogRequest::Append {
-            op_id,
-            body: publish.entry,
-            messages: publish.messages,
-            deliver_at_ms: publish.deliver_at_ms,
-        });
-        true
+        self.enqueue(append, publish.entry, ctx)
     }
 
-    /// Returns the reason to skip the append, if any, and the producer name for deduplication.
+    /// Returns whether the entry is sent to the log.
+    fn enqueue(&mut self, append: PendingAppend, body: Bytes, ctx: &mut Context<'_>) -> bool {
+        let should_append = append.skipped.is_none();
+        if should_append {
+            ctx.send_log_request(LogRequest::Append {
+                op_id: append.op_id,
+                body,
+                messages: append.messages,
+                deliver_at_ms: append.deliver_at_ms,
+            });
+        }
+        self.producers.pending_bytes += append.bytes;
+        self.producers.pending_appends.push_back(append);
+        should_append
+    }
+
+    /// Checks a publish against the policies and for duplicates. For a replicator, also sets the ids
+    /// of the receipt.
     fn evaluate_publish(
         &mut self,
-        config: &TopicConfig,
         client_key: ClientKey,
         publish: &Publish,
-    ) -> (Option<SkipReason>, Option<Arc<str>>) {
-        let error = config.entry_error(&publish.entry);
-        if let Some(error) = error.or_else(|| config.max_delay_error(&publish.entry)) {
-            return (Some(SkipReason::Rejected(Box::new(error))), None);
-        }
-        let Some(producer) = self.producers.get(client_key) else {
-            return (None, None);
+        append: &mut PendingAppend,
+        ctx: &Context<'_>,
+    ) -> Result<DuplicateStatus, BrokerError> {
+        let (config, now, entry) = (ctx.config, ctx.now.instant, &publish.entry);
+        let error = config.entry_error(entry);
+        let error = error.or_else(|| config.max_delay_error(entry));
+        let Some(producer) = self.producers.get_mut(client_key) else {
+            return error.map_or(Ok(DuplicateStatus::New(None)), Err);
         };
-        match self.deduplication.check_duplicate(&producer.name, publish) {
-            DuplicateStatus::New(dedup_name) => (None, dedup_name),
-            DuplicateStatus::Duplicate => (Some(SkipReason::Duplicate), None),
+        producer.pending += 1;
+        let replicator = producer.replicator.as_mut();
+        let replicated = replicator.and_then(|found| Some((found.parse(entry)?, found)));
+        let Some((replicated, replicator)) = replicated else {
+            return match error {
+                Some(error) => Err(error),
+                None => Ok(self.deduplication.check_duplicate(&producer.name, publish)),
+            };
+        };
+        let error = error.filter(|_| !replicated.is_marker());
+        if let Some(error) = replicator.keep_order(&replicated, error, now) {
+            return Err(error);
         }
+        if let Some((first, second)) = replicator.receipt_ids(&replicated, publish.sequence_id) {
+            (append.sequence_id, append.highest_sequence_id) = (first, Some(second));
+        }
+        append.marker = replicated.is_marker().then(|| Box::new(entry.clone()));
+        let original = replicated.metadata.producer_name;
+        let is_connected = self.producers.key_by_name(original).is_some();
+        Ok((self.deduplication).check_replicated(&replicated, entry, is_connected, now))
     }
 
     /// Sends the receipt for a message on a non-persistent topic, which stores nothing.
@@ -177,11 +207,10 @@ impl Publisher {
         position: Position,
         ctx: &mut Context<'_>,
     ) -> Option<Arc<str>> {
-        let highest = highest(append.sequence_id, append.highest_sequence_id);
-        let counted = append.dedup_name.clone().map(|name| (name, highest));
         self.deduplication
-            .record_sequence_id(counted, position, ctx);
-        ctx.shared.totals.messages_in += u64::from(append.messages);
+            .record_sequence_id(append.identity.as_ref(), position, ctx);
+        let messages = append.marker.as_ref().map_or(append.messages, |_| 0);
+        ctx.shared.totals.messages_in += u64::from(messages);
         ctx.shared.totals.entries_in += 1;
         ctx.shared.totals.bytes_in += append.bytes;
         let latency = ctx.now.instant.since(append.since);
@@ -198,12 +227,15 @@ impl Publisher {
             );
             if let Some(producer) = self.producers.get_mut((session, producer_id)) {
                 producer.pending -= 1;
-                producer.messages_in += u64::from(append.messages);
+                producer.messages_in += u64::from(messages);
                 producer.entries_in += 1;
                 producer.bytes_in += append.bytes;
             }
         }
-        append.dedup_name
+        match append.identity {
+            Some(EntryIdentity::Sequence(name, _)) => Some(name),
+            Some(EntryIdentity::Source(_)) | None => None,
+        }
     }
 
     /// Responds to the next skipped publish that has reached the front of the queue, and returns

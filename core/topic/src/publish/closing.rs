@@ -55,7 +55,8 @@ impl Publisher {
 
     /// The producers that did not declare encryption.
     pub(crate) fn unencrypted_producers(&self) -> Vec<ClientKey> {
-        let unencrypted = self.producers.iter().filter(|producer| !producer.encrypted);
+        let unencrypted = (self.producers.iter())
+            .filter(|producer| !producer.encrypted && producer.replicator.is_none());
         unencrypted.map(|producer| producer.client_key).collect()
     }
 

@@ -5,6 +5,7 @@ mod append;
 mod closing;
 pub(crate) mod deduplication;
 pub(crate) mod fencing;
+pub(crate) mod inbound;
 mod producers;
 mod rate_limit;
 mod stats;

@@ -2,6 +2,7 @@
 
 use super::append::PendingAppend;
 use super::fencing::ExclusiveAccess;
+use super::inbound::InboundReplicator;
 use super::rate_limit::ThrottledPublish;
 use crate::context::ClientKey;
 use hulse_collections::{SmallMap, SmallQueue};
@@ -31,6 +32,8 @@ pub(super) struct Producer {
     pub messages_dropped: u64,
     pub chunks_in: u64,
     pub encrypted: bool,
+    /// Set if this is the replicator of another cluster.
+    pub replicator: Option<Box<InboundReplicator>>,
     pub metadata: Vec<(String, String)>,
     pub client_version: String,
     pub address: String,
@@ -46,6 +49,7 @@ impl Producer {
     ) -> Producer {
         Producer {
             client_key,
+            replicator: InboundReplicator::of(&name, &add),
             name,
             user_provided_name: add.user_provided_name,
             epoch: add.epoch,

@@ -26,6 +26,7 @@ mod exclusive_producers;
 mod failover;
 mod hash_ranges;
 mod inactivity;
+mod inbound_replication;
 mod key_shared;
 mod lag;
 mod loading;

@@ -31,6 +31,7 @@ impl AuthorizationProvider for AuthorizationService {
             (Subscribe, Resource::Subscription(topic, name)) => {
                 Access::Consume(topic, Subscriptions::One(name))
             }
+            (WriteMarkers, Resource::Topic(topic)) => Access::Consume(topic, Subscriptions::All),
             (ListTopics, Resource::Namespace(name)) => {
                 let invalid =
                     |error| BrokerError::new(ErrorCode::InvalidTopicName, format!("{error}"));

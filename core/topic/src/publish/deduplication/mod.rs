@@ -4,6 +4,9 @@
 //! `pulsar.dedup` cursor. Entries after the snapshot's position are replayed when the log is
 //! opened. No producer is admitted until the replay completes.
 //!
+//! An entry from another cluster's replicator is identified by its position in that cluster or, if
+//! the replicator sends none, by its original producer and sequence id.
+//!
 //! A duplicate gets its receipt only after all earlier publishes have completed. By then either the
 //! original is on disk or all producers have been disconnected. Pulsar's "unknown" status, which it
 //! reports as an error, therefore cannot occur.
@@ -11,7 +14,9 @@
 mod recovery;
 mod sequences;
 mod snapshots;
+pub(super) mod sources;
 
+use super::inbound::ReplicatedEntry;
 use crate::admission_queue::WaitsFor;
 use crate::config::TopicConfig;
 use crate::context::Context;
@@ -22,6 +27,7 @@ use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use sequences::Sequences;
 use snapshots::Snapshots;
+use sources::SourceMark;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,8 +41,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct Deduplication {
     state: State,
-    sequences: Sequences,
-    /// Boxed because most topics have deduplication disabled and only read `state`.
+    /// Both are boxed because most topics have deduplication disabled and only read `state`.
+    sequences: Box<Sequences>,
     snapshots: Box<Snapshots>,
 }
 
@@ -71,10 +77,19 @@ pub(crate) enum DeduplicationChange {
 
 /// The result of the duplicate check.
 pub(crate) enum DuplicateStatus {
-    /// Store the entry, then record its sequence id under this producer name, if any.
-    New(Option<Arc<str>>),
+    /// Store the entry, then record its identity, if it has one.
+    New(Option<EntryIdentity>),
     /// The sequence id has already been accepted.
     Duplicate,
+}
+
+/// What tells a resent entry from a new one.
+#[derive(Debug)]
+pub(crate) enum EntryIdentity {
+    /// A producer name and the entry's highest sequence id.
+    Sequence(Arc<str>, i64),
+    /// A source cluster and the entry's place there.
+    Source(Box<(Arc<str>, SourceMark)>),
 }
 
 impl Deduplication {
@@ -109,8 +124,47 @@ impl Deduplication {
         if self.state == State::Disabled {
             return DuplicateStatus::New(None);
         }
-        let first = publish.sequence_id as i64;
-        match kind_of(&publish.entry) {
+        let ids = (publish.sequence_id, publish.highest_sequence_id);
+        self.check_sequence(name, ids, &publish.entry)
+    }
+
+    /// Checks an entry from a replicator. `is_connected`: its original producer's name is in use on
+    /// this topic.
+    pub fn check_replicated(
+        &mut self,
+        replicated: &ReplicatedEntry<'_>,
+        entry: &[u8],
+        is_connected: bool,
+        now: Instant,
+    ) -> DuplicateStatus {
+        let metadata = &replicated.metadata;
+        if self.state == State::Disabled || metadata.marker_type.is_some() {
+            return DuplicateStatus::New(None);
+        }
+        if let Some((cluster, mark)) = replicated.source() {
+            return match self.sequences.sources_mut().try_push(cluster, mark) {
+                Some(cluster) => {
+                    DuplicateStatus::New(Some(EntryIdentity::Source(Box::new((cluster, mark)))))
+                }
+                None => DuplicateStatus::Duplicate,
+            };
+        }
+        let ids = (metadata.sequence_id, metadata.highest_sequence_id);
+        let status = self.check_sequence(metadata.producer_name, ids, entry);
+        if !is_connected {
+            self.on_producer_removed(metadata.producer_name, now);
+        }
+        status
+    }
+
+    fn check_sequence(
+        &mut self,
+        name: &str,
+        (sequence_id, highest_sequence_id): (u64, Option<u64>),
+        entry: &[u8],
+    ) -> DuplicateStatus {
+        let first = sequence_id as i64;
+        match kind_of(entry) {
             EntryKind::Complete => {}
             // The last chunk was accepted, and so were all others. Storing some of them again would
             // leave an incomplete message.
@@ -119,9 +173,9 @@ impl Deduplication {
             }
             EntryKind::NonFinalChunk | EntryKind::Marker => return DuplicateStatus::New(None),
         }
-        let highest = highest(publish.sequence_id, publish.highest_sequence_id);
+        let highest = highest(sequence_id, highest_sequence_id);
         match self.sequences.try_push(name, first, highest) {
-            Some(name) => DuplicateStatus::New(Some(name)),
+            Some(name) => DuplicateStatus::New(Some(EntryIdentity::Sequence(name, highest))),
             None => DuplicateStatus::Duplicate,
         }
     }
@@ -142,7 +196,7 @@ impl Deduplication {
 }
 
 /// The highest sequence id of a publish. Signed as in Java, where clients count from -1.
-pub(crate) fn highest(first: u64, highest: Option<u64>) -> i64 {
+fn highest(first: u64, highest: Option<u64>) -> i64 {
     let first = first as i64;
     highest.map_or(first, |highest| first.max(highest as i64))
 }

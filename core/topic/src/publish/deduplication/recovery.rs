@@ -4,10 +4,9 @@ use super::sequences::Sequences;
 use super::{Deduplication, DeduplicationChange, EntryKind, State, highest, kind_of};
 use crate::context::{Context, PendingOp};
 use crate::ledgers::Ledgers;
+use crate::publish::inbound::ReplicatedEntry;
 use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::{Instant, Position};
-use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::peek;
 
 const READ_ENTRIES_MAX: u32 = 1000;
 const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
@@ -30,7 +29,7 @@ impl Deduplication {
             ));
             (ledgers.entry_ranges().start(), Sequences::default())
         });
-        self.sequences = sequences;
+        *self.sequences = sequences;
         self.snapshots.on_restored(up_to);
         self.replay_sequences_after(ledgers, up_to, ctx)
     }
@@ -102,11 +101,14 @@ impl Deduplication {
 impl Deduplication {
     fn record_entry(&mut self, entry: &StoredEntry, now: Instant) {
         self.snapshots.record_entry(entry.position);
-        let headers = EntryHeaders::parse(&entry.body).ok();
-        let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
-        if let Some(metadata) =
-            metadata.filter(|_| matches!(kind_of(&entry.body), EntryKind::Complete))
-        {
+        let parsed = ReplicatedEntry::parse(&entry.body);
+        let Some(parsed) = parsed.filter(|parsed| parsed.metadata.marker_type.is_none()) else {
+            return;
+        };
+        if let Some((cluster, mark)) = parsed.source() {
+            self.sequences.sources_mut().record_persisted(cluster, mark);
+        } else if matches!(kind_of(&entry.body), EntryKind::Complete) {
+            let metadata = parsed.metadata;
             let highest = highest(metadata.sequence_id, metadata.highest_sequence_id);
             let name = metadata.producer_name.into();
             self.sequences.record_persisted(&name, highest, now);

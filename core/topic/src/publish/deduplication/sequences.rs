@@ -7,6 +7,7 @@
 //! ```
 //! Numbers are big-endian. Sequence ids are signed, as in Pulsar: clients count from -1.
 
+use super::sources::Sources;
 use hulse_model::{Instant, Position};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +30,15 @@ struct Sequence {
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
     by_name: BTreeMap<Arc<str>, Sequence>,
+    /// Allocated by the first replicated entry.
+    sources: Option<Box<Sources>>,
 }
 
 impl Sequences {
+    pub(super) fn sources_mut(&mut self) -> &mut Sources {
+        self.sources.get_or_insert_default()
+    }
+
     /// Accepts a publish with these ids and returns the shared name, or `None` if it is a
     /// duplicate.
     pub fn try_push(&mut self, name: &str, first: i64, highest: i64) -> Option<Arc<str>> {
@@ -83,6 +90,9 @@ impl Sequences {
             sequence.pushed = sequence.persisted.unwrap_or(sequence.pushed);
             sequence.persisted.is_some()
         });
+        if let Some(sources) = &mut self.sources {
+            sources.reset_to_persisted();
+        }
     }
 
     /// Whether this name has ids that were pushed but not yet persisted.
@@ -130,14 +140,20 @@ impl Sequences {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&up_to.ledger.to_be_bytes());
         bytes.extend_from_slice(&up_to.entry.to_be_bytes());
-        for (name, sequence) in &self.by_name {
+        let mut put = |name: &str, stored: i64| {
             // A name cannot be longer than a frame.
             let length = u32::try_from(name.len()).unwrap_or(u32::MAX);
+            bytes.extend_from_slice(&length.to_be_bytes());
+            bytes.extend_from_slice(name.as_bytes());
+            bytes.extend_from_slice(&stored.to_be_bytes());
+        };
+        for (name, sequence) in &self.by_name {
             if let Some(stored) = sequence.persisted {
-                bytes.extend_from_slice(&length.to_be_bytes());
-                bytes.extend_from_slice(name.as_bytes());
-                bytes.extend_from_slice(&stored.to_be_bytes());
+                put(name, stored);
             }
+        }
+        for (name, stored) in self.sources.iter().flat_map(|all| all.to_sequences()) {
+            put(&name, stored);
         }
         bytes
     }
@@ -174,7 +190,10 @@ impl Sequences {
             let stored = take(&mut rest)
                 .map(i64::from_be_bytes)
                 .ok_or_else(truncated)?;
-            sequences.record_persisted(&name.into(), stored, now);
+            match Sources::parse_name(name) {
+                Some(part) => sequences.sources_mut().restore(part, stored),
+                None => sequences.record_persisted(&name.into(), stored, now),
+            }
         }
         Ok((Position::new(ledger, entry), sequences))
     }

@@ -1,13 +1,12 @@
 //! Scheduling of deduplication snapshots.
 
 use super::sequences::Sequences;
-use super::{CURSOR_NAME, Deduplication, DeduplicationChange, RETRY_AFTER, State};
+use super::{CURSOR_NAME, Deduplication, DeduplicationChange, EntryIdentity, RETRY_AFTER, State};
 use crate::context::Context;
 use bytes::Bytes;
 use hulse_events::log::CursorRecord;
 use hulse_events::{LogError, LogRequest};
 use hulse_model::{Instant, Position};
-use std::sync::Arc;
 
 /// Snapshot progress. At most one write is in flight.
 #[derive(Debug)]
@@ -67,19 +66,28 @@ impl Snapshots {
 }
 
 impl Deduplication {
-    /// Records a persisted entry. `name` holds its producer name and sequence id, if tracked.
+    /// Records a persisted entry.
     pub(in crate::publish) fn record_sequence_id(
         &mut self,
-        name: Option<(Arc<str>, i64)>,
+        identity: Option<&EntryIdentity>,
         position: Position,
         ctx: &mut Context<'_>,
     ) {
         if self.state == State::Disabled {
             return;
         }
-        if let Some((name, highest)) = name {
-            self.sequences
-                .record_persisted(&name, highest, ctx.now.instant);
+        match identity {
+            Some(EntryIdentity::Sequence(name, highest)) => {
+                self.sequences
+                    .record_persisted(name, *highest, ctx.now.instant);
+            }
+            Some(EntryIdentity::Source(source)) => {
+                let (cluster, mark) = &**source;
+                self.sequences
+                    .sources_mut()
+                    .record_persisted(cluster, *mark);
+            }
+            None => {}
         }
         self.snapshots.record_entry(position);
         let interval = ctx.config.settings.deduplication.snapshot_interval;

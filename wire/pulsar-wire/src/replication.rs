@@ -1,0 +1,104 @@
+//! What geo-replication adds to producer names, entries and receipts.
+
+use crate::proto::MarkerType;
+use crate::scan::Fields;
+
+/// The start of a replicator's producer name, `pulsar.repl.SOURCE-->TARGET`.
+pub const REPLICATOR_PREFIX: &str = "pulsar.repl.";
+
+/// The property in which a replicator sends an entry's position in its own cluster, as
+/// `LEDGER:ENTRY`.
+pub const SOURCE_POSITION_PROPERTY: &str = "__MSG_PROP_REPL_SOURCE_POSITION";
+
+/// The highest sequence id in the receipt of a marker, if the other receipts carry source
+/// positions.
+pub const MARKER_RECEIPT: u64 = 1 << 63;
+
+/// The cluster that a replicator sends from, or `None` if the name is not a replicator's.
+pub fn source_cluster(producer_name: &str) -> Option<&str> {
+    producer_name
+        .strip_prefix(REPLICATOR_PREFIX)?
+        .split("-->")
+        .next()
+}
+
+/// Whether a marker type belongs to replicated subscriptions.
+pub fn is_replication_marker(marker_type: i32) -> bool {
+    let first = MarkerType::ReplicatedSubscriptionSnapshotRequest as i32;
+    (first..=MarkerType::ReplicatedSubscriptionUpdate as i32).contains(&marker_type)
+}
+
+/// Where an entry was first published.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Origin<'a> {
+    /// `replicated_from`; `None` if the entry was published in this cluster.
+    pub cluster: Option<&'a str>,
+    /// The ledger and entry id in that cluster.
+    pub position: Option<(u64, u64)>,
+}
+
+/// Reads the origin from an encoded MessageMetadata, without allocating. Of several source
+/// positions the last counts: a replicator appends its own, and the others were copied by an
+/// application from a message that it consumed.
+pub fn origin(metadata: &[u8]) -> Origin<'_> {
+    let mut origin = Origin::default();
+    for field in Fields::new(metadata).map_while(Result::ok) {
+        match field.number {
+            4 => origin.position = (field.bytes().ok().and_then(position_in)).or(origin.position),
+            5 => origin.cluster = field.text().ok(),
+            _ => {}
+        }
+    }
+    origin
+}
+
+fn position_in(property: &[u8]) -> Option<(u64, u64)> {
+    let part = |number| {
+        let mut fields = Fields::new(property).map_while(Result::ok);
+        fields.find(|field| field.number == number)
+    };
+    if part(1)?.bytes().ok()? != SOURCE_POSITION_PROPERTY.as_bytes() {
+        return None;
+    }
+    let (ledger, entry) = part(2)?.text().ok()?.split_once(':')?;
+    Some((ledger.parse().ok()?, entry.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::{KeyValue, MessageMetadata};
+    use prost::Message;
+
+    #[test]
+    fn replicator_names_of_old_and_new_brokers_name_the_source() {
+        assert_eq!(source_cluster("pulsar.repl.east-->west"), Some("east"));
+        assert_eq!(source_cluster("pulsar.repl.east"), Some("east"));
+        assert_eq!(source_cluster("pulsar.replay"), None);
+    }
+
+    #[test]
+    fn the_last_valid_source_position_counts() {
+        let property = |(key, value): (&str, &str)| KeyValue {
+            key: Some(key.into()),
+            value: Some(value.into()),
+        };
+        let properties = [
+            (SOURCE_POSITION_PROPERTY, "1:2"),
+            (SOURCE_POSITION_PROPERTY, "3:4"),
+            (SOURCE_POSITION_PROPERTY, "5"),
+            ("other", "6:7"),
+        ];
+        let metadata = MessageMetadata {
+            properties: properties.map(property).into(),
+            replicated_from: Some("east".to_owned()),
+            ..MessageMetadata::default()
+        };
+        let encoded = metadata.encode_to_vec();
+        let found = origin(&encoded);
+        assert_eq!(
+            (found.cluster, found.position),
+            (Some("east"), Some((3, 4)))
+        );
+    }
+}
