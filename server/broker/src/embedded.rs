@@ -3,30 +3,19 @@
 //! No other module of the broker knows which stores it runs on.
 //!
 //! ```text
-//!   ledger_store ──▶ journal ──▶ preallocator, compactor
-//!        ├─────────▶ reader
+//!   ledger_store ──▶ the threads of `hulse_journal`
 //!        └─────────▶ metadata_thread
 //! ```
 
-mod batch;
-mod compactor;
 mod disk_monitor;
-mod journal;
 mod ledger_store;
 mod metadata_thread;
-mod preallocator;
-mod queue;
-mod reader;
 mod sizing;
 mod stale_metadata;
 mod startup_checks;
 
 #[cfg(test)]
-mod journal_tests;
-#[cfg(test)]
-mod queue_tests;
-#[cfg(test)]
-mod reader_tests;
+mod inbox_tests;
 #[cfg(test)]
 mod stale_metadata_tests;
 #[cfg(test)]
@@ -48,11 +37,11 @@ use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
 use hulse_io::{Disk, Rng};
+use hulse_journal::{Journal, JournalSettings};
 use hulse_metadata_store::EmbeddedStore;
 use hulse_os_io::disk::directory_size;
 use hulse_os_io::{DirectoryLock, OsDisk, OsRng};
 use hulse_reserve::{Reserve, ReserveAccess};
-use journal::{Journal, JournalSettings};
 use ledger_store::EmbeddedLedgerStore;
 use metadata_thread::MetadataThread;
 use stale_metadata::CommitStamp;
@@ -132,6 +121,7 @@ impl DataDirectory {
             Arc::clone(&services.counters),
         ));
         let journal_disk_monitor = Arc::clone(&disk_monitor);
+        let counters = Arc::clone(&services.counters);
         let journal = Journal::start(
             &services.supervisor,
             bookie,
@@ -140,7 +130,7 @@ impl DataDirectory {
                 compaction_bytes_per_second: settings.compaction_bytes_per_second,
                 is_urgent: disk_monitor.is_low(),
             },
-            Arc::clone(&services.counters),
+            move |elapsed| counters.journal_commit.record(elapsed),
             move || journal_disk_monitor.check_and_refill(),
         )
         .map_err(StartError::Thread)?;

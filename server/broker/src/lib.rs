@@ -22,7 +22,6 @@ mod registry;
 
 mod admission;
 mod connection;
-mod inline_poll;
 mod listener;
 
 mod cluster;
@@ -42,7 +41,8 @@ mod unacked_monitor;
 mod counters;
 mod histogram;
 mod log_limiter;
-mod supervisor;
+
+use hulse_journal::{inline_poll, supervisor};
 
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
@@ -58,12 +58,8 @@ pub use tls::TlsSettings;
 #[cfg(test)]
 mod histogram_tests;
 #[cfg(test)]
-mod inline_poll_tests;
-#[cfg(test)]
 mod log_limiter_tests;
 #[cfg(test)]
 mod memory_manager_tests;
 #[cfg(test)]
 mod registry_tests;
-#[cfg(test)]
-mod supervisor_tests;

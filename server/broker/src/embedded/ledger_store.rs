@@ -4,8 +4,8 @@
 //! for it (a shard, the journal, a reader or the metadata store) runs it and passes on its effects
 //! before releasing the lock, which keeps requests and replies in order.
 
-use super::journal::{BookieCaller, JournalHandle};
-use hulse_bookie::{BookieReply, BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_bookie::{Bookie, BookieReply, BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_journal::{Caller, JournalHandle};
 use hulse_ledger_store::{LedgerClient, LedgerRequest, LedgerStore, ReplySink, Wakeup};
 use hulse_metadata_store::{MetadataReply, MetadataStore};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,7 +19,7 @@ pub const BACKLOG_BYTES_MAX: u64 = 24 * 1024 * 1024;
 
 /// Stores entries through the journal and ledger metadata in the metadata store.
 pub struct EmbeddedLedgerStore {
-    journal: JournalHandle,
+    journal: JournalHandle<Bookie>,
     metadata: Arc<dyn MetadataStore>,
     keep_entries_up_to: Option<i64>,
     /// Cleared by the first client, which runs the collection.
@@ -30,7 +30,7 @@ impl EmbeddedLedgerStore {
     /// The entries of ledgers that have no metadata are deleted at the start, unless
     /// `keep_entries_up_to` names the highest ledger whose entries must stay.
     pub fn new(
-        journal: JournalHandle,
+        journal: JournalHandle<Bookie>,
         metadata: Arc<dyn MetadataStore>,
         keep_entries_up_to: Option<i64>,
     ) -> EmbeddedLedgerStore {
@@ -90,7 +90,7 @@ impl LedgerClient for Client {
 struct Driver {
     /// The state machine and a reusable buffer for its effects.
     state: Mutex<(LocalLedgerStore, Vec<LocalEffect>)>,
-    journal: JournalHandle,
+    journal: JournalHandle<Bookie>,
     metadata: Arc<dyn MetadataStore>,
     sink: Arc<dyn ReplySink>,
     unconfirmed_appends: AtomicUsize,
@@ -145,7 +145,7 @@ impl Driver {
     }
 }
 
-impl BookieCaller for Driver {
+impl Caller<BookieReply> for Driver {
     fn complete(self: Arc<Self>, replies: Vec<BookieReply>, wakeup: Wakeup) {
         self.run(wakeup, |store, effects| {
             let appended = replies.iter().filter_map(|reply| match reply {

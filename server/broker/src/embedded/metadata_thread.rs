@@ -1,9 +1,9 @@
 //! The redb file as a [`MetadataStore`]. It has its own thread; all queued batches form one commit.
 
-use super::queue::{Queue, QueueStatus};
 use super::stale_metadata::CommitStamp;
 use crate::context::Services;
 use hulse_io::Clock;
+use hulse_journal::queue::{Queue, QueueStatus};
 use hulse_metadata_store::{
     EmbeddedStore, MetadataError, MetadataRequest, MetadataStore, OnReplies, Watcher, WatcherList,
 };

@@ -1,12 +1,12 @@
 //! The embedded stores, with their threads, behind the two storage traits.
 
-use super::journal::Journal;
-use super::journal_tests::{bookie, journal_settings};
 use super::ledger_store::{BACKLOG_BYTES_MAX, EmbeddedLedgerStore};
 use super::metadata_thread::MetadataThread;
-use super::queue::Queue;
 use super::stale_metadata::CommitStamp;
 use crate::context::Services;
+use hulse_bookie::Bookie;
+use hulse_disk_log::LogSettings;
+use hulse_journal::{Journal, JournalSettings};
 use hulse_ledger_store::{
     LedgerClient, LedgerReply, LedgerRequest, LedgerStore, ReplySink, Wakeup,
 };
@@ -17,6 +17,23 @@ use hulse_sim_io::SimDisk;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+/// A local type, so that the stores' traits can be implemented for it.
+struct Queue<T>(hulse_journal::queue::Queue<T>);
+
+impl<T> Default for Queue<T> {
+    fn default() -> Queue<T> {
+        Queue(Default::default())
+    }
+}
+
+impl<T> std::ops::Deref for Queue<T> {
+    type Target = hulse_journal::queue::Queue<T>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
 
 impl ReplySink for Queue<LedgerReply> {
     fn push(&self, replies: Vec<LedgerReply>) {
@@ -42,7 +59,7 @@ impl Watcher for Queue<MetadataReply> {
 /// Both stores on a simulated disk, and one ledger client.
 struct Stores {
     disk: SimDisk,
-    threads: Option<(Journal, JoinHandle<()>)>,
+    threads: Option<(Journal<Bookie>, JoinHandle<()>)>,
     metadata: Arc<MetadataThread>,
     ledgers: EmbeddedLedgerStore,
     client: Box<dyn LedgerClient>,
@@ -56,8 +73,15 @@ impl Stores {
         let store = EmbeddedStore::open(&disk, &Settings::default()).unwrap();
         let (metadata, thread) =
             MetadataThread::start(store, CommitStamp::open(&disk), &services).unwrap();
-        let (supervisor, settings) = (&services.supervisor, journal_settings(1));
-        let journal = Journal::start(supervisor, bookie(&disk), settings, Arc::default(), || {});
+        let mut log = LogSettings::new("log", [7; 16]);
+        log.segment_bytes = 64 * 1024;
+        let bookie = Bookie::open(Arc::new(disk.clone()), log).unwrap();
+        let settings = JournalSettings {
+            reader_threads: 1,
+            compaction_bytes_per_second: u64::MAX,
+            is_urgent: Arc::default(),
+        };
+        let journal = Journal::start(&services.supervisor, bookie, settings, |_| {}, || {});
         let journal = journal.unwrap();
         let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), None);
         let replies = Arc::new(Queue::default());

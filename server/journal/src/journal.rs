@@ -13,9 +13,9 @@ use super::compactor::run_compactions;
 use super::preallocator::preallocate_segments;
 use super::queue::{Queue, QueueStatus};
 use super::reader::{ReadWork, read};
-use crate::counters::Counters;
+use super::store::{Route, Store};
 use crate::supervisor::Supervisor;
-use hulse_bookie::{Bookie, BookieReply, BookieRequest, Compaction, CompactionResult};
+use hulse_bookie::{Compaction, CompactionResult};
 use hulse_disk_log::SparePool;
 use hulse_ledger_store::Wakeup;
 use std::io;
@@ -36,17 +36,17 @@ const LEDGERS_PER_ITERATION: usize = 500;
 const INLINE_BACKLOG_BYTES_MAX: u64 = 8 * 1024;
 
 /// The sender of bookie requests, which receives their replies.
-pub trait BookieCaller: Send + Sync {
+pub trait Caller<Reply>: Send + Sync {
     /// Takes replies, on the journal's or a reader's thread.
-    fn complete(self: Arc<Self>, replies: Vec<BookieReply>, wakeup: Wakeup);
+    fn complete(self: Arc<Self>, replies: Vec<Reply>, wakeup: Wakeup);
 
     /// Blocks a reader while too many of its results are unprocessed.
     fn wait_for_read_capacity(&self);
 }
 
-enum JournalRequest {
+enum JournalRequest<S: Store> {
     /// One caller's requests in order, and the size of their entries.
-    Requests(Vec<BookieRequest>, u64, Arc<dyn BookieCaller>),
+    Requests(Vec<S::Request>, u64, Arc<dyn Caller<S::Reply>>),
     /// Compaction has copied live entries to a new segment.
     Compacted(Box<CompactionResult>),
     /// A health check.
@@ -54,8 +54,8 @@ enum JournalRequest {
 }
 
 /// The journal thread and its helpers.
-pub struct Journal {
-    handle: JournalHandle,
+pub struct Journal<S: Store> {
+    handle: JournalHandle<S>,
     preallocation_requests: Arc<Queue<()>>,
     compactions: Arc<Queue<Compaction>>,
     threads: Vec<JoinHandle<()>>,
@@ -73,27 +73,37 @@ pub struct JournalSettings {
 }
 
 /// A cheaply cloneable handle for submitting requests. Its queues have no limit of their own;
-/// `shard_inbox` explains what bounds them.
-#[derive(Clone)]
-pub struct JournalHandle {
-    work: Arc<Queue<JournalRequest>>,
-    reads: Arc<[Queue<ReadWork>]>,
+/// callers bound them with [`JournalHandle::backlog_bytes`].
+pub struct JournalHandle<S: Store> {
+    work: Arc<Queue<JournalRequest<S>>>,
+    reads: Arc<[Queue<ReadWork<S>>]>,
     backlog_bytes: Arc<AtomicU64>,
     /// Total since startup.
     appended_bytes: Arc<AtomicU64>,
 }
 
-impl Journal {
-    /// Starts the threads for a newly opened bookie. `check_disk` is called whenever preallocation
-    /// changes disk usage.
+impl<S: Store> Clone for JournalHandle<S> {
+    fn clone(&self) -> JournalHandle<S> {
+        JournalHandle {
+            work: Arc::clone(&self.work),
+            reads: Arc::clone(&self.reads),
+            backlog_bytes: Arc::clone(&self.backlog_bytes),
+            appended_bytes: Arc::clone(&self.appended_bytes),
+        }
+    }
+}
+
+impl<S: Store> Journal<S> {
+    /// Starts the threads for a newly opened store. `on_commit` gets the duration of each commit.
+    /// `check_disk` is called whenever preallocation changes disk usage.
     pub fn start(
         supervisor: &Supervisor,
-        bookie: Bookie,
+        mut store: S,
         settings: JournalSettings,
-        counters: Arc<Counters>,
+        on_commit: impl Fn(Duration) + Send + 'static,
         check_disk: impl Fn() + Send + 'static,
-    ) -> io::Result<Journal> {
-        let handle = JournalHandle {
+    ) -> io::Result<Journal<S>> {
+        let handle: JournalHandle<S> = JournalHandle {
             work: Arc::default(),
             reads: (0..settings.reader_threads.max(1))
                 .map(|_| Queue::default())
@@ -104,15 +114,15 @@ impl Journal {
         let preallocation_requests = Arc::new(Queue::default());
         let mut threads = Vec::new();
         for index in 0..handle.reads.len() {
-            let (reader, handle) = (bookie.reader(), handle.clone());
+            let (reader, handle) = (store.new_reader(), handle.clone());
             let work = move || {
                 if let Some(queue) = handle.reads.get(index) {
-                    read(&reader, queue, &handle.appended_bytes);
+                    read::<S>(reader, queue, &handle.appended_bytes);
                 }
             };
             threads.push(supervisor.spawn(&format!("hulse-reader-{index}"), work)?);
         }
-        let (spares, requests) = (bookie.spares(), Arc::clone(&preallocation_requests));
+        let (spares, requests) = (store.bookie().spares(), Arc::clone(&preallocation_requests));
         let prepare = move || preallocate_segments(&spares, &requests, &check_disk);
         threads.push(supervisor.spawn("hulse-segments", prepare)?);
         let compactions = Arc::new(Queue::default());
@@ -125,11 +135,11 @@ impl Journal {
         threads.push(supervisor.spawn("hulse-rewriter", compact)?);
         let thread = JournalThread {
             compactions: Arc::clone(&compactions),
-            spares: bookie.spares(),
-            bookie,
+            spares: store.bookie().spares(),
+            store,
             handle: handle.clone(),
             preallocation_requests: Arc::clone(&preallocation_requests),
-            counters,
+            on_commit: Box::new(on_commit),
             supervisor: supervisor.clone(),
             last_cleanup: Instant::now(),
             has_many_spares: false,
@@ -144,7 +154,7 @@ impl Journal {
     }
 
     /// Returns a handle for submitting requests.
-    pub fn handle(&self) -> JournalHandle {
+    pub fn handle(&self) -> JournalHandle<S> {
         self.handle.clone()
     }
 
@@ -161,23 +171,22 @@ impl Journal {
     }
 }
 
-impl JournalHandle {
+impl<S: Store> JournalHandle<S> {
     /// Submits one caller's requests.
-    pub fn send(&self, requests: Vec<BookieRequest>, caller: Arc<dyn BookieCaller>) {
+    pub fn send(&self, requests: Vec<S::Request>, caller: Arc<dyn Caller<S::Reply>>) {
         let mut journal_requests = Vec::with_capacity(requests.len());
         let mut bytes = 0;
         for request in requests {
-            match &request {
-                BookieRequest::Read { ledger, .. } => {
-                    // Reads of one ledger stay on one thread, in their order.
-                    let index = ledger.unsigned_abs() as usize % self.reads.len().max(1);
+            match S::route(&request) {
+                Route::Read(key) => {
+                    let index = key as usize % self.reads.len().max(1);
                     if let Some(queue) = self.reads.get(index) {
                         queue.push((request, Arc::clone(&caller)));
                     }
                     continue;
                 }
-                BookieRequest::Append { body, .. } => bytes += body.len() as u64,
-                _ => {}
+                Route::Append(size) => bytes += size,
+                Route::Other => {}
             }
             journal_requests.push(request);
         }
@@ -189,7 +198,7 @@ impl JournalHandle {
         }
     }
 
-    /// Bytes of appends submitted but not yet completed, over all shards.
+    /// Bytes of appends submitted but not yet completed, over all callers.
     pub fn backlog_bytes(&self) -> u64 {
         self.backlog_bytes.load(Ordering::Relaxed)
     }
@@ -201,31 +210,32 @@ impl JournalHandle {
 }
 
 /// The journal thread's state.
-struct JournalThread {
-    bookie: Bookie,
+struct JournalThread<S: Store> {
+    store: S,
     spares: SparePool,
-    handle: JournalHandle,
+    handle: JournalHandle<S>,
     preallocation_requests: Arc<Queue<()>>,
     compactions: Arc<Queue<Compaction>>,
-    counters: Arc<Counters>,
+    on_commit: Box<dyn Fn(Duration) + Send>,
     supervisor: Supervisor,
     last_cleanup: Instant,
     has_many_spares: bool,
 }
 
-impl JournalThread {
+impl<S: Store> JournalThread<S> {
     fn run(mut self) {
         let mut waiting = Vec::new();
         self.request_preallocation();
-        while self.handle.work.take(&mut waiting, self.cleanup_deadline()) == QueueStatus::Open {
+        let work = Arc::clone(&self.handle.work);
+        while work.take(&mut waiting, self.cleanup_deadline()) == QueueStatus::Open {
             if self.last_cleanup.elapsed() >= CLEANUP_INTERVAL {
                 self.last_cleanup = Instant::now();
-                self.bookie.retry_cleanup();
+                self.store.bookie().retry_cleanup();
             }
             self.step(waiting.drain(..));
             self.request_preallocation();
         }
-        match self.bookie.close() {
+        match self.store.bookie().close() {
             Ok(_) => {}
             Err(error) => tracing::warn!(
                 "cannot close the entry log: {error}. Confirmed writes are safe; the next start \
@@ -235,13 +245,13 @@ impl JournalThread {
     }
 
     /// Cleanup needs its own timer because no publish wakes the thread when the disk is full.
-    fn cleanup_deadline(&self) -> Option<Instant> {
-        let is_wanted = self.bookie.has_pending_cleanup();
+    fn cleanup_deadline(&mut self) -> Option<Instant> {
+        let is_wanted = self.store.bookie().has_pending_cleanup();
         is_wanted.then(|| self.last_cleanup + CLEANUP_INTERVAL)
     }
 
-    fn step(&mut self, waiting: impl Iterator<Item = JournalRequest>) {
-        let mut batch = JournalBatch::default();
+    fn step(&mut self, waiting: impl Iterator<Item = JournalRequest<S>>) {
+        let mut batch = JournalBatch::<S>::new();
         let mut pings = Vec::new();
         for work in waiting {
             match work {
@@ -254,8 +264,8 @@ impl JournalThread {
         }
         if !batch.requests.is_empty() {
             let started = Instant::now();
-            let replies = self.bookie.step(std::mem::take(&mut batch.requests));
-            self.counters.journal_commit.record(started.elapsed());
+            let replies = self.store.step(std::mem::take(&mut batch.requests));
+            (self.on_commit)(started.elapsed());
             self.handle
                 .backlog_bytes
                 .fetch_sub(batch.bytes, Ordering::Relaxed);
@@ -263,14 +273,15 @@ impl JournalThread {
                 self.handle.backlog_bytes() < INLINE_BACKLOG_BYTES_MAX
             });
         }
-        if let Some(work) = self.bookie.start_compaction() {
+        if let Some(work) = self.store.bookie().start_compaction() {
             self.compactions.push(work);
         }
-        if let Some(poison) = self.bookie.poison_reason() {
+        if let Some(poison) = self.store.bookie().poison_reason() {
             self.supervisor.fail(format!(
                 "the entry log failed and accepts no more writes: {poison}. The process is \
                  exiting. Confirmed writes are safe; unconfirmed ones are resolved after the \
-                 restart. Check the system log for disk errors, then restart the broker"
+                 restart. Check the system log for disk errors, then restart the {}",
+                S::PROGRAM
             ));
         }
         for on_alive in pings {
@@ -281,7 +292,8 @@ impl JournalThread {
     /// Applies the result incrementally so that queued appends can interleave.
     fn apply_compaction(&mut self, mut done: Box<CompactionResult>) {
         if !self
-            .bookie
+            .store
+            .bookie()
             .apply_compaction(&mut done, LEDGERS_PER_ITERATION)
         {
             self.handle.work.push(JournalRequest::Compacted(done));

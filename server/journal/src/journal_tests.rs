@@ -1,6 +1,5 @@
-use super::journal::{BookieCaller, Journal, JournalSettings};
+use super::journal::{Caller, Journal, JournalSettings};
 use super::queue::Queue;
-use crate::counters::Counters;
 use crate::supervisor::Supervisor;
 use bytes::Bytes;
 use hulse_bookie::{Bookie, BookieReply, BookieRequest};
@@ -10,13 +9,13 @@ use hulse_sim_io::SimDisk;
 use hulse_sim_io::disk::OpKind;
 use std::sync::Arc;
 
-pub(super) fn bookie(disk: &SimDisk) -> Bookie {
+fn bookie(disk: &SimDisk) -> Bookie {
     let mut settings = LogSettings::new("log", [7; 16]);
     settings.segment_bytes = 64 * 1024;
     Bookie::open(Arc::new(disk.clone()), settings).unwrap()
 }
 
-pub(super) fn journal_settings(reader_threads: u32) -> JournalSettings {
+fn journal_settings(reader_threads: u32) -> JournalSettings {
     JournalSettings {
         reader_threads,
         compaction_bytes_per_second: u64::MAX,
@@ -38,7 +37,7 @@ fn append(ledger: i64, entry: i64) -> BookieRequest {
 
 type Inbox = Queue<BookieReply>;
 
-impl BookieCaller for Inbox {
+impl Caller<BookieReply> for Inbox {
     fn complete(self: Arc<Self>, replies: Vec<BookieReply>, _: Wakeup) {
         self.push_all(replies);
     }
@@ -61,7 +60,7 @@ fn each_shard_gets_its_own_replies() {
         &Supervisor::default(),
         bookie(&SimDisk::new()),
         journal_settings(2),
-        Arc::default(),
+        |_| {},
         || {},
     )
     .unwrap();
@@ -130,7 +129,7 @@ fn close_writes_queued_appends() {
         &Supervisor::default(),
         bookie(&disk),
         journal_settings(1),
-        Arc::default(),
+        |_| {},
         || {},
     )
     .unwrap();
@@ -151,7 +150,7 @@ async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
         &supervisor,
         bookie(&disk),
         journal_settings(1),
-        Arc::<Counters>::default(),
+        |_| {},
         || {},
     )
     .unwrap();

@@ -5,9 +5,9 @@
 //! pause if nothing is written, or if it reads little more than is written, because lagging
 //! consumers must be able to catch up.
 
-use super::journal::BookieCaller;
+use super::journal::Caller;
 use super::queue::{Queue, QueueStatus};
-use hulse_bookie::{BookieReader, BookieReply, BookieRequest};
+use super::store::Store;
 use hulse_ledger_store::Wakeup;
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,19 +34,22 @@ const CREDIT_MAX: u64 = 1 << 30;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A read request and its caller.
-pub(super) type ReadWork = (BookieRequest, Arc<dyn BookieCaller>);
+pub(super) type ReadWork<S> = (<S as Store>::Request, Arc<dyn Caller<<S as Store>::Reply>>);
 
 /// Serves reads until the queue is closed. `appended` counts the bytes submitted to the journal.
-pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &AtomicU64) {
+pub(super) fn read<S: Store>(
+    mut reader: S::Reader,
+    queue: &Queue<ReadWork<S>>,
+    appended: &AtomicU64,
+) {
     let mut waiting = Vec::new();
     let mut throttle = ReadThrottle::default();
     while queue.take(&mut waiting, None) == QueueStatus::Open {
         throttle.begin_batch();
         for (request, caller) in waiting.drain(..) {
             let started = Instant::now();
-            let reply = reader.handle_read(&request);
+            let (reply, bytes) = S::read(&mut reader, request);
             let time = started..Instant::now();
-            let bytes = reply.as_ref().map_or(0, BookieReply::entry_bytes);
             caller.wait_for_read_capacity();
             caller.complete(reply.into_iter().collect(), Wakeup::Signal);
             if let Some(pause) =

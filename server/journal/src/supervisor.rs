@@ -67,7 +67,7 @@ impl Supervisor {
         };
         self.fail(format!(
             "the {thread} thread panicked: {}. The process is exiting to avoid corrupting data; \
-             confirmed writes are safe. Restart the broker and report this bug",
+             confirmed writes are safe. Restart it and report this bug",
             panic_message(panic.as_ref())
         ));
         None

@@ -1,0 +1,32 @@
+//! The threads around an entry log, shared by `hulse standalone` and `hulse bookie`.
+//!
+//! ```text
+//!   caller ──▶ journal ──▶ preallocator, compactor
+//!      └─────▶ reader
+//! ```
+//!
+//! Start with [`Journal`], then [`Store`].
+
+mod batch;
+mod compactor;
+pub mod inline_poll;
+mod journal;
+mod preallocator;
+pub mod queue;
+mod reader;
+mod store;
+pub mod supervisor;
+
+pub use journal::{Caller, Journal, JournalHandle, JournalSettings};
+pub use store::{Route, Store};
+
+#[cfg(test)]
+mod inline_poll_tests;
+#[cfg(test)]
+mod journal_tests;
+#[cfg(test)]
+mod queue_tests;
+#[cfg(test)]
+mod reader_tests;
+#[cfg(test)]
+mod supervisor_tests;
