@@ -109,6 +109,22 @@ impl EncodedEntry {
         })
     }
 
+    /// The entry whose stored bytes are `header` followed by `tail`.
+    #[must_use]
+    pub fn from_parts(header: EntryHeader, tail: Bytes) -> EncodedEntry {
+        EncodedEntry {
+            header,
+            digest: DigestBytes::default(),
+            tail,
+        }
+    }
+
+    /// The bytes after the head.
+    #[must_use]
+    pub fn into_tail(self) -> Bytes {
+        self.tail
+    }
+
     /// The header.
     #[must_use]
     pub fn header(&self) -> EntryHeader {

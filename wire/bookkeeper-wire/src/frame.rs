@@ -14,12 +14,12 @@ pub const LAST_ENTRY: i64 = -1;
 /// The bytes of an add's frame that are not its entry, including the length.
 pub const ADD_OVERHEAD_BYTES: usize = 28;
 
-const VERSION: u8 = 2;
-const ADD: u8 = 1;
-const READ: u8 = 2;
-const FENCE: u16 = 1;
-const RECOVERY_ADD: u16 = 2;
-const HIGH_PRIORITY: u16 = 4;
+pub(crate) const VERSION: u8 = 2;
+pub(crate) const ADD: u8 = 1;
+pub(crate) const READ: u8 = 2;
+pub(crate) const FENCE: u16 = 1;
+pub(crate) const RECOVERY_ADD: u16 = 2;
+pub(crate) const HIGH_PRIORITY: u16 = 4;
 
 /// A request to a bookie.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +120,9 @@ pub enum FrameError {
     /// The frame ends within a field.
     #[error("a frame is shorter than its fields")]
     Truncated,
+    /// A version 3 frame is not a request.
+    #[error("a frame is not a valid protobuf request")]
+    Malformed,
     /// The protocol version or the opcode is not supported.
     #[error("protocol version {0} with opcode {1} is not supported")]
     Unsupported(u8, u8),
@@ -268,7 +271,7 @@ fn flag(is_set: bool, bit: u16) -> u16 {
     if is_set { bit } else { 0 }
 }
 
-fn put_start(out: &mut impl BufMut, opcode: u8, flags: u16, body_bytes: usize) {
+pub(crate) fn put_start(out: &mut impl BufMut, opcode: u8, flags: u16, body_bytes: usize) {
     out.put_u32(u32::try_from(4 + body_bytes).expect("entries are smaller than 4 GiB"));
     out.put_slice(&[VERSION, opcode]);
     out.put_u16(flags);
@@ -299,7 +302,7 @@ fn take_start(
     }
 }
 
-fn take_key(body: &mut Bytes) -> Result<MasterKey, FrameError> {
+pub(crate) fn take_key(body: &mut Bytes) -> Result<MasterKey, FrameError> {
     let mut key = MasterKey(Default::default());
     body.try_copy_to_slice(&mut key.0)?;
     Ok(key)

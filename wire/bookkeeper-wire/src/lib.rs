@@ -1,12 +1,13 @@
-//! BookKeeper's formats: the frames of its protocol version 2, entries, ledger metadata and bookie
+//! BookKeeper's formats: the frames of its protocol, entries, ledger metadata and bookie
 //! registrations. Does no I/O.
 //!
-//! Start with [`entry`], then [`frame`].
+//! Start with [`entry`], then [`frame`] for the client's side and [`server`] for the bookie's.
 
 pub mod entry;
 pub mod frame;
 pub mod metadata;
 pub mod registration;
+pub mod server;
 pub mod start_tls;
 
 #[expect(missing_docs, reason = "generated; the names are BookKeeper's")]
