@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hulse_disk_log::{
-    DiskLog, LogError, LogSettings, Record, RecoveredSegment, Recovery, SealedSegment, Segment,
-    SparePool,
+    DiskLog, LogError, LogKind, LogSettings, Record, RecoveredSegment, Recovery, SealedSegment,
+    Segment, SparePool,
 };
 use hulse_io::Disk;
 use hulse_ledger_store::LedgerError;
@@ -21,6 +21,8 @@ use crate::usage::{Size, UsageTable};
 /// [`BookieReader`].
 pub struct Bookie {
     pub(crate) log: DiskLog,
+    /// Entry ids may have gaps, be unordered and repeat.
+    pub(crate) is_sparse: bool,
     pub(crate) index: Arc<LedgerIndex>,
     pub(crate) segments: UsageTable,
     pub(crate) compaction: CompactionState,
@@ -41,6 +43,8 @@ pub struct RecoveryReport {
     pub damaged_headers: u32,
     /// Whether an unconfirmed group was dropped.
     pub tail_truncated: bool,
+    /// See [`Recovery::may_be_incomplete`].
+    pub may_be_incomplete: bool,
 }
 
 /// The result of an append.
@@ -66,9 +70,11 @@ impl Bookie {
     /// # Errors
     /// See [`DiskLog::open`].
     pub fn open(disk: Arc<dyn Disk>, settings: LogSettings) -> Result<Bookie, LogError> {
+        let is_sparse = settings.kind == LogKind::Bookie;
         let (log, recovery) = DiskLog::open(disk, settings)?;
         let mut bookie = Bookie {
             log,
+            is_sparse,
             index: Arc::new(LedgerIndex::default()),
             segments: UsageTable::default(),
             compaction: CompactionState::default(),
@@ -79,6 +85,7 @@ impl Bookie {
                 damaged: recovery.damaged,
                 damaged_headers: recovery.damaged_headers,
                 tail_truncated: recovery.tail_truncated,
+                may_be_incomplete: recovery.may_be_incomplete,
             },
         };
         bookie.build_index(recovery);
@@ -110,6 +117,12 @@ impl Bookie {
         });
     }
 
+    /// The position of the last queued append with these ids.
+    pub(crate) fn queued_position(&self, ledger: i64, entry: i64) -> Option<usize> {
+        let is_same = |queued: &QueuedAppend| (queued.ledger, queued.entry) == (ledger, entry);
+        self.queued.iter().rposition(is_same)
+    }
+
     /// Writes and syncs all queued entries as a group commit. Returns one result per append, in
     /// order.
     pub fn commit(&mut self) -> Vec<Appended> {
@@ -129,10 +142,14 @@ impl Bookie {
             if let Ok(()) = result
                 && let Some((segment, location)) = located.next()
             {
-                let is_first =
-                    ledgers
-                        .get_or_default(queued.ledger)
-                        .append(&segment, queued.entry, location);
+                let ledger = ledgers.get_or_default(queued.ledger);
+                let is_first = if self.is_sparse {
+                    ledger.put(&segment, queued.entry, location);
+                    // Its ledgers are counted when the segment is sealed or poisoned.
+                    false
+                } else {
+                    ledger.append(&segment, queued.entry, location)
+                };
                 self.segments
                     .record_entry(&segment, location.bytes, is_first);
             }
@@ -147,6 +164,11 @@ impl Bookie {
         let has_sealed = !done.sealed.is_empty() || done.poisoned.is_some();
         if let Some(segment) = done.poisoned {
             let number = segment.number();
+            if self.is_sparse {
+                let ledgers = self.index.read();
+                let sizes = ledgers.values().filter_map(|it| it.sizes().remove(&number));
+                self.segments.set_live(number, sizes);
+            }
             self.segments.mark_poisoned(segment);
             self.compaction.has_changed = true;
             self.remove_if_unused(number);
@@ -238,6 +260,27 @@ impl Bookie {
         length: u64,
         body: Bytes,
     ) -> Result<(), LedgerError> {
+        if !self.is_sparse {
+            self.check_is_next(ledger, entry)?;
+        }
+        let record = Record {
+            ledger,
+            entry,
+            last_confirmed,
+            length,
+            body,
+        };
+        self.log.append(record).map_err(|error| match error {
+            LogError::TooLarge { .. } => LedgerError::NotAllowed(ledger, error.to_string()),
+            _ => ledger_error(error),
+        })?;
+        if !self.is_sparse {
+            self.next_entries.insert(ledger, entry + 1);
+        }
+        Ok(())
+    }
+
+    fn check_is_next(&self, ledger: i64, entry: i64) -> Result<(), LedgerError> {
         let next = match self.next_entries.get(&ledger) {
             Some(next) => *next,
             None => self
@@ -251,27 +294,26 @@ impl Bookie {
             let text = format!("got entry {entry}, expected entry {next}");
             return Err(LedgerError::NotAllowed(ledger, text));
         }
-        let record = Record {
-            ledger,
-            entry,
-            last_confirmed,
-            length,
-            body,
-        };
-        self.log.append(record).map_err(|error| match error {
-            LogError::TooLarge { .. } => LedgerError::NotAllowed(ledger, error.to_string()),
-            _ => ledger_error(error),
-        })?;
-        self.next_entries.insert(ledger, next + 1);
         Ok(())
     }
 
     fn on_segment_sealed(&mut self, sealed: &SealedSegment) {
         let number = sealed.segment.number();
         let mut ledgers = self.index.write();
-        for run in &sealed.runs {
-            if let Some(ledger) = ledgers.get_mut(&run.ledger) {
-                ledger.use_footer_locations(number, run.first, run.count, run.locations_offset);
+        if self.is_sparse {
+            let mut sizes = Vec::new();
+            for runs in sealed.runs.chunk_by(|one, next| one.ledger == next.ledger) {
+                if let Some(ledger) = ledgers.get_mut(&runs[0].ledger) {
+                    ledger.use_footer_runs(&sealed.segment, runs);
+                    sizes.push(Size::from_footer(runs));
+                }
+            }
+            self.segments.set_live(number, sizes.into_iter());
+        } else {
+            for run in &sealed.runs {
+                if let Some(ledger) = ledgers.get_mut(&run.ledger) {
+                    ledger.use_footer_locations(number, run.first, run.count, run.locations_offset);
+                }
             }
         }
         drop(ledgers);
@@ -306,7 +348,10 @@ impl Bookie {
             let mut written = Size::default();
             for (ledger, run) in runs(recovered) {
                 written += Size::from_run(&run);
-                ledgers.get_or_default(ledger).insert(run);
+                match self.is_sparse {
+                    true => ledgers.get_or_default(ledger).insert_overlapping(run),
+                    false => ledgers.get_or_default(ledger).insert(run),
+                }
             }
             let number = segment.number();
             if is_partly_unreadable {

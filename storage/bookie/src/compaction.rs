@@ -14,7 +14,8 @@ use hulse_disk_log::{
 };
 
 use crate::bookie::Bookie;
-use crate::index::{EntryRange, Locations, Run};
+use crate::index::{Cut, EntryRange, Run, without_holes};
+use crate::node::LAC_RECORD;
 use crate::read::LedgerIndex;
 use crate::usage::Size;
 
@@ -37,6 +38,10 @@ pub struct Compaction {
     sources: BTreeMap<u64, Arc<Segment>>,
     index: Arc<LedgerIndex>,
     writer: CompactionWriter,
+    is_sparse: bool,
+    /// The ledger and the value of the last explicit LAC that was copied.
+    copied_lac: Option<(i64, i64)>,
+    cut: Option<(i64, Cut)>,
 }
 
 /// The result of a compaction job.
@@ -46,6 +51,8 @@ pub struct CompactionResult {
     /// Runs of the new segment that are not indexed yet, sorted by ledger.
     runs: std::iter::Peekable<std::vec::IntoIter<footer::Run>>,
     written: Size,
+    /// The ledger in which the new segment became full.
+    cut: Option<(i64, Cut)>,
     aborted: Option<AbortReason>,
 }
 
@@ -95,6 +102,9 @@ impl Bookie {
                     sources,
                     index,
                     writer,
+                    is_sparse: self.is_sparse,
+                    copied_lac: None,
+                    cut: None,
                 })
             }
             Err(error) => {
@@ -116,13 +126,17 @@ impl Bookie {
             self.segments.insert(Arc::clone(output), None);
             let mut ledgers = self.index.write();
             for _ in 0..ledgers_max {
-                let Some((ledger, runs)) = next_ledger(&mut done.runs, output) else {
+                let Some((id, runs)) = next_ledger(&mut done.runs, output) else {
                     break;
                 };
                 // The ledger may have been deleted during compaction.
-                if let Some(ledger) = ledgers.get_mut(&ledger) {
+                if let Some(ledger) = ledgers.get_mut(&id) {
                     self.segments.remove_ledger(ledger);
-                    ledger.relocate(&done.sources, runs);
+                    let cut = done.cut.filter(|(ledger, _)| *ledger == id);
+                    match self.is_sparse {
+                        true => ledger.replace_runs(&done.sources, runs, cut.map(|(_, cut)| cut)),
+                        false => ledger.relocate(&done.sources, runs),
+                    }
                     self.segments.add_ledger(ledger);
                 }
             }
@@ -130,6 +144,7 @@ impl Bookie {
             if done.runs.peek().is_some() {
                 return false;
             }
+            self.log.add_to_inventory(output.number());
             self.segments.mark_sealed(output.number(), done.written);
             self.remove_if_unused(output.number());
             // More segments may need compaction.
@@ -227,6 +242,7 @@ impl Compaction {
             output,
             written: Size::from_footer(&runs),
             runs: runs.into_iter().peekable(),
+            cut: self.cut,
             aborted,
         }
     }
@@ -249,9 +265,10 @@ impl Compaction {
                 .read()
                 .get(&ledger)
                 .map(|ledger| ledger.runs_in(&self.sources));
-            for (first, range) in live.unwrap_or_default() {
-                if !self.copy_range(ledger, first, range, on_progress)? {
+            for (runs, (first, range)) in live.unwrap_or_default().into_iter().enumerate() {
+                if let Some(next) = self.copy_range(ledger, first, range, on_progress)? {
                     // The output is full. A later compaction handles the rest.
+                    self.cut = Some((ledger, Cut { runs, next }));
                     return Ok(());
                 }
             }
@@ -259,25 +276,33 @@ impl Compaction {
         Ok(())
     }
 
-    /// Returns whether the whole range fit. If not, a prefix was copied.
+    /// Returns the first entry that did not fit, if there is one.
     fn copy_range(
         &mut self,
         ledger: i64,
         first: i64,
         range: EntryRange,
         on_progress: &mut dyn FnMut(usize) -> bool,
-    ) -> Result<bool, AbortReason> {
+    ) -> Result<Option<i64>, AbortReason> {
         let number = range.segment.number();
         let unreadable = |fault| AbortReason::from_read_error(number, fault);
         let (segment, locations) = range.locations().map_err(unreadable)?;
-        let (mut next, mut rest) = (first, locations.as_slice());
-        while !rest.is_empty() {
-            let (found, fault) = segment.read(ledger, next, rest, CHUNK_BYTES);
+        let (ids, locations) = without_holes(first, locations);
+        // A sparse ledger keeps no reference to a skipped entry, and would then deny having it.
+        let may_skip = segment.is_poisoned() && !self.is_sparse;
+        let mut next = 0;
+        while next < locations.len() {
+            let (found, fault) = segment.read_listed(
+                ledger,
+                &|at| ids[next + at],
+                &locations[next..],
+                CHUNK_BYTES,
+            );
             let skipped = match fault {
                 None => 0,
                 // A failed write may have corrupted the preceding entry. Skip it so that the others
                 // can still be moved.
-                Some(ReadError::Damaged(_) | ReadError::Io(_)) if segment.is_poisoned() => 1,
+                Some(ReadError::Damaged(_) | ReadError::Io(_)) if may_skip => 1,
                 Some(fault) => return Err(unreadable(fault)),
             };
             let record = |stored: hulse_disk_log::StoredEntry| Record {
@@ -294,8 +319,8 @@ impl Compaction {
             if is_full && records.is_empty() && self.writer.is_empty() {
                 return Err(AbortReason::TooLarge(number));
             }
-            next += (records.len() + skipped) as i64;
-            rest = rest.get(records.len() + skipped..).unwrap_or_default();
+            next += records.len() + skipped;
+            records.retain(|record| !self.is_superseded(record));
             self.writer
                 .write(&records)
                 .map_err(AbortReason::WriteFailed)?;
@@ -304,10 +329,22 @@ impl Compaction {
                 return Err(AbortReason::Cancelled);
             }
             if is_full {
-                return Ok(false);
+                return Ok(ids.get(next).copied());
             }
         }
-        Ok(true)
+        Ok(None)
+    }
+
+    /// The new segment lists the last copy of a record, which must be the highest explicit LAC.
+    fn is_superseded(&mut self, record: &Record) -> bool {
+        if record.entry != LAC_RECORD {
+            return false;
+        }
+        // Ledgers are copied in ascending order.
+        let lac = Some((record.ledger, record.last_confirmed));
+        let is_superseded = lac <= self.copied_lac;
+        self.copied_lac = self.copied_lac.max(lac);
+        is_superseded
     }
 }
 
@@ -319,13 +356,7 @@ fn next_ledger(
     let ledger = runs.peek()?.ledger;
     let mut own = Vec::new();
     while let Some(run) = runs.next_if(|run| run.ledger == ledger) {
-        own.push(Run {
-            segment: Arc::clone(segment),
-            first: run.first,
-            count: run.count,
-            bytes: run.bytes,
-            locations: Locations::Footer(run.locations_offset),
-        });
+        own.push(Run::in_footer(segment, &run));
     }
     Some((ledger, own))
 }

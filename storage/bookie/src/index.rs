@@ -3,15 +3,19 @@
 //! Entry ids are consecutive, so a ledger is a short list of runs, one per segment it touches. A
 //! run's locations are kept in memory (8 bytes each) while its segment is active. After sealing,
 //! the index keeps only their offset in the footer. Memory use is about 40 bytes per (ledger,
-//! segment) pair, bounded by the data on disk.
+//! segment) pair, bounded by the data on disk. `sparse` lifts that rule for a cluster's bookie.
+
+mod sparse;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hulse_collections::SegmentedMap;
-use hulse_disk_log::{Location, ReadError, Segment};
+use hulse_disk_log::{Location, ReadError, Segment, footer};
 
 use crate::usage::Size;
+
+pub(crate) use sparse::Cut;
 
 /// All ledgers.
 pub(crate) type Ledgers = SegmentedMap<i64, Ledger>;
@@ -36,6 +40,36 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    pub(crate) fn in_footer(segment: &Arc<Segment>, run: &footer::Run) -> Run {
+        Run {
+            segment: Arc::clone(segment),
+            first: run.first,
+            count: run.count,
+            bytes: run.bytes,
+            locations: Locations::Footer(run.locations_offset),
+        }
+    }
+
+    /// Up to `count_max` ids from `first`.
+    fn range(&self, first: i64, count_max: u32) -> Option<EntryRange> {
+        let skip = u32::try_from(first - self.first).ok()?;
+        let count = self.count.checked_sub(skip)?.min(count_max);
+        let locations = match &self.locations {
+            Locations::InMemory(locations) => Locations::InMemory(
+                locations
+                    .get(skip as usize..(skip + count) as usize)?
+                    .to_vec(),
+            ),
+            Locations::Footer(at) => Locations::Footer(*at),
+        };
+        Some(EntryRange {
+            segment: Arc::clone(&self.segment),
+            locations,
+            skip,
+            count,
+        })
+    }
+
     /// One past the last entry.
     fn end(&self) -> i64 {
         self.first.saturating_add(i64::from(self.count))
@@ -52,7 +86,7 @@ impl Run {
             }
             Locations::Footer(at) => {
                 let first = *at;
-                *at += count * hulse_disk_log::footer::LOCATION_BYTES as u32;
+                *at += count * footer::LOCATION_BYTES as u32;
                 Locations::Footer(first)
             }
         };
@@ -74,6 +108,8 @@ impl Run {
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: Vec<Run>,
+    /// Sparse ledgers only: at least the count of the longest run.
+    span_max: u32,
 }
 
 /// Consecutive entries in one segment, as returned by an index lookup.
@@ -185,7 +221,7 @@ impl Ledger {
     pub(crate) fn runs_in(&self, segments: &BTreeMap<u64, Arc<Segment>>) -> Vec<(i64, EntryRange)> {
         let within = |run: &&Run| segments.contains_key(&run.segment.number());
         let runs = self.runs.iter().filter(within);
-        runs.filter_map(|run| Some((run.first, self.find(run.first, run.count)?)))
+        runs.filter_map(|run| Some((run.first, run.range(run.first, run.count)?)))
             .collect()
     }
 
@@ -233,22 +269,12 @@ impl Ledger {
 
     /// Up to `count_max` entries from `first` within one segment. `None` if `first` is not indexed.
     pub(crate) fn find(&self, first: i64, count_max: u32) -> Option<EntryRange> {
-        let run = self.run_of(first)?;
-        let skip = u32::try_from(first - run.first).ok()?;
-        let count = run.count.checked_sub(skip)?.min(count_max);
-        let locations = match &run.locations {
-            Locations::InMemory(locations) => Locations::InMemory(
-                locations
-                    .get(skip as usize..(skip + count) as usize)?
-                    .to_vec(),
-            ),
-            Locations::Footer(at) => Locations::Footer(*at),
-        };
-        Some(EntryRange {
-            segment: Arc::clone(&run.segment),
-            locations,
-            skip,
-            count,
-        })
+        self.run_of(first)?.range(first, count_max)
     }
+}
+
+/// The ids and locations of the records in a location list that starts at `first`.
+pub(crate) fn without_holes(first: i64, locations: Vec<Location>) -> (Vec<i64>, Vec<Location>) {
+    let listed = (first..).zip(locations);
+    listed.filter(|(_, at)| *at != Location::HOLE).unzip()
 }

@@ -4,12 +4,14 @@
 //! The bookie handles each [`BookieRequest`] with a [`BookieReply`]. The ledger store turns
 //! `LedgerRequest`s into [`LocalEffect`]s.
 //!
-//! Start with [`requests`], [`bookie`] and [`index`], then [`local`].
+//! Start with [`requests`], [`bookie`] and [`index`], then [`local`]. [`node`] is the bookie of a
+//! cluster.
 
 pub mod bookie;
 pub mod compaction;
 pub mod index;
 pub mod local;
+pub mod node;
 pub use hulse_bookkeeper_wire::metadata;
 pub use hulse_model::paths::ledgers as paths;
 pub mod read;

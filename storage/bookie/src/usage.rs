@@ -123,6 +123,17 @@ impl UsageTable {
         }
     }
 
+    /// Replaces a segment's live data with the sizes of its ledgers.
+    pub(crate) fn set_live(&mut self, number: u64, sizes: impl Iterator<Item = Size>) {
+        if let Some(usage) = self.segments.get_mut(&number) {
+            (usage.ledgers, usage.live) = (0, Size::default());
+            for size in sizes {
+                usage.ledgers += 1;
+                usage.live += size;
+            }
+        }
+    }
+
     /// A poisoned segment has no footer, so its live size serves as its written size.
     pub(crate) fn mark_poisoned(&mut self, segment: Arc<Segment>) {
         let number = segment.number();

@@ -62,7 +62,7 @@ impl ActiveSegment {
 
     /// Writes the footer at the end of the preallocated file and syncs it.
     pub fn seal_full(&mut self) -> Result<SealedSegment, LogError> {
-        let start = self.size - self.footer.bytes_with(0) as u32;
+        let start = self.size - self.footer.bytes() as u32;
         let (bytes, runs) =
             std::mem::take(&mut self.footer).encode(self.segment.seed(), start, self.end);
         let written = self

@@ -62,6 +62,7 @@ impl DiskLog {
             LogError::from_disk("cannot start a compacted segment", &error)
         })?;
         Ok(CompactionWriter {
+            footer: FooterBuilder::new(settings.kind),
             files,
             settings,
             seed: ChecksumSeed { store_id, number },
@@ -69,7 +70,6 @@ impl DiskLog {
             file,
             end: HEADER_BYTES,
             synced: 0,
-            footer: FooterBuilder::default(),
             is_finished: false,
         })
     }

@@ -16,6 +16,10 @@
 //!   4  CRC32C of store id, number, 0, and the 32 bytes before it
 //! ```
 //! The footer is redundant. If it is damaged, recovery scans the segment instead.
+//!
+//! A bookie stores only some of a striped ledger's entries. In its log, a run lists
+//! [`Location::HOLE`] for the ids in between, and starts and ends with an entry. Runs may overlap. A
+//! run lists the last record of a repeated entry.
 
 use std::collections::HashMap;
 use std::io;
@@ -26,6 +30,7 @@ use hulse_io::DiskFile;
 use crate::header::HEADER_BYTES;
 use crate::manifest::take;
 use crate::record::{ChecksumSeed, Location};
+use crate::settings::LogKind;
 
 /// Bytes of the trailer.
 pub const TRAILER_BYTES: usize = 36;
@@ -36,14 +41,19 @@ pub const LOCATION_BYTES: usize = 8;
 
 const MAGIC: &[u8; 8] = b"HulseEnd";
 
-/// Consecutive entries of one ledger in one segment.
+/// The most holes in a row.
+const HOLES_MAX: usize = 256;
+/// The most holes per entry on average: an ensemble nine times the size of the write quorum.
+const HOLES_PER_ENTRY: usize = 8;
+
+/// Consecutive entry ids of one ledger in one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     /// The ledger.
     pub ledger: i64,
     /// The first entry id.
     pub first: i64,
-    /// The number of entries.
+    /// The number of entry ids, including holes.
     pub count: u32,
     /// File offset of the run's location list.
     pub locations_offset: u32,
@@ -54,44 +64,77 @@ pub struct Run {
 /// Accumulates the footer while a segment is written.
 #[derive(Debug, Default)]
 pub struct FooterBuilder {
-    /// In creation order. `locations_offset` is not set yet.
+    kind: LogKind,
+    /// In creation order. `locations_offset` and `bytes` are not set yet.
     runs: Vec<Run>,
-    /// Each ledger's newest run, as an index of `runs`.
-    newest: HashMap<i64, u32, FixedState>,
-    /// Run index and location of each entry. A list per ledger would cause cache misses with
-    /// thousands of ledgers.
-    locations: Vec<(u32, Location)>,
+    /// Each ledger's newest run, as an index of `runs`. Each negative entry id has its own.
+    newest: HashMap<(i64, i64), u32, FixedState>,
+    /// Run index, position in the run and location of each entry. A list per ledger would cause
+    /// cache misses with thousands of ledgers.
+    locations: Vec<(u32, u32, Location)>,
+    /// The sum of the runs' counts.
+    listed: usize,
+    /// How many holes the next entry may leave. This bounds the footer's growth per entry.
+    holes_allowed: usize,
 }
 
 impl FooterBuilder {
+    /// An empty footer.
+    pub fn new(kind: LogKind) -> FooterBuilder {
+        FooterBuilder {
+            kind,
+            ..FooterBuilder::default()
+        }
+    }
+
     /// Adds an entry.
     pub fn add(&mut self, ledger: i64, entry: i64, location: Location) {
         let new = self.runs.len() as u32;
-        let at = self.newest.entry(ledger).or_insert(new);
-        match self.runs.get_mut(*at as usize) {
-            Some(run) if run.first.checked_add(i64::from(run.count)) == Some(entry) => {
-                run.count += 1;
-                run.bytes += location.bytes;
-            }
-            _ => {
-                *at = new;
-                self.runs.push(Run {
-                    ledger,
-                    first: entry,
-                    count: 1,
-                    locations_offset: 0,
-                    bytes: location.bytes,
-                });
-            }
+        self.holes_allowed = (self.holes_allowed + self.holes_per_entry()).min(HOLES_MAX);
+        let at = self.newest.entry((ledger, entry.min(0))).or_insert(new);
+        let position = self.runs.get(*at as usize).and_then(|run| {
+            let position = u32::try_from(entry.checked_sub(run.first)?).ok()?;
+            let fits = match self.kind {
+                LogKind::Embedded => position == run.count,
+                LogKind::Bookie => position as usize <= run.count as usize + self.holes_allowed,
+            };
+            fits.then_some(position)
+        });
+        if position.is_none() {
+            *at = new;
+            self.runs.push(Run {
+                ledger,
+                first: entry,
+                count: 0,
+                locations_offset: 0,
+                bytes: 0,
+            });
         }
-        self.locations.push((*at, location));
+        let (run, position) = (&mut self.runs[*at as usize], position.unwrap_or(0));
+        if let Some(holes) = position.checked_sub(run.count) {
+            self.holes_allowed -= holes as usize;
+            self.listed += holes as usize + 1;
+            run.count = position + 1;
+        }
+        self.locations.push((*at, position, location));
     }
 
-    /// The footer size after `more` additional entries, assuming that each starts a new run.
+    fn holes_per_entry(&self) -> usize {
+        match self.kind {
+            LogKind::Embedded => 0,
+            LogKind::Bookie => HOLES_PER_ENTRY,
+        }
+    }
+
+    /// The footer's size.
+    pub fn bytes(&self) -> usize {
+        self.runs.len() * RUN_BYTES + self.listed * LOCATION_BYTES + TRAILER_BYTES
+    }
+
+    /// An upper bound of the footer's size after `more` additional entries.
     pub fn bytes_with(&self, more: usize) -> usize {
-        (self.runs.len() + more) * RUN_BYTES
-            + (self.locations.len() + more) * LOCATION_BYTES
-            + TRAILER_BYTES
+        let holes = self.holes_allowed + more * self.holes_per_entry();
+        self.bytes() + more * RUN_BYTES + (more + holes) * LOCATION_BYTES
     }
 
     /// Whether nothing was added.
@@ -101,24 +144,26 @@ impl FooterBuilder {
 
     /// Encodes the footer for file offset `start`. Also returns its runs.
     pub fn encode(self, seed: &ChecksumSeed, start: u32, records_end: u32) -> (Vec<u8>, Vec<Run>) {
-        let mut bytes = Vec::with_capacity(self.bytes_with(0));
+        let mut bytes = Vec::with_capacity(self.bytes());
         let mut sorted: Vec<(usize, Run)> = self.runs.into_iter().enumerate().collect();
         sorted.sort_by_key(|(_, run)| (run.ledger, run.first));
-        // For each run, the offset in `bytes` of its next location.
-        let mut next = vec![0; sorted.len()];
+        // For each run, the offset in `bytes` of its locations.
+        let mut lists = vec![0; sorted.len()];
+        let hole = encode_location(Location::HOLE);
         for (at, run) in &mut sorted {
             bytes.extend_from_slice(&run.ledger.to_be_bytes());
             bytes.extend_from_slice(&run.first.to_be_bytes());
             bytes.extend_from_slice(&run.count.to_be_bytes());
             run.locations_offset = start + bytes.len() as u32;
-            next[*at] = bytes.len();
-            bytes.resize(bytes.len() + run.count as usize * LOCATION_BYTES, 0);
+            lists[*at] = bytes.len();
+            (0..run.count).for_each(|_| bytes.extend_from_slice(&hole));
         }
-        for (run, location) in self.locations {
-            let at = &mut next[run as usize];
-            let listed = [location.offset.to_be_bytes(), location.bytes.to_be_bytes()];
-            bytes[*at..*at + LOCATION_BYTES].copy_from_slice(listed.as_flattened());
-            *at += LOCATION_BYTES;
+        for (run, position, location) in self.locations {
+            let at = lists[run as usize] + position as usize * LOCATION_BYTES;
+            bytes[at..at + LOCATION_BYTES].copy_from_slice(&encode_location(location));
+        }
+        for (at, run) in &mut sorted {
+            run.bytes = record_bytes(&bytes[lists[*at]..][..run.count as usize * LOCATION_BYTES]);
         }
         let listed: Vec<Run> = sorted.into_iter().map(|(_, run)| run).collect();
         let runs_crc = seed.crc(start, &[&bytes]);
@@ -231,9 +276,6 @@ fn decode_runs(bytes: &[u8], trailer: &Trailer) -> Option<Vec<Run>> {
         let locations_offset = trailer.start + (bytes.len() - rest.len()) as u32;
         let (locations, others) =
             rest.split_at_checked((count as usize).checked_mul(LOCATION_BYTES)?)?;
-        let encoded_locations = locations.as_chunks::<LOCATION_BYTES>().0.iter();
-        let bytes_of =
-            |[.., a, b, c, d]: &[u8; LOCATION_BYTES]| u32::from_be_bytes([*a, *b, *c, *d]);
         rest = others;
         first.checked_add(i64::from(count))?;
         runs.push(Run {
@@ -241,11 +283,22 @@ fn decode_runs(bytes: &[u8], trailer: &Trailer) -> Option<Vec<Run>> {
             first,
             count,
             locations_offset,
-            // Cannot overflow for a valid footer, because the records fit in one segment.
-            bytes: encoded_locations.map(bytes_of).fold(0, u32::wrapping_add),
+            bytes: record_bytes(locations),
         });
     }
     rest.is_empty().then_some(runs)
+}
+
+/// The total size of the records in a location list.
+fn record_bytes(list: &[u8]) -> u32 {
+    let locations = list.as_chunks::<LOCATION_BYTES>().0.iter();
+    let sizes = locations.map(|[.., a, b, c, d]| u32::from_be_bytes([*a, *b, *c, *d]));
+    // Cannot overflow for a valid footer, because the records fit in one segment.
+    sizes.fold(0, u32::wrapping_add)
+}
+
+fn encode_location(location: Location) -> [u8; LOCATION_BYTES] {
+    (u64::from(location.offset) << 32 | u64::from(location.bytes)).to_be_bytes()
 }
 
 /// Decodes a footer's location list.

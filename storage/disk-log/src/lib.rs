@@ -7,6 +7,7 @@
 //! # Files
 //! ```text
 //! MANIFEST                      format version, features, store id, segment number ceiling
+//! INVENTORY                     a bookie's log only: the segments that must exist
 //! segments/%016x.seg            a segment: header block, records, index footer
 //! segments/%016x.spare          a spare: a preallocated file for a future segment
 //! segments/%016x.prep           a spare being created; removed at startup
@@ -67,6 +68,7 @@ pub mod file_names;
 pub mod footer;
 mod group;
 pub mod header;
+mod inventory;
 pub mod log;
 pub mod manifest;
 mod poisoned;
@@ -85,7 +87,7 @@ pub use log::{CommitResult, DiskLog, SealedSegment};
 pub use record::{Location, Record, StoredEntry};
 pub use recover::{RecoveredSegment, Recovery};
 pub use segment::Segment;
-pub use settings::LogSettings;
+pub use settings::{LogKind, LogSettings};
 pub use spare_pool::SparePool;
 
 #[cfg(test)]

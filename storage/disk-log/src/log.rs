@@ -11,6 +11,7 @@ use crate::file_cache::FileCache;
 use crate::file_names::{FileName, SEGMENTS, path};
 use crate::footer::{FooterBuilder, Run};
 use crate::header::{HEADER_BYTES, Header};
+use crate::inventory::Inventory;
 use crate::manifest::Manifest;
 use crate::poisoned;
 use crate::record::{ChecksumSeed, Location, Record};
@@ -26,6 +27,8 @@ pub struct DiskLog {
     files: Arc<FileCache>,
     settings: LogSettings,
     manifest: Manifest,
+    /// Only a bookie's log has one.
+    inventory: Option<Inventory>,
     next_number: u64,
     spares: SparePool,
     active: Option<ActiveSegment>,
@@ -66,6 +69,7 @@ impl DiskLog {
         files: Arc<FileCache>,
         settings: LogSettings,
         manifest: Manifest,
+        inventory: Option<Inventory>,
         spares: SparePool,
         predecessor: (u64, u32),
     ) -> DiskLog {
@@ -74,6 +78,7 @@ impl DiskLog {
             settings,
             next_number: manifest.number_ceiling,
             manifest,
+            inventory,
             spares,
             active: None,
             predecessor,
@@ -138,6 +143,14 @@ impl DiskLog {
         self.removed.push(segment);
     }
 
+    /// Adds a segment with a durable name, such as a finished compaction's, to the inventory.
+    pub fn add_to_inventory(&mut self, number: u64) {
+        if let Some(inventory) = &mut self.inventory {
+            inventory.insert(number);
+            inventory.store_additions();
+        }
+    }
+
     /// Whether any removals are pending.
     pub fn has_removals(&self) -> bool {
         !(self.removed.is_empty() && self.renamed.is_empty())
@@ -150,6 +163,13 @@ impl DiskLog {
     pub fn process_removals(&mut self) -> Result<(), LogError> {
         if !self.has_removals() {
             return Ok(());
+        }
+        if let Some(inventory) = &mut self.inventory {
+            for segment in &self.removed {
+                inventory.remove(segment.number());
+            }
+            let stored = inventory.store();
+            stored.map_err(|error| LogError::from_disk("cannot write the inventory", &error))?;
         }
         let mut kept = Vec::new();
         let mut reusable = std::mem::take(&mut self.renamed);
@@ -350,13 +370,14 @@ impl DiskLog {
         let synced = disk.sync_dir(&self.settings.path(SEGMENTS));
         synced.map_err(on_sync_error)?;
         self.files.insert(number, &file, true);
+        self.add_to_inventory(number);
         Ok(ActiveSegment {
             segment: Segment::new(seed, segment_path, &self.files),
             file,
             blocks: spare.blocks,
             size: self.settings.segment_bytes,
             end: HEADER_BYTES,
-            footer: FooterBuilder::default(),
+            footer: FooterBuilder::new(self.settings.kind),
         })
     }
 

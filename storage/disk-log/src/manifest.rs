@@ -3,7 +3,7 @@
 //! ```text
 //! 0   8  magic "HulseLog"
 //! 8   4  format version
-//! 12  8  incompatible features, one bit each
+//! 12  8  incompatible features, one bit each; 1: a bookie's log
 //! 20 16  store id, random
 //! 36  4  size of new segments when this was written, in bytes
 //! 40  8  ceiling: this and all higher segment numbers are unused
@@ -18,16 +18,18 @@ use crc_fast::crc32_iscsi;
 use hulse_io::{Disk, OpenMode};
 
 use crate::error::LogError;
-use crate::settings::LogSettings;
+use crate::settings::{LogKind, LogSettings};
 
 /// The version that this program writes, and the newest it reads.
 pub const FORMAT_VERSION: u32 = 1;
-/// The incompatible features that this version supports; none so far.
-pub const KNOWN_FEATURES: u64 = 0;
+/// Marks a bookie's log: its footers have holes and overlapping runs, a record's body starts with
+/// the client's digest, and it has an inventory.
+pub const FEATURE_BOOKIE: u64 = 1;
+/// The incompatible features that this version supports.
+pub const KNOWN_FEATURES: u64 = FEATURE_BOOKIE;
 
 const MAGIC: &[u8; 8] = b"HulseLog";
 const NAME: &str = "MANIFEST";
-const TEMPORARY_NAME: &str = "MANIFEST.new";
 const BYTES: usize = 52;
 
 /// The manifest of a log.
@@ -44,6 +46,14 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// What the log belongs to.
+    pub fn kind(&self) -> LogKind {
+        match self.features & FEATURE_BOOKIE {
+            0 => LogKind::Embedded,
+            _ => LogKind::Bookie,
+        }
+    }
+
     /// Encodes the manifest.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(BYTES);
@@ -119,18 +129,25 @@ impl Manifest {
     /// # Errors
     /// An I/O error occurred. Either the old or the new manifest is in place.
     pub fn store(&self, disk: &dyn Disk, settings: &LogSettings) -> Result<(), LogError> {
-        let failed = |error: io::Error| LogError::from_disk("cannot write the manifest", &error);
-        let temporary = settings.path(TEMPORARY_NAME);
-        let file = disk
-            .open(&temporary, OpenMode::CreateOrOpen)
-            .map_err(failed)?;
-        file.write_at(&[&self.encode()], 0).map_err(failed)?;
-        file.set_len(BYTES as u64).map_err(failed)?;
-        file.sync_all().map_err(failed)?;
-        disk.rename(&temporary, &settings.path(NAME))
-            .map_err(failed)?;
-        disk.sync_dir(&settings.directory).map_err(failed)
+        replace_file(disk, settings, NAME, &self.encode())
+            .map_err(|error| LogError::from_disk("cannot write the manifest", &error))
     }
+}
+
+/// Atomically and durably replaces a file in the log's directory.
+pub(crate) fn replace_file(
+    disk: &dyn Disk,
+    settings: &LogSettings,
+    name: &str,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let temporary = settings.path(&format!("{name}.new"));
+    let file = disk.open(&temporary, OpenMode::CreateOrOpen)?;
+    file.write_at(&[bytes], 0)?;
+    file.set_len(bytes.len() as u64)?;
+    file.sync_all()?;
+    disk.rename(&temporary, &settings.path(name))?;
+    disk.sync_dir(&settings.directory)
 }
 
 /// Consumes the first `N` bytes of a slice.

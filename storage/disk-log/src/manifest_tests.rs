@@ -56,7 +56,7 @@ fn unknown_feature_is_rejected_with_both_sets() {
     };
     let text = decode_error(&newer.encode());
     assert!(
-        text.contains("0x4") && text.contains("0x0") && text.contains("newer program"),
+        text.contains("0x4") && text.contains("0x1") && text.contains("newer program"),
         "{text}"
     );
 }

@@ -17,6 +17,8 @@
 //! ```
 //! All numbers are big-endian. The body is checksummed once, by the digest. The record checksum
 //! binds the digest to this offset in this segment.
+//!
+//! In a bookie's log the body is the client's own digest, of any type, followed by the payload.
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest, crc32_iscsi};
@@ -61,6 +63,13 @@ pub struct Location {
 }
 
 impl Location {
+    /// Stands for an entry id inside a run that has no record in that run. It is far from zero and
+    /// from any valid location, so that damage does not produce it.
+    pub const HOLE: Location = Location {
+        offset: u32::from_be_bytes(*b"Hole"),
+        bytes: 0,
+    };
+
     /// Where the next record may begin.
     pub fn end(self) -> u64 {
         align(u64::from(self.offset) + u64::from(self.bytes))

@@ -1,6 +1,6 @@
 //! Crash recovery: reads footers, scans segments without one and repairs the tail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -12,13 +12,14 @@ use crate::file_cache::FileCache;
 use crate::file_names::{FileName, SEGMENTS, parse, path};
 use crate::footer::{Footer, FooterBuilder, Run};
 use crate::header::{FLAG_COMPACTED, HEADER_BYTES, Header};
+use crate::inventory::Inventory;
 use crate::log::DiskLog;
-use crate::manifest::Manifest;
+use crate::manifest::{FEATURE_BOOKIE, Manifest};
 use crate::poisoned;
 use crate::record::{ChecksumSeed, Location};
 use crate::scan::{ScanResult, SyncProof, scan};
 use crate::segment::Segment;
-use crate::settings::LogSettings;
+use crate::settings::{LogKind, LogSettings};
 use crate::spare_pool::{Spare, SparePool};
 use crate::unreadable_tails::UnreadableTails;
 
@@ -44,6 +45,9 @@ pub struct Recovery {
     pub externally_truncated: u32,
     /// Whether an unconfirmed group was dropped, whole or in part.
     pub tail_truncated: bool,
+    /// Synced records may be missing from `segments`. A power cut alone never causes this. Only a
+    /// bookie's log notices a missing file, and remembers a loss at later startups.
+    pub may_be_incomplete: bool,
 }
 
 /// A segment and the entries in it.
@@ -73,7 +77,12 @@ impl DiskLog {
         settings: LogSettings,
     ) -> Result<(DiskLog, Recovery), LogError> {
         settings.check()?;
-        let manifest = open_manifest(&*disk, &settings)?;
+        let manifest = open_manifest(&disk, &settings)?;
+        let inventory = (settings.kind == LogKind::Bookie)
+            .then(|| Inventory::new(&disk, &settings, manifest.store_id).load());
+        let mut inventory = inventory
+            .transpose()
+            .map_err(|error| LogError::from_disk("cannot read the inventory", &error))?;
         let names = disk
             .list(&settings.path(SEGMENTS))
             .map_err(|error| LogError::from_disk("cannot list the segments", &error))?;
@@ -87,19 +96,29 @@ impl DiskLog {
             files: &files,
             settings: &settings,
             manifest: &manifest,
+            inventory: inventory.as_mut(),
             unreadable_tails: UnreadableTails::from_names(&names),
             poisoned,
             recovery: Recovery::default(),
         };
         let (recovery, predecessor) = ctx.run(&names)?;
-        let log = DiskLog::new(files, settings, manifest, spares, predecessor);
+        let log = DiskLog::new(files, settings, manifest, inventory, spares, predecessor);
         Ok((log, recovery))
     }
 }
 
-fn open_manifest(disk: &dyn Disk, settings: &LogSettings) -> Result<Manifest, LogError> {
+fn open_manifest(disk: &Arc<dyn Disk>, settings: &LogSettings) -> Result<Manifest, LogError> {
     let failed = |error: io::Error| LogError::from_disk("cannot create the log directory", &error);
-    let found = Manifest::load(disk, settings)?;
+    let found = Manifest::load(&**disk, settings)?;
+    if let Some(manifest) = found.filter(|manifest| manifest.kind() != settings.kind) {
+        let owner = match manifest.kind() {
+            LogKind::Embedded => "hulse standalone",
+            LogKind::Bookie => "hulse bookie",
+        };
+        return Err(LogError::Rejected(format!(
+            "the data directory belongs to `{owner}`; choose another one with --data-dir"
+        )));
+    }
     let segments = settings.path(SEGMENTS);
     disk.create_dir(&segments).map_err(failed)?;
     if found.is_none() && !disk.list(&segments).map_err(failed)?.is_empty() {
@@ -119,13 +138,21 @@ fn open_manifest(disk: &dyn Disk, settings: &LogSettings) -> Result<Manifest, Lo
         disk.sync_dir(&settings.directory).map_err(failed)?;
         return Ok(manifest);
     }
+    let features = match settings.kind {
+        LogKind::Embedded => 0,
+        LogKind::Bookie => {
+            let mut inventory = Inventory::new(disk, settings, settings.store_id);
+            inventory.store().map_err(failed)?;
+            FEATURE_BOOKIE
+        }
+    };
     let manifest = Manifest {
-        features: 0,
+        features,
         store_id: settings.store_id,
         segment_bytes: settings.segment_bytes,
         number_ceiling: 1,
     };
-    manifest.store(disk, settings)?;
+    manifest.store(&**disk, settings)?;
     Ok(manifest)
 }
 
@@ -213,6 +240,7 @@ struct RecoveryContext<'a> {
     files: &'a Arc<FileCache>,
     settings: &'a LogSettings,
     manifest: &'a Manifest,
+    inventory: Option<&'a mut Inventory>,
     unreadable_tails: UnreadableTails,
     /// The end offset of each poisoned segment's confirmed records.
     poisoned: BTreeMap<u64, u32>,
@@ -259,7 +287,35 @@ impl RecoveryContext<'_> {
             .unreadable_tails
             .remove_stale_markers(self.files.disk(), self.settings);
         unmarked.map_err(|error| LogError::from_disk("cannot remove a marker file", &error))?;
+        self.check_inventory();
         Ok((self.recovery, predecessor))
+    }
+
+    /// Reports missing segments, which stay listed until they are restored, and lists new ones.
+    fn check_inventory(&mut self) {
+        let Some(inventory) = &mut self.inventory else {
+            return;
+        };
+        let found = self.recovery.segments.iter();
+        let found: BTreeSet<u64> = found.map(|found| found.segment.number()).collect();
+        for number in inventory.segments().difference(&found) {
+            let file = self.settings.path(&path(FileName::Segment(*number)));
+            tracing::error!("{file} is missing, and its entries with it");
+            self.recovery.may_be_incomplete = true;
+        }
+        self.recovery.may_be_incomplete |= inventory.has_lost_records();
+        for number in found {
+            inventory.insert(number);
+        }
+        inventory.store_additions();
+    }
+
+    /// Durably changes the inventory, if the log has one.
+    fn change_inventory(&mut self, change: impl FnOnce(&mut Inventory)) -> io::Result<()> {
+        self.inventory.as_mut().map_or(Ok(()), |inventory| {
+            change(inventory);
+            inventory.store()
+        })
     }
 
     /// Rewrites and syncs the last footer. If its sync failed in the previous process, it may exist
@@ -337,7 +393,8 @@ impl RecoveryContext<'_> {
         candidate: &Candidate,
         proof: SyncProof,
     ) -> io::Result<Option<(RecoveredSegment, u32)>> {
-        let disk = self.files.disk();
+        let files = self.files;
+        let disk = files.disk();
         let file = disk.open(&candidate.file_path, OpenMode::ReadWrite)?;
         let segment = self.segment(candidate);
         match self.poisoned.contains_key(&candidate.number) {
@@ -359,8 +416,20 @@ impl RecoveryContext<'_> {
         } else if found.damaged > 0 {
             tracing::warn!(segment = %candidate.file_path, places = found.damaged, "a segment is damaged; the affected entries are lost, all others are readable");
         }
-        if proof == SyncProof::Unproven {
-            self.check_external_truncation(candidate, &*file, &found)?;
+        // Whether records may have followed the last one found.
+        let is_end_lost = match proof {
+            SyncProof::Unproven => {
+                self.check_external_truncation(candidate, &*file, &found)?
+                    || candidate.header.is_none()
+            }
+            SyncProof::UpTo(_) => false,
+            SyncProof::All => true,
+        };
+        let has_lost_records = found.has_lost_records || is_end_lost;
+        self.recovery.may_be_incomplete |= has_lost_records || found.is_partly_unreadable;
+        // Sealing or compaction would hide the loss. A read error may be gone at the next startup.
+        if has_lost_records && !found.is_partly_unreadable {
+            self.change_inventory(Inventory::record_loss)?;
         }
         if proof != SyncProof::Unproven {
             let mut kept = keep_unsealed(segment, &found);
@@ -376,6 +445,7 @@ impl RecoveryContext<'_> {
         } else if found.end == HEADER_BYTES {
             // The segment has no confirmed records. Sync its removal: if it reappeared, a newer
             // segment would wrongly prove it synced.
+            self.change_inventory(|inventory| inventory.remove(candidate.number))?;
             disk.remove(&candidate.file_path)?;
             disk.sync_dir(&self.settings.path(SEGMENTS))?;
             return Ok(None);
@@ -386,28 +456,32 @@ impl RecoveryContext<'_> {
             // Do not seal: a footer would permanently hide the unreadable entries.
             return Ok(Some((keep_unsealed(segment, &found), end)));
         }
-        Ok(Some((seal_tail(segment, &*file, found)?, end)))
+        Ok(Some((
+            seal_tail(segment, &*file, found, self.settings.kind)?,
+            end,
+        )))
     }
 }
 
 impl RecoveryContext<'_> {
     /// An active segment has its full length, synced before its first record. Only sealing
     /// truncates it, to the exact end of the footer, after all records are confirmed. Any other
-    /// length was caused externally.
+    /// length was caused externally. Returns whether it was.
     fn check_external_truncation(
         &mut self,
         candidate: &Candidate,
         file: &dyn DiskFile,
         found: &ScanResult,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let bytes = file.len()?;
         let full = u64::from(self.manifest.segment_bytes);
-        let mut footer = FooterBuilder::default();
+        let mut footer = FooterBuilder::new(self.settings.kind);
         for found in &found.entries {
             footer.add(found.ledger, found.entry, found.location);
         }
-        let closed = u64::from(found.end) + footer.bytes_with(0) as u64;
-        if bytes < full && bytes != closed {
+        let closed = u64::from(found.end) + footer.bytes() as u64;
+        let is_truncated = bytes < full && bytes != closed;
+        if is_truncated {
             self.recovery.externally_truncated += 1;
             tracing::warn!(
                 segment = %candidate.file_path, bytes, full,
@@ -416,7 +490,7 @@ impl RecoveryContext<'_> {
                  is one"
             );
         }
-        Ok(())
+        Ok(is_truncated)
     }
 }
 
@@ -484,8 +558,9 @@ fn seal_tail(
     segment: Arc<Segment>,
     file: &dyn DiskFile,
     found: ScanResult,
+    kind: LogKind,
 ) -> io::Result<RecoveredSegment> {
-    let mut footer = FooterBuilder::default();
+    let mut footer = FooterBuilder::new(kind);
     for found in &found.entries {
         footer.add(found.ledger, found.entry, found.location);
     }

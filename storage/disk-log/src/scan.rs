@@ -46,6 +46,8 @@ pub(crate) struct ScanResult {
     pub(crate) unproven_from: u32,
     /// Number of regions where synced data was lost.
     pub(crate) damaged: u32,
+    /// Such a region has no readable record header, so it is unknown what it held.
+    pub(crate) has_lost_records: bool,
     /// Records of a group that was never confirmed were dropped.
     pub(crate) tail_truncated: bool,
     /// Part of the file was unreadable. A later attempt may succeed.
@@ -243,6 +245,7 @@ fn evaluate(regions: &[Region], synced_end: u32, proof: SyncProof) -> ScanResult
             Region::Damage { .. } if is_last && proof == SyncProof::All => break,
             Region::Damage { to, .. } => {
                 scan.damaged += 1;
+                scan.has_lost_records = true;
                 scan.end = to.min(synced_end);
                 if to > synced_end {
                     scan.tail_truncated = !is_last;

@@ -118,22 +118,45 @@ impl Segment {
         locations: &[Location],
         bytes_max: usize,
     ) -> (Vec<StoredEntry>, Option<ReadError>) {
+        self.read_listed(ledger, &|at| first + at as i64, locations, bytes_max)
+    }
+
+    /// Like [`Segment::read`], for ids with gaps. `entry_at` maps a position in `locations` to its
+    /// entry id.
+    pub fn read_listed(
+        &self,
+        ledger: i64,
+        entry_at: &dyn Fn(usize) -> i64,
+        locations: &[Location],
+        bytes_max: usize,
+    ) -> (Vec<StoredEntry>, Option<ReadError>) {
         let file = match self.file() {
             Ok(file) => file,
             Err(fault) => return (Vec::new(), Some(fault)),
         };
-        let locations = limit_to_bytes(locations, bytes_max);
+        let locations = Segment::limit_to_bytes(locations, bytes_max);
         let mut found = Vec::with_capacity(locations.len());
         let mut rest = locations;
         while !rest.is_empty() {
             let count = span(rest);
-            let entry = first + found.len() as i64;
-            if let Err(fault) = self.read_span(&*file, ledger, entry, &rest[..count], &mut found) {
+            if let Err(fault) = self.read_span(&*file, ledger, entry_at, &rest[..count], &mut found)
+            {
                 return (found, Some(fault));
             }
             rest = &rest[count..];
         }
         (found, None)
+    }
+
+    /// The prefix of `locations` whose bodies fit into `bytes_max`; at least one.
+    pub fn limit_to_bytes(locations: &[Location], bytes_max: usize) -> &[Location] {
+        let mut sum = 0;
+        let fit_count = locations.iter().take_while(|location| {
+            sum += location.body_bytes();
+            sum <= bytes_max as u64
+        });
+        let count = fit_count.count().max(1).min(locations.len());
+        &locations[..count]
     }
 
     /// The number of disk reads needed for these locations.
@@ -176,7 +199,7 @@ impl Segment {
         &self,
         file: &dyn DiskFile,
         ledger: i64,
-        first: i64,
+        entry_at: &dyn Fn(usize) -> i64,
         locations: &[Location],
         found: &mut Vec<StoredEntry>,
     ) -> Result<(), ReadError> {
@@ -192,8 +215,14 @@ impl Segment {
             Err(_) => {
                 // Retry each record separately, so that a bad sector does not affect its
                 // neighbours.
-                for (entry, location) in (first..).zip(locations) {
-                    self.read_span(file, ledger, entry, std::slice::from_ref(location), found)?;
+                for location in locations {
+                    self.read_span(
+                        file,
+                        ledger,
+                        entry_at,
+                        std::slice::from_ref(location),
+                        found,
+                    )?;
                 }
                 return Ok(());
             }
@@ -205,7 +234,8 @@ impl Segment {
             .map(|location| location.bytes as usize)
             .sum();
         let is_sparse = own * 2 < wanted;
-        for (entry, location) in (first..).zip(locations) {
+        for location in locations {
+            let entry = entry_at(found.len());
             let from = (u64::from(location.offset) - base) as usize;
             let record = bytes.slice(from..from + location.bytes as usize);
             let mut stored = self.decode_record(ledger, entry, *location, &record)?;
@@ -285,17 +315,6 @@ impl Drop for Segment {
     fn drop(&mut self) {
         self.files.remove(self.seed.number);
     }
-}
-
-/// The prefix of `locations` whose bodies fit into `bytes_max`; at least one.
-fn limit_to_bytes(locations: &[Location], bytes_max: usize) -> &[Location] {
-    let mut sum = 0;
-    let fit_count = locations.iter().take_while(|location| {
-        sum += location.body_bytes();
-        sum <= bytes_max as u64
-    });
-    let count = fit_count.count().max(1).min(locations.len());
-    &locations[..count]
 }
 
 /// How many leading locations to fetch in one read; at least one.

@@ -7,9 +7,22 @@ pub const SEGMENT_BYTES: u32 = 64 * 1024 * 1024;
 const SEGMENT_BYTES_MIN: u32 = 8 * 1024;
 const SEGMENT_BYTES_MAX: u32 = 1024 * 1024 * 1024;
 
+/// What a log belongs to. A log of one kind is never opened as the other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogKind {
+    /// A standalone broker. Each ledger's entries arrive once and in order.
+    #[default]
+    Embedded,
+    /// A bookie in a cluster. Entry ids may be sparse, unordered and repeated, and the log tracks
+    /// whether it has lost records.
+    Bookie,
+}
+
 /// Settings of one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSettings {
+    /// What the log belongs to.
+    pub kind: LogKind,
     /// Directory of the log below the disk's root; `""` is the root itself.
     pub directory: String,
     /// Size of a new segment in bytes, 8 KiB to 1 GiB, a multiple of 4096. Segments of other sizes stay readable.
@@ -29,6 +42,7 @@ impl LogSettings {
     /// Default settings for a directory.
     pub fn new(directory: &str, store_id: [u8; 16]) -> LogSettings {
         LogSettings {
+            kind: LogKind::Embedded,
             directory: directory.to_owned(),
             segment_bytes: SEGMENT_BYTES,
             spares_max: 2,
