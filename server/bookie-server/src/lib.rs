@@ -1,1 +1,24 @@
 //! A storage node that serves BookKeeper's protocol.
+//!
+//! ```text
+//!   connection ──writes──▶ journal thread (one write, one fsync)
+//!        └───────reads───▶ reader threads
+//! ```
+//!
+//! The rules for requests are in [`hulse_bookie::node`]. Start with [`Server`], then `connection`.
+
+mod connection;
+mod directory;
+mod disk_monitor;
+mod long_polls;
+mod metrics;
+mod mode;
+mod server;
+mod settings;
+mod store;
+
+pub use directory::DataDirectory;
+pub use disk_monitor::DiskSpace;
+pub use mode::ReadOnlyReason;
+pub use server::{Handle, Server};
+pub use settings::{Settings, StartError};

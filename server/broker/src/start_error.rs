@@ -42,6 +42,9 @@ pub enum StartError {
         /// The name of one file in it.
         holds: String,
     },
+    /// The directory holds a cluster's bookie.
+    #[error("{0} belongs to `hulse bookie`; choose an empty or new directory with --data-dir")]
+    BookieDirectory(String),
     /// A new data directory has too little space to accept messages.
     #[error(
         "{directory} has {available_mb} MB of disk space, but Hulse needs a disk of {needed_mb} MB \

@@ -70,6 +70,17 @@ impl OsDisk {
         &self.root
     }
 
+    /// The size of the file system, or the quota if that is smaller.
+    ///
+    /// # Errors
+    /// The file system cannot be queried.
+    pub fn total_bytes(&self) -> io::Result<u64> {
+        let found = rustix::fs::statvfs(&self.root)
+            .map_err(|error| with_context("cannot get the size of", &self.root, error.into()))?;
+        let total = found.f_blocks.saturating_mul(found.f_frsize);
+        Ok(total.min(self.bytes_max.unwrap_or(u64::MAX)))
+    }
+
     /// Checks that growing the file to `length` stays within the quota.
     fn check_quota(&self, file: &File, full_path: &Path, length: u64) -> io::Result<()> {
         let Some(bytes_max) = self.bytes_max else {

@@ -6,13 +6,14 @@
 //! cannot fail these checks.
 
 use crate::start_error::StartError;
-use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
+use hulse_disk_log::{LogKind, LogSettings};
 use hulse_io::Disk;
 use hulse_metadata_store::embedded::EmbeddedStore;
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::WallTime;
 use hulse_model::paths::MANAGED_LEDGERS;
+use hulse_os_io::OsDisk;
 use std::path::Path;
 
 /// Any of these identifies a data directory, even after an interrupted first start.
@@ -26,7 +27,7 @@ const IGNORED_FILES: [&str; 1] = ["lost+found"];
 ///
 /// # Errors
 ///
-/// [`StartError::ForeignDirectory`].
+/// [`StartError::ForeignDirectory`] or [`StartError::BookieDirectory`].
 pub fn check_data_directory(directory: &Path) -> Result<(), StartError> {
     let Ok(entries) = std::fs::read_dir(directory) else {
         return Ok(());
@@ -37,6 +38,9 @@ pub fn check_data_directory(directory: &Path) -> Result<(), StartError> {
         .filter(|name| !IGNORED_FILES.contains(&name.as_str()))
         .collect();
     names.sort();
+    if is_bookies(directory) {
+        return Err(StartError::BookieDirectory(directory.display().to_string()));
+    }
     match names.first() {
         Some(first)
             if !names
@@ -50,6 +54,13 @@ pub fn check_data_directory(directory: &Path) -> Result<(), StartError> {
         }
         _ => Ok(()),
     }
+}
+
+fn is_bookies(directory: &Path) -> bool {
+    let settings = LogSettings::new(super::LOG_DIRECTORY, [0; 16]);
+    // The directory exists, so nothing is created.
+    let manifest = OsDisk::new(directory).map(|disk| Manifest::load(&disk, &settings));
+    matches!(manifest, Ok(Ok(Some(manifest))) if manifest.kind() == LogKind::Bookie)
 }
 
 /// Whether an entry log exists, even a corrupt one.

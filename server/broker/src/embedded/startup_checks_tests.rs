@@ -73,3 +73,12 @@ fn directory_with_unrelated_files_is_rejected() {
     std::fs::write(folder.path().join("LOCK"), "").unwrap();
     check_data_directory(folder.path()).unwrap();
 }
+
+#[test]
+fn a_bookies_directory_is_rejected() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = std::sync::Arc::new(hulse_os_io::OsDisk::new(folder.path()).unwrap());
+    hulse_bookie::node::Node::open(disk, hulse_disk_log::LogSettings::new("log", [1; 16])).unwrap();
+    let error = check_data_directory(folder.path()).unwrap_err().to_string();
+    assert!(error.contains("belongs to `hulse bookie`"), "{error}");
+}
