@@ -125,7 +125,7 @@ enum Task {
     },
     /// Runs the deterministic simulator of a broker and its clients.
     Sim {
-        /// Simulate several brokers with modelled bookies and metadata.
+        /// Simulate several brokers and bookies, with modelled metadata.
         #[arg(long)]
         cluster: bool,
         /// Number of seeds.

@@ -1,8 +1,9 @@
-//! A cluster in one thread: several brokers, modelled bookies and a modelled metadata store, with
+//! A cluster in one thread: brokers, bookies on simulated disks and a modelled metadata store, with
 //! the clients and checks of the single-broker [`Simulation`](crate::Simulation).
 //!
 //! Start with `workload`, then `broker` and `faults`.
 
+mod bookie_node;
 mod bookies;
 mod broker;
 mod broker_driver;
@@ -43,7 +44,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_millis(300);
 /// The name of the cluster.
 const CLUSTER: &str = "simulated";
 
-/// A defect of a modelled store, which the checks must detect.
+/// A defect of a store, which the checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     /// Bookies do not fence a ledger that is being recovered.
@@ -196,13 +197,15 @@ impl ClusterSimulation {
                 ..History::default()
             },
             owners: plan.topics.iter().map(|_| TopicOwner::new(&plan)).collect(),
+            bookies: (0..cluster.bookies as u64)
+                .map(|at| Bookie::new(seed << 8 | at, plan.segment_bytes))
+                .collect(),
             plan,
             cluster,
             defect,
             rng,
             events: EventQueue::default(),
             metadata: MetadataServer::default(),
-            bookies: (0..cluster.bookies).map(|_| Bookie::default()).collect(),
             processes: BTreeMap::new(),
             last_instance: 0,
             links: BTreeMap::new(),
@@ -260,7 +263,7 @@ impl ClusterSimulation {
             Event::ExpireSession(session) => self.expire_session(session),
             Event::BookieRequest(request) => self.serve_bookie_request(*request),
             Event::ExpireBookie(bookie) => self.update_registration(bookie),
-            Event::StartBookie(bookie) => self.start_bookie(bookie),
+            Event::StartBookie(bookie) => self.start_bookie(bookie)?,
             Event::ClientArrival(link) => self.deliver_to_client(link)?,
             Event::ClientWake(client) => {
                 self.with_client(client, |client, ctx| client.handle_timeout(ctx))?

@@ -1,20 +1,30 @@
-//! The bookies and the brokers' connections to them. A bookie keeps everything that it has
-//! confirmed, so a crash only makes it unavailable.
+//! The bookies and the brokers' connections to them. A crash cuts a bookie's power.
 
+use super::bookie_node::BookieNode;
 use super::broker::Input;
 use super::{ClusterSimulation, Defect, Event};
+use crate::violation::Violation;
 use bytes::Bytes;
 use hulse_bookkeeper_wire::{Request, Response, Status};
 use hulse_model::Instant;
 use hulse_model::paths::ledgers;
-use hulse_quorum::{ConnectionId, Effect, ModelBookie};
+use hulse_quorum::{ConnectionId, Effect};
 
-#[derive(Default)]
 pub(super) struct Bookie {
-    model: ModelBookie,
+    node: BookieNode,
     is_up: bool,
     /// Counts its crashes, each of which ends its connections.
     crashes: u32,
+}
+
+impl Bookie {
+    pub(super) fn new(seed: u64, segment_bytes: u32) -> Bookie {
+        Bookie {
+            node: BookieNode::new(seed, segment_bytes),
+            is_up: false,
+            crashes: 0,
+        }
+    }
 }
 
 pub(super) struct BookieConnection {
@@ -37,10 +47,12 @@ pub(super) struct BookieRequest {
 }
 
 impl ClusterSimulation {
-    pub(super) fn start_bookie(&mut self, bookie: usize) {
+    pub(super) fn start_bookie(&mut self, bookie: usize) -> Result<(), Violation> {
         self.log(format_args!("bookie {bookie} starts"));
+        self.bookies[bookie].node.start()?;
         self.bookies[bookie].is_up = true;
         self.update_registration(bookie);
+        Ok(())
     }
 
     /// Returns false if the bookie is already down.
@@ -121,6 +133,10 @@ impl ClusterSimulation {
     pub(super) fn serve_bookie_request(&mut self, mut sent: BookieRequest) {
         let bookie = &mut self.bookies[sent.bookie];
         if bookie.crashes != sent.crashes {
+            let was_connected = bookie.crashes == sent.crashes + 1 && !bookie.is_up;
+            if was_connected && bookie.node.cut_power_during(&sent.request) {
+                self.counts.add("a bookie loses power during a write");
+            }
             return;
         }
         if let Request::Read { fence, .. } = &mut sent.request
@@ -128,7 +144,7 @@ impl ClusterSimulation {
         {
             *fence = None;
         }
-        let response = bookie.model.handle(sent.request);
+        let response = bookie.node.handle(&sent.request);
         if matches!(&response, Response::Add { result: Err(status), .. } if *status == Status::FENCED)
         {
             self.counts.add("adds refused by a fence");

@@ -26,7 +26,7 @@ impl ClusterSimulation {
     /// # Errors
     /// An invariant is violated.
     pub fn run(&mut self) -> Result<(), Violation> {
-        self.start();
+        self.start()?;
         self.run_for(FAULT_PERIOD)?;
         let until = self.now().after(PHASE_TIMEOUT);
         while self.history.confirmed.confirmed() < MESSAGES {
@@ -53,11 +53,11 @@ impl ClusterSimulation {
         reports.collect::<Vec<String>>().join("\n")
     }
 
-    fn start(&mut self) {
+    fn start(&mut self) -> Result<(), Violation> {
         let plans = format_args!("{:?} {:?}", self.cluster, self.plan);
         self.trace.log(self.events.now(), plans);
         self.initialize_metadata();
-        (0..self.bookies.len()).for_each(|bookie| self.start_bookie(bookie));
+        (0..self.bookies.len()).try_for_each(|bookie| self.start_bookie(bookie))?;
         for host in 0..self.cluster.brokers {
             self.events
                 .schedule_after(Duration::ZERO, Event::StartBroker(host));
@@ -76,6 +76,7 @@ impl ClusterSimulation {
             self.events.schedule_after(soon, Event::TableClientStep);
         }
         self.schedule_fault();
+        Ok(())
     }
 
     fn drain(&mut self) -> Result<(), Violation> {
