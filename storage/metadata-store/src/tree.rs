@@ -216,6 +216,25 @@ impl Tree {
             .map(|(path, key)| (path.as_str(), &key.value, key.stat))
     }
 
+    /// The next sequence number below each path that has had a sequential key.
+    pub fn next_numbers(&self) -> &BTreeMap<String, u64> {
+        &self.next_numbers
+    }
+
+    /// Sets a saved entry of [`Tree::next_numbers`].
+    pub fn restore_next_number(&mut self, parent: String, next: u64) {
+        self.next_numbers.insert(parent, next);
+    }
+
+    /// Sets a persistent key to a saved state, or removes it, without any check.
+    pub fn restore(&mut self, path: String, saved: Option<(Bytes, Stat)>) {
+        let owner = None;
+        match saved {
+            Some((value, stat)) => self.keys.insert(path, Key { value, stat, owner }),
+            None => self.keys.remove(&path),
+        };
+    }
+
     fn next_sequential_path(&mut self, path: &str) -> String {
         let next = self
             .next_numbers
