@@ -20,6 +20,7 @@ mod error;
 mod kind;
 mod layers;
 mod listing;
+mod nats;
 mod offload;
 mod properties;
 mod secrets;

@@ -8,6 +8,10 @@ use std::process::ExitCode;
 pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     let config = config_command::load_config(arguments, Deployment::Standalone);
     let settings = match config.and_then(|config| check(&config)) {
+        Ok(checked) if checked.nats.is_some() => {
+            let text = "discard-orphan-ledgers applies to a data directory, not to hulse.storage";
+            return exit::with_error(exit::USAGE, &text);
+        }
         Ok(checked) => checked.settings,
         Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };

@@ -12,8 +12,11 @@ use std::time::Duration;
 use tracing::Level;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 /// How long a flush waits for a blocked stderr.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,9 +64,21 @@ pub fn start(arguments: &LogArguments) {
         Format::Text => subscriber
             .with_ansi(io::stderr().is_terminal())
             .fmt_fields(fields.delimited(" "))
+            .finish()
+            .with(filter_fn(is_free_of_secrets))
             .init(),
-        Format::Json => subscriber.json().flatten_event(true).init(),
+        Format::Json => subscriber
+            .json()
+            .flatten_event(true)
+            .finish()
+            .with(filter_fn(is_free_of_secrets))
+            .init(),
     }
+}
+
+/// Whatever the level is set to, the NATS client must not log its traffic, which has the password.
+fn is_free_of_secrets(event: &tracing::Metadata<'_>) -> bool {
+    *event.level() <= Level::WARN || !event.target().starts_with("async_nats")
 }
 
 fn filter(arguments: &LogArguments) -> EnvFilter {

@@ -150,8 +150,10 @@ fn add_server_metrics(broker: &BrokerFacade, samples: &mut Samples) {
     // Dashboards discover clusters through this metric.
     let version = Some(("version", env!("CARGO_PKG_VERSION")));
     samples.add_labeled("pulsar_version_info", version, MetricType::Gauge, 1_u64);
-    let free = get(&counters.disk_free_bytes);
-    samples.add("hulse_disk_free_bytes", MetricType::Gauge, free);
+    if !broker.is_on_jetstream() {
+        let free = get(&counters.disk_free_bytes);
+        samples.add("hulse_disk_free_bytes", MetricType::Gauge, free);
+    }
     for (name, counter) in [
         (
             "pulsar_connection_created_total_count",

@@ -26,6 +26,7 @@ mod listener;
 
 mod cluster;
 mod embedded;
+mod external;
 mod metadata;
 mod threads;
 
@@ -48,6 +49,7 @@ pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
 pub use cluster::{ClusterSettings, ClusterStores};
 pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
+pub use external::ExternalStores;
 pub use metadata::cluster_init::{NewCluster, initialize_cluster};
 pub use metadata::compatibility::{IncompatibleCluster, check_cluster};
 pub use server::{Broker, ShutdownOutcome, url};

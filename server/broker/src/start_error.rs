@@ -79,6 +79,9 @@ pub enum StartError {
     /// The broker could not read the cluster's state or register.
     #[error("cannot join the cluster: the metadata store did not respond within {0:?}")]
     JoinTimeout(std::time::Duration),
+    /// The external stores stopped.
+    #[error("{0}")]
+    Storage(String),
     /// The entry log cannot be opened.
     #[error("cannot open the entry log: {0}")]
     Log(#[from] hulse_disk_log::LogError),

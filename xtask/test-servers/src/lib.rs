@@ -1,4 +1,4 @@
-//! Starts ZooKeeper, etcd, bookies, brokers and MinIO on loopback for tests.
+//! Starts ZooKeeper, etcd, bookies, brokers, MinIO and NATS on loopback for tests.
 //!
 //! Apache's servers run through the script `oracle/cluster`. Every process is killed when its
 //! [`Server`] is dropped or the test process ends, even by a signal.
@@ -14,6 +14,7 @@ mod bookies;
 mod brokers;
 mod metadata;
 mod minio;
+mod nats;
 mod network;
 mod proxy;
 mod script;
@@ -24,6 +25,7 @@ pub use bookies::Storage;
 pub use brokers::Broker;
 pub use metadata::{Metadata, MetadataKind, Options};
 pub use minio::Minio;
+pub use nats::Nats;
 pub use network::free_port;
 pub use proxy::Proxy;
 pub use script::fetch;

@@ -6,6 +6,7 @@ use super::authorization;
 use super::cluster::{self, StoreSettings};
 use super::error::{ConfigError, ConfigErrors};
 use super::layers::{RawConfig, Value};
+use super::nats;
 use super::secrets::{printable, redact};
 use super::setters;
 use super::spelling::nearest;
@@ -59,6 +60,8 @@ pub struct ValidConfig {
     pub settings: BrokerSettings,
     /// The stores of `hulse broker`.
     pub stores: StoreSettings,
+    /// Where `hulse standalone` keeps its data, if that is NATS JetStream.
+    pub nats: Option<hulse_jetstream::Settings>,
     /// Warnings for the operator, one line each.
     pub warnings: Vec<String>,
 }
@@ -91,7 +94,9 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
         let mut warnings = authentication::check(config, &validator.settings)?;
         warnings.extend(validator.warnings());
         tls::check(config, &validator.settings)?;
+        let nats = nats::check(config, validator.nats, &validator.settings, &mut warnings)?;
         match deployment {
+            Deployment::Standalone if nats.is_some() => {}
             Deployment::Standalone => check_disk(&validator.settings)?,
             Deployment::Cluster => cluster::check(&validator.settings, &validator.stores)?,
         }
@@ -99,6 +104,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
             warnings,
             settings: validator.settings,
             stores: validator.stores,
+            nats,
         })
     } else {
         Err(ConfigErrors(validator.errors))
@@ -110,6 +116,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
 struct Validator {
     settings: BrokerSettings,
     stores: StoreSettings,
+    nats: hulse_jetstream::Settings,
     errors: Vec<ConfigError>,
     /// Warnings about values that would weaken durability.
     weakening: Vec<String>,
@@ -142,6 +149,7 @@ impl Validator {
             Class::Works | Class::Partly => {
                 let applied = match cluster::setter(key.name) {
                     Some(set) => set(&mut self.settings.cluster_settings, &mut self.stores, typed),
+                    None if let Some(set) = nats::setter(key.name) => set(&mut self.nats, typed),
                     None => setters::apply(key.name, typed, &mut self.settings),
                 };
                 if applied.is_none() {

@@ -17,6 +17,9 @@ pub fn redact(key: &str, text: &str) -> String {
         String::new()
     } else if is_secret(key) || text.contains(";base64,") && table::find(key).is_none() {
         MASK.to_owned()
+    } else if key == super::nats::STORAGE && text.contains(['@', '?']) {
+        // The URL is refused, but it may hold a password.
+        MASK.to_owned()
     } else {
         printable(text)
     }

@@ -34,6 +34,7 @@ fn exactly_the_supported_keys_have_a_setter() {
         .map(|key| key.name)
         .collect();
     let mut with_setter: Vec<&str> = all().map(|(name, _)| *name).collect();
+    with_setter.extend(super::nats::SETTERS.iter().map(|(name, _)| *name));
     supported.sort_unstable();
     with_setter.sort_unstable();
     assert_eq!(supported, with_setter);

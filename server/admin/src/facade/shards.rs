@@ -16,6 +16,11 @@ impl BrokerFacade {
         self.0.context.inboxes.len()
     }
 
+    /// Whether a standalone broker keeps its data in NATS JetStream.
+    pub fn is_on_jetstream(&self) -> bool {
+        !self.configuration("hulse.storage").is_empty()
+    }
+
     /// Pings every shard and the journal, so that the check fails if any of them is stuck.
     pub async fn check_health(&self) -> ApiResult<()> {
         for shard in 0..self.shard_count() {
@@ -24,6 +29,7 @@ impl BrokerFacade {
         if !self.0.context.ping_ledger_store().await {
             let reason = match self.cluster() {
                 Some(_) => "the BookKeeper client did not respond",
+                None if self.is_on_jetstream() => "NATS JetStream did not respond",
                 None => "the journal did not respond; check whether the disk is stalled",
             };
             return Err(ApiError::new(503, reason));

@@ -192,7 +192,10 @@ async fn internal_configuration(broker: BrokerFacade) -> Json<InternalConfigurat
             .unwrap_or(default)
             .to_owned()
     };
-    let embedded = format!("hulse://{}", broker.settings().data_directory.display());
+    let embedded = match broker.is_on_jetstream() {
+        true => broker.configuration("hulse.storage").to_owned(),
+        false => format!("hulse://{}", broker.settings().data_directory.display()),
+    };
     let store = first_set(&["metadataStoreUrl", "zookeeperServers"], &embedded);
     let configuration = first_set(
         &["configurationMetadataStoreUrl", "configurationStoreServers"],
