@@ -226,7 +226,8 @@ pub fn kills(workspace: &Workspace, count: u32, seed: u64, report: &mut Report) 
     Ok(())
 }
 
-fn record_outcome(name: &str, outcome: Result<Outcome>, report: &mut Report) {
+/// Records the scenarios that a client reports, and its failure to run them.
+pub fn record_outcome(name: &str, outcome: Result<Outcome>, report: &mut Report) {
     match outcome {
         Ok(outcome) => {
             report.add_client_output(name, &outcome.output);

@@ -6,7 +6,7 @@ mod exchange;
 mod external_project;
 mod memory_limit;
 mod plot;
-mod programs;
+pub mod programs;
 
 use crate::broker::Broker;
 use crate::pulsar::{self, Endpoints, Pulsar};

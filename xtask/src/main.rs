@@ -16,6 +16,7 @@ mod compaction_bench;
 mod configuration;
 mod dist;
 mod mutants;
+mod nats;
 mod offload;
 mod prepare;
 mod pulsar;
@@ -117,6 +118,10 @@ enum Task {
     OffloadTest(offload::tests::Options),
     /// Measures memory while offloading, and reading an offloaded backlog beside a plain download.
     OffloadBench(offload::bench::Options),
+    /// Tests `hulse standalone` on NATS JetStream with real clients, and with either process killed.
+    NatsTest(nats::Options),
+    /// Compares publishing through Hulse into JetStream with a native JetStream client.
+    NatsBench(nats::bench::Options),
     /// Tests recovery from simulated power cuts.
     Cuts {
         /// Number of power cuts.
@@ -217,6 +222,8 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,
         Task::OffloadTest(options) => offload::tests::run(&workspace, &options, report)?,
         Task::OffloadBench(options) => offload::bench::measure(&workspace, &options)?,
+        Task::NatsTest(options) => nats::run(&workspace, &options, report)?,
+        Task::NatsBench(options) => nats::bench::measure(&workspace, &options)?,
         Task::Cuts { count } => simulator::power_cuts(&workspace, count, report)?,
         Task::Sim {
             seeds,

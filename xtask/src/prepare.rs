@@ -37,18 +37,33 @@ pub fn etcd() -> Result<()> {
     if is_installed("etcd") || is_installed(unpacked.join("usr/bin/etcd")) {
         return Ok(());
     }
+    unpack("etcd-server")
+        .context("etcd is not on the PATH, and Debian's etcd-server could not be downloaded")
+}
+
+/// Makes sure that the tests find `nats-server`, in the same way as etcd.
+pub fn nats_server() -> Result<()> {
+    if hulse_test_servers::Nats::binary().is_ok() {
+        return Ok(());
+    }
+    unpack("nats-server")
+        .context("nats-server is not installed, and Debian's package could not be downloaded")
+}
+
+/// Unpacks a Debian package into the cache.
+fn unpack(package: &str) -> Result<()> {
+    let unpacked = pulsar::cache()?.join(package);
     let download = tempfile::tempdir()?;
     let run = |script: &str| {
         let mut command = Command::new("sh");
         command.args(["-ec", script]).arg(&unpacked);
         run_checked(command.current_dir(download.path()), BUILD_TIMEOUT)
     };
-    let fetch = "apt-get -qq download etcd-server";
-    run(fetch)
+    let fetch = format!("apt-get -qq download {package}");
+    run(&fetch)
         .or_else(|_| run(&format!("apt-get -qq update; {fetch}")))
-        .and_then(|_| run(r#"mkdir -p "$0"; dpkg-deb --extract etcd-server_*.deb "$0""#))
-        .context("etcd is not on the PATH, and Debian's etcd-server could not be downloaded")?;
-    Ok(())
+        .and_then(|_| run(r#"mkdir -p "$0"; dpkg-deb --extract *.deb "$0""#))
+        .map(drop)
 }
 
 /// Runs `work` while fetching the client libraries and Apache Pulsar. Failures are ignored; the
@@ -61,6 +76,7 @@ pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
             pulsar::fetch(workspace).ok();
             hulse_test_servers::fetch().ok();
             etcd().ok();
+            nats_server().ok();
             crate::offload::minio_binary().ok();
         });
         work()

@@ -5,6 +5,7 @@
 //! same commands.
 
 mod exchange;
+mod jetstream;
 mod load;
 
 use anyhow::{Context, Result, bail};
@@ -35,6 +36,9 @@ async fn run(client: Client, line: String) -> Result<String> {
         ["produce", topic, millis, size, batching] => {
             let time = Duration::from_millis(millis.parse()?);
             load::produce(&client, topic, time, size.parse()?, batching == "batched").await
+        }
+        ["jetstream", url, millis, size] => {
+            jetstream::produce(url, Duration::from_millis(millis.parse()?), size.parse()?).await
         }
         ["consume", topic, count] => load::consume(&client, topic, count.parse()?).await,
         ["fill", topic, first, count, size] => {

@@ -275,6 +275,7 @@ impl Suite<'_> {
 
 /// Runs the ignored tests of all `servers` targets, with the variables that name the running servers.
 fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> Result<()> {
+    crate::prepare::nats_server()?;
     let mut variables = Vec::new();
     for (store, cluster) in clusters {
         let name = store.kind().variable();
