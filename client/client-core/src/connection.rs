@@ -118,11 +118,13 @@ impl Connection {
         let next_tick = ctx.instant().after(self.settings.keepalive_interval);
         self.state = State::Handshaking { next_tick };
         let auth_data = self.auth_data.as_ref();
+        let is_replicator = self.settings.is_replicator;
         ctx.send(Cmd::Connect(CommandConnect {
             auth_method_name: auth_data.map(|it| it.method.clone()),
             auth_data: auth_data.map(|it| it.data.clone()),
-            feature_flags: auth_data.map(|_| FeatureFlags {
-                supports_auth_refresh: Some(true),
+            feature_flags: (auth_data.is_some() || is_replicator).then(|| FeatureFlags {
+                supports_auth_refresh: auth_data.map(|_| true),
+                supports_repl_dedup_by_lid_and_eid: is_replicator.then_some(true),
                 ..Default::default()
             }),
             proxy_to_broker_url: proxy_target.map(str::to_owned),

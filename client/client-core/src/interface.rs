@@ -145,6 +145,15 @@ pub struct EncodedEntry {
     pub bytes: Bytes,
 }
 
+/// What else is known of an entry that a replicator sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// Its position in the source topic, which a receipt may name instead of its sequence id.
+    pub position: Position,
+    /// Whether it is a marker.
+    pub is_marker: bool,
+}
+
 /// Options for a new consumer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Subscribe {

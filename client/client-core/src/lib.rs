@@ -45,7 +45,7 @@ pub use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 pub use hulse_pulsar_wire::proto::{IntRange, KeySharedMeta, KeySharedMode};
 pub use interface::{
     Ack, AuthData, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
-    ClientRequest, CreateProducer, EncodedEntry, MessageId, OutMessage, Subscribe,
+    ClientRequest, CreateProducer, EncodedEntry, MessageId, Origin, OutMessage, Subscribe,
 };
 pub use lifecycle::{LifecycleInput, Stage};
 pub use lookup::{Lookup, LookupOutcome, Route};

@@ -2,7 +2,9 @@
 
 use crate::connection::{CloseReason, Connection};
 use crate::context::Context;
-use crate::interface::{ClientError, ClientEvent, CreateProducer, EncodedEntry, OutMessage};
+use crate::interface::{
+    ClientError, ClientEvent, CreateProducer, EncodedEntry, Origin, OutMessage,
+};
 use crate::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
 use crate::outgoing::{batch_entry, properties, single_entry};
 use crate::requests::{Handle, Request};
@@ -57,6 +59,7 @@ struct InFlightSend {
     highest_sequence_id: Option<u64>,
     messages: i32,
     is_chunk: bool,
+    origin: Option<Origin>,
     entry: Bytes,
 }
 
@@ -246,6 +249,18 @@ impl Producer {
 
     /// See [`ClientRequest::SendEntry`](crate::ClientRequest::SendEntry).
     pub fn send_entry(&mut self, ctx: &mut Context<'_>, token: u64, entry: EncodedEntry) {
+        self.forward_entry(ctx, token, entry, None);
+    }
+
+    /// Like [`Producer::send_entry`]. Entries with an origin keep the sequence ids of their first
+    /// producers, which need not increase.
+    pub fn forward_entry(
+        &mut self,
+        ctx: &mut Context<'_>,
+        token: u64,
+        entry: EncodedEntry,
+        origin: Option<Origin>,
+    ) {
         let max = self.settings.pending_sends_max;
         if !self.lifecycle.was_open() || self.stage() == Stage::Finished || self.pending() >= max {
             return reject_entry(ctx, self.id, token, max);
@@ -256,6 +271,7 @@ impl Producer {
             highest_sequence_id: entry.highest_sequence_id,
             messages: entry.messages.cast_signed(),
             is_chunk: entry.is_chunk,
+            origin,
             entry: entry.bytes,
         };
         if self.lifecycle.is_open() {
@@ -309,6 +325,7 @@ impl Producer {
             highest_sequence_id,
             messages: count as i32,
             is_chunk: false,
+            origin: None,
             entry,
         })
     }
@@ -328,7 +345,14 @@ impl Producer {
         };
         let (producer_id, token, sequence_id) = (self.id, head.token, head.sequence_id);
         let got = receipt.sequence_id();
-        match got.cmp(&sequence_id) {
+        let named = Position::from_wire(got, receipt.highest_sequence_id());
+        let order = match head.origin {
+            None => got.cmp(&sequence_id),
+            Some(origin) if got == sequence_id || named == origin.position => Ordering::Equal,
+            // The ids have no order, so an earlier send cannot be told from a later one.
+            Some(_) => Ordering::Greater,
+        };
+        match order {
             Ordering::Less => {}
             Ordering::Equal => {
                 self.in_flight.pop_front();
@@ -426,6 +450,7 @@ fn send(ctx: &mut Context<'_>, producer_id: ProducerId, sent: &InFlightSend) {
         num_messages: Some(sent.messages),
         highest_sequence_id: sent.highest_sequence_id,
         is_chunk: sent.is_chunk.then_some(true),
+        marker: sent.origin.and_then(|it| it.is_marker.then_some(true)),
         ..Default::default()
     };
     ctx.send_frame(Cmd::Send(command), Some(sent.entry.clone()));

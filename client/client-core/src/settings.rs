@@ -27,6 +27,9 @@ pub struct ClientSettings {
     pub batch_index_acks: bool,
     /// Whether connections use TLS, and so the TLS addresses from lookups.
     pub use_tls: bool,
+    /// Announces that replicated entries carry their source position, by which brokers then
+    /// deduplicate and confirm them.
+    pub is_replicator: bool,
 }
 
 impl Default for ClientSettings {
@@ -42,6 +45,7 @@ impl Default for ClientSettings {
             follow_lookups: false,
             batch_index_acks: true,
             use_tls: false,
+            is_replicator: false,
         }
     }
 }

@@ -16,6 +16,7 @@ pub mod log;
 pub mod offload;
 pub mod owner;
 pub mod policies;
+pub mod replication;
 pub mod schema;
 pub mod to_session;
 pub mod to_topic;

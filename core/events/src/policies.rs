@@ -1,6 +1,7 @@
 //! Namespace and topic policies, which override the broker's settings.
 
 use crate::offload::OffloadPolicy;
+use crate::replication::Remotes;
 use crate::{CompatibilityStrategy, SubscriptionType};
 use hulse_entry_filter::Filter;
 use hulse_model::ledger::Quorum;
@@ -77,6 +78,10 @@ pub struct Policies {
     pub persistence: Option<Quorum>,
     /// `offload_policies`, with the separate thresholds and deletion lag.
     pub offload: Option<Box<OffloadPolicy>>,
+    /// `replication_clusters`, without this cluster.
+    pub replication: Option<Remotes>,
+    /// `replicatorDispatchRate`, per replicator.
+    pub replicator_rate: Option<Rate>,
     /// The migration target, if the namespace or cluster is marked `migrated`.
     pub migrated_to: Option<ClusterUrl>,
 }

@@ -22,6 +22,7 @@ pub use shutdown::rejection;
 pub use stats_registry::TopicStatsEntry;
 
 use hulse_collections::SegmentedMap;
+use hulse_events::replication::{ReplicatorRequest, ReplicatorUpdate};
 use hulse_events::{
     DeadLetterRequest, DeadLetterResponse, LogReply, LogRequest, Policies, ToSession, ToTopic,
     TopicCommand,
@@ -103,6 +104,15 @@ pub enum ManagerInput {
     },
     /// The broker is shutting down: disconnect clients and persist all state.
     Shutdown,
+    /// News from a replicator. It does not load the topic.
+    Replicator {
+        /// The source topic.
+        topic: TopicName,
+        /// The replicator's remote.
+        remote: String,
+        /// What has happened.
+        update: Box<ReplicatorUpdate>,
+    },
 }
 
 /// An output of the topic manager.
@@ -140,6 +150,13 @@ pub enum ManagerEffect {
         topic: TopicName,
         /// The message.
         text: String,
+    },
+    /// Start, change or stop a replicator.
+    Replicator {
+        /// The source topic.
+        topic: TopicName,
+        /// The request.
+        request: Box<ReplicatorRequest>,
     },
 }
 
@@ -212,6 +229,17 @@ impl TopicManager {
                     topic.handle(now, TopicInput::DeadLetterResponse(response), topic_effects);
                 });
             }
+            ManagerInput::Replicator {
+                topic,
+                remote,
+                update,
+            } => self.with_topic(&topic, effects, |topic, topic_effects| {
+                topic.handle(
+                    now,
+                    TopicInput::Replicator { remote, update },
+                    topic_effects,
+                );
+            }),
             ManagerInput::Timeout => self.handle_timeout(now, effects),
             ManagerInput::LogFound { topic } => match self.topics.get_mut(&topic) {
                 Some(loaded) => loaded.topic.schedule_maintenance(Some(now.instant)),
@@ -399,6 +427,10 @@ impl TopicManager {
                 }
                 TopicEffect::CancelDeadLetters => effects.push(ManagerEffect::CancelDeadLetters {
                     topic: name.clone(),
+                }),
+                TopicEffect::Replicator(request) => effects.push(ManagerEffect::Replicator {
+                    topic: name.clone(),
+                    request,
                 }),
                 TopicEffect::Report { text } => effects.push(ManagerEffect::Report {
                     topic: name.clone(),

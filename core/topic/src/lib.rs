@@ -38,6 +38,7 @@ mod offload;
 mod properties;
 mod publish;
 mod rate_limiter;
+mod replicator_settings;
 mod settings;
 mod stats;
 mod subscription;
@@ -47,6 +48,7 @@ pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
 pub use hulse_compaction::CompactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
+pub use replicator_settings::ReplicatorSettings;
 pub use settings::{
     DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,
 };
@@ -59,6 +61,7 @@ pub use stats::snapshot::{
 pub use stats::storage::{PerMinute, StorageStats};
 pub use stats::traffic::Traffic;
 pub use stats::unloaded::UnloadedStats;
+pub use subscription::replicators::ReplicatorStats;
 pub use topic::prefetch::PrefetchScope;
 pub use topic::{Topic, TopicEffect, TopicInput};
 

@@ -1,7 +1,9 @@
 //! Topic settings and the generator of producer names.
 
+use crate::ReplicatorSettings;
 use hulse_compaction::CompactionSettings;
 use hulse_entry_filter::Filter;
+use hulse_events::replication::remote_of_cursor;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
 use hulse_events::{
     BacklogQuota, ClusterUrl, CompatibilityStrategy, DelayedDelivery, InactiveTopicPolicy,
@@ -123,6 +125,8 @@ pub struct TopicSettings {
     /// `backlogQuotaCheckIntervalInSeconds`. If zero (`backlogQuotaCheckEnabled=false`), the quota
     /// applies only to new producers.
     pub backlog_check_interval: Duration,
+    /// Geo-replication and the edge link.
+    pub replicators: ReplicatorSettings,
     /// The cluster that the topic has migrated to. Set only by policies.
     pub migrated_to: Option<ClusterUrl>,
     /// `acknowledgmentAtBatchIndexLevelEnabled`: messages of a batch can be acked individually.
@@ -303,6 +307,7 @@ impl Default for TopicSettings {
             backlog_bytes: BacklogQuota::UNLIMITED,
             backlog_age: BacklogQuota::UNLIMITED,
             backlog_check_interval: Duration::from_secs(60),
+            replicators: ReplicatorSettings::default(),
             migrated_to: None,
             batch_index_acks: true,
             skip_unreadable_entries: false,
@@ -419,6 +424,8 @@ impl TopicSettings {
         }
         apply_override(&mut settings.backlog_bytes, &policies.backlog_bytes);
         apply_override(&mut settings.backlog_age, &policies.backlog_age);
+        apply_override(&mut settings.replicators.remotes, &policies.replication);
+        apply_override(&mut settings.replicators.rate, &policies.replicator_rate);
         if policies.migrated_to.is_some() {
             settings.migrated_to.clone_from(&policies.migrated_to);
         }
@@ -433,6 +440,9 @@ impl TopicSettings {
 
     /// The dispatch rate limit of one subscription.
     pub(crate) fn dispatch_rate_of(&self, subscription: &str) -> Rate {
+        if remote_of_cursor(subscription).is_some() {
+            return self.replicators.rate;
+        }
         let mut own = self.subscription_rate_overrides.iter();
         let own = own.find(|(name, _)| name == subscription);
         own.map_or(self.subscription_dispatch_rate, |(_, rate)| *rate)

@@ -9,6 +9,7 @@ mod managed_ledgers;
 mod offload;
 mod process;
 mod rates;
+mod replication;
 mod samples;
 mod schemas;
 #[cfg(test)]

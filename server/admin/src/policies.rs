@@ -81,16 +81,8 @@ pub fn warn_unenforced(owner: impl Display, unenforced: &[&str]) -> Option<Strin
     Some(format!("stored, but not enforced {when}: {fields}"))
 }
 
-/// Whether an otherwise enforced policy ignores this value. That applies to remote clusters
-/// (there is no replication), entry filters without `allowOverrideEntryFilters`, and dispatch
-/// rates relative to the publish rate.
+/// Whether an otherwise enforced policy ignores this value. That applies to entry filters without
+/// `allowOverrideEntryFilters`, and dispatch rates relative to the publish rate.
 fn has_no_effect(settings: &BrokerSettings, field: &str, value: &Value) -> bool {
-    if is_relative(value) {
-        return true;
-    }
-    if field == "entryFilters" {
-        return topic_settings(settings).entry_filter_locked;
-    }
-    let mut names = value.as_array().into_iter().flatten();
-    field == "replication_clusters" && names.any(|name| *name != settings.cluster)
+    is_relative(value) || field == "entryFilters" && topic_settings(settings).entry_filter_locked
 }

@@ -3,6 +3,7 @@
 mod clients;
 pub(crate) mod internal;
 pub(crate) mod partitioned;
+pub(crate) mod replication;
 pub(crate) mod summary;
 pub(crate) mod topic_stats;
 

@@ -13,6 +13,7 @@ use crate::metadata::initial::{self, ClusterUrls};
 use crate::metadata::policy_notifier::PolicyNotifier;
 use crate::metadata::topic_watch::TopicWatchManager;
 use crate::registry::SessionRegistry;
+use crate::replication::{self, Endpoints};
 use crate::resources_client::ResourcesClient;
 use crate::shard_client::ShardClient;
 use crate::sockets::{Port, Sockets};
@@ -24,6 +25,7 @@ use crate::unacked_monitor::UnackedMonitor;
 use crate::{BrokerSettings, addresses, authentication, components, idle_memory, listener};
 use hulse_ledger_store::LedgerStore;
 use hulse_metadata_store::MetadataStore;
+use hulse_replicator::ReplicationSettings;
 use hulse_session::SessionSettings;
 use hulse_shard::ShardRequest;
 use std::net::SocketAddr;
@@ -327,6 +329,8 @@ fn start_shards(
     storage: &Storage,
     supervisor: &Supervisor,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
+    let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
+    let endpoints = Arc::new(Endpoints::new(&context.settings, metadata)?);
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
         let mut shard = components::new_shard(
             &context.settings,
@@ -338,6 +342,10 @@ fn start_shards(
         shard.set_dead_letter_authorizer(Box::new(move |topic, request| {
             authorization.authorize_dead_letter(topic, request)
         }));
+        shard.enable_replication(ReplicationSettings {
+            cluster: context.settings.cluster.clone(),
+            ..context.settings.replication.clone()
+        });
         let peers = cluster::dead_letters::Peers {
             own_urls: binary_urls(&context.session_settings.listeners.main),
             needs_tls: context.settings.tls.client_enabled,
@@ -350,6 +358,7 @@ fn start_shards(
             .map(|cluster| cluster::dead_letters::start(cluster, peers, Arc::clone(inbox)));
         let shard_context = ShardContext {
             remote_dead_letters,
+            replication: replication::start(Arc::clone(&endpoints), Arc::clone(inbox)),
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),
             registry: Arc::clone(&context.registry),

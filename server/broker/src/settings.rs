@@ -5,9 +5,11 @@ use crate::addresses::{AdvertisedListener, BindAddress};
 use crate::authorization::AuthorizationSettings;
 use crate::cluster::ClusterSettings;
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
+use crate::replication::EdgeEndpoint;
 use crate::tls::TlsSettings;
 use hulse_auth::AuthenticationSettings;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
+use hulse_replicator::ReplicationSettings;
 use hulse_topic::TopicSettings;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -102,6 +104,10 @@ pub struct BrokerSettings {
     pub backlog_quota: BacklogQuotaSettings,
     /// Managed ledger settings, including rollover and retention.
     pub ledgers: hulse_managed_ledger::Settings,
+    /// Geo-replication and the edge link. What topics need of them is in `topics`.
+    pub replication: ReplicationSettings,
+    /// The remote of the edge link.
+    pub edge: EdgeEndpoint,
     /// The credentials and concurrency of tiered storage; the rest is in `ledgers`.
     pub offloader: hulse_offload::Settings,
     /// Total size of pending publishes at which connections that have any stop reading; 0 means
@@ -224,6 +230,8 @@ impl Default for BrokerSettings {
             auto_partitions: 1,
             backlog_quota: BacklogQuotaSettings::default(),
             ledgers: hulse_managed_ledger::Settings::default(),
+            replication: ReplicationSettings::default(),
+            edge: EdgeEndpoint::default(),
             offloader: hulse_offload::Settings::default(),
             publish_buffer_bytes: DEFAULT_PUBLISH_BUFFER_BYTES,
             tail_cache_bytes: 64 * MIB,

@@ -7,6 +7,9 @@ use thiserror::Error;
 /// been created.
 #[derive(Debug, Error)]
 pub enum StartError {
+    /// The edge link's credentials or certificates cannot be loaded.
+    #[error("cannot set up the edge link: {0}")]
+    EdgeLink(String),
     /// The data directory is unusable or locked by another process.
     #[error("{0}")]
     Directory(io::Error),

@@ -5,6 +5,7 @@ use crate::{DeadLetterAuthorizer, Shard, ShardInput, ShardOutputs, Work};
 use hulse_dead_letter::{DeadLetterEffect, DeadLetterInput, shard_of};
 use hulse_events::{DeadLetterError, DeadLetterResponse, ToSession, ToTopic, TopicCommand};
 use hulse_model::{Now, ShardId};
+use hulse_replicator::ReplicationInput;
 use hulse_topic_manager::ManagerInput;
 use std::collections::VecDeque;
 
@@ -71,13 +72,21 @@ impl Shard {
     }
 }
 
-/// Routes an event to a client session, or to the dead-letter producer of this or another shard.
+/// Routes an event to a client session, or to the dead-letter producer or the replicators of this
+/// or another shard.
 pub(crate) fn route_event(
     (own, _): (ShardId, usize),
     event: ToSession,
     work: &mut VecDeque<Work>,
     outputs: &mut ShardOutputs,
 ) {
+    if let Some(shard) = hulse_replicator::shard_of(event.session) {
+        let input = ReplicationInput::Event(event.event);
+        return match shard == own {
+            true => work.push_back(Work::Replication(input)),
+            false => (outputs.cross_shard).push((shard, ShardInput::Replication(input))),
+        };
+    }
     match shard_of(event.session) {
         None => outputs.events.push(event),
         Some(shard) if shard == own => {

@@ -19,6 +19,7 @@ mod leases;
 mod policies;
 mod policy_loader;
 mod prefetch;
+mod replicators;
 mod requests;
 mod retention_policies;
 mod schemas;
@@ -38,6 +39,7 @@ use hulse_managed_ledger::offload::{OffloadReply, OffloadRequest};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::{Bundle, Instant, NamespaceName, Now, ProducerId, RequestId, ShardId, TopicName};
+use hulse_replicator::{NetworkRequest, Replication, ReplicationInput};
 use hulse_schema_registry::Registry;
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use hulse_topic_log::{Effect as TopicLogEffect, Settings as TopicLogSettings, TopicLogs};
@@ -60,6 +62,8 @@ pub enum ShardInput {
     Command(ToTopic),
     /// An event for this shard's dead-letter producer.
     DeadLetterEvent(SessionEvent),
+    /// An input to this shard's replicators.
+    Replication(ReplicationInput),
     /// A reply from the ledger store.
     Ledger(LedgerReply),
     /// A reply from the metadata store.
@@ -120,6 +124,8 @@ pub struct ShardOutputs {
     /// `AddProducer`, `Publish` and `CloseProducer` for dead-letter topics that this broker does not
     /// own, in order. Their events come back as [`ShardInput::DeadLetterEvent`].
     pub remote_dead_letters: Vec<ToTopic>,
+    /// For the driver of the connections to remotes, in order.
+    pub replication: Vec<NetworkRequest>,
     /// For the ledger store, in order.
     pub ledger: Vec<LedgerRequest>,
     /// For the metadata store, in order.
@@ -175,6 +181,7 @@ pub struct Shard {
     dead_letter_authorizer: Option<DeadLetterAuthorizer>,
     /// The dead-letter producers on other brokers.
     remote_producers: BTreeSet<ProducerId>,
+    replication: Option<Box<Replication>>,
     shard_index: (ShardId, usize),
     scan: TopicScan,
     retention_policies: RetentionTracker,
@@ -188,6 +195,7 @@ pub struct Shard {
 enum Work {
     Manager(ManagerInput),
     DeadLetter(DeadLetterInput),
+    Replication(ReplicationInput),
     Log(TopicName, hulse_events::LogRequest),
     /// Delete the schemas of a deleted topic.
     DeleteSchemas(TopicName),
@@ -209,6 +217,7 @@ impl Shard {
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             dead_letter_authorizer: None,
             remote_producers: BTreeSet::new(),
+            replication: None,
             shard_index: settings.shard_index,
             scan: match settings.requires_leases {
                 true => TopicScan::idle(settings.shard_index),
@@ -236,6 +245,7 @@ impl Shard {
                     let message = DeadLetterInput::Event(message);
                     self.work.push_back(Work::DeadLetter(message));
                 }
+                ShardInput::Replication(input) => self.work.push_back(Work::Replication(input)),
                 ShardInput::Ledger(reply) if self.is_schema_reply(&reply) => {
                     self.handle_schema_ledger_reply(now, reply, outputs);
                 }
@@ -295,6 +305,7 @@ impl Shard {
         }
         self.count_unloaded_traffic();
         self.finish_releases(now, outputs);
+        self.flush_replication(now, outputs);
         self.scan.poll(now, &mut outputs.metadata);
         self.policy_loader.poll(now, &mut outputs.metadata);
         let due = [
@@ -303,6 +314,7 @@ impl Shard {
             self.manager.next_deadline(),
             self.logs_deadline,
             self.scan.due(),
+            self.replication.as_ref().and_then(|it| it.next_deadline()),
         ];
         outputs.next_deadline = Instant::earliest(&due);
     }
@@ -396,6 +408,7 @@ impl Shard {
         while let Some(work) = self.work.pop_front() {
             match work {
                 Work::DeadLetter(input) => self.handle_dead_letter_input(now, input, outputs),
+                Work::Replication(input) => self.handle_replication_input(now, input, outputs),
                 Work::Manager(input) => {
                     self.manager.handle(now, input, &mut self.manager_effects);
                     self.route_manager_effects(outputs);
@@ -439,6 +452,10 @@ impl Shard {
                 ManagerEffect::DeleteTopicPolicies { topic } => outputs
                     .metadata
                     .push(delete_topic_policies(&self.leases, &topic)),
+                ManagerEffect::Replicator { topic, request } => {
+                    let input = ReplicationInput::Request(topic, *request);
+                    self.work.push_back(Work::Replication(input));
+                }
                 ManagerEffect::Report { topic, text } => outputs.reports.push((topic, text)),
             }
         }

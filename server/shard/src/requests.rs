@@ -207,7 +207,10 @@ impl Shard {
                 let response = ShardResponse::BundleLoad { id, bundles };
                 outputs.responses.push(response);
             }
-            ShardRequest::Shutdown => self.work.push_back(Work::Manager(ManagerInput::Shutdown)),
+            ShardRequest::Shutdown => {
+                self.replication = None;
+                self.work.push_back(Work::Manager(ManagerInput::Shutdown));
+            }
         }
     }
 }

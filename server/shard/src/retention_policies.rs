@@ -1,7 +1,8 @@
-//! Detects changes to retention, TTL, backlog quotas, offloading and limits on inactivity, after
-//! which unloaded topics must be rescanned.
+//! Detects changes to retention, TTL, backlog quotas, offloading, replication and limits on
+//! inactivity, after which unloaded topics must be rescanned.
 
 use hulse_events::offload::OffloadPolicy;
+use hulse_events::replication::Remotes;
 use hulse_events::{BacklogQuota, InactiveTopicPolicy, Policies, Retention};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,6 +21,8 @@ struct RetentionPolicies {
     inactive_topics: Option<InactiveTopicPolicy>,
     subscription_expiry: Option<Duration>,
     offload: Option<Box<OffloadPolicy>>,
+    /// The other clusters, whose cursors hold data.
+    remotes: Vec<String>,
 }
 
 impl RetentionTracker {
@@ -34,6 +37,10 @@ impl RetentionTracker {
             inactive_topics: policies.inactive_topics,
             subscription_expiry: policies.subscription_expiry,
             offload: policies.offload.clone(),
+            remotes: match &policies.replication {
+                Some(Remotes::Known(names)) => names.clone(),
+                _ => Vec::new(),
+            },
         };
         if current == RetentionPolicies::default() {
             return self.0.remove(scope).is_some();

@@ -1,4 +1,4 @@
-//! Cluster metadata. Replication is not implemented; the records are stored for tools.
+//! Cluster records, which tell replicators and redirects where the other clusters are.
 
 use crate::paths::{CLUSTERS, cluster as path_of, cluster_policies, is_valid_name};
 use crate::placement;

@@ -1,9 +1,11 @@
 //! Parses stored namespace and topic policies into the policies that topics enforce.
 
 use crate::offload_policy::{self, offload_policy};
+use crate::paths::is_valid_name;
 use crate::policies::AUTO_UPDATE_IS_SET;
 use crate::topic_policies;
 use hulse_entry_filter::Filter;
+use hulse_events::replication::Remotes;
 use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, CompatibilityStrategy,
     DelayedDelivery, InactiveTopicMode, InactiveTopicPolicy, Policies, Rate, Retention,
@@ -11,6 +13,7 @@ use hulse_events::{
 };
 use hulse_model::ledger::Quorum;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const MIB: u64 = 1024 * 1024;
@@ -45,6 +48,7 @@ const ENFORCED: &[&str] = &[
     "properties",
     "publishMaxMessageRate",
     "replication_clusters",
+    "replicatorDispatchRate",
     "retention_policies",
     "schema_auto_update_compatibility_strategy",
     "schema_compatibility_strategy",
@@ -68,7 +72,7 @@ const KEEP_FOREVER: Retention = Retention {
 };
 
 /// The policies to enforce while the stored ones cannot be read: no retention limit, TTL, quota or
-/// inactivity deletes a message.
+/// inactivity deletes a message, and no replicator is removed.
 #[must_use]
 pub fn keep_all_data() -> Policies {
     let no_quota = Some(BacklogQuota {
@@ -83,6 +87,7 @@ pub fn keep_all_data() -> Policies {
         backlog_bytes: no_quota,
         backlog_age: no_quota,
         offload: Some(Box::new(offload_policy::suspended())),
+        replication: Some(Remotes::Unknown),
         ..Policies::default()
     }
 }
@@ -201,7 +206,27 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             .map(|value| retention(value).unwrap_or(KEEP_FOREVER)),
         persistence: stored.get("persistence").and_then(quorum),
         offload: offload_policy(stored).map(Box::new),
+        replication: if_set("replication_clusters").and_then(|names| remotes(names, cluster)),
+        replicator_rate: for_cluster("replicatorDispatchRate").and_then(dispatch_rate),
         migrated_to: None,
+    }
+}
+
+/// An empty list is unset. A malformed one, or one without this cluster, must not remove the
+/// replicators with their backlog.
+fn remotes(names: &Value, cluster: &str) -> Option<Remotes> {
+    let names = names.as_array().and_then(|names| {
+        let names = names.iter().map(Value::as_str);
+        names.collect::<Option<BTreeSet<&str>>>()
+    });
+    match names {
+        Some(names) if names.is_empty() => None,
+        Some(names) if names.contains(cluster) => {
+            let others = names.into_iter();
+            let others = others.filter(|name| *name != cluster && is_valid_name(name));
+            Some(Remotes::Known(others.map(str::to_owned).collect()))
+        }
+        _ => Some(Remotes::Unknown),
     }
 }
 

@@ -91,6 +91,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     if validator.errors.is_empty() {
         check_consistency(&validator.settings)?;
         authorization::check(&validator.settings)?;
+        super::replication::check(&validator.settings)?;
         let mut warnings = authentication::check(config, &validator.settings)?;
         warnings.extend(validator.warnings());
         tls::check(config, &validator.settings)?;

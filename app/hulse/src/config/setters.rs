@@ -24,6 +24,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
         super::authentication::SETTERS,
         super::authorization::SETTERS,
         super::offload::SETTERS,
+        super::replication::SETTERS,
         super::tls::SETTERS,
     ];
     tables.into_iter().flatten()

@@ -59,13 +59,12 @@ fn responses_match_pulsar() {
 fn unenforced_policies_are_stored_with_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "/admin/v2/namespaces/public/default/replicatorDispatchRate";
-    let rate = r#"{"dispatchThrottlingRateInMsg":10}"#;
-    let (status, warning, _) = call(&broker, "POST", path, rate);
+    let path = "/admin/v2/namespaces/public/default/subscriptionAuthMode";
+    let (status, warning, _) = call(&broker, "POST", path, r#""Prefix""#);
     assert_eq!(status, 204);
     let warning = warning.unwrap();
     assert!(
-        warning.contains("not enforced in this version: replicatorDispatchRate"),
+        warning.contains("is false: subscription_auth_mode"),
         "{warning}"
     );
     let path = "/admin/v2/namespaces/public/default/dispatchRate";

@@ -8,7 +8,9 @@ use super::Client;
 use crate::connection::Connection;
 use crate::consumer::Consumer;
 use crate::context::Context;
-use crate::interface::{AuthData, ClientEffect, ClientError, ClientInput, ClientRequest};
+use crate::interface::{
+    AuthData, ClientEffect, ClientError, ClientInput, ClientRequest, EncodedEntry, Origin,
+};
 use crate::lifecycle::{LifecycleInput, Stage};
 use crate::lookup::{Lookup, LookupOutcome, Route};
 use crate::producer::Producer;
@@ -216,6 +218,29 @@ impl Pool {
             Some(id) => is_open(id).then(|| self.home(Handle::Consumer(id))),
             None => Some(Pool::SERVICE),
         };
+        self.call_on(now, home, token, build)
+    }
+
+    /// Like [`Pool::call`], on an open producer's connection.
+    pub fn call_for_producer(
+        &mut self,
+        now: Now,
+        id: ProducerId,
+        token: u64,
+        build: impl FnOnce(RequestId) -> Cmd,
+    ) -> Result<(), ClientError> {
+        let is_open = self.producer(id).map(Producer::stage) == Some(Stage::Open);
+        let home = is_open.then(|| self.home(Handle::Producer(id)));
+        self.call_on(now, home, token, build)
+    }
+
+    fn call_on(
+        &mut self,
+        now: Now,
+        home: Option<ConnectionId>,
+        token: u64,
+        build: impl FnOnce(RequestId) -> Cmd,
+    ) -> Result<(), ClientError> {
         let member = home.and_then(|home| self.members.get_mut(&home));
         let member = member.filter(|member| member.client.connection.is_up());
         let member = member.ok_or_else(|| ClientError::local("The broker is not connected"))?;
@@ -229,6 +254,23 @@ impl Pool {
     pub fn producer(&self, id: ProducerId) -> Option<&Producer> {
         let member = self.members.get(&self.home(Handle::Producer(id)))?;
         member.client.producers.get(&id)
+    }
+
+    /// See [`Producer::forward_entry`]. Does nothing if the producer has finished.
+    pub fn forward_entry(
+        &mut self,
+        now: Now,
+        (id, token): (ProducerId, u64),
+        entry: EncodedEntry,
+        origin: Option<Origin>,
+    ) {
+        let home = self.home(Handle::Producer(id));
+        if let Some(member) = self.members.get_mut(&home)
+            && let Some(producer) = member.client.producers.get_mut(&id)
+        {
+            let ctx = &mut Context::new(now, &mut member.effects);
+            producer.forward_entry(ctx, token, entry, origin);
+        }
     }
 
     /// See [`Producer::abandon_sends`]. Returns the connection that the sends went to.

@@ -31,14 +31,16 @@ impl Backlog {
 
 impl BacklogView<'_> {
     /// Entries after this position are retained for the first subscription. `None` if a durable
-    /// subscription exists or dead-letter retention does not apply.
+    /// subscription other than a replicator's exists, or dead-letter retention does not apply.
     pub(super) fn dead_letters_retained_after(&self) -> Option<Position> {
         let has_retention = self.config.settings.dead_letter_retention != Some(Duration::ZERO);
         let applies =
             has_retention && self.state.is_dead_letter_topic && !self.config.is_non_persistent();
         let mut subscriptions = self.subscriptions.iter();
-        let is_unsubscribed =
-            applies && !subscriptions.any(|subscription| subscription.has_durable_backlog());
+        let is_unsubscribed = applies
+            && !subscriptions.any(|subscription| {
+                subscription.has_durable_backlog() && !subscription.is_replicator()
+            });
         is_unsubscribed.then(|| {
             self.state
                 .dead_letters_released_to

@@ -122,7 +122,10 @@ impl BacklogView<'_> {
         let slowest = self
             .slowest_subscription()
             .map(|(_, mark_delete)| mark_delete);
-        slowest.or_else(|| self.dead_letters_retained_after())
+        slowest
+            .into_iter()
+            .chain(self.dead_letters_retained_after())
+            .min()
     }
 
     /// The backlog size of the slowest durable subscription.

@@ -15,8 +15,8 @@ impl BacklogView<'_> {
     pub(super) fn trim_position(&self, publisher: &Publisher) -> Position {
         let slowest = self
             .persisted_mark_deletes()
-            .min()
-            .or_else(|| self.dead_letters_retained_after());
+            .chain(self.dead_letters_retained_after())
+            .min();
         let snapshot = publisher
             .deduplication()
             .sequence_snapshot_position()
@@ -96,7 +96,8 @@ impl BacklogManager<'_> {
         ctx: &mut Context<'_>,
     ) {
         let up_to = match self.view().dead_letters_retained_after() {
-            Some(_) if ignore_retention => self.view().compacted_to(),
+            Some(_) if ignore_retention => (self.view().persisted_mark_deletes())
+                .fold(self.view().compacted_to(), Position::min),
             _ => self.view().trim_position(self.publisher),
         };
         let op_id = ctx.next_op_id();

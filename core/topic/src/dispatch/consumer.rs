@@ -157,6 +157,11 @@ impl Consumer {
         self.unwritten_bytes = self.unwritten_bytes.saturating_sub(bytes);
     }
 
+    /// Changes the byte credit.
+    pub fn set_unwritten_bytes_max(&mut self, bytes: u64) {
+        self.unwritten_bytes_max = bytes;
+    }
+
     /// Whether the consumer can receive anything now.
     pub fn is_available(&self) -> bool {
         self.permits > 0 && !self.blocked && self.unwritten_bytes < self.unwritten_bytes_max

@@ -28,7 +28,10 @@ impl Dispatcher {
             }
         };
         // Clients do not batch delayed messages, so entries equal messages.
-        let delayed = self.delayed_count(delayed_index, delivery_cutoff);
+        let delayed = match self.is_replicator {
+            true => 0,
+            false => self.delayed_count(delayed_index, delivery_cutoff),
+        };
         let in_backoff = self.retried_messages(message_counts);
         let oldest = self
             .cursor

@@ -24,6 +24,7 @@ pub(crate) mod permits;
 mod reader;
 mod redelivery;
 mod replay;
+mod replicator;
 pub(crate) mod resume_point;
 pub(crate) mod retries;
 mod shared;
@@ -77,6 +78,8 @@ pub(crate) struct TopicView<'a> {
 pub(crate) struct Dispatcher {
     /// The subscription name.
     name: Arc<str>,
+    /// Whether the name is that of a replicator's cursor.
+    is_replicator: bool,
     cursor: Cursor,
     /// The subscription type; `None` until the first consumer connects after loading.
     kind: Option<SubscriptionType>,
@@ -182,6 +185,9 @@ impl Dispatcher {
         if self.replay_due(view, ctx) {
             return true;
         }
+        if self.is_replicator && !self.reader.buffer.is_empty() {
+            return self.replicate_head(view, ctx, outbox);
+        }
         if !self.reader.buffer.is_empty() {
             return self.dispatch_head(Source::New, view, ctx, outbox);
         }
@@ -195,7 +201,10 @@ impl Dispatcher {
     fn check_throttled(&mut self, ctx: &Context<'_>) -> bool {
         let now = ctx.now.instant;
         let own = self.throttle.blocked_until(now);
-        let until = own.max(ctx.shared.dispatch_limiter.blocked_until(now));
+        let until = match self.is_replicator {
+            true => own,
+            false => own.max(ctx.shared.dispatch_limiter.blocked_until(now)),
+        };
         if until.is_some() && self.throttled_until.is_none_or(|before| before <= now) {
             let totals = &mut self.totals;
             self.throttle

@@ -36,6 +36,9 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) -> DispatchOutcome {
+        if self.is_replicator {
+            return self.replicate_non_persistent(entry, ctx);
+        }
         let Some(remaining) = self.filter_non_persistent(entry, view, ctx) else {
             return DispatchOutcome::Handled;
         };

@@ -16,6 +16,7 @@ use crate::TopicSettings;
 use crate::context::Context;
 use crate::rate_limiter::RateLimiter;
 use hulse_cursor::{Cursor, EntryRanges};
+use hulse_events::replication::remote_of_cursor;
 use hulse_events::{Rate, SubscriptionType};
 use hulse_model::{Instant, Position};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 impl Dispatcher {
     pub fn new(name: Arc<str>, cursor: Cursor, rate: Rate) -> Dispatcher {
         Dispatcher {
+            is_replicator: remote_of_cursor(&name).is_some(),
             name,
             reader: Reader::at(cursor.mark_delete()),
             retries: Retries::from_cursor(&cursor),

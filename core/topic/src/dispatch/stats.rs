@@ -83,6 +83,7 @@ impl Dispatcher {
                 out_of_order: keys.sharing.out_of_order,
             }),
             consumers: self.all_consumer_stats(),
+            replicator: None,
         }
     }
 

@@ -10,6 +10,7 @@ use crate::lifecycle::migration::{notify_migrated, redirect};
 use crate::subscription::admission::ConsumerAdmission;
 use crate::subscription::cursor_persistence::CursorSave;
 use hulse_cursor::Cursor;
+use hulse_events::replication::remote_of_cursor;
 use hulse_events::{
     AddConsumer, ErrorCode, InitialPosition, LogError, MigratedClient, SeekTarget, SessionEvent,
 };
@@ -193,8 +194,13 @@ impl LoadedTopic {
             CursorSave::Stale => return,
             // The failed subscription may have moved the trim position back.
             CursorSave::CreationFailed => {
+                if remote_of_cursor(name).is_some() {
+                    // Their messages would not be replicated. They wait for it when they return.
+                    self.disconnect_producers_gracefully(ctx);
+                }
                 return self.backlog_manager(ctx.config).update_trim_position(ctx);
             }
+            CursorSave::Handled if remote_of_cursor(name).is_some() => self.run_replicators(ctx),
             CursorSave::Handled => {}
         }
         self.retry_admissions_if_unfenced(name, ctx);
@@ -272,6 +278,10 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         let found = self.subscriptions.get(name);
+        if found.is_some_and(|found| found.is_replicator_wanted(ctx.config)) {
+            let text = format!("{name} belongs to a replicator: stop replicating the topic first");
+            return caller.reject(ErrorCode::NotAllowedError, text, ctx);
+        }
         if !force && found.is_some_and(|found| !found.consumers().is_empty()) {
             let text = "Subscription has active connected consumers";
             return caller.reject(ErrorCode::ConsumerBusy, text, ctx);
@@ -296,7 +306,10 @@ impl LoadedTopic {
             return;
         };
         self.on_subscription_deleted(name, ctx);
-        if removed.has_durable_backlog() {
+        if removed.is_replicator() {
+            // A policy may have listed its cluster again meanwhile.
+            self.sync_replicators(ctx);
+        } else if removed.has_durable_backlog() {
             let mark_delete = removed.cursor().mark_delete();
             self.backlog
                 .manager(
@@ -311,6 +324,10 @@ impl LoadedTopic {
             Some(caller) => self
                 .subscriptions
                 .confirm_unsubscribe(&removed, caller, ctx),
+            None if removed.is_replicator() => ctx.report(format!(
+                "{}: {name} was deleted, because the policies no longer list its cluster",
+                ctx.config.name
+            )),
             None => ctx.report(format!(
                 "{}: subscription '{name}' expired without consumers and was deleted",
                 ctx.config.name

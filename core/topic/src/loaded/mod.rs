@@ -10,6 +10,7 @@ mod backlog;
 mod compaction;
 mod consumers;
 mod producers;
+mod replicators;
 pub(crate) mod restore;
 mod routing;
 mod unloading;
@@ -85,7 +86,7 @@ impl LoadedTopic {
     /// count as a backlog.
     pub(crate) fn is_inactive(&self, config: &TopicConfig) -> bool {
         let matches_mode = match config.settings.inactive_topics.mode {
-            InactiveTopicMode::NoSubscriptions => self.subscriptions.is_empty(),
+            InactiveTopicMode::NoSubscriptions => !self.subscriptions.has_any_but_replicators(),
             InactiveTopicMode::SubscriptionsCaughtUp => {
                 (self.subscriptions.compaction_subscription())
                     .is_none_or(|found| found.is_caught_up(self.ledgers.entry_ranges()))
@@ -111,7 +112,8 @@ impl LoadedTopic {
 
     /// Whether a non-persistent topic is in use: it has producers or subscriptions.
     pub(crate) fn is_live(&self) -> bool {
-        self.is_open() && (self.publisher.producer_count() > 0 || !self.subscriptions.is_empty())
+        self.is_open()
+            && (self.publisher.producer_count() > 0 || self.subscriptions.has_any_but_replicators())
     }
 
     /// Whether this producer is being granted exclusive access.
@@ -192,6 +194,7 @@ impl LoadedTopic {
     /// Applies changed settings.
     pub(crate) fn apply_settings(&mut self, ctx: &mut Context<'_>) {
         self.subscriptions.apply_settings(&ctx.config.settings);
+        self.sync_replicators(ctx);
         self.prepare_compaction(ctx);
         self.backlog_manager(ctx.config).restart_backlog_check(ctx);
         self.release_throttled(ctx);

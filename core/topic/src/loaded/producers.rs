@@ -39,6 +39,11 @@ impl LoadedTopic {
         if let Some(error) = self.termination.termination_error() {
             return pending(add).reject(error.code, &error.message, ctx);
         }
+        if let Some(name) = self.awaited_replicator(ctx) {
+            let request = AdmissionRequest::Producer(add);
+            enqueue_admission(session, request, WaitsFor::Subscription(name), ctx);
+            return;
+        }
         let quota = self.backlog(ctx.config).quota_status(ctx.now.wall);
         match self.publisher.evaluate_producer(
             &self.subscriptions,

@@ -69,6 +69,7 @@ impl LoadedTopic {
             dedup_cursors.first(),
             ctx,
         );
+        self.sync_replicators(ctx);
         self.on_deduplication_change(change, ctx);
         self.backlog_manager(ctx.config).expire_on_open(ctx);
         if next_quota_check(ctx).is_some() {

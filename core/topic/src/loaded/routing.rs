@@ -195,7 +195,10 @@ impl LoadedTopic {
                     Some(CursorDeletion::Done(caller)) => {
                         self.finish_unsubscribe(&name, caller, ctx)
                     }
-                    Some(CursorDeletion::Failed) => self.retry_admissions_if_unfenced(&name, ctx),
+                    Some(CursorDeletion::Failed) => {
+                        self.run_replicators(ctx);
+                        self.retry_admissions_if_unfenced(&name, ctx)
+                    }
                     None => {}
                 }
             }

@@ -30,6 +30,7 @@ impl LoadedTopic {
         self.is_ready()
             && !self.has_clients()
             && !self.compaction.is_active()
+            && self.replication_due(ctx).is_none()
             && ctx.admissions.is_empty()
             && ctx.in_flight.pending_ops.is_empty()
             && ctx.in_flight.dead_letters.is_empty()
@@ -48,11 +49,13 @@ impl LoadedTopic {
         self.backlog.expiry_deadline()
     }
 
-    /// When the topic must be loaded again so that messages or subscriptions expire.
+    /// When the topic must be loaded again so that messages or subscriptions expire, or entries
+    /// are replicated.
     pub(crate) fn next_check_while_unloaded(&self, ctx: &Context<'_>) -> Option<Instant> {
         Instant::earliest(&[
             self.backlog(ctx.config).next_check_while_unloaded(ctx),
             self.subscriptions.next_expiry(ctx),
+            self.replication_due(ctx),
         ])
     }
 
@@ -138,6 +141,7 @@ impl LoadedTopic {
         reason: &str,
         ctx: &mut Context<'_>,
     ) {
+        self.subscriptions.stop_replicators(ctx);
         self.subscriptions.fail_requests(reason, ctx);
         self.last_message_lookup.fail_all(reason, ctx);
         self.compaction.stop(reason, ctx);

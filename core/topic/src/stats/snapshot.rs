@@ -9,6 +9,7 @@ use crate::compaction::stats::CompactionStats;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
 use hulse_events::offload::OffloadStats;
+use hulse_events::replication::remote_of_cursor;
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -177,9 +178,38 @@ pub struct SubscriptionStats {
     pub key_shared: Option<KeySharedStats>,
     /// Consumers, in dispatch order.
     pub consumers: Vec<ConsumerStats>,
+    /// Set while a replicator runs for this subscription.
+    #[serde(default)]
+    pub replicator: Option<Box<crate::ReplicatorStats>>,
+}
+
+impl TopicStats {
+    /// The subscriptions that are not replicators'.
+    pub fn client_subscriptions(&self) -> impl Iterator<Item = &SubscriptionStats> {
+        self.subscriptions.iter().filter(|it| it.remote().is_none())
+    }
+
+    /// The producers that are not replicators of other clusters.
+    pub fn client_producers(&self) -> impl Iterator<Item = &ProducerStats> {
+        self.producers.iter().filter(|it| it.origin().is_none())
+    }
+}
+
+impl ProducerStats {
+    /// The cluster whose replicator this is.
+    #[must_use]
+    pub fn origin(&self) -> Option<&str> {
+        hulse_pulsar_wire::replication::source_cluster(&self.name)
+    }
 }
 
 impl SubscriptionStats {
+    /// The remote, if this is a replicator's subscription.
+    #[must_use]
+    pub fn remote(&self) -> Option<&str> {
+        remote_of_cursor(&self.name)
+    }
+
     /// Entries expired per second, over a minute, if the last expiry was within the last minute.
     #[must_use]
     pub fn expiry_rate(&self, now: WallTime) -> f64 {

@@ -303,5 +303,6 @@ fn stats_of(unloaded: &UnloadedSubscription) -> SubscriptionStats {
         active: None,
         key_shared: None,
         consumers: Vec::new(),
+        replicator: None,
     }
 }

@@ -9,6 +9,7 @@ use crate::dispatch::consumer::Consumer;
 use crate::dispatch::key_shared::admission::KeySharingError;
 use crate::dispatch::retries::policy::check_properties;
 use crate::ledgers::Ledgers;
+use hulse_events::replication::REPLICATOR_PREFIX;
 use hulse_events::{AddConsumer, BrokerError, ErrorCode, SessionEvent, SubscriptionType};
 use hulse_model::SessionId;
 
@@ -19,11 +20,10 @@ const RESERVED_NAMES: [&str; 4] = [
     "__pending_ack_state",
     "transaction.subscription",
 ];
-const RESERVED_PREFIX: &str = "pulsar.repl.";
 
 /// Whether clients may not use this subscription name.
 pub(crate) fn is_reserved(name: &str) -> bool {
-    RESERVED_NAMES.contains(&name) || name.starts_with(RESERVED_PREFIX)
+    RESERVED_NAMES.contains(&name) || name.starts_with(REPLICATOR_PREFIX)
 }
 
 /// The admission decision for a consumer.

@@ -207,6 +207,7 @@ impl Subscriptions {
     pub(crate) fn caught_up_consumers(&self, ledgers: &Ledgers) -> Vec<ClientKey> {
         let caught_up = self
             .iter()
+            .filter(|subscription| !subscription.is_replicator())
             .filter(|subscription| subscription.is_caught_up(ledgers.entry_ranges()));
         let consumers = caught_up.flat_map(|subscription| subscription.consumers().iter());
         consumers.map(|consumer| consumer.client_key).collect()
@@ -232,6 +233,7 @@ impl Subscriptions {
         close_event: fn(ConsumerId) -> SessionEvent,
         ctx: &mut Context<'_>,
     ) {
+        self.stop_replicators(ctx);
         for subscription in self.by_name.values_mut() {
             subscription.dispatcher.remove_all_consumers();
         }

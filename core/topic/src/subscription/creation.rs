@@ -1,6 +1,7 @@
 //! Creates durable subscriptions, and restores them when the log is opened.
 
 use super::Subscriptions;
+use super::admission::is_reserved;
 use super::cursor_persistence::{CursorPersistence, CursorSave};
 use super::state::Subscription;
 use crate::admission_queue::WaitsFor;
@@ -10,14 +11,14 @@ use crate::ledgers::Ledgers;
 use hulse_collections::SmallMap;
 use hulse_cursor::{Cursor, CursorError};
 use hulse_entry_filter::PROPERTY;
-use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::{ErrorCode, LogError, LogRequest, SavedCursor};
 use std::sync::Arc;
 
 impl Subscriptions {
     pub(super) fn has_too_many_subscriptions(&self, config: &TopicConfig) -> bool {
         let max = config.settings.subscriptions_max;
-        let exempt = usize::from(self.compaction_subscription().is_some());
+        let exempt = usize::from(self.compaction_subscription().is_some())
+            + self.replicator_subscriptions().count();
         max > 0 && self.by_name.len() - exempt >= max
     }
 
@@ -29,7 +30,7 @@ impl Subscriptions {
         cursor: Cursor,
         ctx: &mut Context<'_>,
     ) -> bool {
-        if name != COMPACTION_SUBSCRIPTION && self.has_too_many_subscriptions(ctx.config) {
+        if !is_reserved(name) && self.has_too_many_subscriptions(ctx.config) {
             return false;
         }
         let mark_delete = cursor.mark_delete();

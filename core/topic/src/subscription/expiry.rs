@@ -37,6 +37,7 @@ impl Subscription {
         !grace_period(settings).is_zero()
             && self.consumers().is_empty()
             && self.has_durable_backlog()
+            && !self.is_replicator()
             && !is_replicated(self.cursor())
     }
 

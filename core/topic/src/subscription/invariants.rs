@@ -23,6 +23,7 @@ impl Subscriptions {
         }
         let attached: usize = self
             .iter()
+            .filter(|subscription| !subscription.is_replicator())
             .map(|subscription| subscription.consumers().len())
             .sum();
         // Invariant: every attached consumer is registered with the topic.
@@ -58,6 +59,7 @@ impl Subscription {
         assert!(
             self.dispatcher.cursor().is_durable()
                 || !self.dispatcher.consumers().is_empty()
+                || self.is_replicator()
                 || self.seek.is_some()
                 || self.reconnect_deadline.is_some(),
             "non-durable subscription '{}' should have been removed",

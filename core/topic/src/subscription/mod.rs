@@ -15,6 +15,7 @@ pub(crate) mod last_message_id;
 mod non_durable;
 mod peek;
 pub(crate) mod recount;
+pub(crate) mod replicators;
 mod seek;
 pub(crate) mod state;
 pub(crate) mod subscribe_limits;

@@ -62,7 +62,8 @@ impl Subscriptions {
     pub(crate) fn is_unused_non_durable(&self, name: &str, now: Instant) -> bool {
         self.get(name).is_some_and(|subscription| {
             let waits = subscription.reconnect_deadline.is_some_and(|at| at > now);
-            !subscription.cursor().is_durable() && subscription.consumers().is_empty() && !waits
+            let is_kept = subscription.cursor().is_durable() || subscription.is_replicator();
+            !is_kept && subscription.consumers().is_empty() && !waits
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::cursor_persistence::CursorPersistence;
 use super::expiry::ExpiryTimer;
+use super::replicators::RunningReplicator;
 use super::seek::Seek;
 use super::unsubscribe::SubscriptionDeletion;
 use crate::context::{ClientKey, Context};
@@ -28,6 +29,8 @@ pub(crate) struct Subscription {
     /// A non-durable subscription whose reader was disconnected by a seek is kept until then.
     pub(super) reconnect_deadline: Option<Instant>,
     pub(super) expiry: ExpiryTimer,
+    /// Set while a replicator runs for this subscription.
+    pub(super) replicator: Option<Box<RunningReplicator>>,
     /// The deadline registered in the topic's timers.
     pub(super) timer: Option<Instant>,
 }
@@ -46,6 +49,7 @@ impl Subscription {
             deletion: None,
             reconnect_deadline: None,
             expiry: ExpiryTimer::default(),
+            replicator: None,
             timer: None,
         }
     }
@@ -147,7 +151,11 @@ impl Subscription {
         } else {
             self.deletion.as_ref().map(|_| "deleted")
         };
-        self.dispatcher.why(position, busy, view, now)
+        let reason = self.dispatcher.why(position, busy, view, now);
+        match self.is_replicator() {
+            true => self.why_not_replicated(reason),
+            false => reason,
+        }
     }
 
     pub fn stats(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionStats {
@@ -155,6 +163,7 @@ impl Subscription {
             persisted_mark_delete: self.persistence.persisted_mark_delete,
             cursor_saves: self.persistence.saved,
             cursor_save_failures: self.persistence.failed,
+            replicator: self.replicator_stats(),
             ..self.dispatcher.stats(entry_ranges, lag)
         }
     }

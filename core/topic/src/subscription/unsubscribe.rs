@@ -19,7 +19,7 @@ pub(crate) enum CursorDeletion {
 /// A pending deletion.
 #[derive(Debug)]
 pub(crate) struct SubscriptionDeletion {
-    /// `None` if the subscription has expired.
+    /// `None` if the subscription has expired, or a policy has removed its replicator.
     pub caller: Option<Caller>,
     /// The log request; `None` while waiting for a cursor write or a seek.
     op_id: Option<u64>,
@@ -99,6 +99,7 @@ impl Subscriptions {
         ctx: &mut Context<'_>,
     ) -> Option<Subscription> {
         let mut removed = self.by_name.remove(name)?;
+        removed.stop_replicator(ctx);
         self.timers.remove(&removed);
         ctx.shared.totals.messages_out_before += removed.dispatcher.totals().messages_out;
         ctx.shared.totals.bytes_out_before += removed.dispatcher.totals().bytes_out;

@@ -27,6 +27,7 @@ pub struct Fixture {
     /// How often the topic cancelled its unsent dead letters.
     pub dead_letter_cancels: u32,
     pub reports: Vec<String>,
+    pub replicator_requests: Vec<hulse_events::replication::ReplicatorRequest>,
     /// Whether log requests complete immediately.
     pub auto_complete_log: bool,
     /// Whether connections write deliveries immediately.
@@ -64,6 +65,7 @@ impl Fixture {
             dead_letter_requests: Vec::new(),
             dead_letter_cancels: 0,
             reports: Vec::new(),
+            replicator_requests: Vec::new(),
             auto_complete_log: true,
             auto_complete_writes: true,
             settings,
@@ -143,6 +145,7 @@ impl Fixture {
                 TopicEffect::CancelDeadLetters => self.dead_letter_cancels += 1,
                 TopicEffect::Unloaded { .. } => self.unload_count += 1,
                 TopicEffect::DeletedAsInactive => {}
+                TopicEffect::Replicator(request) => self.replicator_requests.push(*request),
                 TopicEffect::Report { text } => self.reports.push(text),
             }
         }

@@ -41,6 +41,7 @@ mod random;
 mod rate_limits;
 mod readers;
 mod redelivery_policy;
+mod replicators;
 mod reported;
 mod seek;
 mod shared;

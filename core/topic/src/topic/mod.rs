@@ -11,6 +11,7 @@ use crate::lifecycle::Lifecycle;
 use crate::loaded::LoadedTopic;
 use crate::stats::unloaded::UnloadedStats;
 use crate::{ProducerNameGenerator, TopicSettings};
+use hulse_events::replication::{ReplicatorRequest, ReplicatorUpdate};
 use hulse_events::{
     DeadLetterRequest, DeadLetterResponse, LogReply, LogRequest, ToSession, TopicCommand,
 };
@@ -35,6 +36,13 @@ pub enum TopicInput {
     DeadLetterResponse(DeadLetterResponse),
     /// The topic's deadline has passed. Spurious timeouts are harmless.
     Timeout,
+    /// News from a replicator.
+    Replicator {
+        /// Its remote.
+        remote: String,
+        /// What has happened.
+        update: Box<ReplicatorUpdate>,
+    },
 }
 
 /// An action that a topic requests.
@@ -61,6 +69,8 @@ pub enum TopicEffect {
         /// The message: event, subject and consequence.
         text: String,
     },
+    /// Start, change or stop a replicator.
+    Replicator(Box<ReplicatorRequest>),
 }
 
 /// A topic with its producers, subscriptions and consumers, from its first command until it is

@@ -21,6 +21,11 @@ pub(super) fn route(lifecycle: &mut Lifecycle, input: TopicInput, ctx: &mut Cont
                 loaded.handle_dead_letter_response(response, ctx);
             }
         }
+        TopicInput::Replicator { remote, update } => {
+            if let Some(loaded) = lifecycle.loaded_mut() {
+                loaded.handle_replicator_update(&remote, *update, ctx);
+            }
+        }
         TopicInput::Timeout => lifecycle.handle_timeout(ctx),
     }
 }

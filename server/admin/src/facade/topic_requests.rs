@@ -141,7 +141,7 @@ pub fn not_ready(reason: impl ToString) -> BrokerError {
 }
 
 fn has_clients(DetailedTopicStats { stats, .. }: &DetailedTopicStats) -> bool {
-    let mut subscriptions = stats.subscriptions.iter();
+    let mut subscriptions = stats.client_subscriptions();
     !stats.producers.is_empty()
         || stats.pending_admissions > 0
         || subscriptions.any(|subscription| !subscription.consumers.is_empty())

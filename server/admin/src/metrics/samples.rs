@@ -124,12 +124,21 @@ impl Samples {
 
     /// Subsequent samples describe this subscription of the current topic.
     pub fn begin_subscription(&mut self, name: &str) {
+        self.begin_within_topic(("subscription", name));
+    }
+
+    /// Subsequent samples describe the current topic's replication with this cluster.
+    pub fn begin_remote(&mut self, name: &str) {
+        self.begin_within_topic(("remote_cluster", name));
+    }
+
+    fn begin_within_topic(&mut self, label: (&str, &str)) {
         let topic = self
             .label_sets
             .all
             .last()
             .and_then(|last| last.topic.clone());
-        self.label_sets.add(topic, Some(("subscription", name)));
+        self.label_sets.add(topic, Some(label));
     }
 
     /// Adds a sample.

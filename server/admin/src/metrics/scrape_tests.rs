@@ -62,6 +62,7 @@ fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
     };
     let subscription = SubscriptionStats {
         name: "accounting".to_owned(),
+        replicator: None,
         is_durable: true,
         kind: None,
         mark_delete: Position::EARLIEST,

@@ -7,6 +7,7 @@ use super::totals::Totals;
 use super::{storage, subscriptions};
 use crate::facade::BrokerFacade;
 use crate::stats::average;
+use crate::stats::replication::Replication;
 use crate::stats::topic_stats::oldest_backlog;
 use hulse_model::{Instant, TopicName, WallTime};
 use hulse_shard::TopicStatsEntry;
@@ -20,12 +21,15 @@ pub struct ShardRates {
     topics: Rates<TopicName, 5>,
     /// Loaded topics only.
     subscriptions: Rates<(TopicName, String), { subscriptions::RATES }>,
+    /// By topic and remote cluster.
+    remotes: Rates<(TopicName, String), 5>,
 }
 
 /// A scrape of one shard's topics.
 pub(super) struct ShardScrape<'a> {
     topics: Scrape<'a, TopicName, 5>,
     subscriptions: Scrape<'a, (TopicName, String), { subscriptions::RATES }>,
+    remotes: Scrape<'a, (TopicName, String), 5>,
 }
 
 /// Adds metrics for loaded topics and for unloaded topics with retained stats. Unresponsive shards
@@ -62,6 +66,7 @@ impl ShardRates {
         ShardScrape {
             topics: self.topics.begin_scrape(now),
             subscriptions: self.subscriptions.begin_scrape(now),
+            remotes: self.remotes.begin_scrape(now),
         }
     }
 }
@@ -111,7 +116,13 @@ impl ShardScrape<'_> {
             MetricType::Gauge,
             average(bytes_in, messages_in),
         );
-        for subscription in &stats.subscriptions {
+        for (remote, replication) in Replication::all(stats) {
+            samples.begin_remote(remote);
+            let key = (topic.clone(), remote.to_owned());
+            let rates = self.remotes.rates_of(&key, replication.totals(), [0; 5]);
+            super::replication::add_samples(&replication, rates, now, samples);
+        }
+        for subscription in stats.client_subscriptions() {
             samples.begin_subscription(&subscription.name);
             let rates = match is_loaded {
                 true => {
@@ -129,6 +140,7 @@ impl ShardScrape<'_> {
     pub(crate) fn finish(self) {
         self.topics.finish();
         self.subscriptions.finish();
+        self.remotes.finish();
     }
 }
 
@@ -189,18 +201,19 @@ fn add_backlog_samples(snapshot: &TopicStatsEntry, now: WallTime, samples: &mut 
 }
 
 fn add_topic_samples(stats: &TopicStats, samples: &mut Samples) {
-    let sum =
-        |select: fn(&SubscriptionStats) -> u64| stats.subscriptions.iter().map(select).sum::<u64>();
+    let sum = |select: fn(&SubscriptionStats) -> u64| {
+        stats.client_subscriptions().map(select).sum::<u64>()
+    };
     for (name, kind, value) in [
         (
             "pulsar_producers_count",
             MetricType::Gauge,
-            stats.producers.len() as u64,
+            stats.client_producers().count() as u64,
         ),
         (
             "pulsar_subscriptions_count",
             MetricType::Gauge,
-            stats.subscriptions.len() as u64,
+            stats.client_subscriptions().count() as u64,
         ),
         (
             "pulsar_consumers_count",

@@ -43,10 +43,10 @@ impl Totals {
         if topic.domain() == Domain::Persistent {
             namespace.ledgers.get_or_insert_default().add(stats);
         }
-        self.producers += stats.producers.len() as u64;
-        self.subscriptions += stats.subscriptions.len() as u64;
+        self.producers += stats.client_producers().count() as u64;
+        self.subscriptions += stats.client_subscriptions().count() as u64;
         self.bytes_stored += stats.bytes_stored;
-        for subscription in &stats.subscriptions {
+        for subscription in stats.client_subscriptions() {
             self.consumers += subscription.consumers.len() as u64;
             self.backlog += subscription.backlog_entries;
         }

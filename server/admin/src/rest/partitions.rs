@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::facade::PartitionedTopicMetadata;
 use crate::http::json;
+use hulse_events::AdminOp;
 use hulse_model::{Domain, TopicName};
 use hulse_resources::TOPIC_EXISTS;
 use serde_json::{Value, json};
@@ -23,6 +24,13 @@ pub fn declare(routes: &mut Routes) {
 #[serde(default, rename_all = "camelCase")]
 struct GetQuery {
     check_allow_auto_creation: Flag,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ScopeQuery {
+    create_local_topic_only: Flag,
+    update_local_topic_only: Flag,
 }
 
 #[derive(Deserialize)]
@@ -74,6 +82,7 @@ async fn get(
 async fn create(
     broker: BrokerFacade,
     Topic(topic): Topic,
+    Query(query): Query<ScopeQuery>,
     JsonBody(body): JsonBody<Value>,
 ) -> ApiResult<Empty> {
     let body = PartitionsBody::parse(body)?;
@@ -86,21 +95,42 @@ async fn create(
         }
     }
     let request = ResourceRequest::CreatePartitioned {
-        topic,
+        topic: topic.clone(),
         partitions: body.count(),
         limit: broker.settings().partitions_per_topic_max,
         properties: json!(body.properties),
     };
-    broker.update_metadata(request).await
+    broker.update_metadata(request).await?;
+    if !query.create_local_topic_only.is_true() {
+        start_replicators(&broker, &topic, body.count()).await;
+    }
+    Ok(Empty::NoContent)
+}
+
+/// Loads the last partition in a replicated namespace, so that its replicators create the
+/// partitions on the other clusters. If that fails, they do so when it is first used.
+async fn start_replicators(broker: &BrokerFacade, topic: &TopicName, count: u32) {
+    let clusters = broker.namespace_policy(topic.namespace(), "replication_clusters");
+    let clusters: Value = clusters.await.unwrap_or_default();
+    if let (Some(_), Ok(last)) = (
+        clusters.get(1),
+        topic.partition_name(count.saturating_sub(1)),
+    ) {
+        drop(broker.execute(&last, AdminOp::Open).await);
+    }
 }
 
 async fn expand(
     api: Api,
     Topic(topic): Topic,
+    Query(query): Query<ScopeQuery>,
     JsonBody(body): JsonBody<Value>,
 ) -> ApiResult<Empty> {
     let count = PartitionsBody::parse(body)?.count();
     api.workflows.expand_partitions(&topic, count).await?;
+    if !query.update_local_topic_only.is_true() {
+        start_replicators(&api.broker, &topic, count).await;
+    }
     Ok(Empty::NoContent)
 }
 

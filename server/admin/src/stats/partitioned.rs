@@ -70,6 +70,8 @@ fn add(name: &str, sum: &mut Value, more: &Value) {
             _ if sum.is_empty() => *sum = more.clone(),
             _ => {}
         },
+        // A replicator is connected if it is on every partition.
+        (Value::Bool(sum), Value::Bool(more)) if name == "connected" => *sum &= more,
         (Value::Bool(sum), Value::Bool(more)) => *sum |= more,
         (sum @ Value::Number(_), Value::Number(more)) => *sum = combine_numbers(name, sum, more),
         (sum @ Value::Null, Value::Object(_)) => {
@@ -102,12 +104,13 @@ fn add_clients(sum: &mut Vec<Value>, more: &[Value], name: &str) {
 }
 
 /// Fields aggregated by maximum: ages, and values that are equal across partitions.
-const MAX_FIELDS: [&str; 5] = [
+const MAX_FIELDS: [&str; 6] = [
     "avgMessagesPerEntry",
     "backlogQuotaLimitSize",
     "backlogQuotaLimitTime",
     AGE,
     "producerId",
+    "replicationDelayInSeconds",
 ];
 
 /// Sums counters, sizes and rates. For timestamps, takes the latest or the earliest.

@@ -1,6 +1,7 @@
 //! The shorter topic stats of `broker-stats/topics`, which also cover unloaded topics.
 
 use super::clients::{ConsumerStatsJson, PublisherStatsJson};
+use super::replication::ReplicatorStatsJson;
 use super::{average, kind_name, sum_of};
 use hulse_model::{Domain, WallTime};
 use hulse_topic::{SubscriptionStats, TopicStats};
@@ -27,20 +28,22 @@ pub struct TopicSummaryJson {
     filtered_entries_count: u64,
     publishers: Vec<PublisherStatsJson>,
     subscriptions: BTreeMap<String, SubscriptionSummaryJson>,
-    replication: BTreeMap<String, ()>,
+    replication: BTreeMap<String, ReplicatorStatsJson>,
 }
 
 impl TopicSummaryJson {
     pub fn new(stats: &TopicStats, now: WallTime) -> TopicSummaryJson {
         // This format has no drop rates.
         let publisher = |one| PublisherStatsJson::new(one, Domain::Persistent, now);
-        let publishers: Vec<_> = stats.producers.iter().map(publisher).collect();
-        let subscriptions = stats.subscriptions.iter();
+        let publishers: Vec<_> = stats.client_producers().map(publisher).collect();
+        let subscriptions = stats.client_subscriptions();
         let subscriptions: BTreeMap<_, _> = subscriptions
             .map(|one| (one.name.clone(), SubscriptionSummaryJson::new(one, now)))
             .collect();
-        let msg_rate_in = sum_of(&publishers, |one| one.msg_rate_in);
-        let msg_throughput_in = sum_of(&publishers, |one| one.msg_throughput_in);
+        let replication = ReplicatorStatsJson::all(stats, now);
+        let replicated = ReplicatorStatsJson::rates_in(&replication);
+        let msg_rate_in = replicated.0 + sum_of(&publishers, |one| one.msg_rate_in);
+        let msg_throughput_in = replicated.1 + sum_of(&publishers, |one| one.msg_throughput_in);
         TopicSummaryJson {
             producer_count: publishers.len(),
             average_msg_size: average(msg_throughput_in, msg_rate_in),
@@ -62,7 +65,7 @@ impl TopicSummaryJson {
                 .sum(),
             publishers,
             subscriptions,
-            replication: BTreeMap::new(),
+            replication,
         }
     }
 }

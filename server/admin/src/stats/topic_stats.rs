@@ -2,6 +2,7 @@
 //! topics, a broker-wide dispatch rate) are 0, as in a Pulsar that does not use them.
 
 use super::clients::{ConsumerStatsJson, PublisherStatsJson};
+use super::replication::ReplicatorStatsJson;
 use super::{average, bytes_after, bytes_stored, kind_name, per_second, sum_of};
 use hulse_managed_ledger::LogDetails;
 use hulse_model::{Domain, WallTime};
@@ -56,7 +57,7 @@ pub struct TopicStatsJson {
     owner_broker: String,
     publishers: Vec<PublisherStatsJson>,
     subscriptions: BTreeMap<String, SubscriptionStatsJson>,
-    replication: BTreeMap<String, ()>,
+    replication: BTreeMap<String, ReplicatorStatsJson>,
 }
 
 /// Pulsar's `CompactionStats`.
@@ -94,17 +95,20 @@ impl TopicStatsJson {
         } = snapshot;
         let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
         let subscriptions: BTreeMap<String, SubscriptionStatsJson> = detailed
+            .filter(|(stats, _)| stats.remote().is_none())
             .map(|(stats, details)| {
                 let json = SubscriptionStatsJson::new(stats, details, log, domain, now);
                 (stats.name.clone(), json)
             })
             .collect();
-        let publishers = stats.producers.iter();
+        let publishers = stats.client_producers();
         let publishers: Vec<_> = publishers
             .map(|one| PublisherStatsJson::new(one, domain, now))
             .collect();
-        let msg_rate_in = sum_of(&publishers, |one| one.msg_rate_in);
-        let msg_throughput_in = sum_of(&publishers, |one| one.msg_throughput_in);
+        let replication = ReplicatorStatsJson::all(stats, now);
+        let replicated = ReplicatorStatsJson::rates_in(&replication);
+        let msg_rate_in = replicated.0 + sum_of(&publishers, |one| one.msg_rate_in);
+        let msg_throughput_in = replicated.1 + sum_of(&publishers, |one| one.msg_throughput_in);
         let delayed_index_bytes = stats
             .subscriptions
             .iter()
@@ -175,7 +179,7 @@ impl TopicStatsJson {
             owner_broker: broker_id.to_owned(),
             publishers,
             subscriptions,
-            replication: BTreeMap::new(),
+            replication,
         }
     }
 

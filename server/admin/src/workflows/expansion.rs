@@ -61,7 +61,7 @@ impl LeasedTopic {
         let snapshot = self.broker.stats(first).await?;
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
-            if !stats.is_durable {
+            if !stats.is_durable || stats.remote().is_some() {
                 continue;
             }
             let op = AdminOp::Subscribe {

@@ -39,6 +39,8 @@ pub struct ShardContext {
     pub inboxes: Vec<Arc<ShardInbox>>,
     /// Publishes dead letters to other brokers; `None` in standalone.
     pub remote_dead_letters: Option<UnboundedSender<ToTopic>>,
+    /// The driver of the replicators' connections.
+    pub replication: UnboundedSender<hulse_replicator::NetworkRequest>,
     /// Routes events to sessions.
     pub registry: Arc<SessionRegistry>,
     /// The ledger store client, which replies to `inbox`.
@@ -227,6 +229,9 @@ impl ShardContext {
                 // The receiver is gone only when the process exits.
                 drop(remote.send(command));
             }
+        }
+        for request in outputs.replication.drain(..) {
+            drop(self.replication.send(request));
         }
         self.registry.dispatch(outputs.events.drain(..));
         for response in outputs.responses.drain(..) {

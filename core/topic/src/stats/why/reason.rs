@@ -113,6 +113,16 @@ pub(crate) enum Reason {
         first: Position,
         entries: u64,
     },
+    /// The settings no longer run the replicator, and keep its cursor.
+    ReplicatorStopped,
+    /// The replicator is not connected. `cause` is `None` during its first attempt.
+    RemoteUnavailable {
+        cause: Option<String>,
+    },
+    /// The replicator has it, and the remote has not confirmed it.
+    AwaitingReceipt,
+    /// The replicator waits for receipts of earlier entries.
+    WindowFull,
     /// No known reason, which indicates a bug.
     Unknown,
 }
@@ -138,6 +148,7 @@ impl Reason {
         matches!(
             self,
             Reason::Delivered { .. }
+                | Reason::AwaitingReceipt
                 | Reason::Compacted
                 | Reason::Delayed { .. }
                 | Reason::Backoff { .. }
@@ -181,6 +192,10 @@ impl Reason {
             Reason::Reading => "reading",
             Reason::Unreadable { .. } => "unreadable",
             Reason::Queued { .. } => "behind",
+            Reason::ReplicatorStopped => "replicator-stopped",
+            Reason::RemoteUnavailable { .. } => "remote-unavailable",
+            Reason::AwaitingReceipt => "awaiting-receipt",
+            Reason::WindowFull => "window-full",
             Reason::Unknown => "unknown",
         }
     }
@@ -353,6 +368,22 @@ impl Display for Reason {
             Reason::Queued { first, entries } => {
                 write!(out, "{entries} entries come first, from {first} on")
             }
+            Reason::ReplicatorStopped => write!(
+                out,
+                "hulse.edge.forwardTopics does not match the topic; its backlog is kept until \
+                 it does, or until this subscription is deleted"
+            ),
+            Reason::RemoteUnavailable { cause: None } => {
+                write!(out, "the replicator is connecting to the remote")
+            }
+            Reason::RemoteUnavailable { cause: Some(cause) } => {
+                write!(out, "the replicator is not connected: {cause}")
+            }
+            Reason::AwaitingReceipt => write!(out, "the remote has not confirmed it yet"),
+            Reason::WindowFull => write!(
+                out,
+                "the replicator waits for receipts (hulse.replication.windowBytes)"
+            ),
             Reason::Unknown => write!(
                 out,
                 "no reason is known: please report this, with the topic's stats"

@@ -1,0 +1,98 @@
+//! Creates a replicated topic on another cluster through its REST API.
+
+use super::endpoint::{Endpoint, Endpoints};
+use hulse_model::name::url_encode;
+use hulse_model::{TopicName, paths};
+use reqwest::header::{CONTENT_TYPE, LOCATION};
+use reqwest::{Method, StatusCode, Url};
+use serde_json::Value;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+const REDIRECTS_MAX: usize = 5;
+
+/// Creates the topic, or gives its partitioned topic the local number of partitions.
+pub(super) async fn create(
+    endpoints: &Endpoints,
+    remote: &str,
+    topic: &TopicName,
+    exists: bool,
+) -> Result<(), String> {
+    let base = TopicName::parse(topic.base()).map_err(|error| error.to_string())?;
+    let (domain, namespace) = (base.domain().as_str(), base.namespace());
+    let path = format!(
+        "/admin/v2/{domain}/{namespace}/{}",
+        url_encode(base.local())
+    );
+    let (method, path, body) = match topic.partition() {
+        None => (Method::PUT, path, String::new()),
+        Some(_) => {
+            let record = endpoints.metadata.get(&paths::partitioned(&base)).await;
+            let Some((record, _)) = record.map_err(|error| error.to_string())? else {
+                // Only its name is that of a partition, so its producer creates it.
+                return Ok(());
+            };
+            let record: Value = serde_json::from_slice(&record).unwrap_or_default();
+            let (method, flag) = match exists {
+                true => (Method::POST, "updateLocalTopicOnly"),
+                false => (Method::PUT, "createLocalTopicOnly"),
+            };
+            let path = format!("{path}/partitions?{flag}=true");
+            (method, path, record["partitions"].to_string())
+        }
+    };
+    let endpoint = endpoints.get(remote).await?;
+    send(&endpoint, method, &path, body).await.map_err(|error| {
+        let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
+        causes.last().map(ToString::to_string).unwrap_or_default()
+    })
+}
+
+async fn send(
+    endpoint: &Endpoint,
+    method: Method,
+    path: &str,
+    body: String,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let urls = endpoint.web_url.as_deref();
+    let urls = urls.ok_or("its record has no serviceUrl (with TLS, serviceUrlTls)")?;
+    let first = urls.split(',').next().unwrap_or(urls);
+    let mut url = Url::parse(&format!("{}{path}", first.trim_end_matches('/')))?;
+    let client = reqwest::Client::builder()
+        .tls_backend_preconfigured(Arc::unwrap_or_clone(endpoint.connector.config()))
+        .no_proxy()
+        // The built-in policy drops the credentials when a broker redirects to another.
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(REQUEST_TIMEOUT)
+        .build()?;
+    let headers = endpoint.credentials.http_headers().await?;
+    for _ in 0..=REDIRECTS_MAX {
+        let mut request = client.request(method.clone(), url.clone());
+        for (name, value) in &headers {
+            request = request.header(*name, value);
+        }
+        let request = request.header(CONTENT_TYPE, "application/json");
+        let mut response = request.body(body.clone()).send().await?;
+        let status = response.status();
+        // Another partition's replicator may have been faster.
+        if status.is_success() || status == StatusCode::CONFLICT {
+            return Ok(());
+        }
+        let location = response.headers().get(LOCATION);
+        let Some(location) = location.filter(|_| status.is_redirection()) else {
+            let body = response.chunk().await?.unwrap_or_default();
+            let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let reason = body["reason"].as_str().unwrap_or_default();
+            return Err(format!("HTTP {status} {reason}").trim_end().into());
+        };
+        let next = url.join(location.to_str()?)?;
+        if url.scheme() == "https" && next.scheme() != "https" {
+            return Err(format!("it redirects to {next}, without TLS").into());
+        }
+        url = next;
+    }
+    Err("it redirects too often".into())
+}

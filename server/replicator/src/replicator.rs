@@ -1,0 +1,293 @@
+//! One topic's replicator to one remote.
+//!
+//! An attempt checks the remote topic, opens a producer, and then sends what the topic delivers.
+//! Receipts become acknowledgements. A method that fails ends the attempt, and the remote starts
+//! another later.
+
+mod sending;
+
+use crate::links::{Links, RETRY_DELAY_MAX, failure, partition_count, refused};
+use crate::{Context, NetworkRequest, ReplicationEffect};
+use hulse_client_core::{ClientError, ClientEvent, ClientRequest, CreateProducer, Stage};
+use hulse_events::SessionEvent;
+use hulse_events::replication::{
+    EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorOptions, ReplicatorUpdate,
+};
+use hulse_model::hash::murmur3_32;
+use hulse_model::{Domain, Position, TopicName};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandGetSchema, Schema, ServerError};
+use sending::Sending;
+use std::time::Duration;
+
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+
+pub(crate) struct Replicator {
+    pub topic: TopicName,
+    pub options: ReplicatorOptions,
+    /// The id of this attempt, and of its requests, producer and consumer.
+    pub id: u64,
+    /// The remote topic, once it is known.
+    target: TopicName,
+    step: Step,
+    /// Attempts since an entry was last confirmed.
+    failures: u32,
+    /// The last entry that the remote rejected. Nothing follows it until it is confirmed, so that
+    /// later entries are not stored again with each attempt.
+    rejected: Option<Position>,
+}
+
+enum Step {
+    /// Waits for its retry delay.
+    Retrying,
+    /// Waits for the connection to the service URL.
+    Disconnected,
+    Checking,
+    Creating,
+    /// The remote requires a schema of its producers.
+    FetchingSchema,
+    Opening {
+        has_schema: bool,
+    },
+    Sending(Box<Sending>),
+}
+
+impl Replicator {
+    pub fn new(id: u64, topic: TopicName, options: ReplicatorOptions) -> Replicator {
+        Replicator {
+            target: topic.clone(),
+            topic,
+            options,
+            id,
+            step: Step::Retrying,
+            failures: 0,
+            rejected: None,
+        }
+    }
+
+    pub fn waits_for_connection(&self) -> bool {
+        matches!(self.step, Step::Disconnected)
+    }
+
+    /// Whether its producer was open and no longer is.
+    pub fn has_lost_producer(&self, links: &Links) -> bool {
+        matches!(self.step, Step::Sending(_))
+            && (links.pool.producer(self.id)).is_none_or(|it| it.stage() != Stage::Open)
+    }
+
+    /// Starts the attempt, or waits for a connection.
+    pub fn begin(&mut self, links: &mut Links, ctx: &mut Context<'_>) -> Result<(), String> {
+        let is_edge = links.remote == EDGE_REMOTE;
+        if is_edge {
+            let target = ctx.settings.edge.remote_name(&self.topic);
+            self.target = target.map_err(|error| error.to_string())?;
+        }
+        self.step = Step::Checking;
+        if !links.request_partitions(self.id, self.target.base(), is_edge, ctx) {
+            self.step = Step::Disconnected;
+            if let Some(reason) = links.error.clone() {
+                self.update(links, ReplicatorUpdate::Disconnected { reason }, ctx);
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the producer and drops the entries. The next attempt needs a new id.
+    pub fn end(&mut self, links: &mut Links, ctx: &mut Context<'_>) {
+        if links.pool.producer(self.id).is_some() {
+            links.pool.abandon_sends(self.id);
+            (links.pool).request(ctx.now, ClientRequest::CloseProducer(self.id));
+        }
+        self.step = Step::Retrying;
+    }
+
+    pub fn next_retry_delay(&mut self) -> Duration {
+        let delay = RETRY_DELAY_MIN.saturating_mul(1 << self.failures.min(10));
+        self.failures = self.failures.saturating_add(1);
+        delay.min(RETRY_DELAY_MAX)
+    }
+
+    pub fn update(&self, links: &Links, update: ReplicatorUpdate, ctx: &mut Context<'_>) {
+        ctx.effects.push(ReplicationEffect::Update {
+            topic: self.topic.clone(),
+            remote: links.remote.clone(),
+            update: Box::new(update),
+        });
+    }
+
+    /// Handles an event from its topic or from the schema registry.
+    pub fn handle_local_event(
+        &mut self,
+        event: SessionEvent,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        match event {
+            SessionEvent::Deliver { deliveries, .. } => self.on_deliveries(deliveries, links, ctx),
+            SessionEvent::Schema { result, .. } => self.on_local_schema(result, links, ctx),
+            SessionEvent::CloseConsumer { .. } => Err("its cursor was moved".to_owned()),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn handle_remote_event(
+        &mut self,
+        event: ClientEvent,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        match (event, &self.step) {
+            (ClientEvent::Sent { position, .. }, _) => self.on_receipt(position, links, ctx),
+            (ClientEvent::Response { result, .. }, Step::Checking) => {
+                self.on_partitions(partition_count(result)?, links, ctx)
+            }
+            (ClientEvent::Response { result, .. }, Step::FetchingSchema) => {
+                match result.map(|response| *response) {
+                    Ok(Cmd::GetSchemaResponse(response)) if response.schema.is_some() => {
+                        self.open(response.schema, links, ctx);
+                        Ok(())
+                    }
+                    other => Err(failure("a producer without a schema", other)),
+                }
+            }
+            (ClientEvent::Response { result, .. }, _) => self.on_remote_schema(result, links, ctx),
+            (
+                ClientEvent::ProducerCreated {
+                    name,
+                    last_sequence_id,
+                    ..
+                },
+                _,
+            ) => {
+                self.step = Step::Sending(Box::new(Sending::new(name, last_sequence_id)));
+                let update = ReplicatorUpdate::Connected {
+                    session: ctx.session,
+                    consumer_id: self.id,
+                    address: links.address.clone(),
+                };
+                self.update(links, update, ctx);
+                Ok(())
+            }
+            (ClientEvent::ProducerFailed { error, .. }, Step::Opening { has_schema: false })
+                if error.code == Some(ServerError::IncompatibleSchema) =>
+            {
+                self.fetch_remote_schema(links, ctx)
+                    .map_err(|it| it.message)
+            }
+            (
+                ClientEvent::ProducerFailed { error, .. }
+                | ClientEvent::ProducerRetrying { error, .. }
+                | ClientEvent::ProducerBlocked { error, .. }
+                | ClientEvent::SendFailed { error, .. },
+                _,
+            ) => Err(failure("the producer", Err(error))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The edge link adapts to the remote's partitions. A cluster must have this topic's.
+    fn on_partitions(
+        &mut self,
+        count: Option<u32>,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        let partition = self.topic.partition();
+        match (count, partition) {
+            (None, _) if links.remote == EDGE_REMOTE => {
+                return Err(format!("{} does not exist on the remote", self.target));
+            }
+            (Some(count @ 1..), _) if links.remote == EDGE_REMOTE => {
+                let spread = murmur3_32(ctx.settings.edge.name.as_bytes());
+                let target = self
+                    .target
+                    .partition_name(partition.unwrap_or(spread) % count);
+                self.target = target.map_err(|error| error.to_string())?;
+            }
+            _ if links.remote == EDGE_REMOTE => {}
+            (Some(0), None) => {}
+            (None, None) if self.topic.domain() == Domain::NonPersistent => {}
+            (Some(count), Some(index)) if index < count => {}
+            (Some(count), None) => {
+                return Err(format!(
+                    "the remote topic has {count} partitions, and this one has none"
+                ));
+            }
+            (Some(0), Some(_)) => {
+                return Err("this topic is partitioned, and the remote one is not".to_owned());
+            }
+            _ if !ctx.settings.creates_topics => {
+                return Err("the topic does not exist on the remote, and \
+                            createTopicToRemoteClusterForReplication is false"
+                    .to_owned());
+            }
+            _ => {
+                self.step = Step::Creating;
+                ctx.network(NetworkRequest::CreateTopic {
+                    op_id: self.id,
+                    remote: links.remote.clone(),
+                    topic: self.topic.clone(),
+                    exists: count.is_some(),
+                });
+                return Ok(());
+            }
+        }
+        self.open(None, links, ctx);
+        Ok(())
+    }
+
+    /// A producer can create a topic without admin rights, but not a partitioned one.
+    pub fn on_topic_created(
+        &mut self,
+        result: Result<(), String>,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        if let (Err(reason), Some(_)) = (result, self.topic.partition()) {
+            return Err(refused("to create the partitions", &reason));
+        }
+        self.open(None, links, ctx);
+        Ok(())
+    }
+
+    fn fetch_remote_schema(
+        &mut self,
+        links: &mut Links,
+        ctx: &Context<'_>,
+    ) -> Result<(), ClientError> {
+        self.step = Step::FetchingSchema;
+        links.pool.call(ctx.now, None, self.id, |request_id| {
+            Cmd::GetSchema(CommandGetSchema {
+                request_id: Some(request_id),
+                topic: Some(self.target.to_string()),
+                schema_version: None,
+            })
+        })
+    }
+
+    fn open(&mut self, schema: Option<Schema>, links: &mut Links, ctx: &Context<'_>) {
+        let (edge, cursor_id) = (&ctx.settings.edge.name, self.options.cursor_id);
+        let name = match links.remote.as_str() {
+            // Several local topics may have one target.
+            EDGE_REMOTE => {
+                format!(
+                    "{edge}@{cursor_id}-{:08x}",
+                    murmur3_32(self.topic.as_str().as_bytes())
+                )
+            }
+            remote => format!("{REPLICATOR_PREFIX}{}-->{remote}", ctx.settings.cluster),
+        };
+        self.step = Step::Opening {
+            has_schema: schema.is_some(),
+        };
+        let options = CreateProducer {
+            producer_id: self.id,
+            topic: self.target.to_string(),
+            name: Some(name),
+            schema,
+            is_encrypted: self.options.is_encrypted,
+            ..CreateProducer::default()
+        };
+        (links.pool).request(ctx.now, ClientRequest::CreateProducer(options));
+    }
+}

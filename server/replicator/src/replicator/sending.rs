@@ -1,0 +1,349 @@
+//! A replicator with an open producer: which entries it sends, and in what form.
+
+use super::{Replicator, Step};
+use crate::Context;
+use crate::entry::{Changes, Entry, sequence_id_of};
+use crate::links::{Links, failure, refused};
+use crate::schemas::{SchemaVersions, to_wire};
+use bytes::Bytes;
+use hulse_client_core::{ClientError, EncodedEntry, Origin};
+use hulse_events::replication::{EDGE_REMOTE, ReplicatorProgress, ReplicatorUpdate};
+use hulse_events::{
+    BrokerError, Delivery, SchemaRequest, TopicCommand, VersionedSchema, schema_owner,
+};
+use hulse_model::{Domain, Position};
+use hulse_pulsar_wire::frame::max_frame_size;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandGetOrCreateSchema, CommandSendError};
+use hulse_pulsar_wire::replication::is_replication_marker;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// More than a SEND adds to its entry.
+const COMMAND_BYTES_MAX: usize = 128;
+
+#[derive(Default)]
+pub(super) struct Sending {
+    producer_name: String,
+    /// The last sequence id that the remote had of this producer, if it deduplicates.
+    stored_sequence_id: Option<u64>,
+    /// Entries that wait for a schema or a rejected entry.
+    queue: VecDeque<Delivery>,
+    pending: VecDeque<Pending>,
+    schemas: SchemaVersions,
+    sent: u64,
+    /// Not yet reported to the topic.
+    done: ReplicatorProgress,
+}
+
+/// An entry that waits for its receipt.
+struct Pending {
+    position: Position,
+    bytes: u64,
+    messages: u32,
+    /// The first and the last.
+    sequence_ids: [u64; 2],
+}
+
+impl Sending {
+    pub fn new(producer_name: String, last_sequence_id: i64) -> Sending {
+        Sending {
+            producer_name,
+            stored_sequence_id: u64::try_from(last_sequence_id).ok(),
+            ..Sending::default()
+        }
+    }
+
+    fn finish(&mut self, position: Position, bytes: u64) {
+        self.done.positions.push(position);
+        self.done.bytes += bytes;
+    }
+}
+
+/// What becomes of a delivered entry.
+enum Disposition {
+    Send(EncodedEntry, Option<Origin>),
+    Skip,
+    Expired(u32),
+    /// This local schema version must be registered with the remote first.
+    NeedsSchema(i64),
+}
+
+impl Replicator {
+    fn sending(&mut self) -> Option<&mut Sending> {
+        match &mut self.step {
+            Step::Sending(sending) => Some(sending),
+            _ => None,
+        }
+    }
+
+    /// Whether it holds any entry.
+    pub fn is_busy(&self) -> bool {
+        matches!(&self.step, Step::Sending(it) if !it.pending.is_empty() || !it.queue.is_empty())
+    }
+
+    /// Tells the topic which entries are done, and its window from now on.
+    pub fn report_progress(&mut self, window_bytes: u64, links: &Links, ctx: &mut Context<'_>) {
+        if let Some(sending) = self.sending().filter(|it| !it.done.positions.is_empty()) {
+            let done = std::mem::take(&mut sending.done);
+            let progress = ReplicatorProgress {
+                consumer_id: self.id,
+                window_bytes,
+                ..done
+            };
+            self.update(links, ReplicatorUpdate::Progress(progress), ctx);
+        }
+    }
+
+    pub(super) fn on_deliveries(
+        &mut self,
+        deliveries: Vec<Delivery>,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        if let Some(sending) = self.sending() {
+            sending.queue.extend(deliveries);
+        }
+        self.send_queued(links, ctx)
+    }
+
+    /// `stored_at` is the entry's position on the remote.
+    pub(super) fn on_receipt(
+        &mut self,
+        stored_at: Position,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        let Some(sending) = self.sending() else {
+            return Ok(());
+        };
+        let Some(sent) = sending.pending.pop_front() else {
+            return Ok(());
+        };
+        sending.finish(sent.position, sent.bytes);
+        sending.done.messages_sent += u64::from(sent.messages);
+        sending.done.bytes_sent += sent.bytes;
+        let is_unblocked = sending.pending.is_empty() && !sending.queue.is_empty();
+        self.failures = 0;
+        if self.rejected.take_if(|it| *it == sent.position).is_some() && stored_at.ledger < 0 {
+            let text = format!(
+                "{} rejected entry {} and now takes it for a duplicate; it may be missing there",
+                links.remote, sent.position
+            );
+            ctx.report(&self.topic, &text);
+        }
+        match is_unblocked {
+            true => self.send_queued(links, ctx),
+            false => Ok(()),
+        }
+    }
+
+    /// Notes the entry that a SEND_ERROR is for, and returns the reason to end the attempt.
+    pub fn on_send_error(&mut self, error: &CommandSendError) -> String {
+        let rejected = self.sending().and_then(|sending| {
+            let mut pending = sending.pending.iter();
+            let found = pending.find(|it| it.sequence_ids.contains(&error.sequence_id()));
+            found.map(|it| it.position)
+        });
+        match rejected.filter(|_| self.topic.domain() == Domain::Persistent) {
+            Some(position) => {
+                self.rejected = rejected;
+                refused(&format!("entry {position}"), error.message())
+            }
+            None => refused("an entry", error.message()),
+        }
+    }
+
+    pub(super) fn on_local_schema(
+        &mut self,
+        result: Result<Option<VersionedSchema>, BrokerError>,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        let found = result.map_err(|it| format!("cannot read a schema: {}", it.message))?;
+        let Some(found) = found else {
+            // It was deleted, and its version could mean another schema on the remote.
+            return self.resolve_schema(None, links, ctx);
+        };
+        let request = CommandGetOrCreateSchema {
+            request_id: None,
+            topic: Some(self.target.to_string()),
+            schema: Some(to_wire(&self.target, found.schema)),
+            producer_name: self.sending().map(|it| it.producer_name.clone()),
+        };
+        let build = |request_id| {
+            Cmd::GetOrCreateSchema(CommandGetOrCreateSchema {
+                request_id: Some(request_id),
+                ..request
+            })
+        };
+        let called = (links.pool).call_for_producer(ctx.now, self.id, self.id, build);
+        called.map_err(|error| error.message)
+    }
+
+    pub(super) fn on_remote_schema(
+        &mut self,
+        result: Result<Box<Cmd>, ClientError>,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        match result.map(|response| *response) {
+            Ok(Cmd::GetOrCreateSchemaResponse(response)) => match response.error_code {
+                None => self.resolve_schema(response.schema_version, links, ctx),
+                Some(_) => Err(refused("a schema", response.error_message())),
+            },
+            other => Err(failure("a schema", other)),
+        }
+    }
+
+    fn resolve_schema(
+        &mut self,
+        version: Option<Bytes>,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
+        if let Some(sending) = self.sending() {
+            sending.schemas.resolve(version);
+        }
+        self.send_queued(links, ctx)
+    }
+
+    fn send_queued(&mut self, links: &mut Links, ctx: &mut Context<'_>) -> Result<(), String> {
+        let Step::Sending(sending) = &mut self.step else {
+            return Ok(());
+        };
+        let (topic, ttl) = (&self.topic, self.options.message_ttl);
+        let size_max = links.pool.producer(self.id).map(|it| it.max_message_size());
+        let size_max = size_max.unwrap_or_default();
+        while !sending.schemas.is_waiting()
+            && (sending.pending.back()).is_none_or(|last| Some(last.position) != self.rejected)
+            && let Some(next) = sending.queue.pop_front()
+        {
+            let (position, bytes) = (next.position, next.entry.len() as u64);
+            let disposition = match Entry::parse(&next.entry) {
+                Ok(entry) => {
+                    let source = Source {
+                        position: Some(position).filter(|_| topic.domain() == Domain::Persistent),
+                        ttl,
+                        was_rejected: self.rejected == Some(position),
+                    };
+                    sending.decide(&entry, &source, &links.remote, ctx)?
+                }
+                Err(error) => {
+                    ctx.report(
+                        topic,
+                        &format!("entry {position} is not replicated: {error}"),
+                    );
+                    Disposition::Skip
+                }
+            };
+            match disposition {
+                Disposition::Skip => sending.finish(position, bytes),
+                Disposition::Expired(messages) => {
+                    sending.finish(position, bytes);
+                    sending.done.messages_expired += u64::from(messages);
+                }
+                Disposition::NeedsSchema(version) => {
+                    sending.queue.push_front(next);
+                    let command = TopicCommand::Schema {
+                        request_id: self.id,
+                        request: SchemaRequest::Get {
+                            version: Some(version),
+                        },
+                    };
+                    ctx.command(schema_owner(topic).map_err(|it| it.to_string())?, command);
+                }
+                // The remote would close the connection, which other topics use too.
+                Disposition::Send(entry, _)
+                    if entry.bytes.len() + COMMAND_BYTES_MAX
+                        > max_frame_size(size_max) as usize =>
+                {
+                    if sending.pending.is_empty() {
+                        return Err(format!(
+                            "entry {position} has {bytes} bytes, and the remote's \
+                             maxMessageSize is {size_max}"
+                        ));
+                    }
+                    sending.queue.push_front(next);
+                    break;
+                }
+                Disposition::Send(entry, origin) => {
+                    let first = entry.sequence_id;
+                    sending.pending.push_back(Pending {
+                        position,
+                        bytes,
+                        messages: entry.messages,
+                        sequence_ids: [first, entry.highest_sequence_id.unwrap_or(first)],
+                    });
+                    (links.pool).forward_entry(ctx.now, (self.id, 0), entry, origin);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where an entry comes from.
+struct Source {
+    /// `None` on a non-persistent topic.
+    position: Option<Position>,
+    ttl: Duration,
+    was_rejected: bool,
+}
+
+impl Sending {
+    fn decide(
+        &mut self,
+        entry: &Entry<'_>,
+        source: &Source,
+        remote: &str,
+        ctx: &Context<'_>,
+    ) -> Result<Disposition, String> {
+        let (metadata, is_edge) = (&entry.metadata, remote == EDGE_REMOTE);
+        let is_local_marker =
+            (metadata.marker_type).is_some_and(|kind| is_edge || !is_replication_marker(kind));
+        if entry.is_replicated || is_local_marker || !entry.is_for(remote) {
+            return Ok(Disposition::Skip);
+        }
+        let age = Duration::from_millis(ctx.now.wall.0.saturating_sub(metadata.publish_time_ms));
+        if !source.ttl.is_zero() && age > source.ttl && metadata.marker_type.is_none() {
+            return Ok(Disposition::Expired(metadata.message_count()));
+        }
+        let mut changes = Changes::default();
+        let mut encoded = EncodedEntry {
+            messages: metadata.message_count(),
+            is_chunk: metadata.num_chunks_from_msg > Some(1),
+            ..EncodedEntry::default()
+        };
+        let mut origin = None;
+        match source.position {
+            Some(position) if is_edge => {
+                encoded.sequence_id = sequence_id_of(position)?;
+                if Some(encoded.sequence_id) <= self.stored_sequence_id && !source.was_rejected {
+                    return Ok(Disposition::Skip);
+                }
+                changes.producer = Some((self.producer_name.as_str(), encoded.sequence_id));
+            }
+            Some(position) => {
+                encoded.sequence_id = metadata.sequence_id;
+                encoded.highest_sequence_id =
+                    (metadata.highest_sequence_id).filter(|it| *it >= metadata.sequence_id);
+                changes.source_position = Some(position);
+                let is_marker = metadata.marker_type.is_some();
+                origin = Some(Origin {
+                    position,
+                    is_marker,
+                });
+            }
+            None => encoded.sequence_id = self.sent,
+        }
+        changes.replicated_from = (!is_edge).then_some(ctx.settings.cluster.as_str());
+        changes.schema_version = match self.schemas.translate(entry.schema_version) {
+            Ok(version) => version,
+            Err(version) => return Ok(Disposition::NeedsSchema(version)),
+        };
+        encoded.bytes = entry.rewrite(changes);
+        self.sent += 1;
+        Ok(Disposition::Send(encoded, origin))
+    }
+}
