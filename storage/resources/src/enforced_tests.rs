@@ -2,6 +2,7 @@
 
 use crate::enforced::{is_enforced, policies};
 use hulse_entry_filter::Filter;
+use hulse_events::replication::Remotes;
 use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
     InactiveTopicPolicy, Policies, Rate, Retention, SubscriptionType,
@@ -19,7 +20,11 @@ fn a_new_namespace_has_no_policies_set() {
         "replication_clusters":["here"],"bundles":{"boundaries":["0x00000000","0xffffffff"],"numBundles":1},
         "backlog_quota_map":{},"topicDispatchRate":{},"publishMaxMessageRate":{},"subscription_types_enabled":[],
         "encryption_required":false,"is_allow_auto_update_schema":true,"schema_validation_enforced":false}"#;
-    assert_eq!(parsed(fresh), Policies::default());
+    let expected = Policies {
+        replication: Some(Remotes::Known(Vec::new())),
+        ..Policies::default()
+    };
+    assert_eq!(parsed(fresh), expected);
     assert_eq!(parsed(""), Policies::default());
 }
 
@@ -123,6 +128,8 @@ fn all_enforced_policies_are_parsed() {
         }),
         persistence: None,
         offload: None,
+        replication: None,
+        replicator_rate: None,
         migrated_to: None,
     };
     assert_eq!(parsed(stored), expected);
@@ -195,4 +202,17 @@ fn malformed_policies_never_mean_the_default_retention() {
     let partial = parsed(r#"{"retention_policies":{"retentionTimeInMinutes":"a day"}}"#);
     assert_eq!(partial.retention, Some(forever));
     assert_eq!(parsed(r#"{"retention_policies":null}"#).retention, None);
+}
+
+#[test]
+fn only_a_list_with_this_cluster_decides_the_replicators() {
+    let remotes = |list| parsed(&format!(r#"{{"replication_clusters":{list}}}"#)).replication;
+    let known = Remotes::Known(vec!["a".to_owned(), "b".to_owned()]);
+    assert_eq!(remotes(r#"["b","here","a","b","@edge"]"#), Some(known));
+    assert_eq!(remotes("[]"), None);
+    for list in [r#"["a"]"#, r#"["here",1]"#, r#""here""#] {
+        assert_eq!(remotes(list), Some(Remotes::Unknown), "{list}");
+    }
+    let unreadable = crate::enforced::keep_all_data();
+    assert_eq!(unreadable.replication, Some(Remotes::Unknown));
 }
