@@ -13,6 +13,7 @@ mod tests;
 use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::ChangeFeed;
 use hulse_metadata_store::MetadataError;
+use hulse_model::NamespaceName;
 use hulse_session::Principal;
 use rules::Permissions;
 use std::collections::BTreeSet;
@@ -95,6 +96,22 @@ impl AuthorizationService {
         let mut roles = [role].into_iter().chain(original);
         let checked = roles.try_for_each(|role| permissions.check(&self.settings, role, access));
         checked.map_err(|denial| denial.of(principal))
+    }
+
+    /// The tenants that a principal administers, and the namespaces whose topics it may list. Both
+    /// are empty if authorization is disabled.
+    pub fn accessible(&self, principal: &Principal) -> (Vec<String>, Vec<String>) {
+        let permissions = self.permissions.read();
+        let permissions = permissions.unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = Vec::from_iter(permissions.tenants.keys().cloned());
+        let mut namespaces = Vec::from_iter(permissions.namespaces.keys().cloned());
+        drop(permissions);
+        let allows = |access: Access<'_>| self.check(principal, access).is_ok();
+        tenants.retain(|tenant| allows(Access::TenantAdmin(tenant)));
+        namespaces.retain(|name| {
+            NamespaceName::parse(name).is_ok_and(|name| allows(Access::ListTopics(&name)))
+        });
+        (tenants, namespaces)
     }
 
     /// The authenticated role and the original principal, if they are a valid pair.

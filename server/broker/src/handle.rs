@@ -10,7 +10,7 @@ pub use crate::counters::{Counters, get};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
 pub use crate::sockets::Port;
-pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
+pub use crate::topic_admin_client::{LastMessage, NewMessage, TopicAdminClient};
 pub use hulse_ledger_store::ReplicationStats;
 pub use hulse_managed_ledger::offload::OffloadSettings;
 pub use hulse_offload::Counters as OffloadCounters;

@@ -118,6 +118,23 @@ impl ResourcesClient {
         }
     }
 
+    /// The names and values of a key's children. A child without a value has an empty one.
+    pub async fn children(&self, parent: &str) -> Result<Vec<(String, bytes::Bytes)>, String> {
+        let read = async {
+            let paths = self.metadata.descendants(parent, 1).await?;
+            let mut children = Vec::new();
+            for (path, value) in paths.iter().zip(self.metadata.get_all(&paths).await) {
+                let name = path.rsplit('/').next().unwrap_or_default();
+                children.push((name.to_owned(), value?.unwrap_or_default()));
+            }
+            Ok::<_, MetadataError>(children)
+        };
+        match timeout(STORE_TIMEOUT, read).await {
+            Ok(result) => result.map_err(|error| error.to_string()),
+            Err(_) => Err("the metadata store did not respond in time".to_owned()),
+        }
+    }
+
     /// One round trip to the metadata store.
     pub(crate) async fn execute(
         &self,

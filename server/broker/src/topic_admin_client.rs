@@ -1,5 +1,9 @@
-//! Sends lookups, schema requests, deletions and admin operations to topics on behalf of HTTP
-//! handlers, using a session without a connection.
+//! Sends lookups, schema requests, deletions, admin operations and messages to topics on behalf of
+//! HTTP handlers, using a session without a connection.
+
+mod publish;
+
+pub use publish::NewMessage;
 
 use crate::context::BrokerContext;
 use crate::registry::Mailbox;
@@ -28,6 +32,8 @@ enum TopicResponse {
     Schemas(Result<Vec<VersionedSchema>, BrokerError>),
     Admin(Result<AdminResult, BrokerError>),
     LastMessage(LastMessage),
+    /// An event for a producer of `publish`.
+    Producer(SessionEvent),
 }
 
 /// The last message of a topic.
@@ -167,40 +173,52 @@ impl TopicAdminClient {
         topic: TopicName,
         command: impl FnOnce(RequestId) -> TopicCommand,
     ) -> Option<TopicResponse> {
+        let request_id = self.next_id();
+        self.request_with_id(request_id, topic, command(request_id))
+            .await
+    }
+
+    fn next_id(&self) -> RequestId {
+        let mut pending = self.lock();
+        pending.last_id += 1;
+        pending.last_id
+    }
+
+    async fn request_with_id(
+        &self,
+        request_id: RequestId,
+        topic: TopicName,
+        command: TopicCommand,
+    ) -> Option<TopicResponse> {
         let (sender, receiver) = oneshot::channel();
-        let request_id = {
-            let mut pending = self.lock();
-            pending.last_id += 1;
-            let id = pending.last_id;
-            pending.senders.insert(id, sender);
-            id
+        self.lock().senders.insert(request_id, sender);
+        let round_trip = async {
+            self.send(topic, command).await?;
+            receiver.await.ok()
         };
-        let round_trip = self.send(topic, command(request_id), receiver);
         let response = timeout(RESPONSE_TIMEOUT, round_trip).await.ok().flatten();
         self.lock().senders.remove(&request_id);
         response
     }
 
-    async fn send(
-        &self,
-        topic: TopicName,
-        command: TopicCommand,
-        receiver: oneshot::Receiver<TopicResponse>,
-    ) -> Option<TopicResponse> {
+    async fn send(&self, topic: TopicName, command: TopicCommand) -> Option<()> {
         let inbox = self.broker.inboxes.get(self.broker.shard_of(&topic))?;
+        let bytes = match &command {
+            TopicCommand::Publish(publish) => publish.entry.len(),
+            _ => 0,
+        };
         let command = ToTopic {
             topic,
             session: self.session,
             command,
         };
         let credit = Arc::clone(inbox)
-            .credit(ShardInbox::cost(1, 0))
+            .credit(ShardInbox::cost(1, bytes))
             .await
             .ok()?;
         inbox
             .submit(vec![ShardInput::Command(command)], credit)
-            .ok()?;
-        receiver.await.ok()
+            .ok()
     }
 
     async fn dispatch_responses(self: Arc<Self>, mut mailbox: Mailbox) {
@@ -255,8 +273,16 @@ impl TopicAdminClient {
                         };
                         (request_id, TopicResponse::LastMessage(last))
                     }
-                    // No request of this client produces other events.
-                    _ => continue,
+                    SessionEvent::CheckLiveness { topic, token } => {
+                        let (client, alive) =
+                            (Arc::clone(&self), TopicCommand::ConnectionAlive { token });
+                        tokio::spawn(async move { client.send(topic, alive).await });
+                        continue;
+                    }
+                    event => match publish::producer_of(&event) {
+                        Some(id) => (id, TopicResponse::Producer(event)),
+                        None => continue,
+                    },
                 };
                 if let Some(sender) = self.lock().senders.remove(&request_id) {
                     drop(sender.send(response));
