@@ -1,6 +1,7 @@
 //! The admin API of two brokers on shared in-memory stores.
 
 mod authorization;
+mod console;
 mod credentials;
 mod leases;
 mod limits;

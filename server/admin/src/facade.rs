@@ -14,6 +14,7 @@ mod topics;
 
 pub(crate) use forwarding::{Answer, FORWARDED_PATH, Forwarded};
 pub(crate) use metadata::PartitionedTopicMetadata;
+pub(crate) use topic_requests::PostedMessage;
 pub(crate) use topics::Partitions;
 
 use crate::http::error::{ApiError, ApiResult};

@@ -15,6 +15,9 @@ pub enum RunsOn {
     ServingCluster,
     /// The owner of the topic in the path.
     TopicOwner,
+    /// Like `TopicOwner`, or like `ServingCluster` if the request asks to be forwarded. The handler
+    /// must reach the topic only through methods of the facade that forward.
+    Forwardable,
     /// The owner of the bundle in the path.
     BundleOwner,
 }

@@ -8,6 +8,7 @@ mod broker_stats;
 mod brokers;
 mod clusters;
 mod compaction;
+mod console;
 mod failure_domains;
 mod forwarded;
 mod isolation_policies;
@@ -23,7 +24,9 @@ mod namespaces;
 mod not_implemented;
 mod offload;
 mod partitions;
+mod peek;
 mod permissions;
+mod publish;
 mod resource_quotas;
 mod schemas;
 mod status;
@@ -51,6 +54,7 @@ pub fn routes() -> Vec<Route> {
         brokers::declare,
         clusters::declare,
         compaction::declare,
+        console::declare,
         failure_domains::declare,
         forwarded::declare,
         isolation_policies::declare,
@@ -66,7 +70,9 @@ pub fn routes() -> Vec<Route> {
         not_implemented::declare,
         offload::declare,
         partitions::declare,
+        peek::declare,
         permissions::declare,
+        publish::declare,
         resource_quotas::declare,
         schemas::declare,
         status::declare,

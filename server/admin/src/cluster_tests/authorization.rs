@@ -269,3 +269,22 @@ async fn only_superusers_can_act_as_a_broker() {
     drop((at_source, at_target));
     tokio::join!(first.stop(), second.stop());
 }
+
+/// The owner sees only the forwarding broker's role, so the first broker's check is the only one.
+#[tokio::test]
+async fn a_broker_forwards_messages_only_for_permitted_roles() {
+    let ([first, second], [_, remote]) = start().await;
+    change(&second, "PUT", &format!("{TOPICS}/{remote}"), "").await;
+    for (role, action) in [("writer", "produce"), ("reader", "consume")] {
+        let path = format!("{NAMESPACE}/permissions/{role}");
+        change(&first, "POST", &path, &format!("[\"{action}\"]")).await;
+    }
+    let topic = format!("persistent/public/default/{remote}");
+    let [publish, peek] = ["publish", "peek"].map(|route| format!("/hulse/{route}/{topic}"));
+    for (role, statuses) in [("writer", (200, 401)), ("reader", (401, 200))] {
+        let published = call(&first, role, "POST", &publish, r#"{"payload":""}"#).await;
+        let peeked = call(&first, role, "GET", &peek, "").await;
+        assert_eq!((published.0, peeked.0), statuses, "{role}");
+    }
+    tokio::join!(first.stop(), second.stop());
+}

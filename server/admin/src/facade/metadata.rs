@@ -35,6 +35,12 @@ impl BrokerFacade {
         Ok(Empty::NoContent)
     }
 
+    /// The names and values of a metadata key's children.
+    pub async fn metadata_children(&self, parent: &str) -> ApiResult<Vec<(String, bytes::Bytes)>> {
+        let children = self.0.context.resources.children(parent).await;
+        children.map_err(|reason| ApiError::new(503, reason))
+    }
+
     /// Reports the changes at and below a metadata path.
     pub fn watch_metadata(&self, prefix: &str) -> ApiResult<Arc<ChangeFeed>> {
         let feed = self.0.context.resources.watch(prefix);

@@ -4,7 +4,8 @@
 //! defaults, and rename nothing.
 
 use super::BrokerFacade;
-use hulse_broker::handle::LastMessage;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hulse_broker::handle::{LastMessage, NewMessage};
 use hulse_events::{AdminOp, AdminResult, BrokerError, EntrySelector, ErrorCode};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -12,6 +13,7 @@ use hulse_pulsar_wire::peek::peek;
 use hulse_resources::ResourceRequest;
 use hulse_shard::DetailedTopicStats;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A topic can be unloaded again before its stats are read, so loading is retried.
 const LOAD_ATTEMPTS_MAX: u32 = 3;
@@ -34,6 +36,35 @@ pub enum TopicRequest {
     PublishTime(Position),
     /// Reply: `Result`.
     Delete { force: bool },
+    /// Reply: `Result`, with the position.
+    Publish(PostedMessage),
+}
+
+/// The body of `POST /hulse/publish`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct PostedMessage {
+    /// In Base64.
+    pub payload: String,
+    pub key: Option<String>,
+    #[serde(default)]
+    pub properties: BTreeMap<String, String>,
+    pub schema_version: Option<i64>,
+}
+
+impl PostedMessage {
+    pub fn decode(&self) -> Result<NewMessage, BrokerError> {
+        let payload = BASE64_STANDARD.decode(&self.payload).map_err(|error| {
+            let text = format!("the payload is not Base64: {error}");
+            BrokerError::new(ErrorCode::NotAllowedError, text)
+        })?;
+        Ok(NewMessage {
+            payload,
+            key: self.key.clone(),
+            properties: self.properties.clone(),
+            schema_version: self.schema_version,
+        })
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,7 +105,7 @@ impl TopicCall {
             TopicRequest::Execute(AdminOp::Skip {
                 entries: Some(_),
                 ..
-            })
+            }) | TopicRequest::Publish(_)
         )
     }
 }
@@ -118,6 +149,10 @@ impl BrokerFacade {
             TopicRequest::Delete { force } => {
                 admin.delete(topic.clone(), *force).await?;
                 TopicReply::Result(AdminResult::Done)
+            }
+            TopicRequest::Publish(message) => {
+                let position = admin.publish(topic.clone(), message.decode()?).await?;
+                TopicReply::Result(AdminResult::Position(position))
             }
         })
     }

@@ -1,7 +1,7 @@
 //! Runs operations on one topic, its partitions or its schemas.
 
 use super::BrokerFacade;
-use super::topic_requests::{TopicCall, TopicReply, TopicRequest};
+use super::topic_requests::{PostedMessage, TopicCall, TopicReply, TopicRequest};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_broker::handle::LastMessage;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
@@ -156,6 +156,14 @@ impl BrokerFacade {
             AdminResult::Entry(entry) => entry,
             _ => None,
         })
+    }
+
+    /// Publishes one message to a topic or partition, and returns its position once it is durable.
+    pub async fn publish(&self, topic: &TopicName, message: PostedMessage) -> ApiResult<Position> {
+        match self.call(topic, TopicRequest::Publish(message)).await? {
+            TopicReply::Result(AdminResult::Position(position)) => Ok(position),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Reads the publish time of an entry, in Unix milliseconds.

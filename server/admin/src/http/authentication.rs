@@ -24,7 +24,8 @@ pub async fn authenticate(
     let is_public = match request.uri().path().trim_matches('/') {
         "status.html" => true,
         "metrics" => !broker.settings().authentication.authenticate_metrics,
-        _ => false,
+        // The console's files are the same for every broker, and include the sign-in page.
+        path => request.method().is_safe() && path.split('/').next() == Some("ui"),
     };
     let Some(authenticator) = broker.authenticator().filter(|_| !is_public) else {
         if broker.authenticator().is_none() {

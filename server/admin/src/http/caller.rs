@@ -35,6 +35,10 @@ impl FromRequestParts<Api> for Caller {
 }
 
 impl Caller {
+    pub fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
     /// Completes the check of `Permission::AdminOfNamedTenant`.
     pub fn require_admin_of(&self, tenant: &str) -> ApiResult<()> {
         let access = Access::TenantAdmin(tenant);

@@ -4,7 +4,7 @@ use super::connections::ActiveRequests;
 use super::error::{ApiError, ApiResult};
 use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
-use axum::http::{Extensions, Uri};
+use axum::http::{Extensions, HeaderMap, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use hulse_broker::handle::Urls;
 use std::convert::Infallible;
@@ -20,6 +20,13 @@ fn parameters(uri: &Uri) -> impl Iterator<Item = &str> {
 pub fn is_authoritative(uri: &Uri) -> bool {
     let value = parameters(uri).find_map(|parameter| parameter.strip_prefix(PARAMETER));
     value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// Whether the request asks to be forwarded to the owner instead. A web page cannot follow a
+/// redirect to another origin with its credentials.
+pub fn is_declined(headers: &HeaderMap) -> bool {
+    let value = headers.get("x-hulse-forward");
+    value.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
 }
 
 /// Whether a request came over TLS.

@@ -67,7 +67,11 @@ async fn check_and_handle(
     api.authorizer
         .authorize(principal, route.permission, &target)?;
     let authoritative = redirect::is_authoritative(request.uri());
-    let owner = owner(&api, route.runs_on, &target, authoritative).await?;
+    let runs_on = match route.runs_on {
+        RunsOn::Forwardable if redirect::is_declined(request.headers()) => RunsOn::ServingCluster,
+        declared => declared,
+    };
+    let owner = owner(&api, runs_on, &target, authoritative).await?;
     if let Owner::Remote {
         urls,
         authoritative,
@@ -89,7 +93,7 @@ async fn owner(
     let unit = match runs_on {
         RunsOn::AnyBroker => return Ok(Owner::Local),
         RunsOn::ServingCluster => target.topic().map(ServiceUnit::ClusterOf),
-        RunsOn::TopicOwner => target.topic().map(ServiceUnit::Topic),
+        RunsOn::TopicOwner | RunsOn::Forwardable => target.topic().map(ServiceUnit::Topic),
         RunsOn::BundleOwner => {
             let bundle = target.namespace().zip(target.bundle());
             bundle.map(|(namespace, range)| ServiceUnit::Bundle(namespace, range))

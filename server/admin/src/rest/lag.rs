@@ -15,7 +15,7 @@ use std::time::Duration;
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/hulse/lag/{topic-domain}/{tenant}/{namespace}/{topic}")
-        .route(GET, "", OnTopic(TopicOp::GetStats), TopicOwner, lag);
+        .route(GET, "", OnTopic(TopicOp::GetStats), Forwardable, lag);
 }
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);

@@ -24,7 +24,7 @@ pub fn declare(routes: &mut Routes) {
 pub const MESSAGES_MAX: usize = 2;
 
 /// Limit on the uncompressed size of a returned message.
-const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(super) const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Upper bound on the memory of all returned messages.
 pub const MESSAGES_BYTES_MAX: u64 = (MESSAGES_MAX * MESSAGE_BYTES_MAX) as u64;

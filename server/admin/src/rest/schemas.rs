@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 pub fn declare(routes: &mut Routes) {
     let may_read = OnTopic(TopicOp::GetMetadata);
     routes.under("/admin/v2/schemas/{tenant}/{namespace}/{topic}")
-        .route(GET, "/schema", may_read, TopicOwner, latest)
-        .route(GET, "/schema/{version}", may_read, TopicOwner, by_version)
+        .route(GET, "/schema", may_read, Forwardable, latest)
+        .route(GET, "/schema/{version}", may_read, Forwardable, by_version)
         .route(GET, "/schemas", may_read, TopicOwner, all)
         .route(POST, "/schema", OnTopic(TopicOp::Produce), TopicOwner, upload)
         .route(DELETE, "/schema", TenantAdmin, TopicOwner, delete)

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 pub fn declare(routes: &mut Routes) {
     let may_read = OnTopic(TopicOp::GetStats);
     routes.under(TOPIC)
-        .route(GET, "/stats", may_read, TopicOwner, stats)
-        .route(GET, "/internalStats", may_read, TopicOwner, internal_stats)
+        .route(GET, "/stats", may_read, Forwardable, stats)
+        .route(GET, "/internalStats", may_read, Forwardable, internal_stats)
         .route(GET, "/partitioned-stats", may_read, ServingCluster, partitioned_stats)
         .route(GET, "/partitioned-internalStats", may_read, ServingCluster, partitioned_internal_stats)
         .route(PUT, "/backlogSize", OnTopic(TopicOp::GetBacklogSize), TopicOwner, backlog_size);

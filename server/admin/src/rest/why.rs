@@ -11,7 +11,7 @@ use tokio::time::timeout;
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/hulse/why/{topic-domain}/{tenant}/{namespace}/{topic}")
-        .route(GET, "", OnTopic(TopicOp::GetStats), TopicOwner, why);
+        .route(GET, "", OnTopic(TopicOp::GetStats), Forwardable, why);
 }
 
 /// Short, so that diagnosing a topic that is stuck loading does not get stuck too.

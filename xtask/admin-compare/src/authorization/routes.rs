@@ -8,7 +8,18 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 5] = [
+const COUNTERPARTS: [(&str, &str); 10] = [
+    ("GET /ui", "GET /status.html"),
+    ("GET /hulse/cluster", "GET /admin/v2/bookies/all"),
+    ("GET /hulse/identity", "GET /admin/v2/brokers/version"),
+    (
+        "GET /hulse/peek/",
+        "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/examinemessage",
+    ),
+    (
+        "POST /hulse/publish/",
+        "POST /admin/v2/schemas/{tenant}/{namespace}/{topic}/schema",
+    ),
     ("GET /hulse/lag/", STATS),
     ("GET /hulse/why/", STATS),
     (

@@ -1,0 +1,107 @@
+//! The console's requests, sent to the broker that does not own the topic.
+
+use super::{Cluster, NAMESPACE, Node, TOPICS};
+use serde_json::{Value, json};
+
+const FORWARD: &str = "X-Hulse-Forward: true\r\n";
+const TOPIC: &str = "persistent/public/default/t";
+
+/// Returns the body of a call that must succeed without a redirect.
+async fn direct(node: &Node, method: &str, path: &str, body: &str) -> Value {
+    let reply = node.send(method, path, body).await;
+    assert!(matches!(reply.status, 200 | 204), "{path}: {reply:?}");
+    reply.body
+}
+
+/// The keys of a page's messages, and the start of the next page.
+async fn peek(node: &Node, rest: &str) -> (String, Value) {
+    let page = direct(node, "GET", &format!("/hulse/peek/{TOPIC}{rest}"), "").await;
+    let entries = page["entries"].as_array().unwrap().iter();
+    let keys = entries.map(|entry| entry["messages"][0]["key"].as_str().unwrap());
+    (keys.collect(), page["next"].clone())
+}
+
+#[tokio::test]
+async fn any_broker_serves_the_console_without_a_redirect() {
+    let cluster = Cluster::start_with(Default::default(), FORWARD).await;
+    let (owner, other) = cluster.owner_and_other("t");
+    let subscription = format!("{TOPICS}/t/subscription/s");
+    other.ok("PUT", &subscription, "").await;
+    let schema = "/admin/v2/schemas/public/default/t/schema";
+    owner.ok("POST", schema, r#"{"type":"STRING"}"#).await;
+    for key in ["a", "b", "\u{65e5}", "d"] {
+        let message = json!({"payload": "aGk=", "key": key, "schemaVersion": 0}).to_string();
+        direct(other, "POST", &format!("/hulse/publish/{TOPIC}"), &message).await;
+        // The next message is in a new ledger.
+        if key == "b" {
+            owner.ok("PUT", &format!("{TOPICS}/t/unload"), "").await;
+        }
+    }
+    let stats = direct(other, "GET", &format!("{TOPICS}/t/stats"), "").await;
+    assert_eq!(stats["ownerBroker"], owner.id());
+    assert_eq!(stats["subscriptions"]["s"]["msgBacklog"], 4);
+    assert_eq!(stats["publishers"], json!([]));
+    let found = direct(other, "GET", &format!("{schema}/0"), "").await;
+    assert_eq!(found["type"], "STRING");
+    let why = direct(other, "GET", &format!("/hulse/why/{TOPIC}"), "").await;
+    assert_eq!(why[0]["reason"], "no-consumer");
+
+    assert_eq!(peek(other, "").await, ("ab\u{65e5}d".into(), Value::Null));
+    let (keys, next) = peek(other, "?backward=true&count=2").await;
+    assert_eq!(keys, "d\u{65e5}");
+    let older = format!("?backward=true&start={}", next.as_str().unwrap());
+    assert_eq!(peek(other, &older).await, ("ba".into(), Value::Null));
+    direct(other, "POST", &format!("{subscription}/skip/1"), "").await;
+    let unacknowledged = peek(other, "/subscription/s?count=2").await;
+    assert_eq!(unacknowledged, ("b\u{65e5}".into(), json!("3")));
+    let reset = format!("{subscription}/resetcursor");
+    direct(other, "POST", &reset, r#""earliest""#).await;
+    assert_eq!(peek(other, "/subscription/s?count=1").await.0, "a");
+
+    // Routes that are not declared as forwardable still redirect.
+    let reply = other.send("DELETE", &format!("{TOPICS}/t"), "").await;
+    assert_eq!(reply.status, 307);
+    let overview = direct(other, "GET", "/hulse/cluster", "").await;
+    assert_eq!(overview["brokers"][owner.id()]["brokerId"], owner.id());
+    assert_eq!(overview["bundles"].as_object().unwrap().len(), 4);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn publish_and_peek_create_nothing_and_obey_policies() {
+    let cluster = Cluster::start().await;
+    let (_, node) = cluster.owner_and_other("t");
+    let path = format!("/hulse/publish/{TOPIC}");
+    let refused = async |body: &str, status: u16, reason: &str| {
+        let reply = node.send("POST", &path, body).await;
+        assert_eq!(reply.status, status, "{reply:?}");
+        assert!(reply.body.to_string().contains(reason), "{reply:?}");
+    };
+    let plain = r#"{"payload":""}"#;
+    refused(plain, 404, "not found").await;
+    let enforce = format!("{NAMESPACE}/schemaValidationEnforced");
+    node.ok("POST", &enforce, "true").await;
+    node.ok("PUT", &format!("{TOPICS}/t"), "").await;
+    direct(node, "POST", &path, plain).await;
+    refused(r#"{"payload":"!"}"#, 412, "not Base64").await;
+    refused(r#"{"payload":"","deliverAt":1}"#, 400, "deliverAt").await;
+    let versioned = r#"{"payload":"","schemaVersion":0}"#;
+    refused(versioned, 412, "no schema version 0").await;
+    let schema = "/admin/v2/schemas/public/default/t/schema";
+    node.ok("POST", schema, r#"{"type":"STRING"}"#).await;
+    refused(plain, 412, "needs a schemaVersion").await;
+    node.ok("POST", &format!("{TOPICS}/t/terminate"), "").await;
+    refused(versioned, 412, "terminated").await;
+
+    let missing = format!("/hulse/peek/{TOPIC}/subscription/s");
+    assert_eq!(node.send("GET", &missing, "").await.status, 404);
+    let stats = node.get(&format!("{TOPICS}/t/stats")).await;
+    assert_eq!(stats["subscriptions"], json!({}));
+
+    // Java's "a".hashCode() is 97.
+    node.ok("PUT", &format!("{TOPICS}/p/partitions"), "5").await;
+    let path = "/hulse/publish/persistent/public/default/p";
+    let id = direct(node, "POST", path, r#"{"payload":"","key":"a"}"#).await;
+    assert_eq!(id["partitionIndex"], 2);
+    cluster.stop().await;
+}

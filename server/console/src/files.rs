@@ -1,0 +1,90 @@
+//! The embedded files and their response headers.
+
+/// Allows only the console's own files and requests to its own broker. Trusted Types without a
+/// policy make every assignment of text to `innerHTML` and the like fail.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+
+macro_rules! embed {
+    ($($name:literal)*) => {
+        &[$(($name, include_str!(concat!("../web/", $name)))),*]
+    };
+}
+
+static FILES: &[(&str, &str)] = embed!(
+    "ack-holes.js" "api.js" "avro.js" "bytes.js" "chart.js" "cluster.js" "cursor.js" "dialog.js"
+    "dom.js" "format.js" "frame.js" "icon.svg" "index.html" "json.js" "lag.js" "main.js"
+    "messages.js" "names.js" "poll.js" "protobuf.js" "protobuf-schemas.js" "publish.js"
+    "recording.js" "schema.js" "sign-in.js" "style.css" "subscription.js" "topic.js" "topics.js"
+    "transcript.js"
+);
+
+/// A file of the console.
+#[derive(Clone, Copy, Debug)]
+pub struct File {
+    /// Its content.
+    pub bytes: &'static [u8],
+    content_type: &'static str,
+}
+
+/// Finds a file by name. The empty name is the start page.
+#[must_use]
+pub fn file(name: &str) -> Option<File> {
+    let name = if name.is_empty() { "index.html" } else { name };
+    let bytes = match name {
+        // The console encodes and decodes the frames of a recording with these.
+        "protocol.bin" => hulse_pulsar_wire::proto::DESCRIPTORS,
+        _ => FILES.iter().find(|file| file.0 == name)?.1.as_bytes(),
+    };
+    let content_type = match name.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "application/octet-stream",
+    };
+    Some(File {
+        bytes,
+        content_type,
+    })
+}
+
+impl File {
+    /// The headers of its response.
+    #[must_use]
+    pub fn headers(&self) -> [(&'static str, &'static str); 6] {
+        [
+            ("content-type", self.content_type),
+            ("content-security-policy", CONTENT_SECURITY_POLICY),
+            ("x-content-type-options", "nosniff"),
+            ("referrer-policy", "same-origin"),
+            ("cross-origin-opener-policy", "same-origin"),
+            // An upgrade must not mix the modules of two versions.
+            ("cache-control", "no-cache"),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FILES, file};
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_file_in_the_directory_is_embedded() {
+        let directory = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/web")).unwrap();
+        let names = directory.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let names = BTreeSet::from_iter(names.filter(|name| !name.starts_with('.')));
+        let embedded = BTreeSet::from_iter(FILES.iter().map(|file| file.0.to_owned()));
+        assert_eq!(names, embedded);
+    }
+
+    #[test]
+    fn only_embedded_files_are_found() {
+        assert!(file("").unwrap().bytes.starts_with(b"<!doctype html>"));
+        for name in ["../Cargo.toml", "package.json", "MAIN.JS", "/"] {
+            assert!(file(name).is_none(), "{name}");
+        }
+    }
+}

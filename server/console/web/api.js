@@ -1,0 +1,179 @@
+// Requests to the broker that served the console, and the types of their responses.
+
+import { toBase64, utf8 } from "./bytes.js";
+
+/** @typedef {import("./names.js").Topic} Topic */
+/** @typedef {{role: string | null, superuser: boolean, tenants: string[], namespaces: string[], cluster: string, standalone: boolean, version: string}} Identity */
+/** @typedef {{query: URLSearchParams, signal: AbortSignal, identity: Identity}} Visit One visit to a page. */
+/** @typedef {{producerName: string, address: string, clientVersion: string, accessMode: string, connectedSince: string}} ProducerStats */
+/** @typedef {{consumerName: string, address: string, clientVersion: string, availablePermits: number, unackedMessages: number, msgOutCounter: number, blockedConsumerOnUnackedMsgs: boolean, lastAckedTimestamp: number}} ConsumerStats */
+/** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
+/** @typedef {{msgInCounter: number, msgOutCounter: number, storageSize: number, backlogSize: number, ownerBroker?: string, publishers: ProducerStats[], subscriptions: Record<string, SubscriptionStats>, partitions?: Record<string, TopicStats>}} TopicStats */
+
+const ROOT = new URL("..", import.meta.url);
+const TOKEN_KEY = `hulse.token:${ROOT.pathname}`;
+
+/** Dispatches `unauthenticated` when the broker stops accepting the credentials. */
+export const session = new EventTarget();
+
+/** @type {Record<string, string>} */
+let credentials = {};
+
+export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {string} reason
+   */
+  constructor(status, reason) {
+    super(reason);
+    this.status = status;
+    // A missing permission can be a 401 too.
+    this.isUnauthenticated = status === 401 && reason.startsWith("Authentication required");
+  }
+}
+
+/**
+ * Naming the method keeps invalid credentials from getting the anonymous role.
+ * @param {string} method
+ * @param {string} authorization
+ */
+function headersOf(method, authorization) {
+  return { "X-Pulsar-Auth-Method-Name": method, Authorization: authorization };
+}
+
+/**
+ * @param {Record<string, string>} headers
+ * @returns {Promise<Identity>}
+ */
+async function authenticate(headers) {
+  const identity = await send("GET", "hulse/identity", headers);
+  credentials = headers;
+  return identity;
+}
+
+/** Uses this tab's token, or else no credentials, or else the browser's certificate. */
+export async function resume() {
+  const token = sessionStorage.getItem(TOKEN_KEY);
+  if (token) return signInWithToken(token);
+  return authenticate({}).catch((error) => authenticate({ "X-Pulsar-Auth-Method-Name": "tls" }).catch(() => Promise.reject(error)));
+}
+
+/** @param {string} token */
+export async function signInWithToken(token) {
+  sessionStorage.removeItem(TOKEN_KEY);
+  if (/[^!-~]/.test(token)) throw new Error("A token has only printable ASCII characters and no spaces.");
+  const identity = await authenticate(headersOf("token", `Bearer ${token}`));
+  sessionStorage.setItem(TOKEN_KEY, token);
+  return identity;
+}
+
+/**
+ * The password is kept only in memory.
+ * @param {string} user
+ * @param {string} password
+ */
+export function signInWithPassword(user, password) {
+  sessionStorage.removeItem(TOKEN_KEY);
+  return authenticate(headersOf("basic", `Basic ${toBase64(utf8(`${user}:${password}`))}`));
+}
+
+export function signOut() {
+  sessionStorage.removeItem(TOKEN_KEY);
+  credentials = {};
+}
+
+export function isSignedIn() {
+  return "Authorization" in credentials;
+}
+
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {Record<string, string>} headers
+ * @param {RequestInit} options
+ * @returns {Promise<any>}
+ */
+async function send(method, path, headers, options = {}) {
+  const all = { ...headers, "X-Hulse-Forward": "true", "Content-Type": "application/json" };
+  let response, text;
+  try {
+    response = await fetch(new URL(path, ROOT), { method, headers: all, redirect: "manual", cache: "no-store", ...options });
+    text = await response.text();
+  } catch (error) {
+    options.signal?.throwIfAborted();
+    const doubt = method === "GET" ? "" : " It may have made the change.";
+    throw new Error(`The broker did not respond.${doubt}`, { cause: error });
+  }
+  if (response.type === "opaqueredirect") throw new Error("Another cluster serves this; open the console there.");
+  if (response.ok) return text ? JSON.parse(text) : null;
+  const reason = response.headers.get("content-type") === "application/json" && text && JSON.parse(text).reason;
+  throw new ApiError(response.status, reason || `The request failed with status ${response.status}.`);
+}
+
+/** @param {unknown} error */
+function report(error) {
+  if (error instanceof ApiError && error.isUnauthenticated) {
+    session.dispatchEvent(new CustomEvent("unauthenticated", { detail: error }));
+  }
+  return Promise.reject(error);
+}
+
+/**
+ * @param {string} path
+ * @param {AbortSignal} signal
+ * @param {Record<string, string>} query
+ * @returns {Promise<any>}
+ */
+export function get(path, signal, query = {}) {
+  return send("GET", `${path}?${new URLSearchParams(query)}`, credentials, { signal }).catch(report);
+}
+
+/**
+ * @param {string} path
+ * @param {unknown} [body]
+ * @returns {Promise<any>}
+ */
+export function post(path, body) {
+  return send("POST", path, credentials, { body: JSON.stringify(body) }).catch(report);
+}
+
+/**
+ * Turns a 404 into `null`.
+ * @param {unknown} error
+ */
+export function orNull(error) {
+  if (error instanceof ApiError && error.status === 404) return null;
+  throw error;
+}
+
+/**
+ * 0 if the topic is not partitioned.
+ * @param {Topic} topic
+ * @param {AbortSignal} signal
+ * @returns {Promise<number>}
+ */
+export async function partitionCount(topic, signal) {
+  return (await get(`admin/v2/${topic.fullPath}/partitions`, signal, { checkAllowAutoCreation: "false" })).partitions;
+}
+
+/**
+ * @param {Topic} topic
+ * @param {boolean} isPartitioned
+ * @param {AbortSignal} signal
+ * @param {boolean} perPartition
+ * @returns {Promise<TopicStats>}
+ */
+export function stats(topic, isPartitioned, signal, perPartition = true) {
+  const path = `admin/v2/${topic.fullPath}/${isPartitioned ? "partitioned-stats" : "stats"}`;
+  return get(path, signal, { perPartition: String(perPartition) });
+}
+
+/**
+ * Looks up a user's name in a JSON object, where `constructor` must not find the prototype's.
+ * @template T
+ * @param {Record<string, T>} object
+ * @param {string} name
+ */
+export function own(object, name) {
+  return Object.hasOwn(object, name) ? object[name] : undefined;
+}

@@ -1,0 +1,101 @@
+// Resets a subscription, or skips its messages.
+
+import { post } from "./api.js";
+import { openChange } from "./dialog.js";
+import { definitions, field, h, reasonOf, select } from "./dom.js";
+import { counted, time } from "./format.js";
+import { parseTopic, partitionNames, subscriptionPath } from "./names.js";
+
+/** @typedef {{topic: import("./names.js").Topic, partitions: number, subscription: string}} Cursor */
+
+const LOST = "This subscription will not receive the skipped messages, and the broker may delete them.";
+const REPEATED = "Later messages are delivered again, also those that were acknowledged.";
+
+/**
+ * @param {Cursor} cursor
+ * @param {string} change
+ * @param {string} warning
+ */
+function summary({ topic, partitions, subscription }, change, warning) {
+  return [
+    definitions("facts", [
+      ["Topic", partitions > 0 ? `${topic.name} (${counted(partitions, "partition")})` : topic.name],
+      ["Subscription", subscription],
+      ["Change", change],
+    ]),
+    h("p", { class: "warning" }, warning,
+      subscription === "__compaction" && " Compaction uses this subscription: the compacted view can become wrong."),
+  ];
+}
+
+/**
+ * A choice, and the inputs that belong to some of its values.
+ * @param {string} label
+ * @param {[string, string, HTMLInputElement?, string?][]} choices Value, label, input and its label.
+ */
+function choice(label, choices) {
+  const chosen = select(choices.map(([value, text]) => [value, text]), { change: () => update() });
+  const inputs = choices.flatMap(([value, , input, name]) => (input && name ? [{ value, input, row: field(name, input) }] : []));
+  const update = () => inputs.forEach(({ value, input, row }) => (row.hidden = input.disabled = value !== chosen.value));
+  update();
+  return { chosen, fields: [field(label, chosen), ...inputs.map(({ row }) => row)] };
+}
+
+/**
+ * The broker resets to a position only one partition at a time.
+ * @param {Cursor} cursor
+ * @param {unknown} position
+ */
+async function resetPartitions({ topic, partitions, subscription }, position) {
+  for (const [index, name] of partitionNames(topic, partitions).entries()) {
+    await post(`admin/v2/${subscriptionPath(parseTopic(name), subscription)}/resetcursor`, position).catch((error) => {
+      throw index === 0 ? error : new Error(`Only the partitions before ${index} were reset: ${reasonOf(error)}`);
+    });
+  }
+}
+
+/** @param {Cursor} cursor */
+export function openReset(cursor) {
+  const when = h("input", { type: "datetime-local", step: 1, required: true });
+  const id = h("input", { required: true, pattern: "\\d+:\\d+", placeholder: "LEDGER:ENTRY" });
+  /** @type {Parameters<typeof choice>[1]} */
+  const choices = [["earliest", "The earliest message"], ["latest", "After the latest message"], ["time", "A publish time", when, "Time (UTC)"]];
+  if (cursor.partitions === 0) choices.push(["id", "A message id", id, "Message id"]);
+  const { chosen, fields } = choice("Reset to", choices);
+  openChange("Reset subscription", "Reset", fields, () => {
+    const [ledgerId, entryId] = id.value.split(":");
+    const millis = Date.parse(`${when.value}Z`);
+    const path = `admin/v2/${subscriptionPath(cursor.topic, cursor.subscription)}/resetcursor/${millis}`;
+    /** @type {Record<string, [string, string, () => Promise<void>]>} */
+    const resets = {
+      earliest: ["the earliest message", "All stored messages are delivered again.", () => resetPartitions(cursor, "earliest")],
+      latest: ["the end of the topic", LOST, () => resetPartitions(cursor, "latest")],
+      time: [time(millis), `${REPEATED} Earlier ones are skipped.`, () => post(path)],
+      id: [`message ${id.value}`, `${REPEATED} Earlier ones are skipped.`, () => resetPartitions(cursor, { ledgerId, entryId })],
+    };
+    const [target, warning, reset] = resets[chosen.value];
+    return {
+      summary: summary(cursor, `Reset to ${target}`, `${warning} Its consumers are disconnected and reconnect.`),
+      run: () => reset().then(() => `Reset ${cursor.subscription} to ${target}.`),
+    };
+  });
+}
+
+/** @param {Cursor} cursor */
+export function openSkip(cursor) {
+  const count = h("input", { type: "number", min: 1, max: 1e9, value: 1, required: true });
+  /** @type {Parameters<typeof choice>[1]} */
+  const choices = [["all", "The whole backlog"]];
+  if (cursor.partitions === 0) choices.unshift(["some", "The next entries", count, "Entries (a batch is one entry)"]);
+  const { chosen, fields } = choice("What to skip", choices);
+  openChange("Skip messages", "Skip", fields, () => {
+    const [what, action] = chosen.value === "all"
+      ? ["the whole backlog", "skip_all"]
+      : [counted(count.valueAsNumber, "entry", "entries"), `skip/${count.valueAsNumber}`];
+    const path = `admin/v2/${subscriptionPath(cursor.topic, cursor.subscription)}/${action}`;
+    return {
+      summary: summary(cursor, `Skip ${what}`, LOST),
+      run: () => post(path).then(() => `Skipped ${what} of ${cursor.subscription}.`),
+    };
+  });
+}

@@ -1,0 +1,60 @@
+// The dialog of every change: a form, then a summary to confirm.
+
+import { button, failure, fill, h, submitting } from "./dom.js";
+import { refresh } from "./poll.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+/** @typedef {{summary: Child[], run: () => Promise<string>}} Change `run` returns what it has done. */
+
+/** The style sheet fades it out. */
+const notice = /** @type {HTMLElement} */ (document.getElementById("notice"));
+
+/**
+ * @param {string} title
+ * @param {string} verb The label of the button that confirms.
+ * @param {Child[]} fields
+ * @param {() => Change} prepare Reads the fields, and throws if they are invalid.
+ */
+export function openChange(title, verb, fields, prepare) {
+  const [body, errors] = [h("div"), h("div")];
+  /** @type {HTMLDialogElement} */
+  const dialog = h("dialog", { "aria-label": title, close: () => dialog.remove() }, h("h2", {}, title), errors, body);
+  const review = () => {
+    try {
+      confirm(prepare());
+    } catch (error) {
+      fill(errors, failure(error));
+    }
+  };
+  const form = h("form", { submit: submitting(review) }, ...fields,
+    h("div", { class: "controls end" }, button("Cancel", () => dialog.close()), h("button", { class: "primary" }, "Review")));
+  const edit = () => {
+    fill(body, form);
+    form.querySelector("select")?.focus();
+  };
+  const confirm = (/** @type {Change} */ change) => {
+    const back = button("Back", edit);
+    const run = button(verb, async () => {
+      run.disabled = back.disabled = true;
+      try {
+        fill(notice, await change.run());
+        dialog.close();
+      } catch (error) {
+        // Repeating a change that may have been made takes another review.
+        back.disabled = false;
+        fill(errors, failure(error));
+        back.focus();
+        if (!dialog.open) fill(notice, `${title}: ${errors.textContent}`);
+      }
+      refresh();
+    }, "danger");
+    fill(errors);
+    // The buttons trade places, so that a double click on Review does not confirm.
+    fill(body, ...change.summary, h("div", { class: "controls" }, run, back));
+    back.focus();
+  };
+  document.querySelector("main")?.append(dialog);
+  fill(notice);
+  edit();
+  dialog.showModal();
+}

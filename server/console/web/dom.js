@@ -1,0 +1,193 @@
+// Builds elements. Strings only ever become text nodes and attribute values.
+
+/** @typedef {Node | string | number | null | undefined | false} Item */
+/** @typedef {Item | Item[]} Child */
+/** @typedef {Record<string, string | number | boolean | undefined | ((event: any) => unknown)>} Attributes */
+
+/** Control characters except tab and line feed, and those that reorder the text around them. */
+const INVISIBLE = /[^\P{Cc}\t\n]|\p{Bidi_Control}/gu;
+
+/** @param {Child[]} children */
+function nodes(children) {
+  const escape = (/** @type {string} */ found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return children.flat().flatMap((child) => {
+    if (child === null || child === undefined || child === false) return [];
+    return child instanceof Node ? child : document.createTextNode(String(child).replace(INVISIBLE, escape));
+  });
+}
+
+/**
+ * @template {Element} E
+ * @param {E} element
+ * @param {Attributes} attributes A function is a listener for the event of that name.
+ * @param {Child[]} children
+ */
+function build(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) {
+    if (typeof value === "function") element.addEventListener(name, value);
+    else if (value !== undefined && value !== false) element.setAttribute(name, value === true ? "" : String(value));
+  }
+  for (const node of nodes(children)) element.append(node);
+  return element;
+}
+
+/**
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
+export function h(tag, attributes = {}, ...children) {
+  return build(document.createElement(tag), attributes, children);
+}
+
+/**
+ * @param {keyof SVGElementTagNameMap} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
+export function svg(tag, attributes = {}, ...children) {
+  return build(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+}
+
+/**
+ * Replaces an element's children.
+ * @param {Element} parent
+ * @param {Child[]} children
+ */
+export function fill(parent, ...children) {
+  parent.replaceChildren();
+  build(parent, {}, children);
+}
+
+/**
+ * Like `fill`, but changes the existing nodes, which keeps focus, selection and scrolling. The
+ * children must have no listeners.
+ * @param {Node} parent
+ * @param {Child[]} children
+ */
+export function patch(parent, ...children) {
+  const [wanted, present] = [nodes(children), [...parent.childNodes]];
+  wanted.forEach((node, index) => {
+    const old = present[index];
+    if (!old) parent.appendChild(node);
+    else if (old.nodeName !== node.nodeName) old.replaceWith(node);
+    else if (old instanceof Element && node instanceof Element) {
+      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+      for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+      patch(old, [...node.childNodes]);
+    } else if (old.nodeValue !== node.nodeValue) old.nodeValue = node.nodeValue;
+  });
+  for (const extra of present.slice(wanted.length)) extra.remove();
+}
+
+/** The most rows that a table shows. */
+const ROWS_MAX = 500;
+
+/**
+ * A table of the first `ROWS_MAX` items.
+ * @template T
+ * @param {string[]} headings A leading `#` marks a column of numbers.
+ * @param {T[]} items
+ * @param {(item: T) => Child[]} cellsOf
+ * @param {string} whenEmpty
+ */
+export function table(headings, items, cellsOf, whenEmpty) {
+  if (items.length === 0) return note(whenEmpty);
+  const classes = headings.map((heading) => (heading.startsWith("#") ? "number" : undefined));
+  const head = headings.map((heading, index) => h("th", { scope: "col", class: classes[index] }, heading.replace("#", "")));
+  const row = (/** @type {T} */ item) => h("tr", {}, cellsOf(item).map((cell, index) => h("td", { class: classes[index] }, cell)));
+  return h("div", { class: "scroll" },
+    h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, items.slice(0, ROWS_MAX).map(row))),
+    items.length > ROWS_MAX && note(`The first ${ROWS_MAX} of ${items.length} rows.`));
+}
+
+/**
+ * @param {string} title
+ * @param {Child[]} children
+ */
+export function section(title, ...children) {
+  return h("section", { class: "card", "aria-label": title }, h("h2", {}, title), ...children);
+}
+
+/**
+ * @param {Item[]} trail What leads to this page.
+ * @param {string} title
+ * @param {Child[]} actions
+ */
+export function heading(trail, title, ...actions) {
+  document.title = `${title} · Hulse`;
+  return h("div", { class: "heading" },
+    h("div", {}, h("nav", { class: "trail", "aria-label": "Breadcrumb" }, trail.map((item) => h("span", {}, item))), h("h1", {}, title)),
+    h("div", { class: "controls" }, ...actions));
+}
+
+/**
+ * @param {string} kind `tiles` or `facts`.
+ * @param {[string, Child][]} pairs Those without a value are left out.
+ */
+export function definitions(kind, pairs) {
+  const present = pairs.filter(([, value]) => value !== undefined && value !== null && value !== false);
+  return h("dl", { class: kind }, present.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
+}
+
+/**
+ * @param {string} label
+ * @param {HTMLElement} control
+ */
+export function field(label, control) {
+  control.setAttribute("aria-label", label);
+  return h("label", {}, h("span", {}, label), control);
+}
+
+/**
+ * @param {(string | [string, string])[]} choices Values, or values with their labels.
+ * @param {Attributes} attributes
+ */
+export function select(choices, attributes = {}) {
+  const pairs = choices.map((choice) => (typeof choice === "string" ? [choice, choice] : choice));
+  return h("select", attributes, pairs.map(([value, label]) => h("option", { value }, label)));
+}
+
+/**
+ * @param {string} label
+ * @param {() => unknown} click
+ * @param {"primary" | "danger"} [kind]
+ */
+export function button(label, click, kind) {
+  return h("button", { type: "button", class: kind, click }, label);
+}
+
+/**
+ * @param {string} text
+ * @param {"good" | "warn" | "bad" | "plain"} kind
+ */
+export function badge(text, kind = "plain") {
+  return h("span", { class: `badge ${kind}` }, text);
+}
+
+/** @param {Child[]} children */
+export function note(...children) {
+  return h("p", { class: "note" }, ...children);
+}
+
+/** @param {unknown} error */
+export function reasonOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** @param {unknown} error */
+export function failure(error) {
+  return h("p", { class: "failure", role: "alert" }, reasonOf(error));
+}
+
+/**
+ * A listener that replaces a form's submission.
+ * @param {() => unknown} work
+ */
+export function submitting(work) {
+  return (/** @type {Event} */ event) => {
+    event.preventDefault();
+    work();
+  };
+}

@@ -1,0 +1,101 @@
+// The header, and the choice of page by the URL's fragment: `#/PAGE?PARAMETERS`.
+
+import { ApiError, isSignedIn, resume, session, signOut } from "./api.js";
+import { clusterPage } from "./cluster.js";
+import { button, failure, fill, h, heading, note } from "./dom.js";
+import { address } from "./names.js";
+import { togglePause } from "./poll.js";
+import { recordingPage } from "./recording.js";
+import { signInPage } from "./sign-in.js";
+import { subscriptionPage } from "./subscription.js";
+import { topicPage } from "./topic.js";
+import { topicsPage } from "./topics.js";
+
+/** @typedef {import("./dom.js").Item} Item */
+
+/** @type {Map<string, (visit: import("./api.js").Visit) => Promise<Item[]>>} */
+const PAGES = new Map([["topics", topicsPage], ["topic", topicPage], ["subscription", subscriptionPage], ["cluster", clusterPage]]);
+
+const THEME_KEY = "hulse.theme";
+
+const header = /** @type {HTMLElement} */ (document.querySelector("header"));
+const main = /** @type {HTMLElement} */ (document.querySelector("main"));
+
+/** @type {import("./api.js").Identity | undefined} */
+let identity;
+/** @type {unknown} Why there is no identity. */
+let refusal;
+let visit = new AbortController();
+
+const pause = button("Pause", () => fill(pause, togglePause() ? "Resume" : "Pause"));
+
+function toggleTheme() {
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const theme = (document.documentElement.dataset.theme || system) === "dark" ? "light" : "dark";
+  localStorage.setItem(THEME_KEY, (document.documentElement.dataset.theme = theme === system ? "" : theme));
+}
+
+/** @param {unknown} [reason] */
+function forget(reason) {
+  signOut();
+  [identity, refusal] = [undefined, reason];
+  show();
+}
+
+/** @param {string} page */
+function showHeader(page) {
+  const current = page === "topic" || page === "subscription" ? "topics" : page;
+  const link = (/** @type {string} */ name, /** @type {string} */ label) =>
+    h("a", { href: address(name), "aria-current": name === current && "page" }, label);
+  fill(header,
+    h("span", { class: "brand" }, h("img", { src: new URL("icon.svg", import.meta.url).href, alt: "" }), "Hulse"),
+    h("nav", { "aria-label": "Pages" }, link("topics", "Topics"), identity?.superuser && link("cluster", "Cluster"), link("recording", "Recording")),
+    identity && h("span", { class: "who" }, [identity.cluster, identity.version, identity.role].filter(Boolean).join(" · ")),
+    identity && pause,
+    button("Theme", toggleTheme),
+    identity?.role ? button(isSignedIn() ? "Sign out" : "Sign in", () => forget()) : null);
+}
+
+/**
+ * @param {string} page
+ * @param {URLSearchParams} query
+ * @param {AbortSignal} signal
+ * @returns {Promise<Item[]>}
+ */
+async function render(page, query, signal) {
+  // A recording never leaves the browser, so it needs no credentials.
+  if (page === "recording") return recordingPage(signal);
+  if (!identity) {
+    return [signInPage(refusal, (found) => {
+      [identity, refusal] = [found, undefined];
+      show();
+    })];
+  }
+  const open = PAGES.get(page);
+  if (!open) throw new Error(`The console has no page '${page}'.`);
+  return open({ query, signal, identity });
+}
+
+async function show() {
+  visit.abort();
+  const { signal } = (visit = new AbortController());
+  const [, name, query] = /^#?\/?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
+  const page = name || "topics";
+  showHeader(page);
+  fill(main, note("Loading…"));
+  document.getElementById("notice")?.replaceChildren();
+  const content = await render(page, new URLSearchParams(query), signal)
+    .catch((error) => (signal.aborted ? [] : [heading([], "Cannot show this page"), failure(error)]));
+  if (signal.aborted) return;
+  fill(main, content);
+  main.focus({ preventScroll: true });
+}
+
+document.documentElement.dataset.theme = localStorage.getItem(THEME_KEY) ?? "";
+session.addEventListener("unauthenticated", (event) => identity && forget(/** @type {CustomEvent} */ (event).detail));
+identity = await resume().catch((error) => {
+  refusal = error instanceof ApiError && error.isUnauthenticated ? undefined : error;
+  return undefined;
+});
+addEventListener("hashchange", show);
+show();

@@ -1,0 +1,118 @@
+// One topic: its rates, subscriptions, producers, partitions, messages and schema.
+
+import { get, orNull, partitionCount, stats } from "./api.js";
+import { Chart, SERIES_MAX } from "./chart.js";
+import { badge, button, definitions, failure, fill, h, heading, patch, section, table } from "./dom.js";
+import { duration, number, size, sum } from "./format.js";
+import { prettyOrPlain } from "./json.js";
+import { lagOf } from "./lag.js";
+import { messagesSection } from "./messages.js";
+import { parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
+import { Rates, poll } from "./poll.js";
+import { openPublish } from "./publish.js";
+
+/** @typedef {import("./api.js").TopicStats} TopicStats */
+/** @typedef {import("./lag.js").Lag} Lag */
+
+/**
+ * @param {string} topic
+ * @param {TopicStats} found
+ * @param {Map<string, Lag>} lags
+ */
+function subscriptionsTable(topic, found, lags) {
+  const headings = ["Subscription", "Type", "#Consumers", "#Lag (messages)", "#In flight", "#Oldest", "#Acks/s", "#Ack holes"];
+  return table(headings, Object.entries(found.subscriptions), ([name, one]) => [
+    [subscriptionLink(topic, name), !one.isDurable && badge("non-durable"), one.consumers.length === 0 && badge("no consumer", "warn")],
+    one.type === "None" ? "–" : one.type,
+    number(one.consumers.length),
+    number(lags.get(name)?.messages),
+    number(lags.get(name)?.inFlight),
+    duration(lags.get(name)?.oldestAgeMillis),
+    number(lags.get(name)?.drainRate),
+    number(one.nonContiguousDeletedMessagesRanges),
+  ], "This topic has no subscriptions.");
+}
+
+/** @param {TopicStats} found */
+function producersTable(found) {
+  return table(["Producer", "Access mode", "Address", "Client", "Connected since"], found.publishers,
+    (one) => [one.producerName, one.accessMode, one.address, one.clientVersion, one.connectedSince], "No producer is connected.");
+}
+
+/** @param {TopicStats} found */
+function partitionsTable(found) {
+  const all = Object.entries(found.partitions ?? {}).sort(([a], [b]) => a.length - b.length || (a < b ? -1 : 1));
+  return table(["Partition", "Broker", "#Published", "#Backlog (entries)", "#Storage"], all, ([name, one]) => [
+    topicLink(name),
+    one.ownerBroker,
+    number(one.msgInCounter),
+    number(sum(Object.values(one.subscriptions), (subscription) => subscription.msgBacklog)),
+    size(one.storageSize),
+  ], "All partitions have been deleted.");
+}
+
+/**
+ * The subscriptions with the largest lag, by name so that they keep their colors.
+ * @param {Map<string, Lag>} lags
+ * @returns {[string, number][]}
+ */
+function largest(lags) {
+  const top = [...lags.values()].sort((a, b) => b.messages - a.messages).slice(0, SERIES_MAX);
+  return top.sort((a, b) => (a.subscription < b.subscription ? -1 : 1)).map((lag) => [lag.subscription, lag.messages]);
+}
+
+/** @param {import("./api.js").Visit} visit */
+export async function topicPage({ query, signal }) {
+  const topic = parseTopic(query.get("topic") ?? "");
+  const partitions = await partitionCount(topic, signal);
+  const [errors, lagErrors, schemaErrors, tiles, subscriptions, producers, partitionRows, schemaBox] = Array.from({ length: 8 }, () => h("div"));
+  const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
+  /** @type {Map<string, Lag>} */
+  let lags = new Map();
+  /** @type {TopicStats | undefined} */
+  let found;
+
+  poll(signal, errors, async () => {
+    found = await stats(topic, partitions > 0, signal);
+    const [rateIn, rateOut] = [rates.of("in", found.msgInCounter), rates.of("out", found.msgOutCounter)];
+    rateChart.add([["Published", rateIn], ["Delivered", rateOut]]);
+    patch(tiles, definitions("tiles", [
+      ["Published/s", number(rateIn)],
+      ["Delivered/s", number(rateOut)],
+      ["Backlog", size(found.backlogSize)],
+      ["Storage", size(found.storageSize)],
+      partitions > 0 ? ["Partitions", number(partitions)] : ["Broker", found.ownerBroker],
+    ]));
+    patch(subscriptions, subscriptionsTable(topic.name, found, lags));
+    patch(producers, producersTable(found));
+    patch(partitionRows, partitionsTable(found));
+  });
+  if (topic.isPersistent) {
+    poll(signal, lagErrors, async () => {
+      lags = await lagOf(topic, signal);
+      lagChart.add(largest(lags));
+      if (found) patch(subscriptions, subscriptionsTable(topic.name, found, lags));
+    });
+  }
+  lagChart.element.append(lagErrors);
+
+  /** @type {(work: (schema: import("./schema.js").Schema | null) => void) => Promise<void>} */
+  const withSchema = (work) => get(`admin/v2/schemas/${topic.path}/schema`, signal).catch(orNull).then(work)
+    .then(() => fill(schemaErrors), (error) => fill(schemaErrors, failure(error)));
+  withSchema((schema) => schema && fill(schemaBox, section("Schema",
+    h("details", {}, h("summary", {}, `${schema.type}, version ${schema.version}`), h("pre", {}, prettyOrPlain(schema.data) || "This type has no definition.")))));
+
+  return [
+    heading([...trailOf(topic), ...(topic.isPersistent ? [] : ["non-persistent"])], topic.local,
+      button("Publish…", () => withSchema((schema) => openPublish(topic, schema)), "primary")),
+    errors,
+    schemaErrors,
+    tiles,
+    h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
+    section("Subscriptions", subscriptions),
+    partitions > 0 && section("Partitions", partitionRows),
+    section("Producers", producers),
+    topic.isPersistent && messagesSection(topic, partitions, undefined, signal),
+    schemaBox,
+  ];
+}

@@ -1,0 +1,169 @@
+// The topics of a namespace. Their names are fetched once and filtered here; statistics are fetched
+// only for the rows that are shown.
+
+import { get, stats } from "./api.js";
+import { badge, button, failure, field, fill, h, heading, note, patch, reasonOf, select, submitting, table } from "./dom.js";
+import { counted, number, size, sum } from "./format.js";
+import { address, localName, parentName, parseTopic, pathOf, topicLink } from "./names.js";
+import { Rates, poll } from "./poll.js";
+
+/** @typedef {import("./api.js").Visit} Visit */
+/** @typedef {import("./dom.js").Child} Child */
+/** @typedef {{name: string, search: string, isPartitioned: boolean}} Row */
+
+const PAGE_ROWS = 25;
+/** A browser opens six connections to a server. The others stay free for the user's next step. */
+const CONCURRENT_REQUESTS = 4;
+/** Statistics load a topic, so rows that pass by while the user types or pages get none. */
+const SETTLE_MILLIS = 250;
+const HEADINGS = ["Topic", "#In/s", "#Out/s", "#Producers", "#Subscriptions", "#Backlog (entries)", "#Storage"];
+
+/**
+ * The tenants and namespaces to choose from, and the chosen namespace.
+ * @param {Visit} visit
+ */
+async function scopeOf({ query, signal, identity }) {
+  const tenantOf = (/** @type {string} */ namespace) => namespace.split("/")[0];
+  /** @type {string[]} */
+  const administered = identity.superuser ? await get("admin/v2/tenants", signal) : identity.tenants;
+  const wanted = query.get("namespace");
+  const named = wanted ? tenantOf(wanted) : query.get("tenant");
+  const tenants = [...new Set([...administered, ...identity.namespaces.map(tenantOf), ...(named ? [named] : [])])].sort();
+  const tenant = named ?? (tenants.includes("public") ? "public" : tenants.at(0));
+  /** @type {string[]} */
+  const listed = tenant && administered.includes(tenant)
+    ? await get(`admin/v2/namespaces/${pathOf(tenant)}`, signal)
+    : identity.namespaces.filter((namespace) => tenantOf(namespace) === tenant);
+  const namespaces = [...new Set([...listed, ...(wanted ? [wanted] : [])])].sort();
+  const namespace = wanted ?? (namespaces.includes("public/default") ? "public/default" : namespaces.at(0));
+  return { tenants, tenant, namespaces, namespace };
+}
+
+/**
+ * A namespace's topics in one domain. A partitioned topic stands for its partitions.
+ * @param {string} domain
+ * @param {string} namespace
+ * @param {AbortSignal} signal
+ * @returns {Promise<Row[]>}
+ */
+async function rowsOf(domain, namespace, signal) {
+  const path = `admin/v2/${domain}/${pathOf(...namespace.split("/"))}`;
+  /** @type {string[][]} */
+  const [names, parents] = await Promise.all([get(path, signal), get(`${path}/partitioned`, signal)]);
+  const partitioned = new Set(parents);
+  const start = `${domain}://${namespace}/`.length;
+  return [...names.filter((name) => !partitioned.has(parentName(name) ?? name)), ...parents]
+    .sort()
+    .map((name) => ({ name, search: name.slice(start).toLowerCase(), isPartitioned: partitioned.has(name) }));
+}
+
+/**
+ * @param {Row} row
+ * @param {Rates} rates
+ * @param {AbortSignal} signal
+ * @returns {Promise<Child[]>}
+ */
+async function cellsOf({ name, isPartitioned }, rates, signal) {
+  const found = await stats(parseTopic(name), isPartitioned, signal, false);
+  const subscriptions = Object.values(found.subscriptions);
+  return [
+    number(rates.of(`in ${name}`, found.msgInCounter)),
+    number(rates.of(`out ${name}`, found.msgOutCounter)),
+    number(found.publishers.length),
+    number(subscriptions.length),
+    number(sum(subscriptions, (subscription) => subscription.msgBacklog)),
+    size(found.storageSize),
+  ];
+}
+
+/**
+ * Shows rows, and keeps their statistics current until the signal aborts.
+ * @param {Element} container
+ * @param {Row[]} rows
+ * @param {string} whenEmpty
+ * @param {AbortSignal} signal
+ */
+function showRows(container, rows, whenEmpty, signal) {
+  /** @type {Map<Row, Child[] | string>} The cells, or why there are none. */
+  const results = new Map();
+  const rates = new Rates();
+  const draw = () => patch(container, table(HEADINGS, rows, (row) => {
+    const result = results.get(row);
+    const name = [
+      topicLink(row.name, localName(row.name)),
+      row.isPartitioned && badge("partitioned"),
+      row.name.startsWith("non-") && badge("non-persistent"),
+      typeof result === "string" && h("div", { class: "problem" }, result),
+    ];
+    return [name, ...(Array.isArray(result) ? result : HEADINGS.slice(1).map(() => ""))];
+  }, whenEmpty));
+  const update = async () => {
+    const waiting = [...rows];
+    await Promise.all(Array.from({ length: CONCURRENT_REQUESTS }, async () => {
+      for (let row; !signal.aborted && (row = waiting.shift()); ) {
+        results.set(row, await cellsOf(row, rates, signal).catch(reasonOf));
+        if (!signal.aborted) draw();
+      }
+    }));
+  };
+  draw();
+  setTimeout(() => poll(signal, h("div"), update), SETTLE_MILLIS);
+}
+
+/**
+ * @param {string} namespace
+ * @param {Visit} visit
+ */
+async function list(namespace, { query, signal }) {
+  let all = await rowsOf("persistent", namespace, signal);
+  let page = Math.max(0, Math.trunc(Number(query.get("page"))) - 1) || 0;
+  let shown = new AbortController();
+  const [rows, errors, position] = [h("div"), h("div"), h("span", { class: "note", role: "status" })];
+  const turn = (/** @type {number} */ to) => {
+    const words = filter.value.toLowerCase().split(" ").filter(Boolean);
+    const matching = all.filter(({ search }) => words.every((word) => search.includes(word)));
+    const pages = Math.max(1, Math.ceil(matching.length / PAGE_ROWS));
+    page = Math.min(Math.max(0, to), pages - 1);
+    previous.setAttribute("aria-disabled", String(page === 0));
+    next.setAttribute("aria-disabled", String(page === pages - 1));
+    fill(position, `${counted(matching.length, "topic")}, page ${number(page + 1)} of ${number(pages)}`);
+    history.replaceState(null, "", address("topics", { namespace, filter: filter.value, page: page > 0 ? String(page + 1) : "" }));
+    shown.abort();
+    shown = new AbortController();
+    const whenEmpty = all.length > 0 ? "No topic matches the filter." : "This namespace has no topics.";
+    showRows(rows, matching.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS), whenEmpty, AbortSignal.any([signal, shown.signal]));
+  };
+  const filter = h("input", { type: "search", "aria-label": "Filter", placeholder: "Filter by name", value: query.get("filter") ?? "", input: () => turn(0) });
+  const [previous, next] = [button("Previous", () => turn(page - 1)), button("Next", () => turn(page + 1))];
+  turn(page);
+  // In a cluster this asks every broker, which must not hold up the other topics.
+  rowsOf("non-persistent", namespace, signal).then((more) => {
+    all = all.concat(more);
+    if (more.length > 0 && !signal.aborted) turn(page);
+  }, (error) => fill(errors, failure(`Non-persistent topics are missing: ${reasonOf(error)}`)));
+  return h("section", { class: "card", "aria-label": "Topics" },
+    h("div", { class: "controls" }, filter, h("span", { class: "spacer" }), position, previous, next), errors, rows);
+}
+
+/** @param {Visit} visit */
+export async function topicsPage(visit) {
+  const { tenants, tenant, namespaces, namespace } = await scopeOf(visit);
+  const picker = (/** @type {string} */ parameter, /** @type {string[]} */ choices, /** @type {string} */ chosen) => {
+    const element = select(choices, { change: () => (location.hash = address("topics", { [parameter]: element.value })) });
+    element.value = chosen;
+    return element;
+  };
+  const name = h("input", { required: true, placeholder: "tenant/namespace/topic" });
+  const open = submitting(() => (location.hash = address("topic", { topic: name.value })));
+  const content = namespace
+    ? await list(namespace, visit).catch(failure)
+    : note(tenant ? "This tenant has no namespaces." : "Your role may not list any namespace. Open a topic by its name.");
+  visit.signal.throwIfAborted();
+  return [
+    heading([], "Topics",
+      tenant ? field("Tenant", picker("tenant", tenants, tenant)) : null,
+      namespace ? field("Namespace", picker("namespace", namespaces, namespace)) : null,
+      h("form", { class: "controls", submit: open }, field("Open a topic", name), h("button", {}, "Open"))),
+    content,
+  ];
+}
