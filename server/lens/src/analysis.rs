@@ -22,9 +22,10 @@ use finding::Findings;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::BaseCommand;
+use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_transcript::{Endpoint, Line, LineEvent};
 use requests::Requests;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Maximum number of open connections.
 const CONNECTIONS_MAX: usize = 100_000;
@@ -50,12 +51,15 @@ struct Seen<'a> {
     command: &'a BaseCommand,
     /// Whether the recording has the connection from its start.
     is_from_start: bool,
+    /// Whether the client is known to resize its windows.
+    resizes_window: bool,
 }
 
 /// The state of all connections of a recording.
 #[derive(Default)]
 pub struct Analyzer {
-    opened: BTreeSet<u32>,
+    /// Whether each connection's client resizes its windows.
+    opened: BTreeMap<u32, bool>,
     requests: Requests,
     consumers: Consumers,
     findings: Findings,
@@ -69,11 +73,11 @@ impl Analyzer {
         match &line.event {
             LineEvent::Opened => {
                 // In concatenated recordings, connection numbers repeat.
-                if self.opened.contains(&connection) {
+                if self.opened.contains_key(&connection) {
                     self.end(connection, "the connection ended");
                 }
                 if self.opened.len() < CONNECTIONS_MAX {
-                    self.opened.insert(connection);
+                    self.opened.insert(connection, false);
                 } else {
                     self.findings.limit(CONNECTIONS_MAX, "open connections");
                 }
@@ -94,13 +98,19 @@ impl Analyzer {
             }
             LineEvent::Frame(sender, frame) => {
                 self.now_millis = line.at_millis;
+                if let (Some(Cmd::Connect(connect)), Some(resizes)) =
+                    (&frame.command.cmd, self.opened.get_mut(&connection))
+                {
+                    *resizes = connect.client_version().starts_with("Hulse-client");
+                }
                 let seen = Seen {
                     line: number,
                     at_millis: line.at_millis,
                     connection,
                     sender: *sender,
                     command: &frame.command,
-                    is_from_start: self.opened.contains(&connection),
+                    is_from_start: self.opened.contains_key(&connection),
+                    resizes_window: self.opened.get(&connection) == Some(&true),
                 };
                 return self.frame(seen, frame);
             }

@@ -60,12 +60,7 @@ fn explain(arguments: &Arguments, report: &mut Report) -> Result<(), ReadError> 
     for line in recording {
         let line = match line {
             Err(error @ ReadError::Truncated(_)) => {
-                report.finding(&Finding {
-                    kind: FindingKind::Incomplete,
-                    connection: 0,
-                    text: error.to_string(),
-                    frames: Vec::new(),
-                });
+                report.incomplete(error.to_string());
                 break;
             }
             line => line?,
@@ -80,6 +75,9 @@ fn explain(arguments: &Arguments, report: &mut Report) -> Result<(), ReadError> 
         if report.output.is_closed() {
             return Ok(());
         }
+    }
+    if report.frames == 0 {
+        report.incomplete("the recording has no frames".to_owned());
     }
     analyzer.finish();
     report.results(&mut analyzer);
@@ -174,6 +172,15 @@ impl Report {
             "connection {connection}: consumer {consumer_id} of {subscription} on {topic}: \
              {granted} permits granted, {used} used, {acknowledged} acknowledged, balance {balance}"
         ));
+    }
+
+    fn incomplete(&mut self, text: String) {
+        self.finding(&Finding {
+            kind: FindingKind::Incomplete,
+            connection: 0,
+            text,
+            frames: Vec::new(),
+        });
     }
 
     fn finding(&mut self, finding: &Finding) {

@@ -8,6 +8,9 @@
 //! - more than half the window is acknowledged and not returned when the consumer ends, or
 //! - its last FLOW left acknowledged permits unreturned. An acknowledgement from another thread can
 //!   overtake a FLOW, so the FLOW before must have done the same, or follow a discarded entry.
+//!
+//! Expectation: `hulse-client` fits its window to a budget in bytes. The window grows by at most one
+//! permit per message received, and may shrink, so only a stall proves a leak.
 
 use super::Seen;
 use super::delivered::{Name, Position};
@@ -85,6 +88,7 @@ pub(super) struct Permits {
     /// acknowledge the entry while the second copy is still in its queue.
     unacknowledged: BTreeMap<Position, u32>,
     entries: u64,
+    resizes_window: bool,
     first_flow: Option<FrameRef>,
     last_flow: Option<FrameRef>,
     /// The permits unreturned after the last FLOW, and how many of them are certainly lost.
@@ -92,7 +96,7 @@ pub(super) struct Permits {
     last_message: Option<FrameRef>,
     /// The first acknowledgement that discarded a corrupt batch.
     discard: Option<FrameRef>,
-    /// The highest balance above the window, and the first FLOW that exceeded the window.
+    /// The largest excess, and the first FLOW with one.
     excess: Option<(u64, FrameRef)>,
     /// The first MESSAGE for which no permit was left.
     overrun: Option<FrameRef>,
@@ -129,9 +133,11 @@ impl Permits {
         }
         let frame = FrameRef::new(seen);
         let available = totals.granted.saturating_sub(totals.used);
-        if available > totals.window {
-            let (peak, _) = self.excess.get_or_insert_with(|| (0, frame.clone()));
-            *peak = available.max(*peak);
+        self.resizes_window = seen.resizes_window;
+        let allowed = totals.window + if self.resizes_window { totals.used } else { 0 };
+        if available > allowed {
+            let (most, _) = self.excess.get_or_insert_with(|| (0, frame.clone()));
+            *most = (available - allowed).max(*most);
         }
         let unreturned = totals.unreturned();
         let lost = match self.discard {
@@ -192,19 +198,18 @@ impl Permits {
             totals.consumer_id, totals.subscription, totals.topic
         );
         // Without a receiver queue, a client grants one permit when it wants the next message.
-        let lost = match self.after_flow.1 {
-            _ if window <= 1 => 0,
-            0 if totals.unreturned() > window.div_ceil(2) => totals.unreturned(),
-            lost => lost,
-        };
-        if lost > 0 {
+        let beyond_half = totals.unreturned().saturating_sub(window.div_ceil(2));
+        let lost = self.after_flow.1.max(beyond_half);
+        let has_stalled = totals.balance() <= 0 && totals.acknowledged == totals.used;
+        if window > 1 && lost > 0 && (has_stalled || !self.resizes_window) {
             let mut text = format!(
-                "{who} did not return {lost} of the {} permits of messages that it acknowledged or \
-                 discarded; its window is {window} and its balance {}",
+                "{who} did not return {} of the {} permits of messages that it acknowledged or \
+                 discarded, and has lost at least {lost}; its window is {window} and its balance {}",
+                totals.unreturned(),
                 totals.acknowledged,
                 totals.balance()
             );
-            if totals.balance() <= 0 && totals.acknowledged == totals.used {
+            if has_stalled {
                 text.push_str(", so delivery has stalled");
             }
             let frames = [
@@ -216,11 +221,9 @@ impl Permits {
             let frames = frames.into_iter().flatten().collect();
             findings.add(FindingKind::LeakedPermits, connection, text, frames);
         }
-        if let Some((peak, flow)) = self.excess {
+        if let Some((excess, flow)) = self.excess {
             let text = format!(
-                "{who} returned {} more permits than were used: its balance reached {peak} with a \
-                 window of {window}",
-                peak - window
+                "{who} returned {excess} more permits than were used; its window is {window}"
             );
             let frames = self.first_flow.into_iter().chain([flow]).collect();
             findings.add(FindingKind::ExcessPermits, connection, text, frames);

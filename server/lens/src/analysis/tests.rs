@@ -133,6 +133,22 @@ fn permits_beyond_the_window_are_excess() {
 }
 
 #[test]
+fn a_client_that_resizes_its_window_may_double_it() {
+    let kinds = |last: String| {
+        let connect = [
+            r#"C CONNECT client_version="Hulse-client-v1""#.to_owned(),
+            r#"B CONNECTED server_version="s""#.to_owned(),
+        ];
+        let events = [&connect[..], &[flow(10), message(0, 10), ack(0, ""), last]].concat();
+        Vec::from_iter(found(&events).into_iter().map(|(kind, _)| kind))
+    };
+    assert_eq!(kinds(flow(20)), []);
+    assert_eq!(kinds(flow(2)), []);
+    assert_eq!(kinds(flow(21)), [FindingKind::ExcessPermits]);
+    assert_eq!(kinds("B PONG".to_owned()), [FindingKind::LeakedPermits]);
+}
+
+#[test]
 fn subscribing_again_starts_a_new_balance_and_keeps_the_deliveries() {
     let close = "B CLOSE_CONSUMER consumer_id=1 request_id=-1".to_owned();
     let again = [SUBSCRIBE.to_owned(), "B SUCCESS request_id=1".to_owned()];
