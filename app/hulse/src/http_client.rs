@@ -1,11 +1,12 @@
-//! Requests to the broker's `/hulse/` topic endpoints.
+//! GET requests to a broker's HTTP API.
 
 use crate::connection_options::ConnectionOptions;
 use crate::exit;
-use hulse_connection::ConnectionSettings;
+use futures_util::future::try_join_all;
+use hulse_credentials::Credentials;
 use hulse_model::name::url_encode;
 use hulse_model::{NameError, TopicName};
-use reqwest::header::LOCATION;
+use reqwest::header::{HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
 use serde_json::Value;
 use std::error::Error;
@@ -13,6 +14,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
+use tokio::runtime::Runtime;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -70,12 +72,8 @@ pub fn query_topic(
             path += &format!("{name}={}&", url_encode(value));
         }
     }
-    let settings = options.settings(url).map_err(HttpError::Options)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| HttpError::Rejected(format!("cannot start: {error}")))?;
-    let (status, body) = runtime.block_on(get(url, &path, &settings))?;
+    let client = HttpClient::new(url, options)?;
+    let (status, _, body) = client.runtime.block_on(client.get_one(&path))?;
     match serde_json::from_slice(&body).unwrap_or_default() {
         Value::Array(all) => Ok(all),
         other => {
@@ -89,64 +87,96 @@ pub fn query_topic(
     }
 }
 
-/// Sends a GET request and returns the status and body.
-async fn get(
-    url: &str,
-    path: &str,
-    settings: &ConnectionSettings,
-) -> Result<(u16, Vec<u8>), HttpError> {
-    let base = url.trim_end_matches('/');
-    let address = base
-        .strip_prefix("http://")
-        .or(base.strip_prefix("https://"));
-    if address.is_none_or(|address| address.contains('/')) {
-        return Err(HttpError::Url(url.to_owned()));
+/// The status, headers and body of a response.
+pub type HttpResponse = (u16, HeaderMap, Vec<u8>);
+
+/// A blocking client of one broker.
+pub struct HttpClient {
+    url: String,
+    client: reqwest::Client,
+    credentials: Credentials,
+    runtime: Runtime,
+}
+
+impl HttpClient {
+    /// Checks the URL and the options, without connecting.
+    pub fn new(url: &str, options: &ConnectionOptions) -> Result<HttpClient, HttpError> {
+        let settings = options.settings(url).map_err(HttpError::Options)?;
+        let base = url.trim_end_matches('/');
+        let address = base
+            .strip_prefix("http://")
+            .or(base.strip_prefix("https://"));
+        if address.is_none_or(|address| address.contains('/')) {
+            return Err(HttpError::Url(url.to_owned()));
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let runtime =
+            runtime.map_err(|error| HttpError::Rejected(format!("cannot start: {error}")))?;
+        let client = reqwest::Client::builder()
+            .tls_backend_preconfigured(Arc::unwrap_or_clone(settings.tls.config()))
+            // The binary protocol ignores `http_proxy`, so requests to the same broker do too.
+            .no_proxy()
+            // The built-in policy drops the credentials when a broker redirects to another.
+            .redirect(Policy::none())
+            .timeout(REQUEST_TIMEOUT)
+            .build()
+            .map_err(|error| explain(url, &error))?;
+        Ok(HttpClient {
+            url: url.to_owned(),
+            client,
+            credentials: settings.credentials,
+            runtime,
+        })
     }
-    let failed = |error| explain(url, &error);
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(Arc::unwrap_or_clone(settings.tls.config()))
-        // The binary protocol ignores `http_proxy`, so requests to the same broker do too.
-        .no_proxy()
-        // The built-in policy drops the credentials when a broker redirects to another.
-        .redirect(Policy::none())
-        .timeout(REQUEST_TIMEOUT)
-        .build()
-        .map_err(failed)?;
-    let headers = settings.credentials.http_headers().await;
-    let headers = headers.map_err(|error| HttpError::Rejected(error.to_string()))?;
-    let mut target = format!("{base}{path}");
-    for _ in 0..REDIRECTS_MAX {
-        let mut request = client.get(&target);
-        for (name, value) in &headers {
-            request = request.header(*name, value);
-        }
-        let mut response = request.send().await.map_err(failed)?;
-        let location = response.headers().get(LOCATION);
-        let location =
-            location.and_then(|location| response.url().join(location.to_str().ok()?).ok());
-        if let Some(next) = location.filter(|_| response.status().is_redirection()) {
-            if response.url().scheme() == "https" && next.scheme() != "https" {
-                return Err(HttpError::Rejected(format!(
-                    "{url} redirects to {next}, without TLS"
-                )));
-            }
-            target = next.into();
-            continue;
-        }
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(failed)? {
-            body.extend_from_slice(&chunk);
-            if body.len() > RESPONSE_BYTES_MAX {
-                return Err(HttpError::Rejected(format!(
-                    "the response exceeds {RESPONSE_BYTES_MAX} bytes"
-                )));
-            }
-        }
-        return Ok((response.status().as_u16(), body));
+
+    /// Requests all paths concurrently.
+    pub fn get_all(&self, paths: &[String]) -> Result<Vec<HttpResponse>, HttpError> {
+        let requests = paths.iter().map(|path| self.get_one(path));
+        self.runtime.block_on(try_join_all(requests))
     }
-    Err(HttpError::Rejected(format!(
-        "{url} redirects more than {REDIRECTS_MAX} times"
-    )))
+
+    async fn get_one(&self, path: &str) -> Result<HttpResponse, HttpError> {
+        let url = self.url.as_str();
+        let failed = |error| explain(url, &error);
+        let headers = self.credentials.http_headers().await;
+        let headers = headers.map_err(|error| HttpError::Rejected(error.to_string()))?;
+        let mut target = format!("{}{path}", url.trim_end_matches('/'));
+        for _ in 0..REDIRECTS_MAX {
+            let mut request = self.client.get(&target);
+            for (name, value) in &headers {
+                request = request.header(*name, value);
+            }
+            let mut response = request.send().await.map_err(failed)?;
+            let location = response.headers().get(LOCATION);
+            let location =
+                location.and_then(|location| response.url().join(location.to_str().ok()?).ok());
+            if let Some(next) = location.filter(|_| response.status().is_redirection()) {
+                if response.url().scheme() == "https" && next.scheme() != "https" {
+                    return Err(HttpError::Rejected(format!(
+                        "{url} redirects to {next}, without TLS"
+                    )));
+                }
+                target = next.into();
+                continue;
+            }
+            let mut body = Vec::new();
+            while let Some(chunk) = response.chunk().await.map_err(failed)? {
+                body.extend_from_slice(&chunk);
+                if body.len() > RESPONSE_BYTES_MAX {
+                    return Err(HttpError::Rejected(format!(
+                        "the response exceeds {RESPONSE_BYTES_MAX} bytes"
+                    )));
+                }
+            }
+            let headers = std::mem::take(response.headers_mut());
+            return Ok((response.status().as_u16(), headers, body));
+        }
+        Err(HttpError::Rejected(format!(
+            "{url} redirects more than {REDIRECTS_MAX} times"
+        )))
+    }
 }
 
 fn explain(url: &str, error: &reqwest::Error) -> HttpError {

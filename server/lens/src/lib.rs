@@ -7,6 +7,7 @@
 //! rules of `hulse lens proxy`.
 //!
 //! [`recording`] reads a transcript back, and [`analysis`] checks it against the protocol's rules.
+//! [`replay`] plays it against a broker.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
@@ -18,6 +19,7 @@ pub mod faults;
 pub mod frames;
 pub mod record;
 pub mod recording;
+pub mod replay;
 pub mod secrets;
 
 mod address_rewrite;

@@ -169,7 +169,7 @@ impl Recorder {
     }
 }
 
-fn parse_target(url: &str) -> Result<String, RecordError> {
+pub(crate) fn parse_target(url: &str) -> Result<String, RecordError> {
     let target = url
         .strip_prefix("pulsar://")
         .or(url.strip_prefix("pulsar+ssl://"))

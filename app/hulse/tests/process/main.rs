@@ -17,6 +17,8 @@ mod formats;
 mod http_endpoints;
 mod interrupts;
 mod lag;
+mod lens_recordings;
+mod lens_sql;
 mod listeners;
 mod log;
 mod lookup_redirect;

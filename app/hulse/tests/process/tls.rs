@@ -73,6 +73,15 @@ fn messages_pass_through_a_broker_with_only_tls_ports() {
     assert!(received == lines.concat());
     let lag = text(run(&mut setup.client("lag t", web)));
     assert!(lag.contains("everything is acknowledged"), "{lag}");
+    let mut sql = setup.client("lens sql", web);
+    let names = text(run(sql.arg("SELECT name FROM subscription_cursor")));
+    assert_eq!(
+        names,
+        "name
+----
+s
+"
+    );
 }
 
 #[test]

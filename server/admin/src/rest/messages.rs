@@ -59,6 +59,12 @@ struct ExamineQuery {
     message_position: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct EntryQuery {
+    /// `true` asks for the stored bytes. This is a Hulse extension.
+    raw: Option<String>,
+}
+
 async fn peek(
     api: Api,
     PersistentTopic(topic): PersistentTopic,
@@ -100,12 +106,20 @@ async fn examine(
 async fn get_by_id(
     api: Api,
     PersistentTopic(topic): PersistentTopic,
+    Query(query): Query<EntryQuery>,
     target: Target,
 ) -> ApiResult<Response> {
     let position = Position::new(target.number("ledgerId")?, target.number("entryId")?);
     let reason = "GetMessageById is not allowed on partitioned-topic";
     api.broker.require_non_partitioned(&topic, reason).await?;
-    let message = read(&api, &topic, EntrySelector::At(position)).await?;
+    let at = EntrySelector::At(position);
+    let message = if query.raw.as_deref() == Some("true") {
+        let permit = api.message_limiter.acquire().await?;
+        let stored = api.broker.read(&topic, at).await?;
+        stored.map(|stored| entry::raw(stored, permit))
+    } else {
+        read(&api, &topic, at).await?
+    };
     message.ok_or_else(|| ApiError::new(404, "Message id not found"))
 }
 

@@ -32,6 +32,15 @@ impl AsRef<[u8]> for GuardedBytes {
     }
 }
 
+/// Returns the entry as it is stored. Headers cannot carry every key and name.
+pub(super) fn raw(entry: StoredEntry, permit: RequestPermit) -> Response {
+    let guarded = GuardedBytes {
+        bytes: entry.body,
+        _permit: permit,
+    };
+    ([("x-hulse-entry", "raw")], Bytes::from_owner(guarded)).into_response()
+}
+
 /// Returns the response and the exact spelling of its header names. Decompresses the payload unless
 /// it is encrypted.
 pub(super) fn render(
