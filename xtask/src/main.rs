@@ -15,6 +15,9 @@ mod cluster;
 mod compaction_bench;
 mod configuration;
 mod dist;
+mod lens_bench;
+mod lens_test;
+mod lessons;
 mod mutants;
 mod nats;
 mod offload;
@@ -167,6 +170,12 @@ enum Task {
         #[arg(long)]
         hulse: Option<std::path::PathBuf>,
     },
+    /// Runs every block of the pages in docs/lessons.
+    Lessons(lessons::Options),
+    /// Tests `hulse record` and `hulse lens` with Apache Pulsar.
+    LensTest(lens_test::Options),
+    /// Measures the proxy beside a direct connection, and `hulse lens explain` on a large recording.
+    LensBench(lens_bench::Options),
     /// Writes a tarball, a Debian package and a container image to `target/packages`.
     Dist {
         /// Package this binary instead of building one.
@@ -253,6 +262,9 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Readme { pages, hulse } => {
             readme::tour(&workspace, hulse.as_deref(), &pages, report)?
         }
+        Task::Lessons(options) => lessons::run(&workspace, &options, report)?,
+        Task::LensTest(options) => lens_test::run(&workspace, &options, report)?,
+        Task::LensBench(options) => lens_bench::measure(&workspace, &options)?,
         Task::Dist { hulse, test } => {
             let packages = dist::build(&workspace, hulse)?;
             if test {

@@ -117,6 +117,7 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
             pulsar_admin_clients::compare(workspace, &pulsar, &endpoints)
         });
         compare_schemas(&pulsar, SCHEMA_PAIRS, report);
+        crate::lens_test::against(workspace, &tool, &pulsar, report);
     }
     Ok(started)
 }

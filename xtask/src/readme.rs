@@ -15,9 +15,9 @@ use std::process::Command;
 use std::time::Duration;
 
 /// One fenced block.
-struct Block {
-    language: String,
-    text: String,
+pub struct Block {
+    pub language: String,
+    pub text: String,
 }
 
 /// The pages that have a tour.
@@ -140,7 +140,7 @@ fn run_block(folder: &Path, python: &str, block: &Block) -> Result<String> {
 }
 
 /// Checks that the expected lines appear in the output in order. `…` matches any text.
-fn compare(what: &str, output: &str, expected: &str) -> Result<()> {
+pub fn compare(what: &str, output: &str, expected: &str) -> Result<()> {
     let mut lines = output.lines();
     for expected_line in expected.lines().filter(|line| !line.trim().is_empty()) {
         let pieces: Vec<&str> = expected_line.trim().split('…').collect();
@@ -163,7 +163,8 @@ fn compare(what: &str, output: &str, expected: &str) -> Result<()> {
     Ok(())
 }
 
-fn blocks(section: &str) -> Vec<Block> {
+/// The fenced blocks of a text.
+pub fn blocks(section: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
     let mut open: Option<Block> = None;
     for line in section.lines() {
