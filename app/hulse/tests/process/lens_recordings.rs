@@ -128,6 +128,9 @@ fn a_replay_translates_ids_and_shows_what_differs() {
 
     let third = Broker::start(&folder.path().join("third"), &["maxMessageSize=2000"]);
     third.produce("t", &["earlier"]);
+    // With a permit for both messages, the replay need not wait for its timeout.
+    let recording = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, recording.replace("Permits=1\n", "Permits=2\n")).unwrap();
     let report = findings(lens(
         "replay",
         &file,
