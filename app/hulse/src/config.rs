@@ -23,6 +23,7 @@ mod listing;
 mod nats;
 mod offload;
 mod properties;
+mod replicated_subscriptions;
 mod replication;
 mod secrets;
 mod setters;

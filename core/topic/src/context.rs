@@ -6,6 +6,7 @@ use crate::compaction::stats::CompactionStats;
 use crate::config::TopicConfig;
 use crate::properties::PropertyChanges;
 use crate::rate_limiter::RateLimiter;
+use crate::replicated_subscriptions::SnapshotController;
 use crate::stats::storage::{PerMinute, StorageStats};
 use crate::stats::unloaded::TopicTotals;
 use crate::subscription::admin::AdminTimeSearch;
@@ -77,6 +78,8 @@ pub(crate) struct SharedState {
     pub storage: Option<Box<PerMinute<StorageStats>>>,
     /// Allocated once the topic is compacted.
     pub compaction: Option<Box<CompactionStats>>,
+    /// Allocated once the topic has to do with replicated subscriptions.
+    pub snapshots: Option<Box<SnapshotController>>,
     pub publish_limiter: RateLimiter,
     pub subscribe_limiter: SubscribeRateLimiter,
     /// The dispatch rate limiter of all subscriptions together.
@@ -203,6 +206,11 @@ impl Context<'_> {
             .storage
             .get_or_insert_default()
             .current(self.now.instant)
+    }
+
+    /// The state of replicated subscriptions. From now on, messages trigger snapshots.
+    pub fn snapshots(&mut self) -> &mut SnapshotController {
+        self.shared.snapshots.get_or_insert_default()
     }
 
     /// Logs a message for the operator.

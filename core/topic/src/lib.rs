@@ -19,6 +19,7 @@
 //! | `dispatch/` | one subscription's dispatcher: the four types, permits, acks, redelivery |
 //! | `backlog/` | backlog quota, message TTL, trimming, dead-letter retention |
 //! | `compaction/` | starts compactions and runs their rounds |
+//! | `replicated_subscriptions/` | the snapshots and markers by which other clusters follow a subscription |
 //! | `ledgers/` | which entries exist, with their sizes, message counts and times |
 //! | `stats/` | read-only views: statistics, lag, `why` |
 //!
@@ -38,6 +39,7 @@ mod offload;
 mod properties;
 mod publish;
 mod rate_limiter;
+mod replicated_subscriptions;
 mod replicator_settings;
 mod settings;
 mod stats;
@@ -48,6 +50,7 @@ pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
 pub use hulse_compaction::CompactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
+pub use replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};
 pub use replicator_settings::ReplicatorSettings;
 pub use settings::{
     DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,

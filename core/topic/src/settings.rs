@@ -1,5 +1,6 @@
 //! Topic settings and the generator of producer names.
 
+use crate::ReplicatedSubscriptionSettings;
 use crate::ReplicatorSettings;
 use hulse_compaction::CompactionSettings;
 use hulse_entry_filter::Filter;
@@ -127,6 +128,8 @@ pub struct TopicSettings {
     pub backlog_check_interval: Duration,
     /// Geo-replication and the edge link.
     pub replicators: ReplicatorSettings,
+    /// `enableReplicatedSubscriptions` and related settings.
+    pub replicated_subscriptions: ReplicatedSubscriptionSettings,
     /// The cluster that the topic has migrated to. Set only by policies.
     pub migrated_to: Option<ClusterUrl>,
     /// `acknowledgmentAtBatchIndexLevelEnabled`: messages of a batch can be acked individually.
@@ -308,6 +311,7 @@ impl Default for TopicSettings {
             backlog_age: BacklogQuota::UNLIMITED,
             backlog_check_interval: Duration::from_secs(60),
             replicators: ReplicatorSettings::default(),
+            replicated_subscriptions: ReplicatedSubscriptionSettings::default(),
             migrated_to: None,
             batch_index_acks: true,
             skip_unreadable_entries: false,

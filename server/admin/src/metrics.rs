@@ -14,6 +14,7 @@ mod samples;
 mod schemas;
 #[cfg(test)]
 mod scrape_tests;
+mod snapshots;
 mod storage;
 mod subscriptions;
 mod text;
@@ -73,9 +74,12 @@ impl MetricsManager {
         }
         // Collect one scrape at a time to limit the load on the shards.
         let mut shard_rates = self.shard_rates.lock().await;
-        topics::add_topic_metrics(broker, &mut shard_rates, &mut samples).await;
+        let totals = topics::add_topic_metrics(broker, &mut shard_rates, &mut samples).await;
         let labels = samples.common_labels();
         let mut histograms = publish_latency_summary(&broker.publish_latency().await, &labels);
+        if let Some(stats) = &totals.snapshots {
+            snapshots::write(stats, &labels, &mut histograms);
+        }
         cluster::add_cluster_metrics(broker, &mut samples, &mut histograms).await;
         schemas::write_schema_metrics(&broker.schema_metrics().await, &labels, &mut histograms);
         if let Some(authenticator) = broker.authenticator() {

@@ -68,6 +68,10 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
         retention_age: retention.age,
         entry_filter_locked: settings.topics.entry_filter.is_some()
             && !settings.allow_filter_override,
+        replicated_subscriptions: hulse_topic::ReplicatedSubscriptionSettings {
+            cluster: settings.cluster.clone(),
+            ..settings.topics.replicated_subscriptions.clone()
+        },
         ..settings.topics.clone()
     }
 }

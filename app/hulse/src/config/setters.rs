@@ -25,6 +25,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
         super::authorization::SETTERS,
         super::offload::SETTERS,
         super::replication::SETTERS,
+        super::replicated_subscriptions::SETTERS,
         super::tls::SETTERS,
     ];
     tables.into_iter().flatten()

@@ -29,6 +29,7 @@ pub(crate) mod resume_point;
 pub(crate) mod retries;
 mod shared;
 mod single_active;
+mod snapshots;
 mod state;
 pub(crate) mod stats;
 mod unacked;
@@ -37,6 +38,7 @@ mod why;
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
 use crate::rate_limiter::RateLimiter;
+use crate::replicated_subscriptions::cache::SnapshotCache;
 use crate::subscription::delayed_index::DelayedIndex;
 use chunks::ChunkOwners;
 use chunks::messages::ChunkedMessages;
@@ -97,6 +99,8 @@ pub(crate) struct Dispatcher {
     delayed: DelayedTracker,
     /// Entry filter state, if any filter applies.
     filtering: Option<Box<Filtering>>,
+    /// Allocated when a replicated subscription reads its first snapshot.
+    snapshots: Option<Box<SnapshotCache>>,
     active: ActiveConsumer,
     /// Set while Key_Shared consumers are connected.
     key_shared: Option<Box<KeyShared>>,
@@ -264,7 +268,9 @@ impl Dispatcher {
         let hasher = self.key_hasher();
         match compute_cost(&entry.body, remaining, hasher) {
             Disposition::Marker | Disposition::FullyAcked => {
-                self.take_head(source);
+                if let Some(entry) = self.take_head(source) {
+                    self.cache_snapshot(&entry, ctx);
+                }
                 self.ack_by_broker(position, view, ctx);
             }
             Disposition::Deliver(cost) => {

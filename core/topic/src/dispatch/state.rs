@@ -38,6 +38,7 @@ impl Dispatcher {
             chunked_messages: ChunkedMessages::default(),
             delayed: DelayedTracker::default(),
             filtering: None,
+            snapshots: None,
             active: ActiveConsumer::default(),
             key_shared: None,
             unacked: 0,

@@ -51,12 +51,15 @@ impl LoadedTopic {
                     properties,
                     is_replicated,
                 ) {
-                    Ok(cursor) => self.subscriptions.admin_create_subscription(
-                        caller,
-                        &subscription,
-                        cursor,
-                        ctx,
-                    ),
+                    Ok(cursor) => {
+                        self.subscriptions.admin_create_subscription(
+                            caller,
+                            &subscription,
+                            cursor,
+                            ctx,
+                        );
+                        self.announce_subscription(&subscription, ctx);
+                    }
                     Err(error) => caller.reject(ErrorCode::NotAllowedError, error.to_string(), ctx),
                 }
             }
@@ -139,13 +142,16 @@ impl LoadedTopic {
             AdminOp::SetReplicated {
                 subscription,
                 is_replicated,
-            } => self.subscriptions.set_replicated(
-                &self.ledgers,
-                caller,
-                &subscription,
-                is_replicated,
-                ctx,
-            ),
+            } => {
+                self.subscriptions.set_replicated(
+                    &self.ledgers,
+                    caller,
+                    &subscription,
+                    is_replicated,
+                    ctx,
+                );
+                self.announce_subscription(&subscription, ctx);
+            }
         }
     }
 }

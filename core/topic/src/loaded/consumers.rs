@@ -7,6 +7,7 @@ use crate::admission_queue::{
 use crate::config::TopicConfig;
 use crate::context::{Caller, ClientKey, Context};
 use crate::lifecycle::migration::{notify_migrated, redirect};
+use crate::subscription::admin::mark_replicated;
 use crate::subscription::admission::ConsumerAdmission;
 use crate::subscription::cursor_persistence::CursorSave;
 use hulse_cursor::Cursor;
@@ -22,7 +23,7 @@ impl LoadedTopic {
     pub(super) fn admit_consumer(
         &mut self,
         session: SessionId,
-        add: Box<AddConsumer>,
+        mut add: Box<AddConsumer>,
         live_session: Option<SessionId>,
         ctx: &mut Context<'_>,
     ) {
@@ -36,6 +37,7 @@ impl LoadedTopic {
                 },
             );
         }
+        add.is_replicated &= ctx.config.settings.replicated_subscriptions.is_enabled;
         let pending = |add| PendingAdmission::new(session, AdmissionRequest::Consumer(add));
         if self.should_redirect_new_subscription(ctx.config, &add) {
             return redirect(pending(add), ctx);
@@ -53,7 +55,10 @@ impl LoadedTopic {
             }
             ConsumerAdmission::CreateSubscription if add.durable => {
                 let cursor = self.backlog(ctx.config).cursor_at(add.initial_position);
-                let cursor = cursor.with_string_properties(&add.properties);
+                let mut cursor = cursor.with_string_properties(&add.properties);
+                if add.is_replicated {
+                    cursor = mark_replicated(cursor);
+                }
                 self.create_and_wait(add.subscription.clone(), cursor, pending(add), ctx);
             }
             ConsumerAdmission::CreateSubscription => {
@@ -120,6 +125,10 @@ impl LoadedTopic {
             && !self.publisher.has_pending_appends()
             && found.is_some_and(|found| found.is_caught_up(self.ledgers.entry_ranges()));
         if !should_redirect {
+            if add.is_replicated {
+                self.subscriptions.replicate_for_consumer(&add.subscription);
+            }
+            self.announce_subscription(&add.subscription, ctx);
             return self
                 .subscriptions
                 .attach_consumer(&self.ledgers, session, add, ctx);

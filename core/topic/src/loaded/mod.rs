@@ -10,6 +10,7 @@ mod backlog;
 mod compaction;
 mod consumers;
 mod producers;
+mod replicated_subscriptions;
 mod replicators;
 pub(crate) mod restore;
 mod routing;
@@ -169,6 +170,7 @@ impl LoadedTopic {
                 .maintain_delayed_index(&self.ledgers, ctx);
             self.compaction.check_threshold(&self.ledgers, ctx);
         }
+        self.write_subscription_updates(ctx);
         self.redirect_caught_up_consumers(ctx);
     }
 
@@ -188,6 +190,7 @@ impl LoadedTopic {
                 .filter(|_| self.is_open()),
             self.publisher.publish_throttle_deadline(ctx.shared, now),
             ctx.in_flight.dead_letter_deadline(now),
+            (ctx.shared.snapshots.as_ref()).and_then(|controller| controller.next_deadline()),
         ])
     }
 
@@ -198,6 +201,9 @@ impl LoadedTopic {
         self.prepare_compaction(ctx);
         self.backlog_manager(ctx.config).restart_backlog_check(ctx);
         self.release_throttled(ctx);
+        if self.subscriptions.has_consumers() {
+            Self::want_snapshot(ctx);
+        }
         self.redirect_producers(ctx);
         self.disconnect_unencrypted_producers(ctx);
         self.check_deduplication(ctx);

@@ -165,7 +165,7 @@ impl LoadedTopic {
         }
         self.backlog_manager(ctx.config).schedule_backlog_check(ctx);
         self.backlog_manager(ctx.config).schedule_expiry_check(ctx);
-        let client_key = append.client_key;
+        let (client_key, marker) = (append.client_key, append.marker.clone());
         let dedup_name = self.publisher.confirm_append(append, position, ctx);
         if let Some(client_key) = client_key {
             self.finish_close_if_drained(client_key, ctx);
@@ -173,6 +173,10 @@ impl LoadedTopic {
         self.after_append_reply(ctx);
         if let Some(name) = dedup_name {
             self.admit_successor(&name, ctx);
+        }
+        match marker {
+            Some(entry) => self.on_marker_stored(&entry, position, ctx),
+            None => Self::want_snapshot(ctx),
         }
         self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
     }

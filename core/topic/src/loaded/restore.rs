@@ -57,6 +57,7 @@ impl LoadedTopic {
             return self.abort_open(&text, ctx);
         }
         retained.restore_subscription_stats(&mut self.subscriptions, &mut ctx.shared.totals);
+        self.restore_replicated_subscriptions(ctx);
         self.publish_compacted(ctx);
         if self.needs_compaction_subscription(ctx) {
             self.subscriptions.follow_horizon(&self.ledgers, ctx);

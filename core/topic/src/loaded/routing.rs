@@ -309,6 +309,7 @@ impl LoadedTopic {
                 .expire_if_due(&self.ledgers, &name, is_ready, ctx);
         }
         self.release_throttled(ctx);
+        self.take_snapshot_if_due(ctx);
         if self.backlog.quota_deadline().is_some_and(|at| at <= now) {
             self.check_backlog(ctx);
         }

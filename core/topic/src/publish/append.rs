@@ -84,6 +84,21 @@ impl Publisher {
         self.enqueue(append, publish.entry, ctx)
     }
 
+    /// Appends a marker of replicated subscriptions that this broker has written.
+    pub(crate) fn append_marker(&mut self, entry: Bytes, ctx: &mut Context<'_>) {
+        let publish = Publish {
+            producer_id: 0,
+            sequence_id: 0,
+            highest_sequence_id: None,
+            messages: 1,
+            deliver_at_ms: None,
+            entry,
+        };
+        let mut append = PendingAppend::new(None, &publish, ctx);
+        append.marker = Some(Box::new(publish.entry.clone()));
+        self.enqueue(append, publish.entry, ctx);
+    }
+
     /// Returns whether the entry is sent to the log.
     fn enqueue(&mut self, append: PendingAppend, body: Bytes, ctx: &mut Context<'_>) -> bool {
         let should_append = append.skipped.is_none();

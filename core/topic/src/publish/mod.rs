@@ -44,6 +44,11 @@ impl Publisher {
             .map(|append| append.since)
     }
 
+    /// Whether an append has failed, and no other may start until those in flight complete.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.producers.fenced
+    }
+
     /// Whether any append is in flight.
     pub(crate) fn has_pending_appends(&self) -> bool {
         !self.producers.pending_appends.is_empty()

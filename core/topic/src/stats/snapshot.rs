@@ -8,6 +8,7 @@ use crate::admission_queue::AdmissionQueue;
 use crate::compaction::stats::CompactionStats;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
+use crate::replicated_subscriptions::SnapshotStats;
 use hulse_events::offload::OffloadStats;
 use hulse_events::replication::remote_of_cursor;
 use hulse_events::{AccessMode, SubscriptionType};
@@ -51,6 +52,8 @@ pub struct TopicStats {
     pub backlog: BacklogStats,
     /// Set once the topic is compacted.
     pub compaction: Option<Box<CompactionStats>>,
+    /// Set once the topic has replicated subscriptions.
+    pub snapshots: Option<Box<SnapshotStats>>,
     /// Memory used by the delayed message index that all subscriptions share.
     pub delayed_index_bytes: u64,
     /// `deduplicationStatus`: `Enabled`, `Disabled`, `Recovering` or `Failed`.
@@ -341,6 +344,7 @@ impl Inspector<'_> {
                 .unwrap_or_default(),
             backlog: self.backlog_stats(shared, retained),
             compaction: shared.compaction.clone(),
+            snapshots: shared.snapshots.as_ref().map(|it| Box::new(it.stats())),
             delayed_index_bytes: self
                 .subscriptions
                 .delayed_index()

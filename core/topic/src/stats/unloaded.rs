@@ -11,6 +11,7 @@ use crate::config::TopicConfig;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
 use crate::dispatch::stats::SubscriptionTotals;
+use crate::replicated_subscriptions::{SnapshotController, SnapshotStats};
 use crate::subscription::Subscriptions;
 use crate::subscription::state::Subscription;
 use hulse_events::offload::OffloadStats;
@@ -25,6 +26,7 @@ pub struct UnloadedStats {
     evictions: (u64, u64),
     offload: Option<Box<OffloadStats>>,
     compaction: Option<Box<CompactionStats>>,
+    snapshots: Option<Box<SnapshotStats>>,
     bytes_stored: u64,
     inactive_since: Option<Instant>,
     subscriptions: Option<Box<UnloadedSubscriptions>>,
@@ -117,6 +119,12 @@ impl RetainedStats {
             evictions: shared.evictions,
             offload: shared.offload.clone(),
             compaction: shared.compaction.clone(),
+            snapshots: (shared.snapshots.as_ref()).map(|it| {
+                Box::new(SnapshotStats {
+                    pending: 0,
+                    ..it.stats()
+                })
+            }),
             bytes_stored: self.bytes_stored,
             inactive_since: self.inactive_since,
             subscriptions: self.subscriptions.take(),
@@ -147,6 +155,8 @@ impl RetainedStats {
         shared.evictions = unloaded_stats.evictions;
         shared.offload = unloaded_stats.offload;
         shared.compaction = unloaded_stats.compaction;
+        shared.snapshots =
+            (unloaded_stats.snapshots).map(|stats| Box::new(SnapshotController::restored(*stats)));
         self.bytes_stored = unloaded_stats.bytes_stored;
         self.inactive_since = unloaded_stats.inactive_since;
         self.subscriptions = unloaded_stats.subscriptions;
@@ -200,6 +210,7 @@ impl RetainedStats {
         shared.evictions = (0, 0);
         shared.offload = None;
         shared.compaction = None;
+        shared.snapshots = None;
         shared.storage = None;
     }
 }
@@ -239,6 +250,7 @@ impl UnloadedStats {
             bytes_stored: self.bytes_stored,
             offload: self.offload.clone(),
             compaction: self.compaction.clone(),
+            snapshots: self.snapshots.clone(),
             backlog: BacklogStats {
                 bytes: self
                     .subscriptions

@@ -339,6 +339,37 @@ impl Subscriptions {
         });
     }
 
+    /// Marks a durable subscription as replicated, for a consumer that asks for it.
+    pub(crate) fn replicate_for_consumer(&mut self, name: &str) {
+        if let Some(found) = self.by_name.get_mut(name)
+            && found.cursor().is_durable()
+            && !is_replicated(found.cursor())
+        {
+            let cursor = found.dispatcher.cursor_mut();
+            cursor.set_property(REPLICATED_PROPERTY, Some(1));
+        }
+    }
+
+    /// Acknowledges the entries up to `up_to`, which a consumer in another cluster has processed.
+    pub(crate) fn ack_for_remote(
+        &mut self,
+        ledgers: &Ledgers,
+        name: &str,
+        up_to: Position,
+        ctx: &mut Context<'_>,
+    ) {
+        let found = self.get(name);
+        if found.is_some_and(|found| found.cursor().is_durable() && !found.is_halted())
+            && let Some(last) = ledgers.entry_ranges().at_or_before(up_to)
+            && let Some(Err(error)) = self.ack_up_to(ledgers, name, last, ctx)
+        {
+            let topic = &ctx.config.name;
+            ctx.report(format!(
+                "{topic}: subscription '{name}': failed to follow another cluster: {error}"
+            ));
+        }
+    }
+
     /// Acknowledges all entries up to `up_to`. Returns `None` if the subscription does not exist.
     pub(crate) fn ack_up_to(
         &mut self,
@@ -374,6 +405,13 @@ impl Subscriptions {
 /// Whether the subscription is marked as replicated.
 pub(crate) fn is_replicated(cursor: &Cursor) -> bool {
     cursor.properties().contains_key(REPLICATED_PROPERTY)
+}
+
+/// Marks the cursor of a new subscription as replicated.
+pub(crate) fn mark_replicated(mut cursor: Cursor) -> Cursor {
+    cursor.set_property(REPLICATED_PROPERTY, Some(1));
+    // Round-trip through the stored format, so that the first record leaves no unsaved changes.
+    Cursor::restore(&cursor.snapshot_bytes(), &[]).unwrap_or(cursor)
 }
 
 fn replace_properties(cursor: &mut Cursor, properties: Vec<(String, String)>) {

@@ -182,7 +182,6 @@ impl Subscriptions {
     }
 
     /// The clusters that the topic is replicated to, and whether each is connected.
-    #[allow(dead_code, reason = "for replicated subscriptions")]
     pub(crate) fn replicators(&self) -> impl Iterator<Item = (&str, bool)> {
         let running = (self.replicator_subscriptions()).filter(|it| it.replicator.is_some());
         running

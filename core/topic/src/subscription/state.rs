@@ -125,6 +125,9 @@ impl Subscription {
         if self.is_dispatching() {
             self.dispatcher.dispatch(view, ctx);
         }
+        if !self.is_halted() {
+            self.dispatcher.report_passed_snapshot(ctx);
+        }
         self.update_expiry(ctx);
         self.save_if_due(view, ctx);
         self.maybe_delete_cursor(ctx);

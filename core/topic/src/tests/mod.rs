@@ -41,6 +41,7 @@ mod random;
 mod rate_limits;
 mod readers;
 mod redelivery_policy;
+mod replicated_subscriptions;
 mod replicators;
 mod reported;
 mod seek;

@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-const COMPONENTS: [&str; 7] = [
+const COMPONENTS: [&str; 8] = [
     "backlog",
     "compaction",
     "dispatch",
     "ledgers",
     "publish",
+    "replicated_subscriptions",
     "stats",
     "subscription",
 ];

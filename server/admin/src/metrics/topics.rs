@@ -38,7 +38,7 @@ pub(super) async fn add_topic_metrics(
     broker: &BrokerFacade,
     shard_rates: &mut Vec<ShardRates>,
     samples: &mut Samples,
-) {
+) -> Totals {
     shard_rates.resize_with(broker.shard_count(), ShardRates::default);
     let now = broker.now();
     let mut totals = Totals::default();
@@ -59,6 +59,7 @@ pub(super) async fn add_topic_metrics(
         }
     }
     totals.write(samples);
+    totals
 }
 
 impl ShardRates {

@@ -7,6 +7,7 @@ use crate::http::error::ApiResult;
 use hulse_broker::handle::get;
 use hulse_model::{Domain, NamespaceName};
 use hulse_shard::TopicStatsEntry;
+use hulse_topic::SnapshotStats;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -20,6 +21,8 @@ pub(super) struct Totals {
     bytes_stored: u64,
     /// The sums of the topics' rates, in the order of the names in [`Totals::write`].
     rates: [f64; 5],
+    /// `None` if no topic has replicated subscriptions.
+    pub(super) snapshots: Option<SnapshotStats>,
 }
 
 #[derive(Default)]
@@ -49,6 +52,9 @@ impl Totals {
         for subscription in stats.client_subscriptions() {
             self.consumers += subscription.consumers.len() as u64;
             self.backlog += subscription.backlog_entries;
+        }
+        if let Some(snapshots) = &stats.snapshots {
+            super::snapshots::add(self.snapshots.get_or_insert_default(), snapshots);
         }
         for (sum, rate) in self.rates.iter_mut().zip(rates) {
             *sum += rate;

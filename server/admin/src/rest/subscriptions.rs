@@ -21,8 +21,12 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/replicatedSubscriptionStatus", OnTopic(TopicOp::SetReplicatedSubscriptionStatus), TopicOwner, set_replicated);
 }
 
-const NOT_REPLICATED: &str =
-    "stored, but not enforced in this version: subscriptions are not replicated";
+/// The warning for marking a subscription as replicated on a broker that would ignore it.
+fn replication_warning(broker: &BrokerFacade, is_replicated: bool) -> Option<String> {
+    let is_enabled = broker.settings().topics.replicated_subscriptions.is_enabled;
+    let text = "stored, but not enforced: enableReplicatedSubscriptions is false";
+    (is_replicated && !is_enabled).then(|| text.to_owned())
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -96,7 +100,7 @@ async fn create(
     if !results.contains(&AdminResult::Done) {
         return Err(ApiError::new(409, "Subscription already exists for topic"));
     }
-    let warning = is_replicated.then(|| NOT_REPLICATED.to_owned());
+    let warning = replication_warning(&broker, is_replicated);
     Ok(Warned(Empty::NoContent, warning))
 }
 
@@ -180,7 +184,10 @@ async fn set_replicated(
         is_replicated,
     };
     broker.execute_on_partitions(&topic, op).await?;
-    Ok(Warned(Empty::NoContent, Some(NOT_REPLICATED.to_owned())))
+    Ok(Warned(
+        Empty::NoContent,
+        replication_warning(&broker, is_replicated),
+    ))
 }
 
 /// Reads a subscription from the topic or from each of its partitions.

@@ -1,1 +1,0 @@
-//! Geo-replication: replicators and snapshots of replicated subscriptions.
