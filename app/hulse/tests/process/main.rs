@@ -32,6 +32,7 @@ mod produce;
 mod pulsar_flags;
 mod recording;
 mod regions;
+mod replication;
 mod replicators;
 mod round_trips;
 mod schemas;

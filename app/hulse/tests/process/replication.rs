@@ -1,0 +1,141 @@
+//! Geo-replication and replicated subscriptions between real brokers. `cargo xtask replication-test`
+//! runs the ignored tests.
+
+mod clients;
+mod regions;
+mod scenarios;
+
+use clients::{finish, producer, publish, read_to_end, subscribe};
+use regions::{Mesh, Region, wait_until};
+use scenarios::{Load, fail_over, migrate};
+use serde_json::json;
+
+fn three_standalones() -> Mesh {
+    Mesh::replicated(vec![Region::hulse(), Region::hulse(), Region::hulse()])
+}
+
+#[test]
+fn a_mesh_of_three_survives_cut_links_and_kills() {
+    let mut mesh = three_standalones();
+    let load = Load::start(&mesh);
+    load.cut_link(&mesh, 0, 1);
+    mesh.regions[2].kill_and_restart();
+    load.wait_for_progress();
+    load.cut_link(&mesh, 1, 0);
+    // A source is killed with a backlog.
+    mesh.link(0, 2).cut();
+    load.wait_for_progress();
+    mesh.regions[0].kill_and_restart();
+    mesh.link(0, 2).heal();
+    load.verify(&mesh, None);
+}
+
+#[test]
+fn a_failover_in_a_mesh_of_three_skips_nothing() {
+    let mesh = three_standalones();
+    fail_over(&mesh, 0);
+    let metrics = mesh.regions[0].call("GET", "/metrics", "").1;
+    let name = "pulsar_replicated_subscriptions_snapshot_ms_count";
+    let count = metrics.lines().find(|line| line.starts_with(name));
+    assert!(count.is_some_and(|line| !line.ends_with(" 0")), "{count:?}");
+}
+
+/// The consumer moves before it has acknowledged anything, and asks for the latest position.
+fn fail_over_at_once(mesh: &Mesh) {
+    let consumer = subscribe(&mesh.regions[0], &mesh.topic, "early", true);
+    publish(&producer(&mesh.regions[0], &mesh.topic), 0, 0..10);
+    mesh.wait_until_replicated();
+    finish(consumer.close());
+    wait_until("the subscription is created", || {
+        mesh.regions[1].stats(&mesh.topic)["subscriptions"]["early"].is_object()
+    });
+    let numbers = read_to_end(&mesh.regions[1], &mesh.topic, "early", 1);
+    assert_eq!(numbers, [Vec::from_iter(0..10)]);
+}
+
+#[test]
+fn a_failover_before_the_first_ack_skips_nothing() {
+    fail_over_at_once(&Mesh::replicated(vec![Region::hulse(), Region::hulse()]));
+}
+
+#[test]
+fn an_application_migrates_between_two_standalones() {
+    migrate(&Mesh::new(vec![Region::hulse(), Region::hulse()]));
+}
+
+fn hulse_and_apache() -> Mesh {
+    Mesh::replicated(vec![Region::hulse(), Region::apache()])
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_exchanges_messages_across_cut_links_and_a_kill_of_hulse() {
+    let mut mesh = hulse_and_apache();
+    let load = Load::start(&mesh);
+    load.cut_link(&mesh, 0, 1);
+    load.cut_link(&mesh, 1, 0);
+    mesh.regions[0].kill_and_restart();
+    load.verify(&mesh, None);
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_takes_over_a_subscription() {
+    fail_over(&hulse_and_apache(), 0);
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_takes_over_a_subscription_before_the_first_ack() {
+    fail_over_at_once(&hulse_and_apache());
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_hands_over_a_subscription_in_a_mesh_of_three() {
+    let regions = vec![Region::apache(), Region::hulse(), Region::hulse()];
+    fail_over(&Mesh::replicated(regions), 0);
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_and_hulse_create_each_others_partitioned_topics() {
+    let mesh = hulse_and_apache();
+    for (from, to) in [(0, 1), (1, 0)] {
+        let path = format!("persistent/{}/of-{from}/partitions", mesh.namespace);
+        mesh.regions[from].admin("PUT", &path, &json!(3));
+        wait_until("the topic is created", || {
+            let found = mesh.regions[to].call("GET", &format!("/admin/v2/{path}"), "");
+            serde_json::from_str(&found.1).is_ok_and(|it: serde_json::Value| it["partitions"] == 3)
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_is_migrated_to_hulse_with_a_live_producer_and_consumer() {
+    migrate(&Mesh::new(vec![Region::apache(), Region::hulse()]));
+}
+
+/// Apache Pulsar 4.0.8 does not replay source positions after a crash, so it may store resent
+/// messages again.
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn long_a_kill_of_apache_loses_nothing() {
+    let mut mesh = Mesh::replicated(vec![Region::hulse(), Region::own_apache()]);
+    let load = Load::start(&mesh);
+    mesh.regions[1].kill_and_restart();
+    load.verify(&mesh, Some(1));
+}
+
+#[test]
+#[ignore = "needs ZooKeeper and bookies"]
+fn long_bundle_moves_lose_and_repeat_nothing() {
+    let mesh = Mesh::replicated(vec![Region::hulse_cluster(), Region::hulse()]);
+    let load = Load::start(&mesh);
+    for _ in 0..6 {
+        mesh.regions[0].move_bundle(&mesh.topic);
+        load.wait_for_progress();
+    }
+    load.verify(&mesh, None);
+}
