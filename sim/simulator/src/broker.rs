@@ -30,6 +30,7 @@ use hulse_io::Preallocation;
 use hulse_ledger_store::LedgerError;
 use hulse_metadata_store::{EmbeddedStore, MetadataReply, MetadataRequest};
 use hulse_model::{Instant, Now, SessionId, ShardId, TopicName};
+use hulse_replicator::{NetworkEvent, NetworkRequest, ReplicationInput};
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest};
 use std::collections::VecDeque;
 
@@ -73,6 +74,8 @@ pub struct SimBroker {
     /// Total steps across all shards.
     steps: u64,
     effects: Vec<BrokerEffect>,
+    /// The requests of replicators, each with its shard.
+    network_requests: Vec<(usize, NetworkRequest)>,
 }
 
 struct SimShard {
@@ -85,6 +88,17 @@ struct SimShard {
     wake_at: Option<Instant>,
     /// Steps since the last stall check.
     steps_since_check: u64,
+}
+
+impl SimShard {
+    fn take_inputs(&mut self, now: Now) -> Vec<ShardInput> {
+        self.step_scheduled = false;
+        let mut inputs = std::mem::take(&mut self.inbox);
+        if self.wake_at.take_if(|at| *at <= now.instant).is_some() {
+            inputs.push(ShardInput::Timeout);
+        }
+        inputs
+    }
 }
 
 impl SimBroker {
@@ -123,17 +137,8 @@ impl SimBroker {
             return Ok(());
         };
         checker.model.set_time(now.instant);
-        sim_shard.step_scheduled = false;
-        let mut inputs = std::mem::take(&mut sim_shard.inbox);
-        if sim_shard
-            .wake_at
-            .is_some_and(|instant| instant <= now.instant)
-        {
-            inputs.push(ShardInput::Timeout);
-            sim_shard.wake_at = None;
-        }
         // One input at a time, so that the checker sees which input caused which events.
-        for input in inputs {
+        for input in sim_shard.take_inputs(now) {
             if let ShardInput::Command(message) = &input
                 && let Some(topic) = plan.topic_index(&message.topic)
             {
@@ -156,6 +161,28 @@ impl SimBroker {
         };
         self.maybe_check_stalls(number, &checker.model, &check_ctx, counts)?;
         self.run_periodic_checks(number, &check_ctx, &mut checker.model, history, counts)
+    }
+
+    /// Like [`Self::step_shard`], for a workload that has its own checks.
+    pub fn step_shard_unchecked(&mut self, number: usize, now: Now) {
+        if let Some(sim_shard) = self.shards.get_mut(number) {
+            let mut inputs = sim_shard.take_inputs(now);
+            (sim_shard.shard).step(now, &mut inputs, &mut sim_shard.outputs);
+            self.route_outputs(number);
+        }
+    }
+
+    /// Returns the requests of replicators since the last call, each with its shard.
+    pub fn take_network_requests(&mut self) -> Vec<(usize, NetworkRequest)> {
+        std::mem::take(&mut self.network_requests)
+    }
+
+    /// Queues an event for a shard's replicators.
+    pub fn handle_network_event(&mut self, shard: usize, event: NetworkEvent) {
+        self.send_to_shard(
+            shard,
+            ShardInput::Replication(ReplicationInput::Network(event)),
+        );
     }
 
     /// Runs the bookie on all queued requests, with one commit for all shards.
@@ -364,6 +391,8 @@ impl SimBroker {
         for request in outputs.metadata.drain(..) {
             self.send_to_metadata(number, request);
         }
+        let requests = outputs.replication.drain(..);
+        (self.network_requests).extend(requests.map(|request| (number, request)));
         for (shard, input) in outputs.cross_shard.drain(..) {
             self.send_to_shard(shard.index(), input);
         }

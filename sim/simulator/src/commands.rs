@@ -1,4 +1,4 @@
-//! The simulator's subcommands: `cuts`, `syncs`, `run` and `cluster`.
+//! The simulator's subcommands: `cuts`, `syncs`, `run`, `cluster` and `regions`.
 
 pub mod arguments;
 mod coverage;

@@ -6,6 +6,7 @@
 //!
 //! Start with [`plan`] and [`simulation`], then [`broker`], [`client`] and [`checks`]. [`commands`]
 //! implements the command line. [`cluster`] runs several brokers with the same clients and checks.
+//! [`regions`] runs brokers that replicate to each other.
 
 pub mod plan;
 
@@ -18,6 +19,7 @@ pub mod bootstrap;
 pub mod broker;
 
 pub mod cluster;
+pub mod regions;
 
 pub mod client;
 pub mod exclusive_producers;

@@ -1,4 +1,5 @@
-//! `hulse-simulator`: seeded runs with power cuts, skipped syncs, the full workload or a cluster.
+//! `hulse-simulator`: seeded runs with power cuts, skipped syncs, the full workload, a cluster or
+//! regions.
 
 use hulse_simulator::commands::arguments::{self, Command};
 use hulse_simulator::commands::{Scenario, cuts, cuts_one, run, run_one, syncs};
@@ -26,6 +27,8 @@ fn main() -> ExitCode {
         Command::Syncs { seeds } => syncs(seeds),
         Command::Run(range) => run(&range, &Scenario::Full),
         Command::Cluster(range) => run(&range, &Scenario::Cluster(None)),
+        Command::Regions(range) => run(&range, &Scenario::Regions),
+        Command::RegionsOne { seed, trace } => run_one(seed, trace, &Scenario::Regions),
         Command::RunOne { seed, trace } => run_one(seed, trace, &Scenario::Full),
         Command::ClusterOne { seed, trace } => run_one(seed, trace, &Scenario::Cluster(None)),
     };

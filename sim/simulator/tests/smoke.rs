@@ -175,3 +175,15 @@ fn regression_seeds_pass() {
         ));
     }
 }
+
+#[test]
+fn regions_replicate_and_fail_over_under_faults() {
+    for seed in 1..=2 {
+        let counts = assert_passed(run_scenario(seed, None, &Scenario::Regions, None)).counts;
+        assert!(counts.get("messages replicated") > 30, "{counts}");
+        assert!(
+            counts.get("messages acknowledged by another region") > 30,
+            "{counts}"
+        );
+    }
+}

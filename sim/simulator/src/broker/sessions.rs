@@ -2,6 +2,7 @@
 
 use super::BrokerEffect;
 use crate::exclusive_producers::is_exclusive_session;
+use crate::regions::is_application_session;
 use crate::table_client::is_table_session;
 use bytes::{Bytes, BytesMut};
 use hulse_events::{OwnerRequest, SessionEvent, ToSession, ToTopic};
@@ -188,7 +189,10 @@ impl Sessions {
 
     /// Queues an event for its session.
     pub fn route_event(&mut self, event: ToSession) {
-        if is_exclusive_session(event.session) || is_table_session(event.session) {
+        if is_exclusive_session(event.session)
+            || is_table_session(event.session)
+            || is_application_session(event.session)
+        {
             self.mailboxes
                 .entry(event.session)
                 .or_default()

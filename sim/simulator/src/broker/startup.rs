@@ -44,6 +44,20 @@ impl SimBroker {
         generation: u32,
         now: Now,
     ) -> Result<SimBroker, String> {
+        SimBroker::open_with(disk, plan, generation, now, Shard::new)
+    }
+
+    /// Like [`Self::open`], with a function that may change the plan's shard settings.
+    ///
+    /// # Errors
+    /// A disk operation or recovery failed.
+    pub fn open_with(
+        disk: &SimDisk,
+        plan: &Plan,
+        generation: u32,
+        now: Now,
+        create_shard: impl Fn(ShardSettings) -> Shard,
+    ) -> Result<SimBroker, String> {
         let log = log_settings(plan);
         let settings = hulse_metadata_store::embedded::Settings {
             // As in the real server: if the log exists, a missing metadata file means data loss.
@@ -75,10 +89,11 @@ impl SimBroker {
             last_admin_request_id: 0,
             steps: 0,
             effects: Vec::new(),
+            network_requests: Vec::new(),
         };
         for number in 0..plan.shards {
             broker.shards.push(SimShard {
-                shard: Shard::new(shard_settings(plan, number, generation)),
+                shard: create_shard(shard_settings(plan, number, generation)),
                 ledgers: LocalLedgerStore::new(BOOKIE_ID),
                 inbox: Vec::new(),
                 outputs: ShardOutputs::default(),

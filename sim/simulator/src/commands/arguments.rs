@@ -45,14 +45,23 @@ pub enum Command {
         /// Print every event.
         trace: bool,
     },
+    /// Run replicated regions for a range of seeds.
+    Regions(SeedRange),
+    /// Run replicated regions for one seed.
+    RegionsOne {
+        /// The seed.
+        seed: u64,
+        /// Print every event.
+        trace: bool,
+    },
 }
 
 /// The usage text.
 pub const USAGE: &str = "usage: hulse-simulator cuts --count N
        hulse-simulator cuts --seed S [--trace] [--without SYNC]
        hulse-simulator syncs [--seeds N]
-       hulse-simulator run|cluster --seeds N [--from S] [--threads N] [--state FILE]
-       hulse-simulator run|cluster --seed S [--trace]";
+       hulse-simulator run|cluster|regions --seeds N [--from S] [--threads N] [--state FILE]
+       hulse-simulator run|cluster|regions --seed S [--trace]";
 
 /// Parses the arguments after the program name.
 ///
@@ -125,7 +134,11 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Str
         ("run", None, Some(seeds)) => Ok(Command::Run(range(seeds))),
         ("cluster", Some(seed), None) => Ok(Command::ClusterOne { seed, trace }),
         ("cluster", None, Some(seeds)) => Ok(Command::Cluster(range(seeds))),
-        ("run" | "cluster", ..) => Err(format!("{command} requires either --seeds N or --seed S")),
+        ("regions", Some(seed), None) => Ok(Command::RegionsOne { seed, trace }),
+        ("regions", None, Some(seeds)) => Ok(Command::Regions(range(seeds))),
+        ("run" | "cluster" | "regions", ..) => {
+            Err(format!("{command} requires either --seeds N or --seed S"))
+        }
         (other, ..) => Err(format!("unknown command or invalid options: {other}")),
     }
 }

@@ -141,3 +141,23 @@ pub(super) fn uncovered_in_cluster(totals: &Counts) -> Vec<&'static str> {
         .filter(|name| totals.get(name) == 0);
     missing.collect()
 }
+
+const REGION_COUNTERS: [&str; 11] = [
+    "fault: a link breaks",
+    "fault: a link is half open",
+    "fault: a link is slow",
+    "fault: a remote is unreachable",
+    "fault: a broker is killed",
+    "fault: a region loses power",
+    "fault: the topic is unloaded",
+    "fault: the consumer fails over",
+    "messages replicated",
+    "messages stored again without deduplication",
+    "messages acknowledged by another region",
+];
+
+/// The counters of regions that are still zero.
+pub(super) fn uncovered_in_regions(totals: &Counts) -> Vec<&'static str> {
+    let all = REGION_COUNTERS.into_iter();
+    all.filter(|name| totals.get(name) == 0).collect()
+}

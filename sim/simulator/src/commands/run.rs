@@ -1,7 +1,8 @@
-//! The `run` and `cluster` commands: a workload over many seeds.
+//! The `run`, `cluster` and `regions` commands: a workload over many seeds.
 
 use super::coverage::{
     CLUSTER_SEEDS_FOR_FULL_COVERAGE, SEEDS_FOR_FULL_COVERAGE, uncovered, uncovered_in_cluster,
+    uncovered_in_regions,
 };
 use super::progress::Progress;
 use super::scenario::{Outcome, Scenario, run_scenario, run_scenario_with};
@@ -90,6 +91,10 @@ fn run_range(range: &SeedRange, scenario: &Scenario) -> Result<bool, String> {
             uncovered_in_cluster(&progress.totals),
             CLUSTER_SEEDS_FOR_FULL_COVERAGE,
         ),
+        Scenario::Regions => (
+            uncovered_in_regions(&progress.totals),
+            CLUSTER_SEEDS_FOR_FULL_COVERAGE,
+        ),
         _ => (uncovered(&progress.totals), SEEDS_FOR_FULL_COVERAGE),
     };
     if !uncovered.is_empty() {
@@ -133,6 +138,7 @@ fn run_seed(seed: u64, scenario: &Scenario) -> Outcome {
 fn repro_command(seed: u64, scenario: &Scenario) -> String {
     let command = match scenario {
         Scenario::Cluster(_) => "cluster",
+        Scenario::Regions => "regions",
         _ => "run",
     };
     format!("hulse-simulator {command} --seed {seed} --trace")

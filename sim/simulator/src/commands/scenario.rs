@@ -3,6 +3,7 @@
 
 use crate::cluster::{ClusterSimulation, Defect};
 use crate::counts::Counts;
+use crate::regions::RegionSimulation;
 use crate::simulation::{FaultLevel, Simulation};
 use crate::trace::{LineSink, Trace, TraceMode};
 use crate::violation::Violation;
@@ -29,6 +30,8 @@ pub enum Scenario {
     Full,
     /// A cluster with all faults, and optionally with a defective store.
     Cluster(Option<Defect>),
+    /// Regions that replicate to each other, with all faults.
+    Regions,
 }
 
 /// The result of a run.
@@ -91,6 +94,7 @@ pub fn run_scenario_with(
 ) -> Outcome {
     let fault_level = match scenario {
         Scenario::Cluster(defect) => return run_cluster(seed, shards, *defect, trace_mode),
+        Scenario::Regions => return run_regions(seed, shards, trace_mode),
         Scenario::Full => FaultLevel::All,
         _ => FaultLevel::BrokenLinks,
     };
@@ -107,6 +111,13 @@ fn run_cluster(
     trace_mode: TraceMode,
 ) -> Outcome {
     let mut sim = ClusterSimulation::new(seed, shards, defect, trace_mode);
+    let violation = catch_violation(|| sim.run());
+    let totals = (sim.counts(), sim.confirmed());
+    outcome(seed, violation, totals, sim.trace(), || sim.stats_report())
+}
+
+fn run_regions(seed: u64, shards: Option<usize>, trace_mode: TraceMode) -> Outcome {
+    let mut sim = RegionSimulation::new(seed, shards, trace_mode);
     let violation = catch_violation(|| sim.run());
     let totals = (sim.counts(), sim.confirmed());
     outcome(seed, violation, totals, sim.trace(), || sim.stats_report())
@@ -151,7 +162,7 @@ fn execute(sim: &mut Simulation, scenario: &Scenario) -> Result<(), Violation> {
             sim.run_workload()?;
             return sim.drain();
         }
-        Scenario::Cluster(_) => unreachable!("a cluster has its own simulation"),
+        Scenario::Cluster(_) | Scenario::Regions => unreachable!("these have their own simulation"),
         Scenario::Cuts(cuts) => *cuts,
         Scenario::CutsWithout(cuts, name) => {
             sim.skip_syncs(name.clone());
