@@ -333,3 +333,37 @@ fn the_cluster_record_gives_tls_and_credentials() {
         assert_eq!(consumer.receive().await.unwrap().payload(), "m0");
     });
 }
+
+/// The statuses are those of Apache Pulsar 4.0.8's `NamespacesBase` and `PersistentTopicsBase`.
+#[test]
+fn only_allowed_clusters_can_be_replicated_to() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = region(&folder, "a", &[]);
+    admin(&a, "PUT", "clusters/c", json!({}));
+    introduce(&a, "b", json!({}));
+    admin(&a, "PUT", &format!("{TOPICS}/t"), ());
+    let status = |method, path: &str, body| {
+        call(&a.web, method, &format!("/admin/v2/{path}"), body)
+            .unwrap()
+            .status
+    };
+    for policy in [POLICY, &format!("{TOPICS}/t/replication")] {
+        assert_eq!(status("POST", policy, r#"["a","c"]"#), 403);
+    }
+    assert_eq!(
+        status(
+            "POST",
+            "namespaces/public/default/allowedClusters",
+            r#"["a"]"#
+        ),
+        204
+    );
+    assert_eq!(status("POST", POLICY, r#"["a","b"]"#), 400);
+    admin(
+        &a,
+        "PUT",
+        "namespaces/public/both",
+        json!({"replication_clusters": ["a", "b"]}),
+    );
+    assert_eq!(status("DELETE", "namespaces/public/both", ""), 412);
+}

@@ -49,10 +49,9 @@ pub async fn validate_namespace_policy(
             auto_topic_creation::normalize(value, broker.settings().partitions_per_topic_max)
         }
         "offloadPolicies" => super::offload::validate(&value).and(Ok(value)),
-        "replication" => {
-            check_clusters_exist(broker, &value).await?;
-            check_no_peers(broker, &value).await.and(Ok(value))
-        }
+        "replication" => check_may_replicate(broker, namespace, &value)
+            .await
+            .and(Ok(value)),
         _ => Ok(value),
     }
 }
@@ -85,7 +84,7 @@ pub async fn validate_topic_policy(
                 return Err(ApiError::new(412, text));
             }
         }
-        "replication_clusters" => check_clusters(broker, &value, scope).await?,
+        "replication_clusters" => check_clusters(broker, topic, &value, scope).await?,
         "shadow_topics" => check_shadows(broker, &value).await?,
         "retention_policies" => check_retention(broker, topic, &value, scope).await?,
         _ => {}
@@ -143,8 +142,19 @@ async fn check_retention(
     Ok(())
 }
 
-async fn check_clusters(broker: &BrokerFacade, names: &Value, scope: &str) -> ApiResult<()> {
+async fn check_clusters(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    names: &Value,
+    scope: &str,
+) -> ApiResult<()> {
     if scope == "global" {
+        let policies = broker.namespace_policies(topic.namespace()).await?;
+        if policies["replication_clusters"].get(1).is_some() {
+            let text =
+                "Global topic policies are not replicated: set a local policy in each cluster";
+            return Err(ApiError::new(412, text));
+        }
         let text = "Please do not use the global topic level policy when namespace-level replication is not enabled, \
                         because the global level policy relies on namespace-level replication";
         return Err(ApiError::new(412, text));
@@ -154,7 +164,31 @@ async fn check_clusters(broker: &BrokerFacade, names: &Value, scope: &str) -> Ap
             "Can not remove local cluster from the local topic-level replication clusters policy";
         return Err(ApiError::new(412, text));
     }
-    check_clusters_exist(broker, names).await
+    check_may_replicate(broker, topic.namespace(), names).await
+}
+
+/// Replicators use the broker's credentials, so only a superuser's choice of the tenant's clusters
+/// keeps a tenant's admin from writing to any cluster.
+async fn check_may_replicate(
+    broker: &BrokerFacade,
+    namespace: &NamespaceName,
+    names: &Value,
+) -> ApiResult<()> {
+    check_clusters_exist(broker, names).await?;
+    check_no_peers(broker, names).await?;
+    let allowed = broker.namespace_policies(namespace).await?["allowed_clusters"].take();
+    let mut all = names
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    if let Some(name) = all.find(|name| allowed.get(0).is_some() && !contains(&allowed, name)) {
+        let text = format!(
+            "Cluster [{name}] is not in the list of allowed clusters list for namespace [{namespace}]"
+        );
+        return Err(ApiError::new(400, text));
+    }
+    check_tenant_allows(broker, namespace, names).await
 }
 
 /// Rejects unknown cluster names.
