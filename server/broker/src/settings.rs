@@ -106,6 +106,8 @@ pub struct BrokerSettings {
     pub ledgers: hulse_managed_ledger::Settings,
     /// Geo-replication and the edge link. What topics need of them is in `topics`.
     pub replication: ReplicationSettings,
+    /// Whether other clusters are reached only over TLS (`replicationTlsEnabled`).
+    pub replication_needs_tls: bool,
     /// The remote of the edge link.
     pub edge: EdgeEndpoint,
     /// The credentials and concurrency of tiered storage; the rest is in `ledgers`.
@@ -231,6 +233,7 @@ impl Default for BrokerSettings {
             backlog_quota: BacklogQuotaSettings::default(),
             ledgers: hulse_managed_ledger::Settings::default(),
             replication: ReplicationSettings::default(),
+            replication_needs_tls: false,
             edge: EdgeEndpoint::default(),
             offloader: hulse_offload::Settings::default(),
             publish_buffer_bytes: DEFAULT_PUBLISH_BUFFER_BYTES,

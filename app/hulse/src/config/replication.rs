@@ -12,6 +12,7 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("dispatchThrottlingRatePerReplicatorInByte", |s, v| set(&mut s.topics.replicators.rate.bytes, limit(v))),
     ("dispatchThrottlingRatePerReplicatorInMsg", |s, v| set(&mut s.topics.replicators.rate.messages, limit(v))),
     ("replicationStartAt", |s, v| set(&mut s.topics.replicators.starts_at_earliest, is_earliest(v))),
+    ("replicationTlsEnabled", |s, v| set(&mut s.replication_needs_tls, boolean(v))),
     ("hulse.replication.windowBytes", |s, v| set(&mut s.replication.window_bytes, number(v))),
     ("hulse.edge.serviceUrl", |s, v| set(&mut s.edge.service_url, string(v))),
     ("hulse.edge.name", |s, v| set(&mut s.replication.edge.name, string(v).filter(|it| it.is_empty() || hulse_model::paths::is_valid_name(it)))),

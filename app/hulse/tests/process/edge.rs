@@ -249,9 +249,11 @@ fn an_evicting_backlog_quota_drops_the_oldest_messages_while_offline() {
     );
     let sent = texts(&"x".repeat(1000), 0..100);
     publish_singly(&broker, "t", &sent);
-    let backlog = || link(&broker, "t")["replicationBacklog"].as_u64().unwrap() as usize;
-    wait_for(|| backlog() <= 20, true);
-    let kept = backlog();
+    wait_for(
+        || stats(&broker, "t")["backlogSize"].as_u64().unwrap() < 20_000,
+        true,
+    );
+    let kept = link(&broker, "t")["replicationBacklog"].as_u64().unwrap() as usize;
     relay.connect(Some(&service));
     assert!(kept > 0 && receive_texts(&service, "t", kept) == sent[100 - kept..]);
 }

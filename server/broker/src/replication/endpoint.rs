@@ -212,7 +212,9 @@ fn from_record(record: &[u8], settings: &BrokerSettings) -> Result<Endpoint, Str
         tls.verify_hostname =
             settings.tls.client.verify_hostname || tls.trust_certificates.is_none();
     }
-    let needs_tls = is_on("brokerClientTlsEnabled") || settings.tls.client_enabled;
+    let needs_tls = is_on("brokerClientTlsEnabled")
+        || settings.tls.client_enabled
+        || settings.replication_needs_tls;
     let (field, web_field) = match needs_tls {
         true => ("brokerServiceUrlTls", "serviceUrlTls"),
         false => ("brokerServiceUrl", "serviceUrl"),
