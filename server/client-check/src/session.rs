@@ -73,7 +73,7 @@ impl<'a, P: Program> Session<'a, P> {
                         self.round_trip().await?;
                     }
                     self.broker.disrupt(disruption);
-                    self.wait_for(Broker::missing_echo).await?;
+                    self.wait_for(Broker::missing_send).await?;
                 }
             }
             self.round_trip().await?;
@@ -135,8 +135,8 @@ impl<'a, P: Program> Session<'a, P> {
                 _ if self.broker.missing_consumer().is_some() => {}
                 Some((granted, used)) if granted <= used && probes == PROBES => {
                     let text = format!(
-                        "the consumer has granted {granted} permits and used {used}, so a broker \
-                         would deliver nothing more"
+                        "the consumer has handled all messages but has no permits ({granted} \
+                         granted, {used} used)"
                     );
                     let evident_at = Some(evident_at);
                     return Err(Failure {

@@ -117,7 +117,7 @@ async fn fuzz_failure_shrinks_to_one_batch_and_is_reported() {
     let xml = junit(&[check(Bug::None, "ping").await, failed]);
     for expected in [
         r#"tests="2" failures="1""#,
-        r#"<failure type="leaked-permits" message="the consumer has granted"#,
+        r#"<failure type="leaked-permits" message="the consumer has handled"#,
         r"&lt;log&gt; &amp; &quot;\u{1b}",
     ] {
         assert!(xml.contains(expected), "{xml}");

@@ -40,6 +40,16 @@ impl Broker {
         }
     }
 
+    /// The SEND that a disruption still waits for.
+    pub fn missing_send(&self) -> Option<String> {
+        match self.armed? {
+            Disruption::LoseSend | Disruption::LoseReceipt | Disruption::RefuseSend => {
+                self.missing_echo()
+            }
+            _ => None,
+        }
+    }
+
     /// Ends a disruption that the client has not run into.
     pub fn disarm(&mut self) {
         self.armed = None;
