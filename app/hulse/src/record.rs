@@ -4,6 +4,7 @@ use crate::{RecordArguments, exit, log};
 use hulse_lens::{RecordError, RecordSettings, RecordSummary, Recorder};
 use std::fs::OpenOptions;
 use std::io::{BufWriter, Write, stdout};
+use std::path::Path;
 use std::process::ExitCode;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
@@ -11,7 +12,7 @@ use tracing::Level;
 
 /// A failure to create the output file.
 #[derive(Debug, Error)]
-enum FileError {
+pub enum FileError {
     #[error("{0} already exists and will not be overwritten; choose another --file")]
     Exists(String),
     #[error("cannot write {0}: {1}")]
@@ -72,9 +73,14 @@ async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
 }
 
 fn open(arguments: &RecordArguments) -> Result<Box<dyn Write + Send>, FileError> {
-    let Some(path) = &arguments.file else {
-        return Ok(Box::new(BufWriter::new(stdout())));
-    };
+    match &arguments.file {
+        Some(path) => create(path),
+        None => Ok(Box::new(BufWriter::new(stdout()))),
+    }
+}
+
+/// Creates the file of a recording, which must not exist.
+pub fn create(path: &Path) -> Result<Box<dyn Write + Send>, FileError> {
     let name = path.display().to_string();
     match OpenOptions::new().write(true).create_new(true).open(path) {
         Ok(file) => Ok(Box::new(BufWriter::new(file))),
@@ -86,7 +92,7 @@ fn open(arguments: &RecordArguments) -> Result<Box<dyn Write + Send>, FileError>
 }
 
 /// Completes on the first SIGINT or SIGTERM.
-fn shutdown_signal() -> Result<impl Future<Output = ()>, std::io::Error> {
+pub fn shutdown_signal() -> Result<impl Future<Output = ()>, std::io::Error> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     Ok(async move {

@@ -12,6 +12,7 @@ mod consume;
 mod disk;
 mod edge;
 mod escaping;
+mod fault_proxy;
 mod filters;
 mod formats;
 mod http_endpoints;
