@@ -7,7 +7,7 @@ use crate::workspace::Workspace;
 use anyhow::Result;
 use std::process::Command;
 
-/// Runs ruff, `javac -Xlint` and `go vet`. Needs the Python, Java and Go clients.
+/// Runs ruff, mypy, `javac -Xlint` and `go vet`. Needs the Python, Java and Go clients.
 pub fn run(workspace: &Workspace, report: &mut Report) {
     let run = |command: &mut Command, directory: &str| -> Result<()> {
         let directory = workspace.root.join("guests").join(directory);
@@ -15,20 +15,43 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
     };
     report.step("lints of the client scenarios", || {
         let python = client_setup::python(workspace, "python-new")?;
-        let install = ["-m", "pip", "install", "--quiet", "ruff==0.14.*"];
+        let install = [
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "ruff==0.14.*",
+            "mypy==1.*",
+        ];
         run(Command::new(&python).args(install), "python")?;
-        let ruff = ["-m", "ruff", "check", "--no-cache", "security.py"];
+        let ruff = [
+            "-m",
+            "ruff",
+            "check",
+            "--no-cache",
+            "security.py",
+            "echo.py",
+        ];
         run(Command::new(&python).args(ruff), "python")?;
+        let mypy = [
+            "-m",
+            "mypy",
+            "--strict",
+            "--ignore-missing-imports",
+            "--cache-dir=/dev/null",
+            "echo.py",
+        ];
+        run(Command::new(&python).args(mypy), "python")?;
 
         let mut javac = Command::new("javac");
         javac.args(["-Xlint:all", "-Werror", "-proc:none"]);
         javac.args(["-cp", &client_setup::java(workspace)?, "-d"]);
         javac.arg(workspace.scratch("java-lints")?);
-        javac.args(["Compaction.java", "CompactionLoad.java"]);
+        javac.args(["Compaction.java", "CompactionLoad.java", "Echo.java"]);
         run(&mut javac, "java/src")?;
 
         let mut go = Command::new("go");
         go.envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]);
-        run(go.args(["vet", "-mod=readonly", "."]), "go")
+        run(go.args(["vet", "-mod=readonly", ".", "./echo"]), "go")
     });
 }

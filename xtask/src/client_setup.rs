@@ -201,7 +201,7 @@ pub fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> 
 }
 
 /// Installs the Node client and copies the scenario scripts next to it.
-fn node(workspace: &Workspace) -> Result<String> {
+pub fn node(workspace: &Workspace) -> Result<String> {
     for program in ["node", "npm"] {
         ensure!(
             is_installed(program),

@@ -94,7 +94,7 @@ impl ScenarioResults {
 pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Result<()> {
     let titles = CLIENTS.map(|client| Ok((client, title(workspace, client)?)));
     let titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
-    let generated = text(&titles, results)?;
+    let generated = text(&titles, results)? + &crate::check_client::section(workspace)?;
     let path = workspace.root.join("docs/clients.md");
     if write {
         return std::fs::write(&path, generated)

@@ -6,6 +6,7 @@
 mod authorization;
 mod broker;
 mod check;
+mod check_client;
 mod client_compat;
 mod client_lints;
 mod client_setup;
@@ -79,6 +80,8 @@ enum Task {
     },
     /// Tests hulse-client: the boot storm, the Java client as its peer, and Apache Pulsar.
     ClientTest(client_test::Options),
+    /// Runs `hulse lens check-client` on real clients and compares with their recorded results.
+    CheckClient(check_client::Options),
     /// Compares the CPU time per message of hulse-client and the Java, Go and `pulsar` clients.
     ClientBench(client_test::bench::Options),
     /// Records protocol transcripts of client scenarios into `conversations/recorded`.
@@ -214,6 +217,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         }
         Task::Guests { only, write } => client_compat::run(&workspace, &only, write, report)?,
         Task::ClientTest(options) => client_test::run(&workspace, &options, report)?,
+        Task::CheckClient(options) => check_client::run(&workspace, &options, report)?,
         Task::ClientBench(options) => client_test::bench::measure(&workspace, &options)?,
         Task::Record {
             client,

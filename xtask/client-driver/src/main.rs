@@ -3,7 +3,10 @@
 //! It reads one command per line and answers `ok RESULT` or `FAILED REASON`. The programs for the
 //! other clients (`guests/java-peer`, `guests/go/load`, `guests/rust/examples/load.rs`) take the
 //! same commands.
+//!
+//! `hulse-client-driver echo` is the echo program for `hulse lens check-client`.
 
+mod echo;
 mod exchange;
 mod jetstream;
 mod load;
@@ -17,6 +20,13 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
 fn main() -> Result<()> {
     let url = std::env::args().nth(1).context("no service URL")?;
     let runtime = tokio::runtime::Runtime::new()?;
+    if url == "echo" {
+        for url in std::io::stdin().lines() {
+            runtime.block_on(echo::session(&url?))?;
+            println!("done");
+        }
+        return Ok(());
+    }
     let client = runtime.block_on(Client::connect(&url))?;
     for line in std::io::stdin().lines() {
         let (line, client) = (line?, client.clone());
