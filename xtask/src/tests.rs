@@ -4,8 +4,8 @@ use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use crate::{
-    authorization, check, client_compat, client_test, cluster, dist, mutants, offload, prepare,
-    pulsar_compare, readme, security, simulator, strace,
+    authorization, check, check_client, client_compat, client_test, cluster, dist, mutants,
+    offload, prepare, pulsar_compare, readme, security, simulator, strace,
 };
 use anyhow::{Result, anyhow};
 use std::time::Instant;
@@ -116,6 +116,11 @@ fn simulate(workspace: &Workspace, tier: &Tier) -> Result<Report> {
 fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()> {
     strace::receipts_after_syncs(workspace, report)?;
     client_compat::run(workspace, &[], false, report)?;
+    check_client::run(
+        workspace,
+        &check_client::Options::of_tier(tier.rebuilds),
+        report,
+    )?;
     let pulsar = pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
     let options = client_test::Options::of_tier(tier.rebuilds, pulsar.as_ref());
     client_test::run(workspace, &options, report)?;
