@@ -27,6 +27,7 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         run_cargo(workspace, &arguments, &[])
     });
     lint_shell_scripts(workspace, report);
+    crate::console::lint(workspace, report);
     report.step("cargo package --no-verify", || {
         package(workspace, &["--no-verify"])
     });

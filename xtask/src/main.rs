@@ -15,6 +15,7 @@ mod clients;
 mod cluster;
 mod compaction_bench;
 mod configuration;
+mod console;
 mod dist;
 mod lens_bench;
 mod lens_test;
@@ -103,6 +104,10 @@ enum Task {
     Beside(pulsar_bench::Options),
     /// Times a topic compaction beside Apache Pulsar's and measures its memory.
     CompactionBench(compaction_bench::Options),
+    /// Tests the console in headless Chromium.
+    ConsoleTest(console::Options),
+    /// Measures the console's memory in an idle broker, and its list of many topics.
+    ConsoleBench(console::BenchOptions),
     /// Kills the broker repeatedly under load from the Java client.
     Kills {
         /// Number of kills.
@@ -228,6 +233,8 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Authorization(options) => authorization::run(&workspace, &options, report),
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
         Task::CompactionBench(options) => compaction_bench::measure(&workspace, &options, report)?,
+        Task::ConsoleTest(options) => console::run(&workspace, &options, report),
+        Task::ConsoleBench(options) => console::measure(&workspace, &options)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
         Task::SecurityTest(options) => security::run(&workspace, &options, report)?,
         Task::Cluster(options) => cluster::run(&workspace, &options)?,

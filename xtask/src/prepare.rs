@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use std::process::Command;
 
 /// Small programs that the stages run. Each is in the Debian package of the same name.
-const SYSTEM_TOOLS: [&str; 4] = ["bc", "curl", "shellcheck", "strace"];
+const SYSTEM_TOOLS: [&str; 5] = ["bc", "chromium", "curl", "shellcheck", "strace"];
 
 /// Installs the missing system tools with apt-get. That requires root, as in a CI container; without
 /// it, the stages that need a missing tool are reported as skipped.

@@ -44,6 +44,8 @@ enum Part {
     Clients,
     /// The Java client's scenarios through Apache Pulsar's proxy.
     Proxy,
+    /// The console in Chromium, on a broker that does not own the topic.
+    Console,
     /// Topic state across an unload, a split and a drain.
     Moves,
     /// Uploads to tiered storage across a move and a kill.
@@ -74,7 +76,7 @@ impl Options {
             _ if !self.only.is_empty() => self.only.contains(&part),
             Part::Clients => store == Store::Zookeeper || self.all_clients,
             Part::Proxy => store == Store::Etcd,
-            Part::Offload | Part::JavaBrokers => store == Store::Zookeeper,
+            Part::Console | Part::Offload | Part::JavaBrokers => store == Store::Zookeeper,
             Part::Moves | Part::Faults | Part::Servers => true,
         }
     }
@@ -162,7 +164,7 @@ impl Suite<'_> {
             return (None, report);
         };
         let includes = |part| self.options.includes(store, part);
-        if [Part::Clients, Part::Proxy, Part::Moves].map(includes) != [false; 3] {
+        if [Part::Clients, Part::Proxy, Part::Console, Part::Moves].map(includes) != [false; 4] {
             report.step(&step_name(store, "three brokers start"), || {
                 cluster.start_brokers(3, &[])
             });
@@ -231,6 +233,11 @@ impl Suite<'_> {
                 report,
             );
         };
+        // First, because load moves bundles.
+        if self.options.includes(store, Part::Console) {
+            let urls = Vec::from_iter(cluster.brokers.iter().map(|broker| broker.http.as_str()));
+            crate::console::run_on_cluster(self.workspace, &urls, report);
+        }
         if self.options.includes(store, Part::Clients) {
             // The Node client pulsar-flex does not follow lookup redirects.
             let all = CLIENTS.into_iter().filter(|name| *name != "node");

@@ -1,0 +1,464 @@
+// The console on standalone brokers. `HULSE` names the binary.
+
+import assert from "node:assert/strict";
+import { createHmac, randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, afterEach, before, describe, it } from "node:test";
+import { toHex } from "../web/bytes.js";
+import { entryParts } from "../web/frame.js";
+import { stringify } from "../web/json.js";
+import { codecOf } from "../web/schema.js";
+import { parseFields, tailOf } from "../web/transcript.js";
+import { client, eventually, frameOf, launch, openTab, protocolOf, rest, scratch, start, startBroker } from "./harness.js";
+
+const TOPICS = "persistent/public/default";
+const JAVA_LINES = readFileSync(new URL("schemas.txt", import.meta.url), "utf8").split("\n").filter((line) => /^\d/.test(line));
+const ORDER = '{"customer": "Zoë", "gift": true, "id": 9007199254740993, "lines": [{"count": -3, "sku": "A-1"}], "parent": {"customer": null, '
+  + '"gift": false, "id": 0, "lines": null, "parent": null, "prices": null, "raw": null, "state": null, "weight": 0}, "prices": {"net": 12.5}, '
+  + '"raw": "0x00ff", "state": "PAID", "weight": 0.1}';
+
+/** What the Java client was given for each topic of `schemas.txt`. The console can encode the first group too. */
+const ENCODABLE = {
+  string: "grüß <b>x</b>",
+  bool: "true",
+  int8: "-8",
+  int16: "-1600",
+  int32: "-320000",
+  int64: "-9223372036854775807",
+  float: "0.1",
+  double: "-2.5e+100",
+  avro: ORDER,
+  "avro-logical": '{"price": -12.05, "at": "2023-11-14T22:13:20.123Z", "a": "0x0102", "b": "0x0304"}',
+  "protobuf-native": '{"name": "T", "fields": [{"kind": "TYPE_BOOL", "number": -7, "packed": true}], "oneofs": ["a", "b"], "syntax": "SYNTAX_PROTO3"}',
+  "protobuf-map": '{"fields": [{"key": "k", "value": {"number_value": 1.5}}]}',
+};
+const DECODABLE = {
+  ...ENCODABLE,
+  utf16: "grüß",
+  date: "2023-11-14T22:13:20.123Z",
+  time: "12:34:56.000Z",
+  timestamp: "2023-11-14T22:13:20.123Z",
+  instant: "2023-11-14T22:13:20.123456789Z",
+  "local-date": "2024-02-29",
+  "local-time": "12:34:56.000000789",
+  "local-date-time": "2024-02-29T12:34:56",
+  json: '{"id": 9007199254740993, "customer": "Zoë", "state": "PAID", "lines": [{"sku": "A-1", "count": -3}]',
+  protobuf: '{"name": "T", "fields": [{"1": 8, "3": -7, "8": 1}], "oneofs": ["a", "b"], "syntax": 1}',
+  "kv-inline": '{"key": "k", "value": {"count": -3, "sku": "A-1"}}',
+  "kv-separated": '{"key": 7, "value": {"sku": "A-1", "count": -3}}',
+};
+
+const base64 = (text) => Buffer.from(text).toString("base64");
+const file = (name, text) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+
+let browser;
+before(async () => (browser = await launch()));
+after(() => browser.close());
+
+describe("without authentication", { timeout: 500_000 }, () => {
+  let broker, admin, tab;
+
+  /** Creates a topic with a subscription and messages. */
+  async function fillTopic(topic, subscription, count) {
+    await admin("PUT", `${TOPICS}/${topic}/subscription/${subscription}`);
+    for (let index = 0; index < count; index++) {
+      await admin("POST", `/hulse/publish/${TOPICS}/${topic}`, { payload: base64(`{"order":${index}}`), key: `k${index}` });
+    }
+  }
+
+  const backlog = async (topic, route = "stats") => Object.values((await admin("GET", `${TOPICS}/${topic}/${route}`)).subscriptions)[0].msgBacklog;
+
+  before(async () => {
+    broker = await startBroker();
+    admin = rest(broker.web);
+    tab = await openTab(browser, broker.web);
+    const java = await client(broker);
+    for (const line of JAVA_LINES) {
+      await java.call(line.slice(line.indexOf(" C ") + 3), line.includes(" C SEND ") ? "SEND_RECEIPT" : "PRODUCER_SUCCESS");
+    }
+  });
+  afterEach(() => tab.check());
+  after(() => broker.stop());
+
+  it("is served at /ui under a policy that refuses markup from strings", async () => {
+    const response = await tab.page.goto(`${broker.web}/ui`);
+    assert.match(response.headers()["content-security-policy"], /^default-src 'none'; script-src 'self';/);
+    await tab.shows(tab.region("Topics"), /avro [\d–]+ [\d–]+ 1 0 0 \d+ B/);
+    await assert.rejects(tab.page.evaluate(() => (document.body.innerHTML = "<b></b>")), /TrustedHTML/);
+    await eventually(() => assert.match(tab.problems.join(), /TrustedHTML/));
+    tab.problems.length = 0;
+    await tab.screenshot("topics");
+    await tab.go("cluster");
+    await tab.shows(tab.region("Brokers"), `${broker.web.slice(7)}leader`);
+    await tab.shows(tab.region("Bundles"), /public\/default 0x00000000_0x/);
+    await tab.screenshot("standalone");
+    await tab.go("topic", { topic: "missing" });
+    await tab.shows("[role=alert]", "not found");
+    assert.ok(!(await admin("GET", TOPICS)).join().includes("missing"));
+  });
+
+  it("decodes what the Java client wrote with each schema type", async () => {
+    for (const [topic, expected] of Object.entries(DECODABLE)) {
+      const codec = codecOf(await admin("GET", `schemas/public/default/${topic}/schema`));
+      const [{ payload, key }] = (await admin("GET", `/hulse/peek/${TOPICS}/${topic}`)).entries[0].messages;
+      const bytes = Uint8Array.from(Buffer.from(payload, "base64"));
+      const value = codec.decode(bytes, key && Buffer.from(key, "base64"));
+      const text = typeof value === "string" ? value : stringify(value, false);
+      assert.equal(topic === "json" ? text.slice(0, expected.length) : text, expected);
+      if (topic in ENCODABLE) assert.equal(toHex(codec.encode(expected)), toHex(bytes), topic);
+    }
+    for (const topic of ["avro", "protobuf-native", "kv-separated"]) {
+      await tab.go("topic", { topic });
+      await tab.press("Peek");
+      await tab.shows(".preview", DECODABLE[topic].slice(0, 150));
+    }
+    for (const codec of ["none", "lz4", "zlib", "zstd", "snappy"]) {
+      const [entry] = (await admin("GET", `/hulse/peek/${TOPICS}/batch-${codec}`)).entries;
+      assert.equal(entry.compression, codec.toUpperCase());
+      assert.deepEqual(entry.messages.map(({ key, payload, properties }) => [key, payload, properties.n]),
+        [["日0", base64("v".repeat(codec === "none" ? 1 : 5000)), "0"], ["日1", base64("v"), "1"], ["日2", null, "2"]]);
+    }
+    await tab.go("topic", { topic: "batch-zstd" });
+    await tab.press("Peek");
+    await tab.shows(".message", /:0 \[0\] \S+ 日0 v{200} .* \[1\] \S+ 日1 v .* \[2\] \S+ 日2 null/);
+  });
+
+  it("stops decoding payloads that would never end", () => {
+    const avro = (schema) => codecOf({ type: "AVRO", data: JSON.stringify(schema), properties: {} });
+    const endless = Uint8Array.of(0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f);
+    assert.throws(() => avro({ type: "array", items: "null" }).decode(endless), /more than 200000 parts/);
+    assert.throws(() => avro({ type: "record", name: "R", fields: [{ name: "r", type: "R" }] }).decode(endless), /nested/);
+    assert.throws(() => avro("string").decode(endless), /end within/);
+    assert.throws(() => avro("Missing").decode(endless), /does not define/);
+  });
+
+  it("publishes by schema after a confirmation", async () => {
+    const stored = async () => (await admin("GET", `/hulse/peek/${TOPICS}/avro`)).entries;
+    await tab.go("topic", { topic: "avro" });
+    await tab.press("Publish…");
+    await tab.field("Value").fill(ORDER.replace("PAID", "LOST"));
+    await tab.press("Review");
+    await tab.shows("dialog [role=alert]", 'state: Expected one of OPEN, PAID, not "LOST".');
+    await tab.field("Value").fill(ORDER);
+    await tab.field("Key").fill("key");
+    await tab.field("Properties").fill("a=b=c");
+    await tab.screenshot("publish");
+    await tab.press("Review");
+    await tab.shows("dialog", "It cannot be taken back.");
+    assert.equal((await stored()).length, 1);
+    await tab.press("Publish");
+    await tab.shows("#notice", /Published as \d+:1/);
+    const [java, ours] = await stored();
+    assert.equal(ours.schemaVersion, 0);
+    assert.deepEqual(ours.messages, [{ ...java.messages[0], key: "key", properties: { a: "b=c" } }]);
+
+    await admin("POST", `/hulse/publish/${TOPICS}/avro`, { payload: base64("\x7f"), schemaVersion: 0 });
+    await tab.press("Peek");
+    await tab.page.locator(".message summary").first().click();
+    await tab.shows(".message", "The payload cannot be decoded as AVRO, version 0");
+    await tab.page.locator(".message summary").nth(1).click();
+    await tab.screenshot("topic");
+  });
+
+  it("shows a subscription's consumers, permits, ack holes, reason and live charts", async () => {
+    await fillTopic("orders", "billing", 12);
+    const consumer = await client(broker);
+    await consumer.call('SUBSCRIBE topic="orders" subscription="billing" subType=Shared consumer_id=1 request_id=1 consumer_name="worker-1"', "SUCCESS");
+    consumer.send("FLOW consumer_id=1 messagePermits=8");
+    let ledger;
+    for (let index = 0; index < 8; index++) ledger = (await consumer.expect("MESSAGE")).get("message_id").get("ledgerId");
+    const ids = [0, 3, 5, 6].map((entry) => `{ledgerId=${ledger} entryId=${entry}}`).join(" ");
+    await consumer.call(`ACK consumer_id=1 ack_type=Individual message_id=[${ids}] request_id=2`, "ACK_RESPONSE");
+
+    await tab.go("topic", { topic: "orders" });
+    await tab.shows(tab.region("Subscriptions"), /billing Shared 1 8 4 /);
+    await tab.page.getByRole("link", { name: "billing" }).click();
+    await tab.shows(tab.region("Consumers"), /worker-1no permits \S+ console-test 0 4 8/);
+    await tab.shows(tab.region("Ack holes"), `${ledger}:1 ${ledger}:2 2 ${ledger}:4 ${ledger}:4 1 2 holes.`);
+    await tab.shows(tab.region("Why"), `${ledger}:1 delivered`);
+    await tab.field("Message to explain").fill(`${ledger}:8`);
+    await tab.page.keyboard.press("Enter");
+    await tab.shows(tab.region("Why"), `${ledger}:8 no-permits`);
+    await tab.shows(tab.region("Lag in messages"), "Deliverable 4 In flight 4");
+    await tab.press("Peek");
+    await tab.shows(".message .key", "k1 k2 k4 k7 k8 k9 k10 k11");
+    await tab.screenshot("subscription");
+
+    // The charts follow without a reload, and the focus stays.
+    const link = tab.page.locator(".trail a").last();
+    await link.focus();
+    await eventually(async () => {
+      await admin("POST", `/hulse/publish/${TOPICS}/orders`, { payload: "" });
+      assert.doesNotMatch(await tab.region("Messages per second").innerText(), /Published\s+[0–]\s/);
+    });
+    await tab.shows(tab.region("Lag in messages"), /Deliverable (?!4 )\d+/);
+    assert.match(await tab.region("Lag in messages").locator(".line").first().getAttribute("d"), /^M[^L]+(L[^L]+){2,}$/);
+    assert.ok(await link.evaluate((element) => element === document.activeElement));
+    consumer.close();
+  });
+
+  it("skips and resets only after a confirmation, by keyboard", async () => {
+    await fillTopic("cursor", "s", 12);
+    await tab.go("subscription", { topic: "cursor", subscription: "s" });
+    const keys = async (...names) => {
+      for (const name of names) await tab.page.keyboard.press(name);
+    };
+    await tab.page.getByRole("button", { name: "Skip…" }).focus();
+    // On the summary, Enter goes back.
+    await keys("Enter", "Tab", "2", "Enter");
+    await tab.shows("dialog", "Change Skip 2 entries");
+    await tab.screenshot("confirmation");
+    await keys("Enter", "Escape");
+    await tab.page.locator("dialog").waitFor({ state: "detached" });
+    assert.equal(await backlog("cursor"), 12);
+    await keys("Enter", "Tab", "2", "Enter", "Shift+Tab", "Enter");
+    await tab.shows("#notice", "Skipped 2 entries");
+    assert.equal(await backlog("cursor"), 10);
+
+    const reset = async (choice, input, text, notice) => {
+      await tab.press("Reset…");
+      await tab.field("Reset to").selectOption(choice);
+      if (input) await tab.field(input).fill(text);
+      await tab.press("Review");
+      await tab.press("Reset");
+      await tab.shows("#notice", notice);
+    };
+    const { entries } = await admin("GET", `/hulse/peek/${TOPICS}/cursor`);
+    await reset("id", "Message id", entries[9].id, `to message ${entries[9].id}`);
+    assert.equal(await backlog("cursor"), 3);
+    await reset("time", "Time (UTC)", "2020-01-01T00:00", "to 2020-01-01T00:00:00.000Z");
+    assert.equal(await backlog("cursor"), 12);
+
+    await tab.go("topic", { topic: "cursor" });
+    await tab.press("Peek");
+    await tab.shows(".message .key", /^k11 .* k2$/);
+    await tab.press("Next entries");
+    await tab.shows(".message .key", /^k1 k0$/);
+
+    await admin("PUT", `${TOPICS}/wide/partitions`, 3);
+    await fillTopic("wide", "s", 6);
+    await tab.go("topic", { topic: "wide" });
+    await tab.shows(tab.region("Partitions"), /wide-partition-2 \S+ 2 2/);
+    await tab.screenshot("partitioned");
+    await tab.go("subscription", { topic: "wide", subscription: "s" });
+    await reset("latest", "", "", "to the end");
+    assert.equal(await backlog("wide", "partitioned-stats"), 0);
+    await reset("earliest", "", "", "to the earliest");
+    assert.equal(await backlog("wide", "partitioned-stats"), 6);
+  });
+
+  it("keeps users' text as text, and addresses only the named topic", async () => {
+    const markup = `<img src=x onerror=alert(1)><script>alert(2)<\\script>"'&amp;+%41#?`;
+    await admin("PUT", "namespaces/public/names");
+    const path = `persistent/public/names/${encodeURIComponent(markup)}`;
+    const consumer = await client(broker);
+    const [topic, quoted] = [`persistent://public/names/${markup}`, JSON.stringify(markup)];
+    const subscriptions = [markup, "%2E%2E", "__proto__", "a/b c"];
+    for (const [id, name] of subscriptions.entries()) {
+      const fields = `subscription=${JSON.stringify(name)} subType=Shared consumer_id=${id} request_id=${id} consumer_name=${quoted}`;
+      await consumer.call(`SUBSCRIBE topic=${JSON.stringify(topic)} ${fields}`, "SUCCESS");
+    }
+    await admin("POST", `/hulse/publish/${path}`, { payload: base64(`${markup}\u202e`), key: markup, properties: { [markup]: markup } });
+    const hasNoMarkup = async () => assert.equal(await tab.page.locator("main :is(img, script), #notice *").count(), 0);
+
+    await tab.go("topics", { namespace: "public/names" });
+    await tab.page.getByRole("link", { name: markup }).click();
+    await tab.shows(tab.region("Subscriptions"), markup);
+    await tab.press("Peek");
+    await tab.page.locator(".message summary").click();
+    await tab.shows(".detail", `${markup}\\u202e Key ${markup} Properties ${markup}=${markup}`);
+    assert.equal(await tab.page.locator("h1").innerText(), markup);
+    await hasNoMarkup();
+    await tab.screenshot("text");
+    for (const [index, subscription] of subscriptions.entries()) {
+      await tab.go("subscription", { topic, subscription });
+      await tab.shows(tab.region("Consumers"), markup);
+      await tab.shows(tab.region("Ack holes"), "There are no holes");
+      await tab.press("Skip…");
+      await tab.press("Review");
+      await hasNoMarkup();
+      await tab.press("Skip");
+      await tab.shows("#notice", `Skipped 1 entry of ${subscription}.`);
+      await hasNoMarkup();
+      const all = new Map(Object.entries((await admin("GET", `${path}/stats`)).subscriptions));
+      assert.deepEqual(subscriptions.map((name) => all.get(name).msgBacklog), subscriptions.map((_, at) => Number(at > index)));
+    }
+    await tab.go("topic", { topic: "public/names/.." });
+    await tab.shows("[role=alert]", "cannot put the name '..' in a URL");
+    consumer.close();
+  });
+
+  it("pages and filters 100,000 topics, and fetches statistics only for the rows shown", async () => {
+    await admin("PUT", "namespaces/public/many");
+    await admin("PUT", "persistent/public/many/t-54321");
+    await admin("PUT", "non-persistent/public/many/volatile/partitions", 2);
+    // `console-bench` creates them all.
+    const names = Array.from({ length: 100_000 }, (_, index) => `persistent://public/many/t-${String(index).padStart(5, "0")}`);
+    await tab.page.route((url) => url.pathname === "/admin/v2/persistent/public/many", (route) => route.fulfill({ json: names }));
+    await tab.go("topics", { namespace: "public/many" });
+    await tab.shows(tab.region("Topics"), "100,001 topics, page 1 of 4,001");
+    await tab.press("Next");
+    await tab.shows("tbody tr:last-child", "t-00049 Topic persistent://public/many/t-00049 not found");
+    assert.equal(await tab.page.locator("tbody tr").count(), 25);
+    await tab.field("Filter").fill("T-543 21");
+    await tab.shows("tbody", /^t-54321 [\d–]+ [\d–]+ 0 0 0 0 B$/);
+    await tab.field("Filter").fill("vola");
+    await tab.shows("tbody", /^volatilepartitionednon-persistent [\d–]+ /);
+    const asked = tab.requests.map((request) => /many\/t-(\d+)\/stats/.exec(request.url())?.[1]).filter(Boolean);
+    assert.deepEqual([...new Set(asked.filter((number) => number >= 50))], ["54321"]);
+    await tab.page.getByRole("link", { name: "volatile" }).click();
+    await tab.press("Publish…");
+    await tab.press("Review");
+    await tab.press("Publish");
+    await tab.shows("#notice", "Published in partition");
+    await tab.page.unrouteAll();
+  });
+
+  it("rebuilds the exact bytes of recorded frames", async () => {
+    const path = join(scratch, "recording.txt");
+    const recorder = await start(["record", "--listen", "127.0.0.1:0", "--to", `pulsar://127.0.0.1:${broker.port}`, "--file", path]);
+    const peer = await client({ ...broker, port: recorder.port });
+    await peer.call('GET_SCHEMA topic="kv-inline" request_id=-1', "GET_SCHEMA_RESPONSE");
+    await peer.call('SUBSCRIBE topic="batch-none" subscription="r" subType=Shared consumer_id=1 request_id=1 initialPosition=Earliest', "SUCCESS");
+    await peer.call("FLOW consumer_id=1 messagePermits=9", "MESSAGE");
+    await peer.call("CONSUMER_STATS consumer_id=1 request_id=2", "CONSUMER_STATS_RESPONSE");
+    const protocol = await protocolOf(broker.web);
+    await eventually(() => {
+      const lines = readFileSync(path, "utf8").split("\n").flatMap((line) => /^\d+ +\d+ B (.*)/.exec(line)?.[1] ?? []);
+      assert.deepEqual(lines.map((line) => toHex(frameOf(protocol, line))), peer.frames.map((frame) => toHex(frame)));
+    });
+    peer.close();
+    await recorder.stop();
+    for (const line of JAVA_LINES.filter((one) => one.includes(" C SEND "))) {
+      const parts = entryParts(protocol, parseFields(tailOf(line)).entry);
+      assert.deepEqual([parts[0].meaning, parts.at(-1).name], ["valid", "Payload"]);
+    }
+  });
+
+  it("shows a recording as a timeline with each frame's fields and bytes", async () => {
+    const recorded = readFileSync(new URL("../../../conversations/recorded/java-4.0-batches_and_partial_acks.txt", import.meta.url), "utf8");
+    const lines = recorded.trimEnd().split("\n");
+    const send = lines.findIndex((line) => line.includes(" C SEND ")) + 1;
+    const more = [lines[send - 1].replace(/..$/, "ff"), "9000 2 C! 3c623e", '9001 2 B ERROR request_id=1 error=UnknownError message="<img src=x>"', "nonsense"];
+    await tab.go("recording");
+    await tab.field("Recording file").setInputFiles(file("empty.txt", "{}"));
+    await tab.shows("[role=alert]", "empty.txt is not a recording");
+    const sent = tab.requests.length;
+    await tab.field("Recording file").setInputFiles(file("r.txt", [...lines, ...more].join("\r\n")));
+    await tab.shows(".warning", `Left out 1 line that cannot be read, such as line ${lines.length + 4}.`);
+    await tab.field("Command").selectOption("SEND");
+    const frame = tab.region("Frame");
+    await tab.shows(frame, /^SEND Line \d+, connection 2, .* from the client .* num_messages 50 .* 08 06 32 08 08 00 10 00 18 32 30 31 .*CRC32C valid/);
+    await tab.shows(frame, /producer_name "standalone-1-0".*a batch of 50.*"payload": "m49"/);
+    await tab.field("Go to line").fill(String(lines.length + 1));
+    await tab.page.keyboard.press("Enter");
+    await tab.shows(frame, "CRC32C invalid");
+    await tab.page.keyboard.press("ArrowDown");
+    await tab.shows(frame, "not a valid frame. 000000 3c 62 3e <b>");
+    await tab.page.keyboard.press("End");
+    await tab.shows(frame, 'message "<img src=x>"');
+    assert.equal(await tab.page.locator("main img").count(), 0);
+
+    const findings = [{ kind: "bad-checksum", connection: 2, text: "an entry is damaged", frames: [{ line: send }] }];
+    await tab.field("Explain report (optional)").setInputFiles(file("report.json", JSON.stringify({ findings })));
+    await tab.press(`Line ${send}`);
+    await tab.shows('.frames [aria-current="true"]', "SEND bad-checksum");
+    assert.equal(tab.requests.length, sent);
+    await tab.press("Theme");
+    assert.equal(await tab.page.locator("body").evaluate((body) => getComputedStyle(body).backgroundColor), "rgb(15, 19, 26)");
+    await tab.screenshot("recording");
+  });
+});
+
+describe("with authentication and authorization", { timeout: 500_000 }, () => {
+  const key = randomBytes(32);
+  const tokenOf = (sub, secret = key) => {
+    const signed = [{ alg: "HS256" }, { sub }].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    return `${signed}.${createHmac("sha256", secret).update(signed).digest("base64url")}`;
+  };
+  let broker, admin, tab;
+
+  async function signIn(token) {
+    await tab.field("Token").fill(token);
+    await tab.press("Sign in with token");
+  }
+
+  before(async () => {
+    const provider = "org.apache.pulsar.broker.authentication.AuthenticationProvider";
+    broker = await startBroker([
+      "authenticationEnabled=true",
+      `authenticationProviders=${provider}Token,${provider}Basic`,
+      `tokenSecretKey=data:;base64,${key.toString("base64")}`,
+      // The password is `secret`.
+      "basicAuthConf=data:,bob:abNANd1rDfiNc",
+      "authorizationEnabled=true",
+      "superUserRoles=root",
+    ]);
+    admin = rest(broker.web, tokenOf("root"));
+    for (const tenant of ["ours", "theirs"]) {
+      await admin("PUT", `tenants/${tenant}`, { adminRoles: [`${tenant}-admin`], allowedClusters: ["standalone"] });
+      for (const namespace of ["a", "b"]) await admin("PUT", `namespaces/${tenant}/${namespace}`);
+      await admin("PUT", `persistent/${tenant}/b/t/subscription/s`);
+    }
+    await admin("POST", "namespaces/theirs/b/permissions/bob", ["consume"]);
+    tab = await openTab(browser, broker.web);
+  });
+  afterEach(() => tab.check());
+  after(() => broker.stop());
+
+  it("shows a tenant's admin only that tenant", async () => {
+    await tab.go("topics");
+    await signIn(tokenOf("root", randomBytes(32)));
+    await tab.shows("[role=alert]", "Authentication required");
+    await tab.screenshot("sign-in");
+    await signIn(tokenOf("ours-admin"));
+    await tab.shows(tab.field("Tenant"), /^ours$/);
+    await tab.shows(tab.field("Namespace"), /^ours\/a ours\/b$/);
+    await tab.shows("header nav", /^Topics Recording$/);
+    const identity = await rest(broker.web, tokenOf("ours-admin"))("GET", "/hulse/identity");
+    assert.deepEqual([identity.tenants, identity.namespaces], [["ours"], ["ours/a", "ours/b"]]);
+    await tab.page.reload();
+    for (const [page, query] of [["topics", { namespace: "theirs/b" }], ["topic", { topic: "theirs/b/t" }], ["cluster", {}]]) {
+      await tab.go(page, query);
+      await tab.shows("[role=alert]", 'Not authorized as role "ours-admin"');
+    }
+    assert.ok(tab.requests.every((request) => !request.url().includes(tokenOf("ours-admin"))));
+    await tab.press("Sign out");
+    await tab.page.reload();
+    await tab.shows("h1", "Sign in");
+  });
+
+  it("lets a consumer with a password peek but not publish", async () => {
+    await tab.go("topics");
+    await tab.field("User").fill("bob");
+    await tab.field("Password").fill("secret");
+    await tab.press("Sign in with password");
+    await tab.shows(tab.field("Namespace"), /^theirs\/b$/);
+    await tab.page.getByRole("link", { name: "t", exact: true }).click();
+    await tab.press("Publish…");
+    await tab.press("Review");
+    await tab.press("Publish");
+    await tab.shows("dialog [role=alert]", "this needs the permission to produce");
+    await tab.page.keyboard.press("Escape");
+    await tab.press("Peek");
+    await tab.shows(tab.region("Messages"), "There are no messages here.");
+    assert.equal(await tab.page.evaluate(() => JSON.stringify([{ ...sessionStorage }, { ...localStorage }, document.cookie])), '[{},{},""]');
+
+    // As if the password had been changed.
+    await tab.page.route("**/stats?*", (route) => route.continue({ headers: { ...route.request().headers(), authorization: "Basic Ym9iOng=" } }));
+    await tab.shows("main", /^Sign in Authentication required/);
+  });
+
+  it("serves only its files without credentials", async () => {
+    for (const [method, path, status] of [
+      ["GET", "/ui/main.js", 200],
+      ["GET", "/ui/..%2Fadmin%2Fv2%2Ftenants", 404],
+      ["GET", "/uix", 401],
+      ["POST", "/ui/main.js", 401],
+      ["GET", "/hulse/identity", 401],
+    ]) {
+      assert.equal((await fetch(broker.web + path, { method })).status, status, path);
+    }
+  });
+});
