@@ -177,6 +177,7 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
             .replace("{bundle}", "0x00000000_0x40000000")
             .replace("{group}", "any?tenant=public")
             .replace("{version}", "0")
+            .replace("{file}", "main.js")
             .replace(['{', '}'], "");
         let (status, body) = get(http, &path)?;
         // The topic has no schema and the cluster is not migrated, so these routes return 404.
@@ -184,6 +185,8 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
         // Nor are there isolation policies, failure domains or racks.
         let unset = ["/namespaceIsolationPolicies", "{domainName}", "{bookie}"];
         let has_none = has_none || unset.iter().any(|part| row[1].contains(part));
+        // The broker is standalone, and the topic has no subscription.
+        let has_none = has_none || row[1] == "/hulse/cluster" || row[1].ends_with("/{subName}");
         let wanted = if has_none { 404 } else { 200 };
         ensure!(
             // 204 means the policy is not set.
