@@ -28,7 +28,7 @@ pub use minio::Minio;
 pub use nats::Nats;
 pub use network::free_port;
 pub use proxy::Proxy;
-pub use script::fetch;
+pub use script::{fetch, run_java_program};
 pub use server::Server;
 pub use tls::pem_key_store;
 

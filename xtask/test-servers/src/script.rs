@@ -23,9 +23,20 @@ pub(crate) fn directory(task: &str) -> Result<TempDir> {
 
 /// Runs a task to its end and returns its standard output.
 pub(crate) fn run(task: &str, arguments: &[&str]) -> Result<String> {
+    run_with(task, arguments, &[])
+}
+
+/// Runs a Java source file with Apache's jars and these environment variables, and returns its
+/// output. Its argument configures a BookKeeper client with metadata in memory.
+pub fn run_java_program(source: &str, environment: &[(&str, &str)]) -> Result<String> {
+    run_with("program", &["memory:local", source], environment)
+}
+
+fn run_with(task: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Result<String> {
     let directory = directory(task)?;
     let output = command(task, directory.path(), true)
         .args(arguments)
+        .envs(environment.iter().copied())
         .stdin(Stdio::null())
         .output()
         .context("oracle/cluster could not be run")?;
