@@ -30,6 +30,7 @@ mod pulsar_bench;
 mod pulsar_compare;
 mod readme;
 mod recordings;
+mod replication;
 mod report;
 mod run;
 mod security;
@@ -133,6 +134,10 @@ enum Task {
     NatsTest(nats::Options),
     /// Compares publishing through Hulse into JetStream with a native JetStream client.
     NatsBench(nats::bench::Options),
+    /// Tests geo-replication and replicated subscriptions with Apache Pulsar and with a cluster.
+    ReplicationTest(replication::Options),
+    /// Measures replication's CPU time beside Apache Pulsar's, its window and an edge's memory.
+    ReplicationBench(replication::bench::Options),
     /// Tests recovery from simulated power cuts.
     Cuts {
         /// Number of power cuts.
@@ -144,6 +149,9 @@ enum Task {
         /// Simulate several brokers and bookies, with modelled metadata.
         #[arg(long)]
         cluster: bool,
+        /// Simulate two or three regions that replicate to each other.
+        #[arg(long, conflicts_with = "cluster")]
+        regions: bool,
         /// Number of seeds.
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
@@ -244,6 +252,10 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::OffloadBench(options) => offload::bench::measure(&workspace, &options)?,
         Task::NatsTest(options) => nats::run(&workspace, &options, report)?,
         Task::NatsBench(options) => nats::bench::measure(&workspace, &options)?,
+        Task::ReplicationTest(options) => replication::run(&workspace, &options, report)?,
+        Task::ReplicationBench(options) => {
+            replication::bench::measure(&workspace, &options, report)?
+        }
         Task::Cuts { count } => simulator::power_cuts(&workspace, count, report)?,
         Task::Sim {
             seeds,
@@ -252,9 +264,11 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
             threads,
             seed,
             cluster,
+            regions,
         } => {
             let mode = match cluster {
                 true => simulator::Mode::Cluster,
+                false if regions => simulator::Mode::Regions,
                 false => simulator::Mode::Standalone,
             };
             let range = simulator::SeedRange {

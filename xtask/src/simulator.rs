@@ -25,6 +25,8 @@ pub enum Mode {
     Standalone,
     /// Several brokers with modelled bookies and metadata.
     Cluster,
+    /// Standalone brokers that replicate to each other.
+    Regions,
 }
 
 impl Mode {
@@ -32,6 +34,7 @@ impl Mode {
         match self {
             Mode::Standalone => "run",
             Mode::Cluster => "cluster",
+            Mode::Regions => "regions",
         }
     }
 
@@ -39,6 +42,7 @@ impl Mode {
         match self {
             Mode::Standalone => "simulator",
             Mode::Cluster => "cluster simulator",
+            Mode::Regions => "replication simulator",
         }
     }
 }

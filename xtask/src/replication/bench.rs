@@ -1,0 +1,295 @@
+//! `cargo xtask replication-bench`: the cost of draining a replicator's backlog.
+//!
+//! | Part | Measures |
+//! | --- | --- |
+//! | `cpu` | The CPU time of Hulse and of Apache Pulsar, as the sender and as the receiver. The other end is a Hulse. |
+//! | `window` | The throughput over a round trip of 100 ms, by `hulse.replication.windowBytes` |
+//! | `edge` | The peak memory of a restarted edge broker |
+//!
+//! Messages are not batched. A dispatch rate of one message a second lets a backlog build up, and
+//! only the time after its removal is measured.
+
+use super::delay_proxy;
+use crate::broker::Broker;
+use crate::cluster::admin::call_url;
+use crate::pulsar::{self, Pulsar};
+use crate::pulsar_bench::monitor::Monitor;
+use crate::report::Report;
+use crate::run::run_checked;
+use crate::workspace::Workspace;
+use anyhow::{Context, Result, ensure};
+use hulse_test_servers::Proxy;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const LONG_TIMEOUT: Duration = Duration::from_secs(900);
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+const MESSAGE_BYTES: u64 = 1024;
+const MIB: u64 = 1 << 20;
+
+/// A part of the benchmark.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// CPU time per message beside Apache Pulsar's.
+    Cpu,
+    /// Throughput over a round trip of 100 ms.
+    Window,
+    /// Memory of an edge broker that drains its backlog.
+    Edge,
+}
+
+/// Options of `cargo xtask replication-bench`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Only these parts.
+    #[arg(long, value_delimiter = ',', default_value = "cpu,window,edge")]
+    only: Vec<Part>,
+    /// Messages of 1 KiB for the CPU time. As many warm each broker up.
+    #[arg(long, default_value_t = 200_000)]
+    messages: u64,
+    /// The windows to measure, in KiB. The backlog is forty windows.
+    #[arg(long, value_delimiter = ',', default_value = "256,2048,8192")]
+    window_kib: Vec<u64>,
+    /// The edge broker's backlog, in MiB.
+    #[arg(long, default_value_t = 5120)]
+    edge_mib: u64,
+    /// Use this binary instead of a release build.
+    #[arg(long)]
+    hulse: Option<PathBuf>,
+}
+
+/// A running broker.
+struct Region {
+    name: String,
+    url: String,
+    http: String,
+    pid: u32,
+}
+
+impl Region {
+    fn admin(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        call_url(format!("{}/admin/v2/{path}", self.http), method, &body)
+    }
+
+    /// Waits for a statistic of the only replicator of `NAMESPACE/t`, and returns it.
+    fn wait_for(&self, namespace: &str, field: &str, is_met: fn(&Value) -> bool) -> Result<Value> {
+        let (path, started) = (format!("persistent/{namespace}/t/stats"), Instant::now());
+        loop {
+            let stats = self.admin("GET", &path, &Value::Null)?;
+            let replicator = stats["replication"]
+                .as_object()
+                .and_then(|all| all.values().next());
+            if let Some(value) = replicator.map(|it| &it[field]).filter(|it| is_met(it)) {
+                return Ok(value.clone());
+            }
+            ensure!(started.elapsed() < LONG_TIMEOUT, "{path}: {replicator:?}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+struct Bench {
+    hulse: PathBuf,
+    data: PathBuf,
+}
+
+/// What draining a backlog took.
+struct Drain {
+    entries: f64,
+    time: Duration,
+    sender_cpu: Duration,
+    receiver_cpu: Duration,
+}
+
+impl Bench {
+    fn start(&self, name: &str, settings: &[&str]) -> Result<(Broker, Region)> {
+        let cluster = format!("clusterName={name}");
+        let settings = [&[&cluster[..]], settings].concat();
+        let broker = Broker::start_with(&self.hulse, &self.data.join(name), &settings)?;
+        let region = Region {
+            name: name.to_owned(),
+            url: broker.url.clone(),
+            http: broker.http.clone(),
+            pid: broker.pid(),
+        };
+        Ok((broker, region))
+    }
+
+    fn publish(&self, to: &Region, namespace: &str, count: u64) -> Result<()> {
+        let mut command = Command::new(&self.hulse);
+        command.args(["produce", &format!("{namespace}/t"), "--url", &to.url]);
+        command.args([
+            "-m",
+            &"x".repeat(MESSAGE_BYTES as usize),
+            "-n",
+            &count.to_string(),
+        ]);
+        run_checked(&mut command, LONG_TIMEOUT).map(drop)
+    }
+
+    /// Replicates `count` messages in the namespace `TENANT/n` of a new tenant.
+    fn drain(&self, tenant: &str, from: &Region, to: &Region, count: u64) -> Result<Drain> {
+        let (namespace, clusters) = (format!("{tenant}/n"), json!([from.name, to.name]));
+        for (region, listed) in [(to, json!([to.name])), (from, clusters.clone())] {
+            let allowed = json!({"adminRoles": [], "allowedClusters": listed});
+            region.admin("PUT", &format!("tenants/{tenant}"), &allowed)?;
+            let policies = json!({"replication_clusters": listed});
+            region.admin("PUT", &format!("namespaces/{namespace}"), &policies)?;
+        }
+        let rate = format!("namespaces/{namespace}/replicatorDispatchRate");
+        let slow = json!({
+            "dispatchThrottlingRateInMsg": 1,
+            "dispatchThrottlingRateInByte": -1,
+            "ratePeriodInSecond": 1,
+        });
+        from.admin("POST", &rate, &slow)?;
+        self.publish(from, &namespace, count)?;
+        from.wait_for(&namespace, "connected", |it| *it == true)?;
+        let backlog = from.wait_for(&namespace, "replicationBacklog", Value::is_number)?;
+        let [sender, receiver] = [from.pid, to.pid].map(Monitor::start);
+        let started = Instant::now();
+        from.admin("DELETE", &rate, &Value::Null)?;
+        from.wait_for(&namespace, "replicationBacklog", |it| *it == 0)?;
+        Ok(Drain {
+            entries: backlog.as_f64().unwrap_or_default(),
+            time: started.elapsed(),
+            sender_cpu: sender.finish().server,
+            receiver_cpu: receiver.finish().server,
+        })
+    }
+
+    /// The CPU microseconds per message of `region` as the sender and as the receiver.
+    fn cpu_per_message(&self, region: &Region, count: u64) -> Result<(f64, f64)> {
+        let (_broker, peer) = self.start(&format!("peer-of-{}", region.name), &[])?;
+        register(region, &peer, &peer.url)?;
+        register(&peer, region, &region.url)?;
+        let mut micros = (0.0, 0.0);
+        for round in ["warm-up", "measured"] {
+            let sent = self.drain(&format!("{round}-out"), region, &peer, count)?;
+            let received = self.drain(&format!("{round}-in"), &peer, region, count)?;
+            micros = (
+                sent.sender_cpu.as_secs_f64() * 1e6 / sent.entries,
+                received.receiver_cpu.as_secs_f64() * 1e6 / received.entries,
+            );
+        }
+        Ok(micros)
+    }
+
+    fn compare_cpu(&self, workspace: &Workspace, count: u64) -> Result<()> {
+        let pulsar = Pulsar::start(workspace, &["journalSyncData=true"])?;
+        let apache = Region {
+            name: "standalone".to_owned(),
+            url: pulsar.url.clone(),
+            http: format!("http://{}", pulsar.web),
+            pid: pulsar.pid()?,
+        };
+        let theirs = self.cpu_per_message(&apache, count)?;
+        drop(pulsar);
+        workspace.scratch("oracle-pulsar")?;
+        let (_broker, hulse) = self.start("hulse", &[])?;
+        let ours = self.cpu_per_message(&hulse, count)?;
+        for (role, theirs, ours) in [
+            ("sending", theirs.0, ours.0),
+            ("receiving", theirs.1, ours.1),
+            ("both", theirs.0 + theirs.1, ours.0 + ours.1),
+        ] {
+            let ratio = ours / theirs;
+            println!(
+                "{role}: Apache Pulsar {theirs:.1} µs, Hulse {ours:.1} µs per message, ratio \
+                 {ratio:.2}"
+            );
+        }
+        Ok(())
+    }
+
+    fn measure_window(&self, kib: u64) -> Result<()> {
+        let window = format!("hulse.replication.windowBytes={}", kib * 1024);
+        let (_sender, from) = self.start(&format!("from-{kib}"), &[&window])?;
+        let (_receiver, to) = self.start(&format!("to-{kib}"), &[])?;
+        let link = delay_proxy::start(&to.url.replace("pulsar://", ""), ROUND_TRIP)?;
+        register(&from, &to, &format!("pulsar://{link}"))?;
+        let drain = self.drain("window", &from, &to, 40 * kib * 1024 / MESSAGE_BYTES)?;
+        let per_second = drain.entries / drain.time.as_secs_f64();
+        println!(
+            "window {kib} KiB: {:.1} MiB/s, {:.0} entries per round trip; the window allows {:.1} \
+             MiB/s",
+            per_second * MESSAGE_BYTES as f64 / MIB as f64,
+            per_second * ROUND_TRIP.as_secs_f64(),
+            kib as f64 / 1024.0 / ROUND_TRIP.as_secs_f64()
+        );
+        Ok(())
+    }
+
+    fn measure_edge(&self, mib: u64) -> Result<()> {
+        const NAMESPACE: &str = "public/default";
+        let (_cloud, cloud) = self.start("cloud", &[])?;
+        let link = Proxy::start(&cloud.url.replace("pulsar://", ""))?;
+        link.cut();
+        let url = format!("hulse.edge.serviceUrl=pulsar://{}", link.address());
+        let settings = [&url, "hulse.edge.name=edge", "hulse.edge.forwardTopics=t"];
+        let (broker, edge) = self.start("edge", &settings)?;
+        let count = mib * MIB / MESSAGE_BYTES;
+        self.publish(&edge, NAMESPACE, count)?;
+        broker.stop()?;
+        link.heal();
+        let started = Instant::now();
+        let (_broker, edge) = self.start("edge", &settings)?;
+        edge.wait_for(NAMESPACE, "replicationBacklog", |it| *it == 0)?;
+        let seconds = started.elapsed().as_secs_f64();
+        let stats = cloud.admin(
+            "GET",
+            &format!("persistent/{NAMESPACE}/t/stats"),
+            &Value::Null,
+        )?;
+        let arrived = &stats["msgInCounter"];
+        ensure!(*arrived == count, "{arrived} of {count} messages arrived");
+        let peak = peak_megabytes(edge.pid)?;
+        println!("edge: {mib} MiB in {seconds:.1} s, with at most {peak:.1} MB resident");
+        Ok(())
+    }
+}
+
+/// Tells a region how to reach another.
+fn register(region: &Region, remote: &Region, url: &str) -> Result<()> {
+    let record = json!({"serviceUrl": remote.http, "brokerServiceUrl": url});
+    (region.admin("PUT", &format!("clusters/{}", remote.name), &record)).map(drop)
+}
+
+fn peak_megabytes(pid: u32) -> Result<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find(|line| line.starts_with("VmHWM:"));
+    let kibibytes = line.and_then(|line| line.split_whitespace().nth(1));
+    Ok(kibibytes.context("no VmHWM line")?.parse::<f64>()? * 1024.0 / 1e6)
+}
+
+/// Measures and prints the results.
+pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    const SCRATCH: &str = "replication-bench";
+    let bench = Bench {
+        hulse: workspace.hulse(options.hulse.as_deref())?,
+        data: workspace.scratch(SCRATCH)?,
+    };
+    if options.only.contains(&Part::Cpu) && pulsar::can_run("replication-bench: cpu", report) {
+        report.step("CPU time per replicated message", || {
+            bench.compare_cpu(workspace, options.messages)
+        });
+    }
+    if options.only.contains(&Part::Window) {
+        report.step("catching up over a round trip of 100 ms", || {
+            (options.window_kib.iter()).try_for_each(|kib| bench.measure_window(*kib))
+        });
+    }
+    if options.only.contains(&Part::Edge) {
+        report.step("memory of an edge broker", || {
+            bench.measure_edge(options.edge_mib)
+        });
+    }
+    workspace.scratch(SCRATCH).map(drop)
+}
