@@ -72,8 +72,10 @@ pub struct LiveProducer {
 
 impl LiveProducer {
     pub fn start(region: &Region, topic: &str, origin: usize, first: u64) -> LiveProducer {
-        // The name is the same in every region, as that of an application is.
-        let producer = connect(region).producer(topic).name("live");
+        // The name is the same in every Hulse, as that of an application is. After a crash, Apache
+        // Pulsar would take a replicated producer's sequence ids for those of its own.
+        let name = if region.is_apache() { "apache" } else { "live" };
+        let producer = connect(region).producer(topic).name(name);
         let producer = finish(producer.send_timeout(None).create());
         let next = Arc::new(AtomicU64::new(first));
         let is_stopped = Arc::new(AtomicBool::new(false));

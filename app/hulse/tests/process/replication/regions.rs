@@ -110,6 +110,10 @@ impl Region {
         Region::on_free_ports("standalone".to_owned(), servers)
     }
 
+    pub fn is_apache(&self) -> bool {
+        matches!(self.servers, Servers::Apache(_))
+    }
+
     fn start(&mut self) {
         let port = |address: &str| address.replace("127.0.0.1:", "");
         let settings = [
