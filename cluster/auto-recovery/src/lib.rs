@@ -1,1 +1,34 @@
-//! Re-replication of ledgers on BookKeeper's metadata.
+//! Auto-recovery: restores the copies of ledgers that bookies have lost.
+//!
+//! All state is in BookKeeper's own keys below `underreplication`, so Apache's auditor, workers and
+//! shell can take part. One elected `auditor` marks the ledgers that name a lost bookie. Each
+//! `worker` locks a marked ledger, has it repaired (`repair`, `copy`) and removes the mark.
+//!
+//! Start with [`AutoRecovery`], then `worker` and `repair`.
+
+mod auditor;
+pub mod bookies;
+mod connections;
+mod copy;
+pub mod decommission;
+mod election;
+pub mod ledger;
+pub mod marks;
+pub mod rebuild;
+mod repair;
+mod service;
+mod settings;
+mod store;
+pub mod switches;
+#[cfg(any(test, feature = "test-store"))]
+pub mod test_store;
+pub mod text_format;
+mod worker;
+
+pub use election::Election;
+pub use service::{AutoRecovery, Counters};
+pub use settings::Settings;
+pub use store::{Changes, Error, Store, check_layout, instance_id};
+
+#[cfg(test)]
+mod tests;

@@ -50,7 +50,7 @@ pub async fn start_with_tls(
     let tls = tls.map(Connector::new).transpose();
     let tls = tls.map_err(|error| StartError(error.to_string()))?;
     settings.check().map_err(StartError)?;
-    check_layout(&*metadata, &settings)
+    check_layout(&*metadata, &settings.ledgers_root)
         .await
         .map_err(StartError)?;
     let drivers = Arc::new(Drivers::default());
@@ -68,9 +68,13 @@ pub async fn start_with_tls(
     }))
 }
 
-/// A missing layout is accepted: Pulsar's metadata driver always uses the hierarchical one.
-async fn check_layout(metadata: &dyn MetadataStore, settings: &Settings) -> Result<(), String> {
-    let path = ledgers::layout(&settings.ledgers_root);
+/// Checks the layout of the ledgers below `root`. A missing layout is accepted: Pulsar's metadata
+/// driver always uses the hierarchical one.
+///
+/// # Errors
+/// The layout is another one, or the metadata store fails.
+pub async fn check_layout(metadata: &dyn MetadataStore, root: &str) -> Result<(), String> {
+    let path = ledgers::layout(root);
     let (sender, receiver) = oneshot::channel();
     let get = MetadataRequest::Get {
         op_id: 0,

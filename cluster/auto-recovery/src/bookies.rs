@@ -1,0 +1,158 @@
+//! The bookies that the metadata store knows, and the choice of a replacement.
+//!
+//! Besides BookKeeper's keys there are two of Hulse, below `underreplication`:
+//! `decommissioning/<bookie>` and `rebuilding/<bookie>`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+
+use hulse_bookkeeper_wire::registration::Address;
+use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
+use serde_json::Value;
+
+use crate::{Error, Store};
+
+pub(crate) const DECOMMISSIONING: &str = "decommissioning";
+const REBUILDING: &str = "rebuilding";
+
+/// Whether BookKeeper allows this bookie id. Such an id is also a valid name of a key.
+#[must_use]
+pub fn is_valid_id(id: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".:_-".contains(c);
+    let is_reserved = ["", ".", "..", READ_ONLY_NAME].contains(&id.to_lowercase().as_str());
+    id.chars().all(is_allowed) && !is_reserved
+}
+
+/// The path of a bookie's cookie.
+#[must_use]
+pub fn cookie_path(store: &Store, id: &str) -> String {
+    format!("{}/cookies/{id}", store.root())
+}
+
+/// The key that tells a bookie to become read-only, and auto-recovery to move its ledgers.
+#[must_use]
+pub fn decommissioning_path(store: &Store, id: &str) -> String {
+    store.recovery_path(&format!("{DECOMMISSIONING}/{id}"))
+}
+
+/// The key that lets a bookie start on an empty disk and copy its ledgers back.
+#[must_use]
+pub fn rebuilding_path(store: &Store, id: &str) -> String {
+    store.recovery_path(&format!("{REBUILDING}/{id}"))
+}
+
+/// How a bookie is registered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum State {
+    /// It takes new ledgers.
+    Writable,
+    /// It serves reads and fences.
+    ReadOnly,
+    /// It is not registered.
+    #[default]
+    Down,
+}
+
+/// What is known about a bookie.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Bookie {
+    /// Its registration.
+    pub state: State,
+    /// Where it listens, while it is registered.
+    pub address: Option<Address>,
+    /// The rack from `pulsar-admin bookies set-bookie-rack`.
+    pub rack: Option<String>,
+    /// Its ledgers are being moved to other bookies.
+    pub is_decommissioning: bool,
+    /// It copies its ledgers to a new disk, or will do so when it starts.
+    pub is_rebuilding: bool,
+}
+
+/// The bookies that have a cookie or a registration, by id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Bookies(BTreeMap<String, Bookie>);
+
+impl Bookies {
+    /// Reads them.
+    pub async fn read(store: &Store) -> Result<Bookies, Error> {
+        let mut all: BTreeMap<String, Bookie> = BTreeMap::new();
+        for id in store.children(&format!("{}/cookies", store.root())).await? {
+            all.entry(id).or_default();
+        }
+        // A bookie that changes its mode creates one key and then deletes the other. Two listings
+        // could miss it between them, but not three.
+        let writable = (writable_bookies(store.root()), State::Writable);
+        let read_only = (read_only_bookies(store.root()), State::ReadOnly);
+        for (parent, state) in [&writable, &read_only, &writable] {
+            let mut ids = store.children(parent).await?;
+            let is_new = |id: &String| {
+                let known = all.get(id).map_or(State::Down, |bookie| bookie.state);
+                known == State::Down || *state == State::ReadOnly
+            };
+            ids.retain(|id| id != READ_ONLY_NAME && is_new(id));
+            let paths = ids.iter().map(|id| format!("{parent}/{id}")).collect();
+            for (id, found) in ids.into_iter().zip(store.get_all(paths).await?) {
+                let address = found.and_then(|(value, _)| Address::from_registration(&value));
+                let address = address.or_else(|| Address::from_bookie_id(&id));
+                let bookie = all.entry(id).or_default();
+                (bookie.state, bookie.address) = (*state, address);
+            }
+        }
+        let decommissioning = store.recovery_path(DECOMMISSIONING);
+        for id in store.children(&decommissioning).await? {
+            all.entry(id).or_default().is_decommissioning = true;
+        }
+        for id in store.children(&store.recovery_path(REBUILDING)).await? {
+            all.entry(id).or_default().is_rebuilding = true;
+        }
+        let racks = store.get(&store.pulsar_path(RACKS)).await?;
+        let racks = racks.and_then(|(value, _)| serde_json::from_slice(&value).ok());
+        let groups: BTreeMap<String, Value> = racks.unwrap_or_default();
+        for (id, bookie) in &mut all {
+            let address = bookie.address.as_ref().map(Address::to_string);
+            let rack_of = |name: &str| groups.values().find_map(|in_| in_[name]["rack"].as_str());
+            let rack = rack_of(id).or_else(|| rack_of(&address?));
+            bookie.rack = rack.map(|rack| rack.trim().trim_start_matches('/').to_owned());
+        }
+        Ok(Bookies(all))
+    }
+
+    /// All bookies in the order of their ids.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Bookie)> {
+        self.0.iter().map(|(id, bookie)| (id.as_str(), bookie))
+    }
+
+    /// One bookie.
+    #[must_use]
+    pub fn get(&self, id: &str) -> Option<&Bookie> {
+        self.0.get(id)
+    }
+
+    /// How a bookie is registered.
+    #[must_use]
+    pub fn state(&self, id: &str) -> State {
+        self.get(id).map_or(State::Down, |bookie| bookie.state)
+    }
+
+    /// Whether a bookie's copies must move to other bookies.
+    #[must_use]
+    pub fn is_gone(&self, id: &str) -> bool {
+        self.get(id)
+            .is_none_or(|bookie| bookie.state == State::Down || bookie.is_decommissioning)
+    }
+
+    /// The bookies that can take over a position of an ensemble, best first: those in a rack that
+    /// the other members are not in, and otherwise in a random order.
+    pub(crate) fn replacements(&self, ensemble: &[String], position: usize) -> Vec<String> {
+        let rack = |id: &str| self.get(id).and_then(|bookie| bookie.rack.as_deref());
+        let others = (0..ensemble.len()).filter(|at| *at != position);
+        let used: BTreeSet<_> = others.map(|at| rack(&ensemble[at])).collect();
+        let is_usable = |id: &&String| {
+            self.state(id) == State::Writable && !self.is_gone(id) && !ensemble.contains(id)
+        };
+        let mut candidates: Vec<String> = self.0.keys().filter(is_usable).cloned().collect();
+        let random = RandomState::new();
+        candidates.sort_by_key(|id| (used.contains(&rack(id)), random.hash_one(id)));
+        candidates
+    }
+}

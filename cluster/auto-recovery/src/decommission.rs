@@ -1,0 +1,184 @@
+//! Moves all ledgers off a bookie and removes it from the cluster.
+//!
+//! The caller works as one more replication worker, so no auto-recovery has to run. The cookie is
+//! deleted last, once a whole scan has found no ledger that names the bookie.
+
+use std::sync::Arc;
+
+use hulse_metadata_store::Expect;
+use tokio::time::Instant;
+
+use crate::bookies::{self, Bookies, State};
+use crate::ledger::{self, StoredLedger};
+use crate::marks::{self, Mark};
+use crate::worker::{Attempt, Worker};
+use crate::{Counters, Error, Settings, Store, switches};
+
+/// The rounds in which every remaining ledger may fail before the command gives up.
+const FAILED_ROUNDS_MAX: u32 = 5;
+
+/// How far a decommissioning has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// The ledgers that no longer name the bookie.
+    pub moved: usize,
+    /// Those that still do.
+    pub remaining: usize,
+}
+
+/// The bookies, if `id` is among them.
+pub(crate) async fn bookies_with(store: &Store, id: &str) -> Result<Bookies, Error> {
+    let bookies = Bookies::read(store).await?;
+    if bookies.get(id).is_some() {
+        return Ok(bookies);
+    }
+    // Its cookie may have been deleted although ledgers still name it.
+    if bookies::is_valid_id(id) && !ledger::naming(store, id).await?.is_empty() {
+        return Ok(bookies);
+    }
+    let known: Vec<&str> = bookies.iter().map(|(id, _)| id).collect();
+    Err(Error::Failed(format!(
+        "there is no bookie {id:?}; the bookies are: {}",
+        known.join(", ")
+    )))
+}
+
+/// Decommissions a bookie that is down, read-only, or one of Hulse's, which becomes read-only.
+///
+/// # Errors
+/// Too few bookies would remain, or ledgers cannot be moved. In the second case auto-recovery goes
+/// on trying, and the call can be repeated.
+pub async fn run(
+    store: &Store,
+    settings: &Settings,
+    id: &str,
+    on_progress: &mut (dyn FnMut(Progress) + Send),
+) -> Result<(), Error> {
+    check(store, id).await?;
+    marks::prepare(store).await?;
+    let counters = Arc::new(Counters::default());
+    let mut worker = Worker::new(store, settings, "decommission", counters).await?;
+    let path = bookies::decommissioning_path(store, id);
+    let started = marks::now_ms().to_string();
+    store.write(&path, started.into(), Expect::Absent).await?;
+    let deadline = Instant::now() + settings.request_timeout;
+    while Bookies::read(store).await?.state(id) == State::Writable {
+        if Instant::now() > deadline {
+            cancel(store, id).await?;
+            return Err(Error::Failed(format!(
+                "{id} is still writable. An Apache bookie must be stopped or made read-only first"
+            )));
+        }
+        tokio::time::sleep(settings.retry_delay / 10).await;
+    }
+    let mut moved = 0;
+    loop {
+        let found = ledger::naming(store, id).await?;
+        let mut remaining: Vec<i64> = found.into_iter().map(|(ledger, _)| ledger).collect();
+        on_progress(Progress {
+            moved,
+            remaining: remaining.len(),
+        });
+        if remaining.is_empty() {
+            break;
+        }
+        // Marking them all first lets the bookies' workers take part.
+        for ledger in &remaining {
+            marks::mark(store, *ledger, &[id.to_owned()]).await?;
+        }
+        let mut failed_rounds = 0;
+        while !remaining.is_empty() {
+            let (count, mut errors) = (remaining.len(), Vec::new());
+            for (index, ledger) in std::mem::take(&mut remaining).into_iter().enumerate() {
+                if store.get(&path).await?.is_none() {
+                    return Err(Error::Failed(format!(
+                        "{id} is no longer being decommissioned"
+                    )));
+                }
+                match move_ledger(store, &mut worker, ledger, id).await {
+                    Ok(true) => moved += 1,
+                    Ok(false) => remaining.push(ledger),
+                    Err(error) => {
+                        remaining.push(ledger);
+                        errors.push(format!("ledger {ledger}: {error}"));
+                    }
+                }
+                let remaining = remaining.len() + count - index - 1;
+                on_progress(Progress { moved, remaining });
+            }
+            failed_rounds = if errors.len() == count {
+                failed_rounds + 1
+            } else {
+                0
+            };
+            if failed_rounds == FAILED_ROUNDS_MAX {
+                return Err(Error::Failed(format!(
+                    "{count} ledgers cannot be moved, so {id} stays in the cluster; {}",
+                    errors[0]
+                )));
+            }
+            if !remaining.is_empty() {
+                tokio::time::sleep(settings.retry_delay).await;
+            }
+        }
+    }
+    if store.get(&path).await?.is_none() {
+        return Err(Error::Failed(format!(
+            "{id} is no longer being decommissioned"
+        )));
+    }
+    // In this order, a running bookie never finds itself free to become writable.
+    let cookie = bookies::cookie_path(store, id);
+    for path in [cookie, bookies::rebuilding_path(store, id), path] {
+        store.delete(&path, Expect::Anything).await?;
+    }
+    Ok(())
+}
+
+async fn check(store: &Store, id: &str) -> Result<(), Error> {
+    let bookies = bookies_with(store, id).await?;
+    if !switches::is_enabled(store).await? {
+        let text =
+            "auto-recovery is disabled; enable it with 'hulse cluster auto-recovery --enable'";
+        return Err(Error::Failed(text.to_owned()));
+    }
+    let others = bookies
+        .iter()
+        .filter(|(other, _)| *other != id && !bookies.is_gone(other));
+    let others = others.count();
+    let ledgers = ledger::naming(store, id).await?;
+    match ledgers
+        .into_iter()
+        .find(|(_, size)| *size as usize > others)
+    {
+        None => Ok(()),
+        Some((ledger, size)) => Err(Error::Failed(format!(
+            "ledger {ledger} needs {size} bookies, but only {others} others are running. Add a \
+             bookie, or give {id} a new disk with 'hulse cluster rebuild'"
+        ))),
+    }
+}
+
+/// Returns whether the ledger no longer names the bookie.
+async fn move_ledger(
+    store: &Store,
+    worker: &mut Worker,
+    ledger: i64,
+    id: &str,
+) -> Result<bool, Error> {
+    let attempt = worker.attempt(ledger).await?;
+    let stored = StoredLedger::read(store, ledger).await?;
+    let is_named = stored.is_some_and(|stored| stored.names(id));
+    // Apache's workers remove the mark without moving anything while the bookie answers.
+    if is_named && attempt == Attempt::Done && Mark::read(store, ledger).await?.is_none() {
+        marks::mark(store, ledger, &[id.to_owned()]).await?;
+    }
+    Ok(!is_named)
+}
+
+/// Ends a decommissioning. Returns false if there was none. Ledgers that have moved stay moved.
+pub async fn cancel(store: &Store, id: &str) -> Result<bool, Error> {
+    bookies_with(store, id).await?;
+    let path = bookies::decommissioning_path(store, id);
+    Ok(store.get(&path).await?.is_some() && store.delete(&path, Expect::Anything).await?)
+}

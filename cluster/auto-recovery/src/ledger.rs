@@ -1,0 +1,253 @@
+//! Ledger metadata: reading one ledger or all of them, and which entries a bookie must have.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat, State};
+use hulse_bookkeeper_wire::{Digester, EntryHeader, MasterKey};
+use hulse_metadata_store::Expect;
+use hulse_model::ledger::Quorum;
+use hulse_model::paths::ledgers::{PathKind, ROOT, ledger_path_under, path_kind};
+
+use crate::{Error, Store};
+
+/// The ledgers that are read from the metadata store at a time.
+pub const BATCH_LEDGERS: usize = 256;
+
+/// One version of a ledger's key.
+#[derive(Clone, Debug)]
+pub struct StoredLedger {
+    /// The ledger id.
+    pub id: i64,
+    version: i64,
+    value: Bytes,
+}
+
+impl StoredLedger {
+    /// Reads a ledger. `None` proves that it does not exist.
+    pub async fn read(store: &Store, id: i64) -> Result<Option<StoredLedger>, Error> {
+        Ok(StoredLedger::read_all(store, &[id]).await?.remove(0))
+    }
+
+    /// Reads several ledgers.
+    pub async fn read_all(store: &Store, ids: &[i64]) -> Result<Vec<Option<StoredLedger>>, Error> {
+        let paths = ids.iter().map(|id| ledger_path_under(store.root(), *id));
+        let found = store.get_all(paths.collect()).await?;
+        let ledgers = ids.iter().zip(found).map(|(&id, found)| {
+            let (value, stat) = found?;
+            let version = stat.version;
+            Some(StoredLedger { id, version, value })
+        });
+        Ok(ledgers.collect())
+    }
+
+    /// Whether an ensemble has this bookie. Metadata that cannot be decoded is searched for the id,
+    /// which every format has as text.
+    #[must_use]
+    pub fn names(&self, bookie: &str) -> bool {
+        match self.members() {
+            Some(members) => members.iter().any(|member| member == bookie),
+            None => String::from_utf8_lossy(&self.value).contains(bookie),
+        }
+    }
+
+    /// The bookies of all ensembles, or `None` if the metadata cannot be decoded.
+    #[must_use]
+    pub fn members(&self) -> Option<Vec<String>> {
+        let segments = metadata::decode(&self.value).ok()?.segment.into_iter();
+        let mut members: Vec<String> = segments.flat_map(|it| it.ensemble_member).collect();
+        members.sort_unstable();
+        members.dedup();
+        Some(members)
+    }
+
+    /// Whether the metadata is valid and says that the ledger is closed.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.decode().is_ok_and(|ledger| ledger.is_closed())
+    }
+
+    /// Writes the same value again, which fails every change that is based on this version. Returns
+    /// false if the ledger has changed.
+    pub async fn touch(&self, store: &Store) -> Result<bool, Error> {
+        let path = ledger_path_under(store.root(), self.id);
+        let expect = Expect::Version(self.version);
+        let written = store.write(&path, self.value.clone(), expect).await?;
+        Ok(written.is_some())
+    }
+
+    pub(crate) fn decode(&self) -> Result<Ledger, Error> {
+        let id = self.id;
+        let invalid = |text: &str| Error::Failed(format!("the metadata of ledger {id}: {text}"));
+        let metadata = metadata::decode(&self.value).map_err(|text| invalid(&text))?;
+        let (quorum, segments) = (metadata::quorum(&metadata), &metadata.segment);
+        let is_valid = [1, quorum.ack, quorum.write, quorum.ensemble].is_sorted()
+            && State::try_from(metadata.state).is_ok()
+            && segments.first().is_some_and(|it| it.first_entry_id == 0)
+            && segments.is_sorted_by(|a, b| a.first_entry_id < b.first_entry_id)
+            && (segments.iter()).all(|it| it.ensemble_member.len() == quorum.ensemble as usize);
+        if !is_valid {
+            return Err(invalid("its quorum, state or ensembles are invalid"));
+        }
+        let digest_type = metadata::digest_type(&metadata);
+        let (digest_type, password) = (digest_type.zip(metadata.password.as_deref()))
+            .ok_or_else(|| invalid("it has no digest type or no password"))?;
+        Ok(Ledger {
+            id,
+            version: self.version,
+            quorum,
+            digester: Digester::new(digest_type, password),
+            master_key: MasterKey::new(password),
+            metadata,
+        })
+    }
+}
+
+/// Reads all ledgers in batches. A failure ends it with an error, never with a shorter list.
+pub struct Scan<'a> {
+    store: &'a Store,
+    /// The paths, without the root, that are still to be listed.
+    directories: Vec<String>,
+    listed: Vec<i64>,
+}
+
+impl Scan<'_> {
+    /// Starts at the root.
+    #[must_use]
+    pub fn new(store: &Store) -> Scan<'_> {
+        Scan {
+            store,
+            directories: vec![String::new()],
+            listed: Vec::new(),
+        }
+    }
+
+    /// The next ledgers, or `None` after the last.
+    pub async fn next_batch(&mut self) -> Result<Option<Vec<StoredLedger>>, Error> {
+        while self.listed.is_empty() {
+            let Some(directory) = self.directories.pop() else {
+                return Ok(None);
+            };
+            let path = format!("{}{directory}", self.store.root());
+            for name in self.store.children(&path).await? {
+                match path_kind(&format!("{ROOT}{directory}/{name}")) {
+                    PathKind::Ledger(id) => self.listed.push(id),
+                    PathKind::Directory => self.directories.push(format!("{directory}/{name}")),
+                    PathKind::Other => {}
+                }
+            }
+        }
+        let rest = self.listed.len().saturating_sub(BATCH_LEDGERS);
+        let ids = self.listed.split_off(rest);
+        let ledgers = StoredLedger::read_all(self.store, &ids).await?;
+        Ok(Some(ledgers.into_iter().flatten().collect()))
+    }
+}
+
+/// The ledgers that name a bookie, in ascending order, each with its ensemble size.
+pub async fn naming(store: &Store, bookie: &str) -> Result<Vec<(i64, u32)>, Error> {
+    let (mut scan, mut found) = (Scan::new(store), Vec::new());
+    while let Some(batch) = scan.next_batch().await? {
+        for stored in batch.iter().filter(|stored| stored.names(bookie)) {
+            let size = stored.decode().map_or(0, |ledger| ledger.quorum.ensemble);
+            found.push((stored.id, size));
+        }
+    }
+    found.sort_unstable();
+    Ok(found)
+}
+
+/// One position of one fragment's ensemble: the entries that one bookie must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Replica {
+    pub(crate) fragment: usize,
+    pub(crate) position: usize,
+}
+
+/// One version of a ledger's metadata, validated.
+#[derive(Clone, Debug)]
+pub(crate) struct Ledger {
+    pub(crate) id: i64,
+    pub(crate) master_key: MasterKey,
+    version: i64,
+    quorum: Quorum,
+    digester: Digester,
+    metadata: LedgerMetadataFormat,
+}
+
+impl Ledger {
+    pub(crate) fn is_open(&self) -> bool {
+        self.metadata.state() == State::Open
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.metadata.state() == State::Closed
+    }
+
+    pub(crate) fn replicas(&self) -> Vec<Replica> {
+        let size = self.quorum.ensemble as usize;
+        let of = |fragment| (0..size).map(move |position| Replica { fragment, position });
+        (0..self.metadata.segment.len()).flat_map(of).collect()
+    }
+
+    pub(crate) fn ensemble(&self, fragment: usize) -> &[String] {
+        &self.metadata.segment[fragment].ensemble_member
+    }
+
+    pub(crate) fn bookie(&self, replica: Replica) -> &str {
+        &self.ensemble(replica.fragment)[replica.position]
+    }
+
+    /// The last entry of a fragment, or `None` if the fragment can still grow.
+    pub(crate) fn last_entry(&self, fragment: usize) -> Option<i64> {
+        let next = self.metadata.segment.get(fragment + 1);
+        let before_next = next.map(|next| next.first_entry_id - 1);
+        let end = metadata::sealed_end(&self.metadata).map(|(last, _)| last);
+        before_next.into_iter().chain(end).min()
+    }
+
+    /// The entries of a replica up to `last`.
+    pub(crate) fn entries(
+        &self,
+        replica: Replica,
+        last: i64,
+    ) -> impl DoubleEndedIterator<Item = i64> + Send + use<> {
+        let first = self.metadata.segment[replica.fragment].first_entry_id;
+        let quorum = self.quorum;
+        RangeInclusive::new(first, last).filter(move |at| is_stored(quorum, replica.position, *at))
+    }
+
+    /// Whether a position of an ensemble stores an entry.
+    pub(crate) fn stores(&self, position: usize, entry: i64) -> bool {
+        is_stored(self.quorum, position, entry)
+    }
+
+    /// The header of a bookie's copy of an entry of this ledger, if the copy is intact.
+    pub(crate) fn verify(&self, stored: &Bytes) -> Option<EntryHeader> {
+        let (header, _) = self.digester.verify(stored.clone())?;
+        (header.ledger == self.id).then_some(header)
+    }
+
+    /// Stores another bookie for a replica. Fails if the metadata has changed since it was read,
+    /// because garbage collection may then have removed what was copied.
+    pub(crate) async fn replace(
+        &mut self,
+        store: &Store,
+        replica: Replica,
+        bookie: &str,
+    ) -> Result<(), Error> {
+        let mut changed = self.metadata.clone();
+        changed.segment[replica.fragment].ensemble_member[replica.position] = bookie.to_owned();
+        let path = ledger_path_under(store.root(), self.id);
+        let (value, expect) = (metadata::encode(&changed), Expect::Version(self.version));
+        let written = store.write(&path, value, expect).await?;
+        let conflict = || Error::Failed("its metadata changed during the copy".to_owned());
+        self.version = written.ok_or_else(conflict)?;
+        self.metadata = changed;
+        Ok(())
+    }
+}
+
+fn is_stored(quorum: Quorum, position: usize, entry: i64) -> bool {
+    (position as i64 - entry).rem_euclid(quorum.ensemble.into()) < quorum.write.into()
+}

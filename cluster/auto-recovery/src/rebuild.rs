@@ -1,0 +1,102 @@
+//! Copies a bookie's ledgers back to it after its disk was replaced. No spare bookie is needed.
+//!
+//! The bookie has lost entries and fences that it confirmed. Until a ledger is restored, it must
+//! refuse the ledger's ordinary adds and never deny having an entry.
+
+use std::sync::Arc;
+
+use hulse_bookkeeper_wire::Status;
+use hulse_metadata_store::Expect;
+
+use crate::bookies::{self, State};
+use crate::decommission::bookies_with;
+use crate::ledger::StoredLedger;
+use crate::repair::Repairer;
+use crate::worker::BACKOFF_MAX;
+use crate::{Counters, Error, Settings, Store, marks};
+
+/// Allows a stopped bookie to start on an empty data directory.
+pub async fn allow(store: &Store, id: &str) -> Result<(), Error> {
+    if bookies_with(store, id).await?.state(id) != State::Down {
+        return Err(Error::Failed(format!(
+            "{id} is registered. Stop it, and wait until 'hulse cluster status' shows it as down"
+        )));
+    }
+    marks::prepare(store).await?;
+    let (path, started) = (bookies::rebuilding_path(store, id), marks::now_ms());
+    let written = store.write(&path, started.to_string().into(), Expect::Anything);
+    written.await.map(drop)
+}
+
+/// Restores the ledgers of one bookie.
+pub struct Rebuild {
+    store: Store,
+    settings: Settings,
+    id: String,
+    repairer: Repairer,
+}
+
+impl Rebuild {
+    /// Prepares the rebuild of the bookie `id`.
+    pub async fn new(
+        store: &Store,
+        settings: &Settings,
+        id: &str,
+        counters: &Arc<Counters>,
+    ) -> Result<Rebuild, Error> {
+        Ok(Rebuild {
+            store: store.clone(),
+            settings: settings.clone(),
+            id: id.to_owned(),
+            repairer: Repairer::new(store, settings, Arc::clone(counters)).await?,
+        })
+    }
+
+    /// Retries until all `ledgers` are restored or deleted, reports each of them, and ends the
+    /// rebuild in the metadata store.
+    pub async fn run(mut self, mut ledgers: Vec<i64>, mut on_restored: impl FnMut(i64) + Send) {
+        // The newest ledgers are the most likely to be open or read.
+        ledgers.sort_unstable_by(|a, b| b.cmp(a));
+        let path = bookies::rebuilding_path(&self.store, &self.id);
+        let mut backoff = self.settings.retry_delay;
+        loop {
+            for ledger in std::mem::take(&mut ledgers) {
+                match self.restore(ledger).await {
+                    Ok(()) => on_restored(ledger),
+                    Err(error) => {
+                        tracing::warn!("ledger {ledger} is not restored yet: {error}");
+                        ledgers.push(ledger);
+                    }
+                }
+            }
+            if ledgers.is_empty() && self.store.delete(&path, Expect::Anything).await.is_ok() {
+                return tracing::info!("the rebuild is complete");
+            }
+            tokio::time::sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+
+    async fn restore(&mut self, id: i64) -> Result<(), Error> {
+        let ledger = loop {
+            match StoredLedger::read(&self.store, id).await? {
+                None => return Ok(()),
+                Some(stored) if stored.is_closed() => break stored.decode()?,
+                // Its writer may count on the lost entries, or be stopped only by the lost fence.
+                Some(_) => self.repairer.close(id).await?,
+            }
+        };
+        let bookies = self.repairer.bookies().await?;
+        let (copier, own) = (&mut self.repairer.copier, self.id.as_str());
+        let tolerated = Some(Status::UNKNOWN_LEDGER_STATE);
+        let mut result = copier.fence(&bookies, own, &ledger, tolerated).await;
+        for replica in ledger.replicas() {
+            if let Some(last) = ledger.last_entry(replica.fragment)
+                && ledger.bookie(replica) == own
+            {
+                result = result.and(copier.fill(&bookies, &ledger, replica, last, own).await);
+            }
+        }
+        result.map_err(|error| Error::Failed(error.to_string()))
+    }
+}

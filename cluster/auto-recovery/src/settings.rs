@@ -1,0 +1,55 @@
+//! The configuration of auto-recovery.
+
+use std::time::Duration;
+
+use hulse_tls::ClientSettings;
+
+use crate::Election;
+
+/// The configuration of the auditor and the workers. The names are those of `bookkeeper.conf`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// Follows from the scheme of `metadataServiceUri`.
+    pub election: Election,
+    /// `lostBookieRecoveryDelay`, unless the metadata store has a value.
+    pub lost_bookie_delay: Duration,
+    /// How long bookies get to register again after an outage of the metadata store.
+    pub settling_time: Duration,
+    /// `auditorPeriodicBookieCheckInterval`. Zero turns the check off.
+    pub bookie_check_interval: Duration,
+    /// `auditorPeriodicCheckInterval`. Zero turns the check off.
+    pub ledger_check_interval: Duration,
+    /// `openLedgerRereplicationGracePeriod`.
+    pub open_ledger_grace_period: Duration,
+    /// `rereplicationEntryBatchSize`.
+    pub batch_entries_max: usize,
+    /// `replicationRateByBytes`, for each worker. Zero means no limit.
+    pub bytes_per_second: u64,
+    /// `nettyMaxFrameSizeBytes`.
+    pub frame_bytes_max: usize,
+    /// How long a bookie may take to answer a batch of requests.
+    pub request_timeout: Duration,
+    /// The first wait after a failure, and the longest time until a locked ledger is tried again.
+    pub retry_delay: Duration,
+    /// With these, only bookies that accept TLS are used.
+    pub tls: Option<ClientSettings>,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            election: Election::Votes,
+            lost_bookie_delay: Duration::ZERO,
+            settling_time: Duration::from_secs(30),
+            bookie_check_interval: Duration::from_secs(86_400),
+            ledger_check_interval: Duration::from_secs(604_800),
+            open_ledger_grace_period: Duration::from_secs(30),
+            batch_entries_max: 100,
+            bytes_per_second: 64 * 1024 * 1024,
+            frame_bytes_max: 5 * 1024 * 1024 + 10 * 1024,
+            request_timeout: Duration::from_secs(30),
+            retry_delay: Duration::from_secs(1),
+            tls: None,
+        }
+    }
+}

@@ -1,0 +1,4 @@
+mod audit;
+mod fixture;
+mod operations;
+mod repair;

@@ -1,0 +1,91 @@
+use hulse_bookkeeper_wire::metadata;
+use hulse_model::ledger::Quorum;
+use hulse_model::paths::ledgers::ledger_path;
+
+use super::fixture::Cluster;
+use crate::bookies::Bookies;
+use crate::decommission::{self, Progress};
+use crate::{Error, rebuild};
+
+async fn decommission(cluster: &Cluster, id: &str) -> Result<Vec<Progress>, Error> {
+    let mut reports = Vec::new();
+    let mut report = |progress| reports.push(progress);
+    decommission::run(&cluster.store, &cluster.settings, id, &mut report).await?;
+    Ok(reports)
+}
+
+/// Makes `b0` the only bookie of a ledger.
+fn write_single_copy(cluster: &Cluster, ledger: i64) {
+    cluster.write_closed(ledger, &[(&[0, 1], 5)]);
+    cluster.bookie(1).model.retain_ledgers(|id| id != ledger);
+    let mut stored = cluster.metadata(ledger);
+    (stored.ensemble_size, stored.quorum_size) = (1, 1);
+    stored.ack_quorum_size = Some(1);
+    stored.segment[0].ensemble_member.truncate(1);
+    let single = Quorum {
+        ensemble: 1,
+        write: 1,
+        ack: 1,
+    };
+    assert_eq!(metadata::quorum(&stored), single);
+    (cluster.keys).set(&ledger_path(ledger), Some(metadata::encode(&stored)));
+}
+
+#[tokio::test]
+async fn a_running_bookie_hands_over_even_single_copies() {
+    let cluster = Cluster::start(3).await;
+    cluster.write_open(1, &[(&[0, 1], 5)]);
+    write_single_copy(&cluster, 2);
+    cluster.register(0, "available/readonly");
+    let reports = decommission(&cluster, "b0").await.unwrap();
+    let reports: Vec<_> = reports.iter().map(|it| (it.moved, it.remaining)).collect();
+    assert_eq!(reports, [(0, 2), (1, 1), (2, 0), (2, 0)]);
+    assert_eq!(cluster.entries(2, 1).len(), 5);
+    assert_eq!(cluster.entries(1, 2).len() + cluster.entries(2, 2).len(), 5);
+    cluster.deregister(0);
+    assert_eq!(Bookies::read(&cluster.store).await.unwrap().get("b0"), None);
+}
+
+#[tokio::test]
+async fn a_bookie_keeps_its_cookie_while_a_ledger_names_it() {
+    let old_format = "BookieMetadataFormatVersion\t2\nsegment { ensembleMember: \"b0\" }";
+    for (is_old, cause) in [(false, "b0 is not registered"), (true, "only version 3")] {
+        let cluster = Cluster::start(3).await;
+        write_single_copy(&cluster, 1);
+        if is_old {
+            cluster.keys.set(&ledger_path(1), Some(old_format.into()));
+        }
+        cluster.destroy(0);
+        let error = decommission(&cluster, "b0").await.unwrap_err().to_string();
+        assert!(error.contains("1 ledgers cannot be moved"), "{error}");
+        assert!(error.contains(cause), "{error}");
+        assert!(cluster.keys.get("/ledgers/cookies/b0").is_some());
+        assert_eq!(decommission::cancel(&cluster.store, "b0").await, Ok(true));
+        assert_eq!(decommission::cancel(&cluster.store, "b0").await, Ok(false));
+    }
+}
+
+#[tokio::test]
+async fn impossible_requests_are_refused_and_change_nothing() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.settings.request_timeout = cluster.settings.retry_delay;
+    cluster.write_closed(1, &[(&[0, 1], 5)]);
+    cluster.destroy(2);
+    let before = Bookies::read(&cluster.store).await;
+    let error = decommission(&cluster, "b0").await.unwrap_err().to_string();
+    assert!(error.contains("needs 2 bookies, but only 1"), "{error}");
+    let error = decommission(&cluster, "b0/..")
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("the bookies are: b0, b1, b2"), "{error}");
+    let error = rebuild::allow(&cluster.store, "b0").await.unwrap_err();
+    assert!(error.to_string().contains("b0 is registered"), "{error}");
+    assert_eq!(Bookies::read(&cluster.store).await, before);
+
+    cluster.register(2, "available");
+    let before = Bookies::read(&cluster.store).await;
+    let error = decommission(&cluster, "b0").await.unwrap_err().to_string();
+    assert!(error.contains("b0 is still writable"), "{error}");
+    assert_eq!(Bookies::read(&cluster.store).await, before);
+}
