@@ -13,6 +13,7 @@
 mod addresses;
 mod authentication;
 mod authorization;
+pub mod bookie;
 mod check;
 mod cluster;
 mod compaction;
@@ -39,6 +40,8 @@ pub use layers::{Origin, RawConfig};
 pub use listing::{KeySelection, Row, as_json, as_text, rows, values};
 pub use table::Deployment;
 
+#[cfg(test)]
+mod bookie_tests;
 #[cfg(test)]
 mod check_tests;
 #[cfg(test)]

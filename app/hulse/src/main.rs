@@ -2,7 +2,9 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod bookie;
 mod broker;
+mod cluster;
 mod config;
 mod config_command;
 mod discard;
@@ -52,6 +54,10 @@ enum Command {
     Standalone(StandaloneArguments),
     /// Run one broker of a cluster on ZooKeeper or etcd and BookKeeper
     Broker(broker::BrokerArguments),
+    /// Run one bookie: a storage node of a cluster, with BookKeeper's protocol
+    Bookie(bookie::BookieArguments),
+    /// Show the state of a cluster, and remove or rebuild its bookies
+    Cluster(cluster::ClusterArguments),
     /// Create the metadata of a new cluster, before its bookies and brokers first start
     InitializeClusterMetadata(Box<initialize::InitializeArguments>),
     /// Show each setting with its value, origin, default and support status
@@ -288,6 +294,8 @@ fn run(command: Option<Command>) -> ExitCode {
         }
         Some(Command::Standalone(arguments)) => standalone::run(&arguments),
         Some(Command::Broker(arguments)) => broker::run(&arguments),
+        Some(Command::Bookie(arguments)) => bookie::run(&arguments),
+        Some(Command::Cluster(arguments)) => cluster::run(&arguments),
         Some(Command::InitializeClusterMetadata(arguments)) => initialize::run(&arguments),
         Some(Command::Config(arguments)) => config_command::run(&arguments),
         Some(Command::DiscardOrphanLedgers(arguments)) => discard::run(&arguments),

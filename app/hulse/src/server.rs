@@ -166,7 +166,7 @@ async fn stop(broker: Broker, mut signals: Signals) -> ExitCode {
 }
 
 /// Prints a status line to stdout. Scripts wait for these lines.
-fn announce(line: &str) {
+pub fn announce(line: &str) {
     // Flush the log first to keep stdout and stderr in order.
     log::flush();
     let mut out = std::io::stdout().lock();
@@ -175,7 +175,7 @@ fn announce(line: &str) {
 }
 
 /// The signals that trigger a graceful shutdown, and those that are ignored.
-struct Signals {
+pub struct Signals {
     _file_size: Signal,
     /// Sent by a closing terminal and by log rotation. Neither should stop the broker.
     _hangup: Signal,
@@ -184,7 +184,7 @@ struct Signals {
 }
 
 impl Signals {
-    fn listen() -> std::io::Result<Signals> {
+    pub fn listen() -> std::io::Result<Signals> {
         Ok(Signals {
             _file_size: signal(SignalKind::from_raw(SIGXFSZ))?,
             _hangup: signal(SignalKind::hangup())?,
@@ -195,7 +195,7 @@ impl Signals {
 
     /// Waits for a signal that is not a duplicate of the first. Stopping a process group or a
     /// container can deliver two in quick succession.
-    async fn next_debounced(&mut self) -> &'static str {
+    pub async fn next_debounced(&mut self) -> &'static str {
         let started = Instant::now();
         loop {
             let name = self.next().await;
@@ -206,7 +206,7 @@ impl Signals {
     }
 
     /// Waits for the next signal and returns its name.
-    async fn next(&mut self) -> &'static str {
+    pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             biased;
             _ = self.terminate.recv() => "SIGTERM",

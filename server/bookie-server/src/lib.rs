@@ -6,6 +6,7 @@
 //! ```
 //!
 //! The rules for requests are in [`hulse_bookie::node`]. Start with [`Server`], then `connection`.
+//! [`node`] makes a server a member of a cluster.
 
 mod connection;
 mod directory;
@@ -13,6 +14,7 @@ mod disk_monitor;
 mod long_polls;
 mod metrics;
 mod mode;
+pub mod node;
 mod server;
 mod settings;
 mod store;

@@ -34,7 +34,7 @@ pub struct StoreSettings {
 }
 
 impl StoreSettings {
-    fn set_bookkeeper_uri(&mut self, uri: &str) -> Option<()> {
+    pub(super) fn set_bookkeeper_uri(&mut self, uri: &str) -> Option<()> {
         let url = match uri.strip_prefix("metadata-store:") {
             Some(url) => url.to_owned(),
             None => {

@@ -1,0 +1,203 @@
+//! `hulse cluster`: operations on a cluster's metadata store. They need no running broker.
+
+mod status;
+
+use crate::config::bookie::{self as config, BookieConfig};
+use crate::config::{ConfigErrors, Origin, StoreSettings};
+use crate::stores::MetadataStores;
+use crate::{exit, log, server};
+use clap::{Args, Subcommand};
+use hulse_auto_recovery::decommission::{self, Progress};
+use hulse_auto_recovery::{Store, marks, rebuild, switches};
+use hulse_metadata_store::Expect;
+use std::error::Error;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use tracing::Level;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Arguments of `hulse cluster`.
+#[derive(Args)]
+pub struct ClusterArguments {
+    #[command(subcommand)]
+    command: ClusterCommand,
+    /// The brokers' metadata store: zk:HOST:PORT or etcd:http://HOST:PORT. Also the bookies',
+    /// unless metadataServiceUri or zkServers is set
+    #[arg(long, global = true, value_name = "URL")]
+    metadata_store: Option<String>,
+    /// A bookie's configuration file [default: $PULSAR_BOOKKEEPER_CONF]
+    #[arg(short, long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Override a bookie's setting from the file or the environment; may be repeated
+    #[arg(long = "set", global = true, value_name = "KEY=VALUE")]
+    sets: Vec<String>,
+}
+
+#[derive(Subcommand)]
+enum ClusterCommand {
+    /// Show the brokers, the bookies and the under-replicated ledgers
+    Status {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        /// Also count each bookie's ledgers, which reads the metadata of all ledgers
+        #[arg(long)]
+        ledgers: bool,
+    },
+    /// Move all ledgers off a running or lost bookie, and remove it from the cluster
+    Decommission {
+        /// The bookie's id
+        bookie: String,
+        /// End an unfinished decommissioning instead
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// Let a stopped bookie start on an empty disk and copy its ledgers back from the others
+    Rebuild {
+        /// The bookie's id
+        bookie: String,
+    },
+    /// Show or change the settings of auto-recovery for the whole cluster
+    AutoRecovery {
+        /// Resume auditing and re-replication
+        #[arg(long, conflicts_with = "disable")]
+        enable: bool,
+        /// Suspend them
+        #[arg(long)]
+        disable: bool,
+        /// How long a bookie may be down before its ledgers are re-replicated
+        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(i32).range(0..))]
+        delay: Option<i32>,
+    },
+}
+
+enum Output {
+    Lines(Vec<String>),
+    Json(serde_json::Value),
+}
+
+/// Runs the command.
+pub fn run(arguments: &ClusterArguments) -> ExitCode {
+    let config = match read_config(arguments) {
+        Ok(config) => config,
+        Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
+    };
+    let runtime = server::runtime().map_err(Into::into);
+    match runtime.and_then(|runtime| runtime.block_on(connect_and_run(arguments, &config))) {
+        Ok(Output::Lines(lines)) => exit::print_lines(&lines),
+        Ok(Output::Json(value)) => exit::print_text(&format!("{value:#}")),
+        Err(error) => exit::with_error(exit::FAILED, &error),
+    }
+}
+
+fn read_config(arguments: &ClusterArguments) -> Result<BookieConfig, ConfigErrors> {
+    let mut raw = config::read_layers(arguments.config.as_deref(), &arguments.sets)?;
+    let is_set = |key| raw.get(key).is_some_and(|value| !value.text.is_empty());
+    if !is_set("metadataServiceUri") && !is_set("zkServers") {
+        let Some(url) = &arguments.metadata_store else {
+            let text = "name the cluster with --metadata-store URL, or with a bookie's \
+                        configuration (-c FILE)";
+            return Err(crate::config::ConfigError::Conflict(text.to_owned()).into());
+        };
+        let (uri, origin) = (
+            format!("metadata-store:{url}"),
+            Origin::Option("--metadata-store"),
+        );
+        raw.put("metadataServiceUri".to_owned(), uri, origin)?;
+    }
+    config::check(&raw)
+}
+
+async fn connect_and_run(
+    arguments: &ClusterArguments,
+    config: &BookieConfig,
+) -> Result<Output, Box<dyn Error>> {
+    let mut settings: StoreSettings = config.stores.clone();
+    if let Some(url) =
+        (arguments.metadata_store.as_ref()).filter(|it| **it != settings.metadata_url)
+    {
+        settings.bookkeeper_url = Some(std::mem::replace(&mut settings.metadata_url, url.clone()));
+    }
+    let stores = MetadataStores::connect(&settings).await?;
+    let store = Store::new(stores.bookkeeper(), &settings.bookkeeper.ledgers_root);
+    let brokers = match arguments.metadata_store {
+        Some(_) => Store::new(stores.pulsar(), hulse_model::paths::ledgers::ROOT),
+        None => store.clone(),
+    };
+    let result = execute(&arguments.command, &store, &brokers, config).await;
+    stores.close().await;
+    Ok(result?)
+}
+
+async fn execute(
+    command: &ClusterCommand,
+    store: &Store,
+    brokers: &Store,
+    config: &BookieConfig,
+) -> Result<Output, hulse_auto_recovery::Error> {
+    hulse_auto_recovery::instance_id(store).await?;
+    hulse_auto_recovery::check_layout(store).await?;
+    let line = match command {
+        ClusterCommand::Status { json, ledgers } => {
+            let status = status::read(store, brokers, *ledgers).await?;
+            return Ok(match json {
+                true => Output::Json(status),
+                false => Output::Lines(status::lines(&status)),
+            });
+        }
+        ClusterCommand::Decommission {
+            bookie,
+            cancel: true,
+        } => match decommission::cancel(store, bookie).await? {
+            true => format!("{bookie} stays in the cluster"),
+            false => format!("{bookie} was not being decommissioned"),
+        },
+        ClusterCommand::Decommission { bookie, .. } => {
+            let mut printed: Option<(Instant, Progress)> = None;
+            let mut print = |progress: Progress| {
+                let Progress { moved, remaining } = progress;
+                let is_due = |(at, last): (Instant, Progress)| {
+                    last != progress && (remaining == 0 || at.elapsed() >= PROGRESS_INTERVAL)
+                };
+                if printed.is_none_or(is_due) {
+                    printed = Some((Instant::now(), progress));
+                    let text = format!("{moved} of {} ledgers moved", moved + remaining);
+                    log::print_line(Level::INFO, &text);
+                }
+            };
+            decommission::run(store, &config.recovery, bookie, &mut print).await?;
+            log::flush();
+            format!("{bookie} is decommissioned: no ledger names it, and its cookie is deleted")
+        }
+        ClusterCommand::Rebuild { bookie } => {
+            rebuild::allow(store, bookie).await?;
+            format!("start {bookie} on an empty data directory; it then copies its ledgers back")
+        }
+        ClusterCommand::AutoRecovery {
+            enable,
+            disable,
+            delay,
+        } => {
+            if *enable || *disable || delay.is_some() {
+                marks::prepare(store).await?;
+            }
+            if let Some(seconds) = delay {
+                let delay = Duration::from_secs(seconds.unsigned_abs().into());
+                // Writing the same delay again would request an audit.
+                if switches::delay(store)
+                    .await?
+                    .is_none_or(|(old, _)| old != delay)
+                {
+                    switches::set_delay(store, delay, Expect::Anything).await?;
+                }
+            }
+            if *enable || *disable {
+                switches::set_enabled(store, *enable).await?;
+            }
+            status::auto_recovery_line(&status::auto_recovery(store).await?)
+        }
+    };
+    Ok(Output::Lines(vec![line]))
+}

@@ -1,0 +1,424 @@
+//! Whole bookies on loopback, with a metadata store in memory.
+
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hulse_auto_recovery::test_store::TestStore;
+use hulse_auto_recovery::{Store, decommission, marks, rebuild};
+use hulse_bookkeeper_client::BookieConnection;
+use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::{
+    DigestType, Digester, EntryHeader, MasterKey, Request, Status, metadata,
+};
+use hulse_model::ledger::Quorum;
+use hulse_model::paths::ledgers::ledger_path;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::{Ending, Node, NodeSettings};
+use crate::Settings;
+
+const PERIOD: Duration = Duration::from_millis(10);
+
+struct Cluster {
+    keys: TestStore,
+    store: Store,
+    directory: TempDir,
+    recovery: hulse_auto_recovery::Settings,
+}
+
+struct Bookie {
+    node: Node,
+    address: Address,
+    http: Address,
+    session: u64,
+}
+
+async fn listen() -> (TcpListener, Address) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = Address::from_bookie_id(&listener.local_addr().unwrap().to_string());
+    (listener, address.unwrap())
+}
+
+async fn wait_until(mut is_done: impl AsyncFnMut() -> bool) {
+    let waiting = async {
+        while !is_done().await {
+            tokio::time::sleep(PERIOD).await;
+        }
+    };
+    let limit = Duration::from_secs(120);
+    tokio::time::timeout(limit, waiting).await.unwrap();
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let keys = TestStore::default();
+        keys.set("/ledgers/INSTANCEID", Some("first".into()));
+        Cluster {
+            store: keys.connect().0,
+            keys,
+            directory: TempDir::new().unwrap(),
+            recovery: hulse_auto_recovery::Settings {
+                retry_delay: PERIOD,
+                open_ledger_grace_period: Duration::ZERO,
+                ..Default::default()
+            },
+        }
+    }
+
+    async fn start(&self, id: &str, disk: &str) -> Result<Bookie, String> {
+        let ((listener, address), (http_listener, http)) = (listen().await, listen().await);
+        let settings = NodeSettings {
+            id: id.to_owned(),
+            address: address.clone(),
+            server: Settings {
+                data_directory: self.directory.path().join(disk),
+                segment_bytes: 256 * 1024,
+                frame_bytes_max: 64 * 1024,
+                disk_usage_threshold: 1.0,
+                disk_usage_low_threshold: 1.0,
+                reader_threads: 1,
+                ..Settings::default()
+            },
+            gc_interval: PERIOD,
+            over_replicated_wait: PERIOD,
+            runs_auto_recovery: false,
+            recovery: self.recovery.clone(),
+        };
+        let (store, session) = self.keys.connect();
+        let node = Node::start(&store, settings, listener, Some(http_listener)).await;
+        Ok(Bookie {
+            node: node.map_err(|error| error.to_string())?,
+            address,
+            http,
+            session,
+        })
+    }
+
+    async fn assert_refused(&self, id: &str, disk: &str, cause: &str) {
+        let error = self.start(id, disk).await.err().unwrap_or_default();
+        assert!(error.contains(cause), "{error:?}");
+        assert!(!self.has(&format!("available/{id}")));
+    }
+
+    fn has(&self, key: &str) -> bool {
+        self.keys.get(&format!("/ledgers/{key}")).is_some()
+    }
+
+    /// Writes the metadata of a ledger that all of `ensemble` store. A closed one has one entry.
+    fn name(&self, ledger: i64, ensemble: &[&str], is_closed: bool) {
+        let size = ensemble.len() as u32;
+        let quorum = Quorum {
+            ensemble: size,
+            write: size,
+            ack: size,
+        };
+        let ensemble = ensemble.iter().map(|id| (*id).to_owned()).collect();
+        let mut stored = metadata::open_ledger(quorum, ensemble, DigestType::Crc32c, b"", vec![]);
+        if is_closed {
+            stored = metadata::closed(stored, 0, 1);
+        }
+        (self.keys).set(&ledger_path(ledger), Some(metadata::encode(&stored)));
+    }
+}
+
+impl Bookie {
+    async fn ask(&self, request: Request) -> Result<Bytes, Status> {
+        let mut connection = BookieConnection::new(self.address.clone(), None, 1 << 20);
+        connection.exchange(&[request]).await.unwrap().remove(0)
+    }
+
+    async fn add(&self, ledger: i64, entry: i64) -> Result<(), Status> {
+        let header = EntryHeader {
+            ledger,
+            entry,
+            last_confirmed: entry - 1,
+            length: entry.cast_unsigned() + 1,
+        };
+        let add = Request::Add {
+            master_key: MasterKey::new(b""),
+            entry: Digester::new(DigestType::Crc32c, b"").encode(header, "x".into()),
+            recovery: false,
+            high_priority: false,
+        };
+        self.ask(add).await.map(drop)
+    }
+
+    async fn read(&self, ledger: i64, entry: i64) -> Result<(), Status> {
+        let read = Request::Read {
+            ledger,
+            entry,
+            fence: None,
+            high_priority: false,
+        };
+        self.ask(read).await.map(drop)
+    }
+
+    fn ledgers(&self) -> Vec<i64> {
+        self.node.server.handle().ledgers()
+    }
+
+    async fn get(&self, path: &str) -> String {
+        let mut socket = TcpStream::connect(self.http.to_string()).await.unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: bookie\r\n\r\n");
+        socket.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        socket.read_to_string(&mut response).await.unwrap();
+        response
+    }
+
+    /// Waits until three more rounds of garbage collection have given up.
+    async fn wait_for_gc_failures(&self) {
+        let failures = async || {
+            let (metrics, name) = (
+                self.get("/metrics").await,
+                "hulse_bookie_gc_failures_total ",
+            );
+            let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+            value.unwrap().parse::<u64>().unwrap()
+        };
+        let before = failures().await;
+        wait_until(async || failures().await >= before + 3).await;
+    }
+}
+
+fn rename(directory: &Path, from: &str, to: &str) {
+    std::fs::rename(directory.join(from), directory.join(to)).unwrap();
+}
+
+#[tokio::test]
+async fn only_its_own_disk_in_its_own_cluster_starts_a_bookie() {
+    let cluster = Cluster::new();
+    cluster.start("a", "disk").await.unwrap().node.stop().await;
+    let (root, cookie) = (
+        cluster.directory.path(),
+        cluster.keys.get("/ledgers/cookies/a"),
+    );
+    let text = String::from_utf8_lossy(cookie.as_ref().unwrap()).into_owned();
+    assert!(
+        text.starts_with("5\nbookieHost: \"a\"\njournalDir: "),
+        "{text}"
+    );
+    assert!(text.ends_with("instanceId: \"first\"\n"), "{text}");
+
+    (cluster.assert_refused("a", "wiped", "has a cookie for another disk")).await;
+    (cluster.assert_refused("b", "disk", "belongs to bookie a")).await;
+    for part in ["disk/log", "disk/COOKIE"] {
+        rename(root, part, "aside");
+        (cluster.assert_refused("a", "disk", "both the cookie and the log")).await;
+        rename(root, "aside", part);
+    }
+    std::fs::create_dir_all(root.join("apache/current")).unwrap();
+    (cluster.assert_refused("c", "apache", "an Apache bookie")).await;
+
+    for (instance, cause) in [(Some("second"), "holds second"), (None, "holds none")] {
+        (cluster.keys).set("/ledgers/INSTANCEID", instance.map(Bytes::from));
+        cluster.assert_refused("a", "disk", cause).await;
+    }
+    (cluster.assert_refused("c", "new", "initialize-cluster-metadata")).await;
+    (cluster.keys).set("/ledgers/INSTANCEID", Some("first".into()));
+
+    let flat = "2\norg.apache.bookkeeper.meta.FlatLedgerManagerFactory:1";
+    cluster.keys.set("/ledgers/LAYOUT", Some(flat.into()));
+    (cluster.assert_refused("a", "disk", "hierarchical layout")).await;
+    cluster.keys.set("/ledgers/LAYOUT", None);
+
+    cluster.keys.set("/ledgers/cookies/a", None);
+    cluster.name(1, &["a"], true);
+    (cluster.assert_refused("a", "disk", "no cookie of bookie a")).await;
+    (cluster.assert_refused("a", "wiped", "is named by 1 ledgers")).await;
+
+    cluster.keys.set("/ledgers/cookies/a", cookie);
+    rename(root, "disk", "moved");
+    cluster.start("a", "moved").await.unwrap().node.stop().await;
+}
+
+#[tokio::test]
+async fn an_interrupted_first_start_is_completed() {
+    let cluster = Cluster::new();
+    for (id, has_key) in [("a", true), ("b", false)] {
+        cluster.start(id, id).await.unwrap().node.stop().await;
+        rename(&cluster.directory.path().join(id), "COOKIE", "COOKIE.new");
+        if !has_key {
+            cluster.keys.set(&format!("/ledgers/cookies/{id}"), None);
+        }
+        cluster.start(id, id).await.unwrap().node.stop().await;
+        let file = std::fs::read(cluster.directory.path().join(id).join("COOKIE"));
+        let key = cluster.keys.get(&format!("/ledgers/cookies/{id}"));
+        assert_eq!(key.unwrap(), file.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn the_registration_follows_the_session_and_the_mode() {
+    let cluster = Cluster::new();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    let value = cluster.keys.get("/ledgers/available/a").unwrap();
+    assert_eq!(
+        Address::from_registration(&value),
+        Some(bookie.address.clone())
+    );
+    for path in ["/heartbeat", "/api/v1/bookie/is_ready"] {
+        assert!(bookie.get(path).await.ends_with("\r\n\r\nOK\n"));
+    }
+    assert!(bookie.get("/other").await.starts_with("HTTP/1.1 404"));
+
+    cluster.keys.fail(Some("/ledgers/available"));
+    cluster.keys.expire(bookie.session);
+    let is_ready = async || {
+        bookie
+            .get("/api/v1/bookie/is_ready")
+            .await
+            .contains(" 200 ")
+    };
+    wait_until(async || !is_ready().await).await;
+    cluster.keys.fail(None);
+    wait_until(async || is_ready().await && cluster.has("available/a")).await;
+
+    for is_read_only in [true, false] {
+        bookie.node.server.handle().set_read_only(is_read_only);
+        let keys = || ["available/readonly/a", "available/a"].map(|key| cluster.has(key));
+        wait_until(async || keys() == [is_read_only, !is_read_only]).await;
+        let state = bookie.get("/api/v1/bookie/state").await;
+        assert!(state.contains(&format!("\"readOnly\":{is_read_only}")));
+    }
+    bookie.node.stop().await;
+    assert!(!cluster.has("available/a"));
+}
+
+#[tokio::test]
+async fn garbage_is_collected_only_if_the_store_proves_the_deletion() {
+    let cluster = Cluster::new();
+    let backup = {
+        let bookie = cluster.start("a", "a").await.unwrap();
+        let backup = cluster.keys.back_up();
+        for ledger in 1..=3 {
+            cluster.name(ledger, &["a"], true);
+            bookie.add(ledger, 0).await.unwrap();
+        }
+        cluster.keys.set(&ledger_path(1), None);
+        wait_until(async || bookie.ledgers() == [2, 3]).await;
+
+        cluster.keys.fail(Some("/ledgers/00"));
+        bookie.wait_for_gc_failures().await;
+        assert_eq!(bookie.ledgers(), [2, 3]);
+        cluster.keys.fail(None);
+        bookie.node.stop().await;
+        backup
+    };
+
+    // The restored store has the same cookie and instance id, and none of the ledgers.
+    cluster.keys.restore(backup);
+    cluster.keys.set("/ledgers/available/a", None);
+    let bookie = cluster.start("a", "a").await.unwrap();
+    bookie.wait_for_gc_failures().await;
+    assert_eq!(bookie.read(2, 0).await, Ok(()));
+    bookie.node.stop().await;
+    std::fs::remove_file(cluster.directory.path().join("a/COOKIE.version")).unwrap();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    wait_until(async || bookie.ledgers().is_empty()).await;
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_bookie_whose_store_is_replaced_deletes_nothing_and_ends() {
+    let cluster = Cluster::new();
+    let mut bookie = cluster.start("a", "a").await.unwrap();
+    cluster.name(1, &["a"], true);
+    bookie.add(1, 0).await.unwrap();
+    cluster.keys.restore(Cluster::new().keys.back_up());
+    bookie.wait_for_gc_failures().await;
+    assert_eq!(bookie.ledgers(), [1]);
+    cluster.keys.set("/ledgers/cookies/a", Some("other".into()));
+    assert!(matches!(bookie.node.ended().await, Ending::Failed(_)));
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_surplus_copy_is_kept_while_the_others_are_in_doubt() {
+    let cluster = Cluster::new();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    (cluster.keys).set("/ledgers/available/up", Some(Bytes::new()));
+    cluster.name(1, &["up"], false);
+    cluster.name(2, &["down"], true);
+    cluster.name(3, &["up"], true);
+    marks::mark(&cluster.store, 3, &[]).await.unwrap();
+    cluster.name(4, &["up"], true);
+    let locks = marks::Locks::new(&cluster.store, "worker");
+    assert_eq!(locks.acquire(4).await, Ok(true));
+    cluster.keys.set(&ledger_path(5), Some("unreadable".into()));
+    // Ledgers are examined in the order of their ids, so the last one shows a whole round.
+    cluster.name(6, &["up"], true);
+    for ledger in 1..=6 {
+        bookie.add(ledger, 0).await.unwrap();
+    }
+    wait_until(async || bookie.ledgers().len() < 6).await;
+    assert_eq!(bookie.ledgers(), [1, 2, 3, 4, 5]);
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_disk_denies_nothing_until_it_is_rebuilt() {
+    let cluster = Cluster::new();
+    cluster.name(9, &["other"], true);
+    let mut both = Vec::new();
+    for id in ["a", "b"] {
+        both.push(cluster.start(id, id).await.unwrap());
+    }
+    cluster.name(1, &["a", "b"], true);
+    cluster.name(2, &["a", "b"], false);
+    for bookie in both {
+        for (ledger, entry) in [(1, 0), (2, 0), (2, 1)] {
+            bookie.add(ledger, entry).await.unwrap();
+        }
+        bookie.node.stop().await;
+    }
+    rebuild::allow(&cluster.store, "a").await.unwrap();
+
+    // The second round shows that this lasts across a restart.
+    for _ in 0..2 {
+        let a = cluster.start("a", "new").await.unwrap();
+        assert_eq!(a.read(1, 0).await, Err(Status::UNKNOWN_LEDGER_STATE));
+        assert_eq!(a.read(2, 1).await, Err(Status::UNKNOWN_LEDGER_STATE));
+        assert_eq!(a.add(2, 2).await, Err(Status::FENCED));
+        assert_eq!(a.read(9, 0).await, Err(Status::NO_LEDGER));
+        a.node.stop().await;
+    }
+    (cluster.assert_refused("a", "a", "another disk has taken")).await;
+
+    let b = cluster.start("b", "b").await.unwrap();
+    let a = cluster.start("a", "new").await.unwrap();
+    wait_until(async || !cluster.has("underreplication/rebuilding/a")).await;
+    a.node.stop().await;
+    b.node.stop().await;
+    let a = cluster.start("a", "new").await.unwrap();
+    for (ledger, entry) in [(1, 0), (2, 0), (2, 1)] {
+        assert_eq!(a.read(ledger, entry).await, Ok(()));
+    }
+    assert_eq!(a.read(2, 2).await, Err(Status::NO_ENTRY));
+    assert_eq!(a.add(1, 1).await, Err(Status::FENCED));
+    assert_eq!(a.add(2, 2).await, Err(Status::FENCED));
+    a.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_decommissioned_bookie_hands_over_its_only_copies_and_ends() {
+    let cluster = Cluster::new();
+    let mut a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    cluster.name(1, &["a"], false);
+    a.add(1, 0).await.unwrap();
+    let mut ignore = |_| {};
+    let done = decommission::run(&cluster.store, &cluster.recovery, "a", &mut ignore);
+    done.await.unwrap();
+    assert_eq!(a.node.ended().await, Ending::Decommissioned);
+    a.node.stop().await;
+    assert_eq!(b.read(1, 0).await, Ok(()));
+    cluster
+        .assert_refused("a", "a", "it was decommissioned")
+        .await;
+    cluster.start("a", "new").await.unwrap().node.stop().await;
+    b.node.stop().await;
+}
