@@ -1,5 +1,5 @@
-//! A cluster of Hulse brokers on Apache's bookies and a real metadata store, and `cargo xtask
-//! cluster`, which runs one until Ctrl-C.
+//! A cluster of Hulse brokers on real bookies and a real metadata store, and `cargo xtask cluster`,
+//! which runs one until Ctrl-C.
 
 pub mod admin;
 pub mod bench;
@@ -7,7 +7,9 @@ mod faults;
 pub mod java;
 mod moves;
 pub mod offload;
+pub mod recovery;
 pub mod tests;
+mod whole_bench;
 
 pub use faults::EACH_FAULT_ONCE;
 
@@ -64,6 +66,37 @@ impl Store {
     }
 }
 
+/// Whose bookies a cluster has.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum BookieKind {
+    /// Apache BookKeeper's.
+    Apache,
+    /// `hulse bookie`.
+    Hulse,
+    /// Half of each.
+    Mixed,
+}
+
+impl BookieKind {
+    /// Starts bookies, Apache's first. Each kind gets its own settings.
+    fn start(
+        self,
+        hulse: &Path,
+        metadata: &Metadata,
+        count: usize,
+        [of_apache, of_hulse]: [&[&str]; 2],
+    ) -> Result<Vec<Server>> {
+        let apache_count = match self {
+            BookieKind::Apache => count,
+            BookieKind::Hulse => 0,
+            BookieKind::Mixed => count / 2,
+        };
+        let mut bookies = metadata.start_bookies(apache_count, of_apache)?;
+        bookies.extend(metadata.start_hulse_bookies(hulse, count - apache_count, of_hulse)?);
+        Ok(bookies)
+    }
+}
+
 /// Options of `cargo xtask cluster`.
 #[derive(clap::Args)]
 pub struct Options {
@@ -76,6 +109,9 @@ pub struct Options {
     /// Number of bookies.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     bookies: u8,
+    /// Whose bookies to start. Hulse's on etcd need no Java.
+    #[arg(long, value_enum, default_value = "apache")]
+    bookie_kind: BookieKind,
     /// A broker setting.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -86,13 +122,19 @@ pub struct Options {
 
 /// Starts a cluster and prints its URLs. The servers are killed when this process ends.
 pub fn run(workspace: &Workspace, options: &Options) -> Result<()> {
-    options.metadata.check_programs()?;
+    match (options.metadata, options.bookie_kind) {
+        (Store::Etcd, BookieKind::Hulse) => prepare::etcd()?,
+        (store, _) => store.check_programs()?,
+    }
     let hulse = workspace.hulse(options.hulse.as_deref())?;
     println!("starting {}", options.metadata.name());
     let metadata = Metadata::start(options.metadata.kind(), 1)?;
     initialize(&hulse, &metadata)?;
     println!("starting the bookies and brokers");
-    let bookies = metadata.start_bookies(options.bookies.into(), &[])?;
+    let count = options.bookies.into();
+    let bookies = options
+        .bookie_kind
+        .start(&hulse, &metadata, count, [&[], &[]])?;
     let mut settings = Vec::new();
     if options.bookies == 1 {
         settings.extend([

@@ -170,6 +170,23 @@ pub fn template(workspace: &Workspace) -> Result<String> {
     Ok(template)
 }
 
+/// A `bookkeeper.conf` that mentions the keys in the table of `docs/bookie.md`, so that the image's
+/// script applies the environment variables of those names.
+pub fn bookie_template(workspace: &Workspace) -> Result<String> {
+    let page = text(workspace, "docs/bookie.md")?;
+    let section = page
+        .split("\n## ")
+        .find(|it| it.starts_with("Configuration"));
+    let section = section.context("docs/bookie.md has no section Configuration")?;
+    let mut template = "# The keys of `hulse bookie`; docs/bookie.md describes them.\n".to_owned();
+    for cell in section.lines().filter_map(|line| line.split('|').nth(1)) {
+        for key in cell.split('`').skip(1).step_by(2) {
+            writeln!(template, "#{key}=")?;
+        }
+    }
+    Ok(template)
+}
+
 /// The summary row for `docs/status.md`.
 pub fn summary(workspace: &Workspace) -> Result<String> {
     let text = text(workspace, TABLE)?;

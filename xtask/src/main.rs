@@ -16,6 +16,7 @@ mod cluster;
 mod compaction_bench;
 mod configuration;
 mod console;
+mod deploy;
 mod dist;
 mod lens_bench;
 mod lens_test;
@@ -124,6 +125,10 @@ enum Task {
     Cluster(cluster::Options),
     /// Tests a cluster on real ZooKeeper, etcd and bookies: clients, moves and faults under load.
     ClusterTest(cluster::tests::Options),
+    /// Destroys the disks of bookies and checks auto-recovery, rebuilding and decommissioning.
+    RecoveryTest(cluster::recovery::Options),
+    /// Lints and renders the compose file and the Helm chart, and runs them as local processes.
+    DeployTest(deploy::Options),
     /// Benchmarks Apache Pulsar's and Hulse's brokers alternately on the same bookies.
     ClusterBench(cluster::bench::Options),
     /// Tests tiered storage against MinIO and Apache Pulsar's reader.
@@ -247,6 +252,8 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::SecurityTest(options) => security::run(&workspace, &options, report)?,
         Task::Cluster(options) => cluster::run(&workspace, &options)?,
         Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
+        Task::RecoveryTest(options) => cluster::recovery::run(&workspace, &options, report)?,
+        Task::DeployTest(options) => deploy::run(&workspace, &options, report)?,
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,
         Task::OffloadTest(options) => offload::tests::run(&workspace, &options, report)?,
         Task::OffloadBench(options) => offload::bench::measure(&workspace, &options)?,

@@ -78,6 +78,7 @@ pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
             etcd().ok();
             nats_server().ok();
             crate::offload::minio_binary().ok();
+            crate::deploy::Tools::find().ok();
         });
         work()
     })

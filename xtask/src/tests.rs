@@ -136,6 +136,13 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     client_compat::kills(workspace, tier.kills, 1, report)?;
     readme::tour(workspace, None, &[], report)?;
     offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
+    let options = cluster::recovery::Options::of_tier(tier.rebuilds);
+    cluster::recovery::run(workspace, &options, report)?;
+    crate::deploy::run(workspace, &crate::deploy::Options::default(), report)?;
+    if tier.rebuilds {
+        let options = cluster::tests::Options::faults_on_mixed_bookies();
+        cluster::tests::run(workspace, &options, report)?;
+    }
     let options =
         cluster::tests::Options::of_tier(tier.cluster_faults, tier.all_clients_on_cluster);
     cluster::tests::run(workspace, &options, report)

@@ -6,7 +6,7 @@
 //! of warm-up, because a restart makes a JVM cold again. The medians are reported.
 
 use super::java::{self, Program};
-use super::{Store, admin, eventually, initialize, service_url};
+use super::{Store, admin, eventually, initialize, service_url, whole_bench};
 use crate::pulsar_bench::monitor::Monitor;
 use crate::pulsar_bench::results::Results;
 use crate::report::Report;
@@ -27,6 +27,13 @@ pub struct Options {
     /// Measured rounds of publishing, and of unloads.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
+    /// Compares whole clusters under `pulsar-perf` instead: Apache's broker, bookies and ZooKeeper,
+    /// then Hulse's broker and bookies on etcd.
+    #[arg(long)]
+    whole_cluster: bool,
+    /// With `--whole-cluster`, the messages of 1 KiB in a round.
+    #[arg(long, default_value_t = 500_000, requires = "whole_cluster")]
+    messages: u64,
     /// Seconds of each load in a round.
     #[arg(long, default_value_t = 6)]
     seconds: u32,
@@ -56,6 +63,12 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         return Ok(());
     }
     let hulse = workspace.hulse(options.hulse.as_deref())?;
+    if options.whole_cluster {
+        report.step("whole clusters of Apache Pulsar and Hulse", || {
+            whole_bench::run(workspace, &hulse, options.rounds, options.messages)
+        });
+        return Ok(());
+    }
     let class_path = java::build(workspace)?;
     report.step("Apache Pulsar and Hulse on the same bookies", || {
         let mut results = Results::default();
@@ -210,7 +223,7 @@ impl Side {
     }
 }
 
-fn resident_mib(pid: u32) -> Result<f64> {
+pub(super) fn resident_mib(pid: u32) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.context("no VmRSS")?.trim_end_matches("kB").trim();

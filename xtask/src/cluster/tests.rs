@@ -3,7 +3,7 @@
 //! Each store gets three metadata servers and four bookies, behind proxies that inject network
 //! faults. All parts use these servers, and the two stores are tested at the same time.
 
-use super::{Cluster, Store, eventually, faults, initialize, java, moves};
+use super::{BookieKind, Cluster, Store, eventually, faults, initialize, java, moves};
 use crate::client_compat;
 use crate::client_setup::CLIENTS;
 use crate::report::Report;
@@ -21,6 +21,9 @@ pub struct Options {
     /// Only this metadata store.
     #[arg(long, value_enum)]
     metadata: Option<Store>,
+    /// Whose bookies to use [default: Apache's on ZooKeeper, Hulse's on etcd].
+    #[arg(long, value_enum)]
+    bookie_kind: Option<BookieKind>,
     /// Only these parts, on each store.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
@@ -63,11 +66,21 @@ impl Options {
     pub fn of_tier(rounds: u32, all_clients: bool) -> Options {
         Options {
             metadata: None,
+            bookie_kind: None,
             only: Vec::new(),
             rounds,
             seed: 1,
             all_clients,
             hulse: None,
+        }
+    }
+
+    /// The long tier's second run: each fault twice on ensembles of both kinds of bookie.
+    pub fn faults_on_mixed_bookies() -> Options {
+        Options {
+            bookie_kind: Some(BookieKind::Mixed),
+            only: vec![Part::Faults],
+            ..Options::of_tier(2 * faults::EACH_FAULT_ONCE, false)
         }
     }
 
@@ -217,7 +230,13 @@ impl Suite<'_> {
             // Apache's bookies may never register again after their lease has expired.
             Store::Etcd => "zkTimeout=120000",
         };
-        let bookies = metadata.start_bookies(4, &[session])?;
+        let kind = self.options.bookie_kind.unwrap_or(match store {
+            Store::Zookeeper => BookieKind::Apache,
+            Store::Etcd => BookieKind::Hulse,
+        });
+        // Hulse's bookies lose their sessions, collect garbage and repair ledgers during the faults.
+        let of_hulse = ["zkTimeout=4000", "gcWaitTime=5000", "hulse.segmentSizeMb=1"];
+        let bookies = kind.start(self.hulse, &metadata, 4, [&[session], &of_hulse])?;
         Ok(Cluster::new(self.hulse.to_owned(), metadata, bookies))
     }
 

@@ -84,6 +84,8 @@ fn file_system(workspace: &Workspace, hulse: &Path) -> Result<Archive> {
     for path in ["pulsar/conf/standalone.conf", "pulsar/conf/broker.conf"] {
         files.file(path, REGULAR, configuration::template(workspace)?);
     }
+    let template = configuration::bookie_template(workspace)?;
+    files.file("pulsar/conf/bookkeeper.conf", REGULAR, template);
     files.directory("pulsar/data", EXECUTABLE);
     files.give_to("pulsar", USER);
     let users = format!("root:x:0:0::/:/bin/bash\npulsar:x:{USER}:0::/pulsar:/bin/bash\n");

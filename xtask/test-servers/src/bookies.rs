@@ -1,4 +1,4 @@
-//! Apache BookKeeper's bookies and shell.
+//! The bookies of Apache BookKeeper and of Hulse, and BookKeeper's shell.
 
 use crate::metadata::{Metadata, MetadataKind};
 use crate::network::{free_port, http};
@@ -7,6 +7,8 @@ use crate::server::{Server, all_ready};
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use std::path::Path;
+use std::process::Command;
 
 impl Metadata {
     /// Starts `count` bookies in parallel, after [`Metadata::initialize`]. `settings` are
@@ -38,10 +40,65 @@ impl Metadata {
         Server::spawn(command, directory, address, proxies, Box::new(is_ready))
     }
 
-    /// Starts a killed bookie again. On ZooKeeper, the bookie waits for its old registration to
-    /// expire. On etcd it would give up, so the registration is deleted first.
+    /// Like [`Metadata::start_bookies`], for `hulse bookie`. It has an HTTP port only if `settings`
+    /// ask for one, and keeps its data in `data` below [`Server::directory`].
+    pub fn start_hulse_bookies(
+        &self,
+        binary: &Path,
+        count: usize,
+        settings: &[&str],
+    ) -> Result<Vec<Server>> {
+        let bookies = (0..count).map(|_| self.spawn_hulse_bookie(binary, free_port()?, settings));
+        all_ready(bookies.collect::<Result<_>>()?)
+    }
+
+    /// Starts `hulse bookie` on a given port, without waiting until it is ready.
+    pub fn spawn_hulse_bookie(
+        &self,
+        binary: &Path,
+        port: u16,
+        settings: &[&str],
+    ) -> Result<Server> {
+        let options = self.options();
+        let mut command = Command::new(std::path::absolute(binary)?);
+        command.args(["bookie", "--data-dir", "data"]);
+        command.env_remove("PULSAR_BOOKKEEPER_CONF");
+        let defaults = [
+            &format!("bookiePort={port}"),
+            &format!("metadataServiceUri={}", self.ledgers_uri()),
+            &format!("hulse.bindAddress={}", options.listen_address()),
+            "advertisedAddress=127.0.0.1",
+            "enableStatistics=false",
+            "zkTimeout=10000",
+            "diskUsageThreshold=0.999",
+        ];
+        for setting in defaults.iter().chain(settings) {
+            command.args(["--set", setting]);
+        }
+        let is_ready = Box::new(|log: &str| log.contains("hulse is ready"));
+        let (address, proxies) = (format!("127.0.0.1:{port}"), options.proxies(&[port])?);
+        Server::spawn(
+            command,
+            script::directory("bookie")?,
+            address,
+            proxies,
+            is_ready,
+        )
+    }
+
+    /// The bookies' `metadataServiceUri`, as `oracle/cluster` sets it.
+    pub fn ledgers_uri(&self) -> String {
+        let url = self.url().replace(',', ";");
+        match url.strip_prefix("zk:") {
+            Some(hosts) => format!("zk+null://{hosts}/ledgers"),
+            None => format!("metadata-store:{url}"),
+        }
+    }
+
+    /// Starts a killed bookie again. On ZooKeeper, Apache's bookie waits for its old registration
+    /// to expire. On etcd it would give up, so the registration is deleted first.
     pub fn restart_bookie(&self, bookie: &mut Server) -> Result<()> {
-        if self.url().starts_with("etcd:") {
+        if self.url().starts_with("etcd:") && script::is_run_by(bookie.command()) {
             let key = STANDARD.encode(format!("/ledgers/available/{}", bookie.address()));
             let body = format!(r#"{{"key":"{key}"}}"#);
             let delete = |address: &String| http(address, "POST /v3/kv/deleterange", &body);

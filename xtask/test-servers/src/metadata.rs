@@ -163,7 +163,7 @@ impl Options {
     }
 
     /// The address on which a server listens.
-    fn listen_address(self) -> &'static str {
+    pub(crate) fn listen_address(self) -> &'static str {
         match self.proxied {
             true => BEHIND_PROXY,
             false => "127.0.0.1",

@@ -16,6 +16,11 @@ pub(crate) fn command(task: &str, directory: &Path, fast_start: bool) -> Command
     command
 }
 
+/// Whether a command is one of the script.
+pub(crate) fn is_run_by(command: &Command) -> bool {
+    Path::new(command.get_program()).ends_with("oracle/cluster")
+}
+
 /// A directory for one process.
 pub(crate) fn directory(task: &str) -> Result<TempDir> {
     TempDir::with_prefix(format!("hulse-test-{task}-")).context("no temporary directory")

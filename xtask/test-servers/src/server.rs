@@ -4,7 +4,7 @@ use crate::proxy::Proxy;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -81,6 +81,21 @@ impl Server {
         };
         server.spawn_again()?;
         Ok(server)
+    }
+
+    /// Starts any program in a temporary directory. It counts as ready at once.
+    pub fn of_command(command: Command, address: String) -> Result<Server> {
+        let directory = crate::script::directory("process")?;
+        Server::spawn(command, directory, address, Vec::new(), Box::new(|_| true))
+    }
+
+    /// The working directory of the process.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    pub(crate) fn command(&self) -> &Command {
+        &self.command
     }
 
     /// Like [`Server::restart`], without waiting until the server is ready.

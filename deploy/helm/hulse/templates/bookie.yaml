@@ -1,0 +1,45 @@
+{{- $bookie := list . "bookie" }}
+{{- $settings := dict
+  "metadataServiceUri" (print "metadata-store:" (include "hulse.metadataStoreUrl" . | replace "," ";"))
+  "advertisedAddress" (print "$(POD_NAME)." (include "hulse.domain" $bookie))
+  "bookiePort" 3181
+  "httpServerEnabled" true
+  "httpServerPort" 8000 }}
+{{- $ensemble := int (.Values.broker.settings.managedLedgerDefaultEnsembleSize | default 2) }}
+{{- if lt (int .Values.bookie.replicas) $ensemble }}
+{{- fail (printf "bookie.replicas must be at least the ensemble size, %d" $ensemble) }}
+{{- end }}
+{{ include "hulse.serviceAndBudget" $bookie }}
+---
+{{ include "hulse.statefulSet" $bookie }}
+      initContainers: {{- include "hulse.waitForInitialization" . | nindent 8 }}
+      containers:
+        - name: bookie
+          image: {{ .Values.image | quote }}
+          command: [hulse, bookie, --data-dir, /pulsar/data]
+          env:
+            {{- include "hulse.settings" (merge $settings .Values.bookie.settings) | nindent 12 }}
+            {{- with .Values.bookie.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - {name: bookie, containerPort: 3181}
+            - {name: http, containerPort: 8000}
+          # HTTP is served after the log has been recovered.
+          startupProbe:
+            httpGet: {path: /heartbeat, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 900
+          readinessProbe:
+            httpGet: {path: /api/v1/bookie/is_ready, port: http}
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /heartbeat, port: http}
+            timeoutSeconds: 10
+            failureThreshold: 6
+          resources: {{ toJson .Values.bookie.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /pulsar/data}
+            {{- with .Values.bookie.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- include "hulse.containerSecurity" . | nindent 10 }}
+      volumes: {{ toJson .Values.bookie.volumes }}
+  volumeClaimTemplates: {{- include "hulse.volumeClaim" .Values.bookie | nindent 4 }}

@@ -1,0 +1,52 @@
+{{- $broker := list . "broker" }}
+{{- $settings := dict
+  "clusterName" .Values.clusterName
+  "metadataStoreUrl" (include "hulse.metadataStoreUrl" .)
+  "advertisedAddress" (print "$(POD_NAME)." (include "hulse.domain" $broker))
+  "brokerServicePort" 6650
+  "webServicePort" 8080 }}
+{{ include "hulse.serviceAndBudget" $broker }}
+---
+# The service for clients. It has only the ready brokers.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "hulse.name" (list . "pulsar") }}
+  labels: {{- include "hulse.labels" $broker | nindent 4 }}
+spec:
+  selector: {{- include "hulse.labels" $broker | nindent 4 }}
+  ports:
+    - {name: pulsar, port: 6650, targetPort: pulsar}
+    - {name: http, port: 8080, targetPort: http}
+---
+{{ include "hulse.statefulSet" $broker }}
+      # Longer than brokerShutdownTimeoutMs, in which a broker hands over its bundles.
+      terminationGracePeriodSeconds: 70
+      initContainers: {{- include "hulse.waitForInitialization" . | nindent 8 }}
+      containers:
+        - name: broker
+          image: {{ .Values.image | quote }}
+          command: [hulse, broker]
+          env:
+            {{- include "hulse.settings" (merge $settings .Values.broker.settings) | nindent 12 }}
+            {{- with .Values.broker.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - {name: pulsar, containerPort: 6650}
+            - {name: http, containerPort: 8080}
+          readinessProbe:
+            {{- if eq (toString .Values.broker.settings.authenticationEnabled) "true" }}
+            # The health check would need a superuser's credentials.
+            tcpSocket: {port: pulsar}
+            {{- else }}
+            httpGet: {path: /admin/v2/brokers/health, port: http}
+            {{- end }}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # The health check fails while the metadata store does, which a restart would not repair.
+          livenessProbe:
+            tcpSocket: {port: http}
+            failureThreshold: 12
+          resources: {{ toJson .Values.broker.resources }}
+          volumeMounts: {{ toJson .Values.broker.volumeMounts }}
+          {{- include "hulse.containerSecurity" . | nindent 10 }}
+      volumes: {{ toJson .Values.broker.volumes }}

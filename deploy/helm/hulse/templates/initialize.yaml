@@ -1,0 +1,29 @@
+{{- if .Release.IsInstall }}
+{{- $job := list . "initialize" }}
+{{- $service := include "hulse.domain" (list . "pulsar") }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "hulse.name" $job }}
+  labels: {{- include "hulse.labels" $job | nindent 4 }}
+spec:
+  # Each attempt waits 30 s for the metadata store.
+  backoffLimit: 30
+  template:
+    metadata:
+      labels: {{- include "hulse.labels" $job | nindent 8 }}
+    spec:
+      {{- include "hulse.pod" $job | nindent 6 }}
+      restartPolicy: OnFailure
+      containers:
+        - name: initialize
+          image: {{ .Values.image | quote }}
+          command:
+            - hulse
+            - initialize-cluster-metadata
+            - {{ print "--cluster=" .Values.clusterName | quote }}
+            - {{ print "--metadata-store=" (include "hulse.metadataStoreUrl" .) | quote }}
+            - --web-service-url=http://{{ $service }}:8080
+            - --broker-service-url=pulsar://{{ $service }}:6650
+          {{- include "hulse.containerSecurity" . | nindent 10 }}
+{{- end }}

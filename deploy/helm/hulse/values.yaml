@@ -1,0 +1,47 @@
+# The image that `cargo xtask dist` builds, pushed to a registry that the cluster can reach.
+image: hulse:0.1.0
+imagePullSecrets: []
+
+clusterName: hulse
+clusterDomain: cluster.local
+
+# An existing, dedicated metadata store, such as zk:zk-1:2181,zk-2:2181. Empty: the chart runs etcd.
+metadataStoreUrl: ""
+
+# Never puts two pods of one kind on the same node. With false, that is only preferred.
+requireSeparateNodes: true
+
+etcd:
+  image: quay.io/coreos/etcd:v3.5.21
+  # Cannot be changed after the installation.
+  replicas: 3
+  storage: 8Gi
+  storageClass: ""
+  resources: {}
+
+bookie:
+  # At least the ensemble size; one more keeps new ledgers possible while a bookie is down.
+  # Decommission the last bookie before lowering this.
+  replicas: 4
+  storage: 100Gi
+  storageClass: ""
+  resources: {}
+  # Keys of bookkeeper.conf.
+  settings:
+    lostBookieRecoveryDelay: 120
+  # Further entries of the container's env and volumeMounts and of the pod's volumes.
+  env: []
+  volumeMounts: []
+  volumes: []
+
+broker:
+  replicas: 2
+  resources: {}
+  # Keys of broker.conf.
+  settings:
+    managedLedgerDefaultEnsembleSize: 3
+    managedLedgerDefaultWriteQuorum: 3
+    managedLedgerDefaultAckQuorum: 2
+  env: []
+  volumeMounts: []
+  volumes: []
