@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The most messages in flight. A claim relies on it, so no later version may raise it.
 pub(crate) const WINDOW: usize = 256;
@@ -35,6 +35,9 @@ pub(crate) const WINDOW: usize = 256;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// A request gets no answer while a replicated stream elects its leader, so it is repeated early.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the stream must lack confirmed messages before they count as lost. The new leader of a
 /// replicated stream may still be applying them.
@@ -271,7 +274,8 @@ impl Writer {
 
     /// Returns the stream's last sequence number.
     async fn confirm_stored(&mut self) -> Result<u64, Error> {
-        let info = self.stream.info().await?;
+        let info = timeout(PROBE_TIMEOUT, self.stream.info()).await;
+        let info = info.map_err(|_| timed_out())??;
         let last = number(&info["state"]["last_seq"])?;
         while self.confirmed < last {
             let sequence = self.confirmed + 1;

@@ -85,6 +85,7 @@ impl Stream {
         };
         let options = (settings.connect_options()?.name("hulse"))
             .max_reconnects(None)
+            .request_timeout(None)
             .reconnect_delay_callback(delay)
             .ping_interval(PING_INTERVAL)
             .event_callback(on_event);
@@ -288,7 +289,7 @@ pub(crate) fn unavailable(error: impl Display) -> Error {
 }
 
 pub(crate) fn timed_out() -> Error {
-    Error::Unavailable(format!("JetStream did not answer within {TIMEOUT:?}"))
+    Error::Unavailable("JetStream did not answer in time".to_owned())
 }
 
 pub(crate) fn connection_lost() -> Error {
