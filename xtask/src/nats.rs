@@ -117,8 +117,11 @@ fn run_client(
 
 fn command_line(hulse: &Path, directory: &Path) -> Result<()> {
     const SECRET: &str = "a-secret-password";
+    // Those that docs/nats.md names.
+    let permissions = r#"{ publish: ["hulse.>", "$JS.API.>", "_INBOX.>"], subscribe: ["_INBOX.>", "hulse.owner"] }"#;
     let nats = Nats::start_with(&format!(
-        "jetstream {{ store_dir: data }}\nauthorization {{ user: u, password: {SECRET} }}"
+        "jetstream {{ store_dir: data }}\n\
+         authorization {{ users: [{{ user: u, password: {SECRET}, permissions: {permissions} }}] }}"
     ))?;
     let with_password = |url: &str| {
         let mut command = standalone(hulse, directory, url);
