@@ -3,6 +3,7 @@
 
 pub mod admin;
 pub mod bench;
+pub mod bookie_bench;
 mod faults;
 pub mod java;
 mod moves;

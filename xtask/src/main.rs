@@ -131,6 +131,8 @@ enum Task {
     DeployTest(deploy::Options),
     /// Benchmarks Apache Pulsar's and Hulse's brokers alternately on the same bookies.
     ClusterBench(cluster::bench::Options),
+    /// Benchmarks Apache's bookie and Hulse's alternately under the same adds.
+    BookieBench(cluster::bookie_bench::Options),
     /// Tests tiered storage against MinIO and Apache Pulsar's reader.
     OffloadTest(offload::tests::Options),
     /// Measures memory while offloading, and reading an offloaded backlog beside a plain download.
@@ -254,6 +256,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
         Task::RecoveryTest(options) => cluster::recovery::run(&workspace, &options, report)?,
         Task::DeployTest(options) => deploy::run(&workspace, &options, report)?,
+        Task::BookieBench(options) => cluster::bookie_bench::measure(&workspace, &options, report)?,
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,
         Task::OffloadTest(options) => offload::tests::run(&workspace, &options, report)?,
         Task::OffloadBench(options) => offload::bench::measure(&workspace, &options)?,

@@ -1,0 +1,229 @@
+//! `cargo xtask bookie-bench`: sends the same adds to Apache's bookie and to Hulse's, alternately.
+//!
+//! Both sync every add before they confirm it. The load is that of a broker: protocol version 2,
+//! CRC32C and several ledgers per connection. Apache's bookie has Pulsar's write path with small
+//! caches (`oracle/cluster`). The first round warms up, and the medians of the others are reported.
+
+use super::{Store, initialize};
+use crate::pulsar_bench::monitor::Monitor;
+use crate::pulsar_bench::results::Results;
+use crate::report::Report;
+use crate::workspace::Workspace;
+use anyhow::{Context, Result, bail, ensure};
+use bytes::{Bytes, BytesMut};
+use hulse_bookkeeper_wire::{DigestType, Digester, EntryHeader, MasterKey, Request, Response};
+use hulse_test_servers::{Metadata, MetadataKind, Server};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const CONNECTIONS: usize = 4;
+/// A multiple of the connections, so that each ledger stays on one.
+const LEDGERS: usize = 16;
+/// The adds that are due are sent this often.
+const TICK: Duration = Duration::from_micros(500);
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Options of `cargo xtask bookie-bench`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Measured rounds.
+    #[arg(long, default_value_t = 3)]
+    rounds: u32,
+    /// Seconds of each load in a round.
+    #[arg(long, default_value_t = 8)]
+    seconds: usize,
+    /// The loads, in entries per second.
+    #[arg(long, value_delimiter = ',', default_value = "2000,30000")]
+    rates: Vec<usize>,
+    /// The size of an entry's payload.
+    #[arg(long, default_value_t = 1024)]
+    entry_bytes: usize,
+    /// Use this binary instead of a release build.
+    #[arg(long)]
+    hulse: Option<PathBuf>,
+}
+
+/// Adds at a fixed rate. Add number `n` is entry `n / LEDGERS` of ledger `n % LEDGERS`.
+struct Load {
+    first_ledger: i64,
+    rate: usize,
+    count: usize,
+    payload: Bytes,
+}
+
+/// Measures both and prints a table.
+pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    ensure!(
+        options.seconds > 0 && !options.rates.contains(&0),
+        "--seconds and --rates must be above 0"
+    );
+    if let Err(reason) = Store::Zookeeper.check_programs() {
+        report.skip("bookie-bench", &format!("{reason:#}"));
+        return Ok(());
+    }
+    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    report.step("Apache's bookie and Hulse's under the same adds", || {
+        let mut results = Results::default();
+        let outcome = run(&hulse, options, &mut results);
+        print!("{}", results.table());
+        outcome
+    });
+    Ok(())
+}
+
+fn run(hulse: &Path, options: &Options, results: &mut Results) -> Result<()> {
+    let start = hulse_test_servers::Options {
+        proxied: false,
+        for_benchmark: true,
+    };
+    let metadata = Metadata::start_with(MetadataKind::ZooKeeper, 1, start)?;
+    initialize(hulse, &metadata)?;
+    // The ledgers have no metadata, so garbage collection would delete them.
+    let settings = ["zkTimeout=30000", "gcWaitTime=86400000"];
+    let mut bookies = metadata.start_bookies(1, &settings)?;
+    bookies.extend(metadata.start_hulse_bookies(hulse, 1, &settings)?);
+    let mut payload = vec![0; options.entry_bytes];
+    getrandom::fill(&mut payload)?;
+    let (payload, mut first_ledger) = (Bytes::from(payload), 0);
+    // Each rate's rounds follow each other. Apache's bookie writes its entry log later than its
+    // journal, and both prepare files ahead, so the bytes are summed over all rounds.
+    for &rate in &options.rates {
+        let mut written = [0, 0];
+        let count = rate * options.seconds;
+        for round in 0..=options.rounds {
+            for (side, bookie) in bookies.iter().enumerate() {
+                first_ledger += LEDGERS as i64;
+                let load = Load {
+                    first_ledger,
+                    rate,
+                    count,
+                    payload: payload.clone(),
+                };
+                let before = process_value(bookie, "io", "write_bytes:")?;
+                let monitor = Monitor::start(bookie.pid());
+                let latencies = load.run(bookie.address())?;
+                let cpu = monitor.finish().server;
+                if round == 0 {
+                    continue;
+                }
+                written[side] += process_value(bookie, "io", "write_bytes:")? - before;
+                for (name, duration) in [
+                    ("CPU per entry", cpu / count as u32),
+                    ("median add latency", latencies[count / 2]),
+                    ("p99 add latency", latencies[count * 99 / 100]),
+                ] {
+                    let micros = duration.as_secs_f64() * 1e6;
+                    results.add(side, (format!("{rate}/s: {name}"), micros, "µs".into()));
+                }
+            }
+        }
+        for (side, bookie) in bookies.iter().enumerate() {
+            let bytes = written[side] as f64 / (count as f64 * f64::from(options.rounds));
+            let name = format!("{rate}/s: written per entry");
+            results.add(side, (name, bytes, "bytes".into()));
+            let megabytes = process_value(bookie, "status", "VmHWM:")? as f64 / 1024.0;
+            let name = format!("{rate}/s: peak memory");
+            results.add(side, (name, megabytes, "MB".into()));
+        }
+    }
+    Ok(())
+}
+
+/// The number after `label` in a file of `/proc/PID`.
+fn process_value(server: &Server, file: &str, label: &str) -> Result<u64> {
+    let path = format!("/proc/{}/{file}", server.pid());
+    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+    let rest = text.lines().find_map(|line| line.strip_prefix(label));
+    let value = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
+    value.with_context(|| format!("{path} has no {label}"))
+}
+
+impl Load {
+    /// Returns the time from sending each add to its confirmation, sorted.
+    fn run(&self, address: &str) -> Result<Vec<Duration>> {
+        let mut sockets = Vec::new();
+        for _ in 0..CONNECTIONS {
+            let socket = TcpStream::connect(address)?;
+            socket.set_nodelay(true)?;
+            socket.set_read_timeout(Some(TIMEOUT))?;
+            socket.set_write_timeout(Some(TIMEOUT))?;
+            sockets.push(socket);
+        }
+        std::thread::scope(|scope| {
+            let receive = |(at, socket)| scope.spawn(move || self.receive(at, socket));
+            let receivers: Vec<_> = sockets.iter().enumerate().map(receive).collect();
+            let sent = self.send(&sockets)?;
+            let mut latencies = Vec::new();
+            for receiver in receivers {
+                let confirmed = receiver.join().ok().context("a receiver panicked")??;
+                latencies.extend(confirmed.into_iter().map(|(add, at)| at - sent[add]));
+            }
+            latencies.sort_unstable();
+            Ok(latencies)
+        })
+    }
+
+    /// Returns when each add was sent.
+    fn send(&self, sockets: &[TcpStream]) -> Result<Vec<Instant>> {
+        let (digester, master_key) = (Digester::new(DigestType::Crc32c, b""), MasterKey::new(b""));
+        let (started, mut sent) = (Instant::now(), Vec::with_capacity(self.count));
+        let mut buffers = vec![Vec::<u8>::new(); CONNECTIONS];
+        while sent.len() < self.count {
+            std::thread::sleep(TICK);
+            let due = (started.elapsed().as_secs_f64() * self.rate as f64) as usize;
+            let due = due.min(self.count);
+            for add in sent.len()..due {
+                let entry = (add / LEDGERS) as i64;
+                let header = EntryHeader {
+                    ledger: self.first_ledger + (add % LEDGERS) as i64,
+                    entry,
+                    last_confirmed: entry - 1,
+                    length: (entry as u64 + 1) * self.payload.len() as u64,
+                };
+                let request = Request::Add {
+                    master_key,
+                    entry: digester.encode(header, self.payload.clone()),
+                    recovery: false,
+                    high_priority: false,
+                };
+                let buffer = &mut buffers[add % CONNECTIONS];
+                let tail = request.encode(buffer);
+                buffer.extend_from_slice(tail.map_or(&[][..], |tail| tail));
+            }
+            sent.resize(due, Instant::now());
+            for (mut socket, buffer) in sockets.iter().zip(&mut buffers) {
+                socket.write_all(buffer)?;
+                buffer.clear();
+            }
+        }
+        Ok(sent)
+    }
+
+    /// Returns the number of each add of a connection, and when it was confirmed.
+    fn receive(&self, connection: usize, mut socket: &TcpStream) -> Result<Vec<(usize, Instant)>> {
+        let count = (connection..self.count).step_by(CONNECTIONS).len();
+        let (mut confirmed, mut input) = (Vec::with_capacity(count), BytesMut::new());
+        let mut buffer = vec![0; 64 * 1024];
+        while confirmed.len() < count {
+            let bytes = socket.read(&mut buffer)?;
+            let now = Instant::now();
+            ensure!(bytes > 0, "the bookie closed a connection");
+            input.extend_from_slice(&buffer[..bytes]);
+            while let Some(response) = Response::decode(&mut input, 1024)? {
+                let Response::Add {
+                    ledger,
+                    entry,
+                    result: Ok(()),
+                } = response
+                else {
+                    bail!("the bookie answered {response:?}");
+                };
+                let add = entry as usize * LEDGERS + (ledger - self.first_ledger) as usize;
+                confirmed.push((add, now));
+            }
+        }
+        Ok(confirmed)
+    }
+}
