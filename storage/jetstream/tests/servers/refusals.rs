@@ -6,6 +6,8 @@ use hulse_test_servers::Nats;
 use hulse_tls::test_certificates::TestCa;
 use serde_json::{Value, json};
 
+type Change<'a> = &'a dyn Fn(&mut Settings);
+
 #[track_caller]
 fn assert_refused(settings: &Settings, cause: &str) {
     let reason = refusal(settings);
@@ -19,7 +21,7 @@ fn invalid_settings_are_named_without_their_values() {
     assert_eq!(valid().check(), Ok(()));
     assert_eq!(valid().addresses(), "a:1,[::1]:4222");
     let secret = || Some("s3cret".to_owned());
-    let changes: [(&dyn Fn(&mut Settings), &str); 9] = [
+    let changes: [(Change<'_>, &str); 9] = [
         (&|it| it.url = "nats://u:s3cret@a".into(), "credentials"),
         (&|it| it.url = "nats://a?s3cret".into(), "nats://HOST:PORT"),
         (&|it| it.url = "ws://a:1".into(), "nats://HOST:PORT"),
