@@ -24,6 +24,7 @@ struct Confirmed {
 }
 
 type Ledgers = BTreeMap<i64, Confirmed>;
+type IsSkipped = fn(&SyncInfo) -> bool;
 
 /// Striped adds, repeated and unordered recovery adds, fences and explicit LACs.
 fn random_call(rng: &mut SimRng, ledger: i64, next: &mut i64) -> WriteCall {
@@ -160,7 +161,7 @@ fn no_confirmed_add_fence_key_or_lac_is_lost_in_a_power_cut() {
 
 #[test]
 fn the_cuts_detect_a_missing_sync() {
-    let syncs: [(&str, fn(&SyncInfo) -> bool); 3] = [
+    let syncs: [(&str, IsSkipped); 3] = [
         ("commit", |sync| sync.kind == SyncKind::Data),
         ("inventory", |sync| sync.path.contains("INVENTORY")),
         ("compaction", |sync| sync.path.ends_with(".survivors")),
