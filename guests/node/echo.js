@@ -17,7 +17,7 @@ async function echo(url) {
   await producer.create();
   await consumer.subscribe();
   /** @param {{message: Buffer, ack: () => Promise<void>}} received */
-  const onMessage = async ({ message, ack }) => {
+  const handle = async ({ message, ack }) => {
     if (String(message) === 'stop') {
       await consumer.unsubscribe();
       await producer.close();
@@ -27,7 +27,9 @@ async function echo(url) {
     while (!(await producer.sendMessage({ payload: message }).catch(console.error)));
     await ack();
   };
-  await consumer.run({ autoAck: false, onMessage });
+  // After a reconnect the client calls onMessage even if the last call has not returned.
+  let handled = Promise.resolve();
+  await consumer.run({ autoAck: false, onMessage: (received) => (handled = handled.then(() => handle(received))) });
 }
 
 readline.createInterface({ input: process.stdin }).once('line', echo);
