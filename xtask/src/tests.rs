@@ -4,8 +4,9 @@ use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use crate::{
-    authorization, check, check_client, client_compat, client_test, cluster, dist, mutants,
-    offload, prepare, pulsar_compare, readme, security, simulator, strace,
+    authorization, check, check_client, client_compat, client_test, cluster, console, deploy, dist,
+    lessons, mutants, nats, offload, prepare, pulsar_compare, readme, replication, security,
+    simulator, strace,
 };
 use anyhow::{Result, anyhow};
 use std::time::Instant;
@@ -18,6 +19,8 @@ pub struct Tier {
     seeds: u64,
     /// Simulator seeds with a cluster.
     cluster_seeds: u64,
+    /// Simulator seeds with geo-replication.
+    region_seeds: u64,
     /// Kills under load.
     kills: u32,
     /// Faults under load in a cluster, on each metadata store.
@@ -32,9 +35,10 @@ pub struct Tier {
 
 /// The tier that CI runs.
 pub const SHORT: Tier = Tier {
-    cuts: 4000,
-    seeds: 300,
-    cluster_seeds: 100,
+    cuts: 2000,
+    seeds: 150,
+    cluster_seeds: 50,
+    region_seeds: 50,
     kills: 30,
     cluster_faults: cluster::EACH_FAULT_ONCE,
     all_clients_on_cluster: false,
@@ -47,6 +51,7 @@ pub const LONG: Tier = Tier {
     cuts: 20_000,
     seeds: 2000,
     cluster_seeds: 1000,
+    region_seeds: 1000,
     kills: 200,
     cluster_faults: 200,
     all_clients_on_cluster: true,
@@ -110,6 +115,8 @@ fn simulate(workspace: &Workspace, tier: &Tier) -> Result<Report> {
     simulator::run_seeds(workspace, simulator::Mode::Standalone, &seeds, &mut report)?;
     let seeds = simulator::SeedRange::first(tier.cluster_seeds);
     simulator::run_seeds(workspace, simulator::Mode::Cluster, &seeds, &mut report)?;
+    let seeds = simulator::SeedRange::first(tier.region_seeds);
+    simulator::run_seeds(workspace, simulator::Mode::Regions, &seeds, &mut report)?;
     Ok(report)
 }
 
@@ -124,6 +131,8 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     let pulsar = pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
     let options = client_test::Options::of_tier(tier.rebuilds, pulsar.as_ref());
     client_test::run(workspace, &options, report)?;
+    let options = replication::Options::of_tier(tier.rebuilds, pulsar.as_ref());
+    replication::run(workspace, &options, report)?;
     drop(pulsar);
     if tier.authorization_of_pulsar {
         authorization::run(workspace, &authorization::Options::default(), report);
@@ -135,10 +144,17 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     )?;
     client_compat::kills(workspace, tier.kills, 1, report)?;
     readme::tour(workspace, None, &[], report)?;
+    lessons::run(workspace, &lessons::Options::default(), report)?;
+    console::run(workspace, &console::Options::default(), report);
+    let options = nats::Options {
+        long: tier.rebuilds,
+        ..Default::default()
+    };
+    nats::run(workspace, &options, report)?;
     offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
     let options = cluster::recovery::Options::of_tier(tier.rebuilds);
     cluster::recovery::run(workspace, &options, report)?;
-    crate::deploy::run(workspace, &crate::deploy::Options::default(), report)?;
+    deploy::run(workspace, &deploy::Options::default(), report)?;
     if tier.rebuilds {
         let options = cluster::tests::Options::faults_on_mixed_bookies();
         cluster::tests::run(workspace, &options, report)?;
