@@ -174,3 +174,22 @@ fn bash_completes_commands_and_options() {
         assert_eq!(text(run(&mut bash)), expected);
     }
 }
+
+#[test]
+fn bookie_and_cluster_commands_need_a_metadata_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    for (arguments, cause) in [
+        (
+            &["bookie", "--data-dir", data.to_str().unwrap()][..],
+            "metadataServiceUri is not set",
+        ),
+        (&["cluster", "status"][..], "--metadata-store URL"),
+    ] {
+        let mut command = hulse(arguments);
+        let (code, output) = failure(run(command.env_remove("PULSAR_BOOKKEEPER_CONF")));
+        assert_eq!(code, Some(2));
+        assert!(output.contains(cause), "{output}");
+    }
+    assert!(!data.exists());
+}

@@ -13,6 +13,8 @@ use hulse_bookkeeper_wire::{
 };
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers::ledger_path;
+use hulse_tls::ServerSettings;
+use hulse_tls::test_certificates::TestCa;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,6 +29,7 @@ struct Cluster {
     store: Store,
     directory: TempDir,
     recovery: hulse_auto_recovery::Settings,
+    tls: Option<ServerSettings>,
 }
 
 struct Bookie {
@@ -60,6 +63,7 @@ impl Cluster {
             store: keys.connect().0,
             keys,
             directory: TempDir::new().unwrap(),
+            tls: None,
             recovery: hulse_auto_recovery::Settings {
                 retry_delay: PERIOD,
                 open_ledger_grace_period: Duration::ZERO,
@@ -80,6 +84,8 @@ impl Cluster {
                 disk_usage_threshold: 1.0,
                 disk_usage_low_threshold: 1.0,
                 reader_threads: 1,
+                requires_tls: self.tls.is_some(),
+                tls: self.tls.clone(),
                 ..Settings::default()
             },
             gc_interval: PERIOD,
@@ -421,4 +427,32 @@ async fn a_decommissioned_bookie_hands_over_its_only_copies_and_ends() {
         .await;
     cluster.start("a", "new").await.unwrap().node.stop().await;
     b.node.stop().await;
+}
+
+#[tokio::test]
+async fn ledgers_move_between_bookies_that_require_certificates() {
+    let mut cluster = Cluster::new();
+    let plain = cluster.start("a", "a").await.unwrap();
+    cluster.name(1, &["a"], false);
+    plain.add(1, 0).await.unwrap();
+    plain.node.stop().await;
+    let ca = TestCa::new(&cluster.directory.path().join("ca"));
+    cluster.tls = Some(ServerSettings {
+        trust_certificates: Some(ca.certificate_path()),
+        require_client_certificate: true,
+        ..ca.server_settings()
+    });
+    cluster.recovery.tls = Some(ca.client_settings(Some("worker")));
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    let mut ignore = |_| {};
+    let done = decommission::run(&cluster.store, &cluster.recovery, "a", &mut ignore);
+    done.await.unwrap();
+    assert_eq!(b.read(1, 0).await, Err(Status::UNAUTHORIZED));
+    a.node.stop().await;
+    b.node.stop().await;
+    cluster.tls = None;
+    let plain = cluster.start("b", "b").await.unwrap();
+    assert_eq!(plain.read(1, 0).await, Ok(()));
+    plain.node.stop().await;
 }
