@@ -122,7 +122,10 @@ impl RegionSimulation {
         // A fault may have lost the last update, and only a new message causes another.
         self.run_until("recover", Application::is_replicated_since_fault)?;
         self.application.set_publishing(false);
-        self.run_until("catch up", Application::is_complete)
+        self.run_until("catch up", Application::is_replicated)?;
+        // A snapshot need not cover what was in flight between two other regions.
+        self.application.publish_one();
+        self.run_until("follow the consumer", Application::is_consumed)
     }
 
     /// The event counts of this run.

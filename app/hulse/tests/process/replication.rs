@@ -5,10 +5,11 @@ mod clients;
 mod regions;
 mod scenarios;
 
-use clients::{finish, producer, publish, read_to_end, subscribe};
+use clients::{connect, finish, producer, publish, read_to_end, subscribe};
+use hulse_client::schema::Utf8;
 use regions::{Mesh, Region, wait_until};
 use scenarios::{Load, fail_over, migrate};
-use serde_json::json;
+use serde_json::{Value, json};
 
 fn three_standalones() -> Mesh {
     Mesh::replicated(vec![Region::hulse(), Region::hulse(), Region::hulse()])
@@ -99,15 +100,37 @@ fn apache_hands_over_a_subscription_in_a_mesh_of_three() {
 
 #[test]
 #[ignore = "needs Apache Pulsar"]
-fn apache_and_hulse_create_each_others_partitioned_topics() {
+fn apache_and_hulse_create_and_expand_each_others_partitioned_topics() {
     let mesh = hulse_and_apache();
     for (from, to) in [(0, 1), (1, 0)] {
         let path = format!("persistent/{}/of-{from}/partitions", mesh.namespace);
-        mesh.regions[from].admin("PUT", &path, &json!(3));
-        wait_until("the topic is created", || {
-            let found = mesh.regions[to].call("GET", &format!("/admin/v2/{path}"), "");
-            serde_json::from_str(&found.1).is_ok_and(|it: serde_json::Value| it["partitions"] == 3)
-        });
+        for (method, count) in [("PUT", 2), ("POST", 3)] {
+            mesh.regions[from].admin(method, &path, &json!(count));
+            wait_until("the remote has the partitions", || {
+                let found = mesh.regions[to].call("GET", &format!("/admin/v2/{path}"), "");
+                serde_json::from_str(&found.1).is_ok_and(|it: Value| it["partitions"] == count)
+            });
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_and_hulse_replicate_schemas_and_chunks() {
+    let mesh = hulse_and_apache();
+    let text = "chunk".repeat(1000);
+    for (from, to) in [(0, 1), (1, 0)] {
+        let path = format!("persistent/{}/of-{from}", mesh.namespace);
+        let topic = path.replacen('/', "://", 1);
+        // A consumer without a schema does not register one.
+        let consumer = subscribe(&mesh.regions[to], &topic, "s", false);
+        let producer = connect(&mesh.regions[from]).producer(&topic).schema(Utf8);
+        let producer = producer.batching(None).chunking(true).max_chunk_bytes(1000);
+        finish(finish(producer.create()).send(&text[..]));
+        assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
+        let schema = format!("/admin/v2/{}/schema", path.replace("persistent", "schemas"));
+        let (_, schema) = mesh.regions[to].call("GET", &schema, "");
+        assert!(schema.contains("STRING"), "{schema}");
     }
 }
 

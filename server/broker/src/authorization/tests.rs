@@ -165,6 +165,21 @@ async fn prefix_mode_reserves_subscriptions_by_name() {
 }
 
 #[tokio::test]
+async fn markers_need_the_permission_to_consume_with_every_subscription() {
+    let (fixture, a) = (Fixture::start(false).await, topic("a"));
+    for (name, is_allowed) in [
+        ("admin", true),
+        ("owner", true),
+        ("reader", false),
+        ("writer", false),
+    ] {
+        let result =
+            (fixture.service).authorize(&role(name), Action::WriteMarkers, Resource::Topic(&a));
+        assert_eq!(result.is_ok(), is_allowed, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_proxy_and_its_original_principal_both_need_the_permission() {
     let (fixture, a) = (Fixture::start(false).await, topic("a"));
     for (principal, may_connect, may_produce) in [

@@ -99,6 +99,11 @@ impl Application {
         self.is_publishing = is_publishing;
     }
 
+    /// Publishes one more message, in the consumer's region.
+    pub fn publish_one(&mut self) {
+        self.sites[self.consumer_region].published += 1;
+    }
+
     pub fn move_consumer(&mut self, region: usize) {
         self.consumer_region = region;
     }
@@ -124,12 +129,16 @@ impl Application {
         (self.sites.iter()).all(|site| site.expected.iter().zip(&self.sites).all(is_recent))
     }
 
-    /// Whether every region has all messages, and its replicated subscription has passed them.
-    pub fn is_complete(&self) -> bool {
+    /// Whether every region has all messages.
+    pub fn is_replicated(&self) -> bool {
         let published: Vec<u64> = self.sites.iter().map(|site| site.published).collect();
-        self.sites.iter().all(|site| {
-            site.confirmed == site.published && site.expected == published && site.ahead.is_empty()
-        })
+        (self.sites.iter())
+            .all(|site| site.confirmed == site.published && site.expected == published)
+    }
+
+    /// Whether the replicated subscription has passed all messages in every region.
+    pub fn is_consumed(&self) -> bool {
+        self.is_replicated() && self.sites.iter().all(|site| site.ahead.is_empty())
     }
 
     /// Numbers of confirmed and of acknowledged messages.

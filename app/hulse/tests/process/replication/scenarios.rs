@@ -71,8 +71,11 @@ pub fn fail_over(mesh: &Mesh, from: usize) {
     let producers: Vec<_> = mesh.regions.iter().map(|it| producer(it, topic)).collect();
     let targets = || mesh.regions.iter().filter(|it| it.name != source.name);
     for first in [0, ROUND] {
-        for (origin, producer) in producers.iter().enumerate() {
-            publish(producer, origin, first..first + ROUND);
+        // The source publishes last. A snapshot need not cover what is in flight between two other
+        // regions, and only a new message causes another.
+        for origin in (1..=origins).map(|offset| (from + offset) % origins) {
+            publish(&producers[origin], origin, first..first + ROUND);
+            mesh.wait_until_replicated();
         }
         for _ in 0..ROUND * origins as u64 {
             witness.ack(&finish(witness.receive())).unwrap();
@@ -81,7 +84,6 @@ pub fn fail_over(mesh: &Mesh, from: usize) {
                 consumer.ack(&message).unwrap();
             }
         }
-        mesh.wait_until_replicated();
         // Markers remain in the backlog, so wait for the last message to leave it.
         for target in targets() {
             for name in ["witness", "s"]
