@@ -42,6 +42,8 @@ public final class ApacheClient {
     private ApacheClient() {}
 
     public static void main(String[] arguments) throws Exception {
+        // The client waits forever after some errors.
+        CompletableFuture.delayedExecutor(10L * TIMEOUT_SECONDS, SECONDS).execute(() -> System.exit(1));
         MetadataStoreExtended store = MetadataStoreExtended.create("memory:local", MetadataStoreConfig.builder().build());
         for (String bookie : System.getenv("BOOKIES").split(",")) {
             store.put("/ledgers/available/" + bookie, new byte[0], Optional.empty()).get();
@@ -104,8 +106,8 @@ public final class ApacheClient {
     }
 
     /** An open ledger on three bookies. */
-    private static LedgerHandle write(BookKeeper client, int writeQuorum, DigestType digest, int count) throws Exception {
-        LedgerHandle ledger = client.createLedgerAdv(nextLedger++, 3, writeQuorum, 2, digest, PASSWORD, Map.of());
+    private static LedgerHandle write(BookKeeper client, int quorum, DigestType digest, int count) throws Exception {
+        LedgerHandle ledger = client.createLedgerAdv(nextLedger++, 3, quorum, quorum, digest, PASSWORD, Map.of());
         for (long entry = 0; entry < count; entry++) {
             ledger.addEntry(entry, payload(entry).getBytes(UTF_8));
         }
@@ -163,7 +165,8 @@ public final class ApacheClient {
     }
 
     private static void longPoll(BookKeeper client) throws Exception {
-        LedgerHandle writer = write(client, 2, DigestType.CRC32C, 3);
+        // With striping, a bookie without the entry could answer first.
+        LedgerHandle writer = write(client, 3, DigestType.CRC32C, 3);
         LedgerHandle reader = client.openLedgerNoRecovery(writer.getId(), DigestType.CRC32C, PASSWORD);
         expect(false, reader.readLastAddConfirmedAndEntry(3, 20, false).hasEntry());
         CompletableFuture<LastConfirmedAndEntry> poll = reader.readLastAddConfirmedAndEntryAsync(3, 600_000, true);
