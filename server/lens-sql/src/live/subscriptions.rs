@@ -79,7 +79,8 @@ impl<'a> Writer<'a> {
             let cursor = decoded
                 .get(name)
                 .copied()
-                .unwrap_or(&internal["cursors"][name]);
+                .or_else(|| internal.get("cursors")?.get(name))
+                .unwrap_or(&Value::Null);
             let consumers = subscription["consumers"]
                 .as_array()
                 .map_or(&[][..], Vec::as_slice);
