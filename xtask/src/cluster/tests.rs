@@ -312,7 +312,21 @@ fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> R
     let variables: Vec<(&str, &str)> = variables.iter().map(|(k, v)| (&k[..], &v[..])).collect();
     let test = ["test", "--locked", "--workspace", "--no-fail-fast"];
     let targets = ["--test", "servers", "--", "--ignored"];
-    run_cargo(workspace, &[test, targets].concat(), &variables)
+    run_cargo(workspace, &[test, targets].concat(), &variables)?;
+    lint_bookie_client(workspace)
+}
+
+/// The test runs this program from its source, which skips the lints.
+fn lint_bookie_client(workspace: &Workspace) -> Result<()> {
+    let mut javac = Command::new("javac");
+    javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Werror"]);
+    javac.args(["-Xlint:all,-path,-classfile", "-cp"]);
+    javac.arg(crate::pulsar::jars(workspace)?.join("*"));
+    javac
+        .arg("-d")
+        .arg(workspace.scratch("bookie-client-lints")?);
+    let source = "server/bookie-server/tests/servers/ApacheClient.java";
+    run_checked(javac.arg(workspace.root.join(source)), LONG_TIMEOUT).map(drop)
 }
 
 fn refuses_java_brokers(cluster: &Cluster) -> Result<()> {
