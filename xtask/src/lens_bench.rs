@@ -26,7 +26,7 @@ const WORKLOADS: [&str; 2] = ["publish", "consume"];
 pub struct Options {
     /// The proxies to compare with a direct connection.
     #[arg(long, value_delimiter = ',', default_value = "proxy,faults")]
-    through: Vec<Proxy>,
+    through: Vec<Relay>,
     /// Duration of each round of publishing; 0 skips the proxies.
     #[arg(long, default_value_t = 1)]
     seconds: u32,
@@ -39,7 +39,7 @@ pub struct Options {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Proxy {
+enum Relay {
     /// `hulse lens proxy` without rules.
     Proxy,
     /// `hulse lens proxy` with a rule that delays lookups.
@@ -87,7 +87,7 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
 }
 
 /// Runs `hulse bench` against a new broker.
-fn rates(hulse: &Path, folder: &Path, proxy: Option<Proxy>, seconds: u32) -> Result<Vec<f64>> {
+fn rates(hulse: &Path, folder: &Path, proxy: Option<Relay>, seconds: u32) -> Result<Vec<f64>> {
     let broker = Broker::start(hulse, &folder.join("data"))?;
     let proxy = proxy
         .map(|proxy| start_proxy(hulse, folder, proxy, &broker.url))
@@ -112,14 +112,14 @@ fn rates(hulse: &Path, folder: &Path, proxy: Option<Proxy>, seconds: u32) -> Res
 }
 
 /// Returns the process and its URL.
-fn start_proxy(hulse: &Path, folder: &Path, proxy: Proxy, to: &str) -> Result<(Running, String)> {
+fn start_proxy(hulse: &Path, folder: &Path, proxy: Relay, to: &str) -> Result<(Running, String)> {
     let rules = folder.join("faults.txt");
     std::fs::write(&rules, "delay LOOKUP time=1ms\n")?;
     let mut command = Command::new(hulse);
     match proxy {
-        Proxy::Proxy => command.args(["lens", "proxy"]),
-        Proxy::Faults => command.args(["lens", "proxy", "--faults"]).arg(rules),
-        Proxy::Record => command.arg("record"),
+        Relay::Proxy => command.args(["lens", "proxy"]),
+        Relay::Faults => command.args(["lens", "proxy", "--faults"]).arg(rules),
+        Relay::Record => command.arg("record"),
     };
     start_listening(&mut command, to)
 }

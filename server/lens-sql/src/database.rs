@@ -109,7 +109,7 @@ impl Database {
     pub fn query(
         self,
         query: &str,
-        on_row: &mut dyn FnMut(&[String], Vec<Value>) -> ControlFlow<()>,
+        on_row: &mut impl FnMut(&[String], Vec<Value>) -> ControlFlow<()>,
     ) -> Result<Vec<String>, SqlError> {
         let connection = self.into_read_only()?;
         let mut statement = prepare(&connection, query)?;

@@ -17,24 +17,22 @@ pub fn difference(recorded: &BaseCommand, replayed: &BaseCommand, ids: &Ids) -> 
         ));
     }
     let (mut recorded, mut replayed) = (recorded.clone(), replayed.clone());
-    match (&mut recorded.cmd, &mut replayed.cmd) {
-        (Some(Cmd::Message(one)), Some(Cmd::Message(other))) => {
-            // Only a broker with PIP-491 states the permits.
-            if one.message_permits.is_none() || other.message_permits.is_none() {
-                (one.message_permits, other.message_permits) = (None, None);
-            }
-        }
-        (Some(Cmd::GetLastMessageIdResponse(one)), Some(Cmd::GetLastMessageIdResponse(other))) => {
-            if !one
-                .last_message_id
-                .as_mut()
-                .is_some_and(|id| ids.translate(id))
-            {
-                one.last_message_id.iter_mut().for_each(hide_position);
-                other.last_message_id.iter_mut().for_each(hide_position);
-            }
-        }
-        _ => {}
+    // Only a broker with PIP-491 states the permits.
+    if let (Some(Cmd::Message(one)), Some(Cmd::Message(other))) =
+        (&mut recorded.cmd, &mut replayed.cmd)
+        && (one.message_permits.is_none() || other.message_permits.is_none())
+    {
+        (one.message_permits, other.message_permits) = (None, None);
+    }
+    if let (Some(Cmd::GetLastMessageIdResponse(one)), Some(Cmd::GetLastMessageIdResponse(other))) =
+        (&mut recorded.cmd, &mut replayed.cmd)
+        && !one
+            .last_message_id
+            .as_mut()
+            .is_some_and(|id| ids.translate(id))
+    {
+        one.last_message_id.iter_mut().for_each(hide_position);
+        other.last_message_id.iter_mut().for_each(hide_position);
     }
     recorded
         .cmd
