@@ -117,7 +117,6 @@ fn a_backlog_is_explained_and_sent_after_a_kill_without_any_client() {
         text(run(&mut hulse(&[
             command,
             "t",
-            "-s",
             "pulsar.repl.b",
             "--url",
             &web,
