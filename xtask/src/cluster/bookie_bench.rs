@@ -81,7 +81,7 @@ fn run(hulse: &Path, options: &Options, results: &mut Results) -> Result<()> {
     let metadata = Metadata::start_with(MetadataKind::ZooKeeper, 1, start)?;
     initialize(hulse, &metadata)?;
     // The ledgers have no metadata, so garbage collection would delete them.
-    let settings = ["zkTimeout=30000", "gcWaitTime=86400000"];
+    let settings = ["zkTimeout=30000", "gcWaitTime=3000000"];
     let mut bookies = metadata.start_bookies(1, &settings)?;
     bookies.extend(metadata.start_hulse_bookies(hulse, 1, &settings)?);
     let mut payload = vec![0; options.entry_bytes];
