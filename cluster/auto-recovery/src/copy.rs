@@ -68,28 +68,40 @@ impl Copier {
         let verify = |(&entry, result): (&i64, Result<Bytes, Status>)| {
             let stored = result.map_err(|status| format!("{bookie}: {status}"))?;
             match ledger.verify(&stored) {
-                Some(header) if entry == LAST_ENTRY || entry == header.entry => Ok(stored),
+                Some(header) if entry == header.entry => Ok(stored),
                 _ => Err(format!("{bookie}: digest mismatch")),
             }
         };
         Ok(entries.iter().zip(results).map(verify).collect())
     }
 
-    /// The highest entry that the bookies of a fragment know to be confirmed, without fencing.
+    /// The highest entry that the bookies of a replica's fragment know to be confirmed, without
+    /// fencing. `None` if no other bookie has answered: the replica's own cannot tell what it lacks.
     pub(crate) async fn last_confirmed(
         &mut self,
         bookies: &Bookies,
         ledger: &Ledger,
-        fragment: usize,
-    ) -> i64 {
-        let mut highest = -1;
-        for bookie in ledger.ensemble(fragment) {
-            let results = self.read(bookies, bookie, ledger, &[LAST_ENTRY]).await;
-            let stored = results.into_iter().flatten().flatten().next();
-            let header = stored.and_then(|stored| ledger.verify(&stored));
-            highest = highest.max(header.map_or(-1, |header| header.last_confirmed));
+        replica: Replica,
+    ) -> Option<i64> {
+        let request = [Request::Read {
+            ledger: ledger.id,
+            entry: LAST_ENTRY,
+            fence: None,
+            high_priority: false,
+        }];
+        let ensemble = ledger.ensemble(replica.fragment);
+        let (mut highest, mut is_known) = (None, ensemble.len() == 1);
+        for (position, bookie) in ensemble.iter().enumerate() {
+            let results = self.connections.exchange(bookies, bookie, &request).await;
+            let confirmed = match results.map(|mut all| all.remove(0)) {
+                Ok(Ok(stored)) => ledger.verify(&stored).map(|header| header.last_confirmed),
+                Ok(Err(Status::NO_ENTRY | Status::NO_LEDGER)) => Some(-1),
+                _ => None,
+            };
+            is_known |= confirmed.is_some() && position != replica.position;
+            highest = highest.max(confirmed);
         }
-        highest
+        highest.filter(|_| is_known)
     }
 
     /// Whether a replica's bookie returns the first and the last of its entries up to `last`.

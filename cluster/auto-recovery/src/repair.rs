@@ -108,10 +108,13 @@ impl Repairer {
         let end = ledger.last_entry(replica.fragment);
         let mut reasons = Vec::new();
         if !bookies.is_gone(&old) {
-            let last = match end {
-                Some(last) => last,
-                None => (copier.last_confirmed(bookies, ledger, replica.fragment)).await,
-            };
+            let last =
+                match end {
+                    Some(last) => last,
+                    None => (copier.last_confirmed(bookies, ledger, replica).await).ok_or_else(
+                        || Error::Failed(format!("no bookie tells which entries {old} must have")),
+                    )?,
+                };
             if !is_suspect && copier.has_ends(bookies, ledger, replica, last).await {
                 return Ok(Outcome::Complete);
             }

@@ -159,6 +159,22 @@ async fn a_returned_bookie_gets_the_entries_that_it_missed_without_a_spare() {
 }
 
 #[tokio::test]
+async fn an_open_ledger_stays_marked_while_its_end_is_unknown() {
+    let cluster = Cluster::start(2).await;
+    cluster.write_open(1, &[(&[0, 1], 10)]);
+    cluster.bookie(0).model.retain_ledgers(|id| id != 1);
+    cluster.bookie(1).hook = Some(Box::new(|_| Some(Status::IO)));
+    cluster.mark(1, &[0]).await;
+    let error = cluster.attempt(1).await.unwrap_err().to_string();
+    assert!(error.contains("which entries b0 must have"), "{error}");
+    assert_eq!(cluster.marked().await, [1]);
+    cluster.bookie(1).hook = None;
+    assert_eq!(cluster.attempt(1).await, Ok(Attempt::Done));
+    // No entry says that the last one is confirmed.
+    assert_eq!(cluster.entries(0, 1).len(), 9);
+}
+
+#[tokio::test]
 async fn the_replacement_is_in_another_rack_than_the_remaining_copy() {
     for _ in 0..5 {
         let cluster = with_lost_bookie(6).await;
