@@ -11,6 +11,7 @@ use std::time::Duration;
 use hulse_ledger_store::{
     LedgerClient, LedgerError, LedgerReply, LedgerRequest, LedgerStore, ReplySink, Wakeup,
 };
+use hulse_model::paths::ledgers::writable_bookies;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -132,6 +133,11 @@ impl Repairer {
             // The old bookie's fence must be replaced too, or the ledger's writer could go on.
             if copied.is_ok() && !ledger.is_open() {
                 copied = copier.fence(bookies, &new, ledger, None).await;
+            }
+            // A decommissioning that began during the copy has not seen this ledger.
+            let registration = format!("{}/{new}", writable_bookies(self.store.root()));
+            if copied.is_ok() && self.store.get(&registration).await?.is_none() {
+                copied = Err(CopyError::Target(format!("{new} is no longer writable")));
             }
             match copied {
                 Ok(()) => {

@@ -103,6 +103,22 @@ async fn a_copy_does_not_count_if_the_ledger_was_written_meanwhile() {
 }
 
 #[tokio::test]
+async fn a_bookie_that_leaves_during_the_copy_replaces_none() {
+    let cluster = with_lost_bookie(3).await;
+    let keys = cluster.keys.clone();
+    cluster.bookie(2).hook = Some(Box::new(move |request| {
+        if is_add_of(request, 9) {
+            keys.set("/ledgers/available/b2", None);
+        }
+        None
+    }));
+    let error = cluster.attempt(1).await.unwrap_err().to_string();
+    assert!(error.contains("b2 is no longer writable"), "{error}");
+    assert_eq!(cluster.ensembles(1), "b0 b1");
+    assert_eq!(cluster.marked().await, [1]);
+}
+
+#[tokio::test]
 async fn a_locked_ledger_is_left_alone_until_the_holder_dies() {
     let cluster = with_lost_bookie(3).await;
     let (other, session) = cluster.keys.connect();
