@@ -2,11 +2,13 @@
 
 use super::Publisher;
 use super::deduplication::{DuplicateStatus, EntryIdentity};
+use super::inbound::ReplicatedEntry;
 use crate::config::TopicConfig;
 use crate::context::{ClientKey, Context};
 use crate::dispatch::non_persistent::PLACEHOLDER_POSITION;
 use bytes::Bytes;
-use hulse_events::{BrokerError, LogError, LogRequest, Publish, SessionEvent};
+use hulse_events::replication::EDGE_REMOTE;
+use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, Publish, SessionEvent};
 use hulse_model::{Instant, Position};
 use std::sync::Arc;
 
@@ -131,6 +133,13 @@ impl Publisher {
             return error.map_or(Ok(DuplicateStatus::New(None)), Err);
         };
         producer.pending += 1;
+        if producer.has_rejected_pull {
+            let text = "An earlier entry of the edge link was rejected";
+            return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
+        }
+        producer.has_rejected_pull = error.is_some()
+            && ReplicatedEntry::parse(entry)
+                .is_some_and(|it| it.origin.cluster == Some(EDGE_REMOTE));
         let replicator = producer.replicator.as_mut();
         let replicated = replicator.and_then(|found| Some((found.parse(entry)?, found)));
         let Some((replicated, replicator)) = replicated else {

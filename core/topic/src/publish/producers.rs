@@ -34,6 +34,9 @@ pub(super) struct Producer {
     pub encrypted: bool,
     /// Set if this is the replicator of another cluster.
     pub replicator: Option<Box<InboundReplicator>>,
+    /// An entry that the edge link pulled was rejected. If later ones were stored, deduplication
+    /// would drop its retry, so they are rejected too. The link retries with a new producer.
+    pub has_rejected_pull: bool,
     pub metadata: Vec<(String, String)>,
     pub client_version: String,
     pub address: String,
@@ -63,6 +66,7 @@ impl Producer {
             messages_dropped: 0,
             chunks_in: 0,
             encrypted: add.encrypted,
+            has_rejected_pull: false,
             metadata: add.metadata,
             client_version: add.client_version,
             address: add.address,

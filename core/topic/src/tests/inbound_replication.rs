@@ -2,6 +2,7 @@
 
 use super::fixture::{Fixture, add_producer, code};
 use bytes::Bytes;
+use hulse_events::replication::EDGE_REMOTE;
 use hulse_events::{AddProducer, AdminOp, ErrorCode, SessionEvent, TopicCommand};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
@@ -160,4 +161,19 @@ fn replicators_are_exempt_from_the_producer_limit_and_from_declaring_encryption(
     let mut fixture = Fixture::with(|settings| settings.encryption_required = true);
     connect_replicator(&mut fixture, 1, "east", true);
     assert_eq!(send(&mut fixture, replicated(0)), None);
+}
+
+#[test]
+fn no_pulled_entry_overtakes_a_rejected_one() {
+    let mut fixture = Fixture::with(|settings| settings.message_size_max = 200);
+    let pulled = MessageMetadata {
+        replicated_from: Some(EDGE_REMOTE.to_owned()),
+        properties: Vec::new(),
+        ..metadata(0)
+    };
+    fixture.producer(1, 1, Some("edge@t"));
+    assert!(send(&mut fixture, encode_entry(&pulled, b"x")).is_some());
+    assert_eq!(send(&mut fixture, encode_entry(&pulled, &[0; 300])), None);
+    assert_eq!(send(&mut fixture, encode_entry(&pulled, b"x")), None);
+    assert_eq!(fixture.log.entries.len(), 1);
 }
