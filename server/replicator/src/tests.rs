@@ -6,7 +6,9 @@ use crate::{
 };
 use bytes::Bytes;
 use hulse_client_core::ClientFrame;
-use hulse_events::replication::{ReplicatorOptions, ReplicatorRequest, ReplicatorUpdate};
+use hulse_events::replication::{
+    EDGE_REMOTE, ReplicatorOptions, ReplicatorRequest, ReplicatorUpdate,
+};
 use hulse_events::{Delivery, SessionEvent};
 use hulse_model::{Now, Position, ShardId, TopicName};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
@@ -31,6 +33,8 @@ struct Fixture {
     expired: u64,
     window_bytes: u64,
     errors: Vec<String>,
+    /// Set once the remote is the edge link's service: its last sequence id.
+    edge_sequence_id: Option<i64>,
 }
 
 impl Fixture {
@@ -50,6 +54,7 @@ impl Fixture {
             expired: 0,
             window_bytes: 0,
             errors: Vec::new(),
+            edge_sequence_id: None,
         };
         fixture.start("t");
         fixture
@@ -57,7 +62,10 @@ impl Fixture {
 
     fn start(&mut self, topic: &str) {
         let request = ReplicatorRequest {
-            remote: "b".to_owned(),
+            remote: self
+                .edge_sequence_id
+                .map_or("b", |_| EDGE_REMOTE)
+                .to_owned(),
             options: Some(ReplicatorOptions {
                 message_ttl: Duration::from_secs(60),
                 ..ReplicatorOptions::default()
@@ -119,11 +127,9 @@ impl Fixture {
     fn respond(&mut self, frame: ClientFrame) -> Option<Cmd> {
         Some(match frame.command.cmd? {
             Cmd::Connect(connect) => {
+                let flags = connect.feature_flags.unwrap_or_default();
                 assert!(
-                    connect
-                        .feature_flags
-                        .unwrap()
-                        .supports_repl_dedup_by_lid_and_eid()
+                    flags.supports_repl_dedup_by_lid_and_eid() || self.edge_sequence_id.is_some()
                 );
                 Cmd::Connected(proto::CommandConnected {
                     protocol_version: Some(21),
@@ -143,10 +149,13 @@ impl Fixture {
                 ..Default::default()
             }),
             Cmd::Producer(it) => {
-                assert_eq!(it.producer_name(), "pulsar.repl.a-->b");
+                if self.edge_sequence_id.is_none() {
+                    assert_eq!(it.producer_name(), "pulsar.repl.a-->b");
+                }
                 Cmd::ProducerSuccess(proto::CommandProducerSuccess {
                     request_id: it.request_id,
                     producer_name: it.producer_name,
+                    last_sequence_id: self.edge_sequence_id,
                     ..Default::default()
                 })
             }
@@ -364,4 +373,16 @@ fn busy_replicators_share_the_window() {
     fixture.deliver(0, plain(0..1));
     fixture.receipt(7, 0);
     assert_eq!(fixture.window_bytes, 500_000);
+}
+
+#[test]
+fn the_last_sequence_id_of_the_edge_links_service_confirms_only_chunks() {
+    let mut fixture = Fixture::new();
+    fixture.edge_sequence_id = Some((7 << 28) + 1);
+    fixture.start("u");
+    let chunk = entry(0, |it| it.num_chunks_from_msg = Some(2));
+    fixture.deliver(0, std::iter::once(chunk).chain(plain(1..2)));
+    assert_eq!((fixture.sends.len(), &fixture.done[..]), (1, &[0][..]));
+    fixture.receipt((7 << 28) + 1, 0);
+    assert_eq!(fixture.done, [0, 1]);
 }

@@ -319,7 +319,12 @@ impl Sending {
         match source.position {
             Some(position) if is_edge => {
                 encoded.sequence_id = sequence_id_of(position)?;
-                if Some(encoded.sequence_id) <= self.stored_sequence_id && !source.was_rejected {
+                // Apache Pulsar's last sequence id includes writes that may still fail, so only a
+                // receipt confirms an entry. But it would store a resent chunk again.
+                if encoded.is_chunk
+                    && Some(encoded.sequence_id) <= self.stored_sequence_id
+                    && !source.was_rejected
+                {
                     return Ok(Disposition::Skip);
                 }
                 changes.producer = Some((self.producer_name.as_str(), encoded.sequence_id));
