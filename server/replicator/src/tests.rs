@@ -386,3 +386,13 @@ fn the_last_sequence_id_of_the_edge_links_service_confirms_only_chunks() {
     fixture.receipt((7 << 28) + 1, 0);
     assert_eq!(fixture.done, [0, 1]);
 }
+
+#[test]
+fn nothing_follows_an_entry_of_a_new_size_until_it_is_confirmed() {
+    let mut fixture = Fixture::new();
+    let large = |id| entry(id, |it| it.partition_key = Some("k".repeat(100_000)));
+    fixture.deliver(0, (100..103).map(large));
+    assert_eq!(fixture.sends.len(), 1);
+    fixture.receipt(7, 0);
+    assert_eq!((fixture.sends.len(), &fixture.done[..]), (3, &[0][..]));
+}

@@ -22,16 +22,21 @@ use std::time::Duration;
 /// More than a SEND adds to its entry.
 const COMMAND_BYTES_MAX: usize = 128;
 
+/// Entries up to this size are assumed to be within the remote's limits.
+const SMALL_ENTRY_BYTES: u64 = 16 * 1024;
+
 #[derive(Default)]
 pub(super) struct Sending {
     producer_name: String,
     /// The last sequence id that the remote had of this producer, if it deduplicates.
     stored_sequence_id: Option<u64>,
-    /// Entries that wait for a schema or a rejected entry.
+    /// Entries that wait for a schema, or for an entry that may be rejected.
     queue: VecDeque<Delivery>,
     pending: VecDeque<Pending>,
     schemas: SchemaVersions,
     sent: u64,
+    /// The size of the largest entry that the remote has confirmed.
+    confirmed_bytes_max: u64,
     /// Not yet reported to the topic.
     done: ReplicatorProgress,
 }
@@ -43,6 +48,8 @@ struct Pending {
     messages: u32,
     /// The first and the last.
     sequence_ids: [u64; 2],
+    /// The remote may reject it, so nothing follows it until it is confirmed.
+    holds_queue: bool,
 }
 
 impl Sending {
@@ -52,6 +59,14 @@ impl Sending {
             stored_sequence_id: u64::try_from(last_sequence_id).ok(),
             ..Sending::default()
         }
+    }
+
+    /// Whether the remote may reject an entry for its size. It does not announce a topic's own
+    /// limit. The margin keeps slowly growing entries from costing a round trip each.
+    fn may_be_too_large(&self, bytes: u64, size_max: u32) -> bool {
+        let usual = self.confirmed_bytes_max + self.confirmed_bytes_max / 8;
+        bytes > usual.max(SMALL_ENTRY_BYTES).min(size_max.into())
+            && bytes > self.confirmed_bytes_max
     }
 
     fn finish(&mut self, position: Position, bytes: u64) {
@@ -123,6 +138,7 @@ impl Replicator {
         sending.finish(sent.position, sent.bytes);
         sending.done.messages_sent += u64::from(sent.messages);
         sending.done.bytes_sent += sent.bytes;
+        sending.confirmed_bytes_max = sending.confirmed_bytes_max.max(sent.bytes);
         let is_unblocked = sending.pending.is_empty() && !sending.queue.is_empty();
         self.failures = 0;
         if self.rejected.take_if(|it| *it == sent.position).is_some() && stored_at.ledger < 0 {
@@ -216,7 +232,7 @@ impl Replicator {
         let size_max = links.pool.producer(self.id).map(|it| it.max_message_size());
         let size_max = size_max.unwrap_or_default();
         while !sending.schemas.is_waiting()
-            && (sending.pending.back()).is_none_or(|last| Some(last.position) != self.rejected)
+            && (sending.pending.back()).is_none_or(|last| !last.holds_queue)
             && let Some(next) = sending.queue.pop_front()
         {
             let (position, bytes) = (next.position, next.entry.len() as u64);
@@ -269,11 +285,15 @@ impl Replicator {
                 }
                 Disposition::Send(entry, origin) => {
                     let first = entry.sequence_id;
+                    let holds_queue = self.rejected == Some(position)
+                        || (topic.domain() == Domain::Persistent
+                            && sending.may_be_too_large(bytes, size_max));
                     sending.pending.push_back(Pending {
                         position,
                         bytes,
                         messages: entry.messages,
                         sequence_ids: [first, entry.highest_sequence_id.unwrap_or(first)],
+                        holds_queue,
                     });
                     (links.pool).forward_entry(ctx.now, (self.id, 0), entry, origin);
                 }
