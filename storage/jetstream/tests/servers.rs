@@ -148,6 +148,18 @@ fn a_missing_message_is_reported_and_later_entries_stay() {
 
 #[test]
 #[ignore = "needs nats-server"]
+fn a_missing_last_message_is_reported_as_missing() {
+    let nats = Nats::start().unwrap();
+    let process = Process::start(&settings(nats.url()));
+    let ledger = process.filled(&bodies([10]));
+    let last = json!({ "seq": state(&nats, "last_seq") });
+    api(&nats, "STREAM.MSG.DELETE.hulse", last);
+    let missing = Err(LedgerError::NoSuchEntry(ledger, 0));
+    assert_eq!(process.read(ledger, 0), missing);
+}
+
+#[test]
+#[ignore = "needs nats-server"]
 fn snapshots_replace_old_commits_and_keep_all_keys() {
     let mut nats = Nats::start().unwrap();
     let settings = Settings {

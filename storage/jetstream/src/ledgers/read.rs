@@ -7,6 +7,7 @@ use crate::scan::{Content, Scan};
 use crate::{Error, lock};
 use bytes::Bytes;
 use hulse_ledger_store::{Entry, LedgerError};
+use serde_json::json;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -151,6 +152,14 @@ impl Ledgers {
             let bodies = batch::entries(label, record.body)?;
             run.bytes += bytes + bodies.len() * ENTRY_BYTES;
             run.bodies.extend(bodies);
+        }
+        // A consumer can run on a replica that is behind. A missing entry may be skipped for good,
+        // so the stream's leader must confirm that the scan had nothing more to read.
+        if !run.contains(entry) && scan.check_complete().is_err() {
+            let last = self.stream.get(json!({ "seq": span.last })).await?;
+            if last.is_some() {
+                scan.check_complete()?;
+            }
         }
         Ok(run)
     }
