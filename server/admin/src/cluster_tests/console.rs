@@ -103,5 +103,13 @@ async fn publish_and_peek_create_nothing_and_obey_policies() {
     let path = "/hulse/publish/persistent/public/default/p";
     let id = direct(node, "POST", path, r#"{"payload":"","key":"a"}"#).await;
     assert_eq!(id["partitionIndex"], 2);
+
+    let require = format!("{NAMESPACE}/encryptionRequired");
+    node.ok("POST", &require, "true").await;
+    node.ok("PUT", &format!("{TOPICS}/e"), "").await;
+    let path = "/hulse/publish/persistent/public/default/e";
+    let reply = node.send("POST", path, plain).await;
+    assert_eq!(reply.status, 412, "{reply:?}");
+    assert!(reply.body.to_string().contains("Encryption"), "{reply:?}");
     cluster.stop().await;
 }

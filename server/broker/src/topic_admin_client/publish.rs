@@ -173,6 +173,13 @@ fn refusal(error: BrokerError) -> BrokerError {
         | ErrorCode::ProducerBlockedQuotaExceededError
         | ErrorCode::ProducerBlockedQuotaExceededException
         | ErrorCode::TopicTerminatedError => not_allowed(error.message),
+        // As in Pulsar, these have the same code as a failure of the metadata store.
+        ErrorCode::MetadataError
+            if error.message.starts_with("Encryption is required")
+                || error.message == "Messages must be encrypted" =>
+        {
+            not_allowed(error.message)
+        }
         _ => error,
     }
 }
