@@ -118,7 +118,8 @@ fn apache_and_hulse_create_and_expand_each_others_partitioned_topics() {
 #[ignore = "needs Apache Pulsar"]
 fn apache_and_hulse_replicate_schemas_and_chunks() {
     let mesh = hulse_and_apache();
-    let text = "chunk".repeat(1000);
+    // Apache Pulsar's replicator gives the id 0 to chunks that wait for their schema's registration.
+    let texts = ["registers the schema".to_owned(), "chunk".repeat(1000)];
     for (from, to) in [(0, 1), (1, 0)] {
         let path = format!("persistent/{}/of-{from}", mesh.namespace);
         let topic = path.replacen('/', "://", 1);
@@ -126,8 +127,11 @@ fn apache_and_hulse_replicate_schemas_and_chunks() {
         let consumer = subscribe(&mesh.regions[to], &topic, "s", false);
         let producer = connect(&mesh.regions[from]).producer(&topic).schema(Utf8);
         let producer = producer.batching(None).chunking(true).max_chunk_bytes(1000);
-        finish(finish(producer.create()).send(&text[..]));
-        assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
+        let producer = finish(producer.create());
+        for text in &texts {
+            finish(producer.send(&text[..]));
+            assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
+        }
         let schema = format!("/admin/v2/{}/schema", path.replace("persistent", "schemas"));
         let (_, schema) = mesh.regions[to].call("GET", &schema, "");
         assert!(schema.contains("STRING"), "{schema}");
