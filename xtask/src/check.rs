@@ -9,22 +9,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
-/// All checks except [`documentation`].
+/// The checks that compile nothing.
 pub fn all(workspace: &Workspace, report: &mut Report) {
     report.step("cargo fmt", || {
         run_cargo(workspace, &["fmt", "--all", "--check"], &[])
-    });
-    report.step("cargo clippy", || {
-        let arguments = [
-            "clippy",
-            "--locked",
-            "--workspace",
-            "--all-targets",
-            "--",
-            "-D",
-            "warnings",
-        ];
-        run_cargo(workspace, &arguments, &[])
     });
     lint_shell_scripts(workspace, report);
     crate::console::lint(workspace, report);
@@ -41,8 +29,20 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
     );
 }
 
-/// Checks the rustdoc comments. It compiles the dependencies once more.
-pub fn documentation(workspace: &Workspace, report: &mut Report) {
+/// Runs clippy and rustdoc.
+pub fn lints(workspace: &Workspace, report: &mut Report) {
+    report.step("cargo clippy", || {
+        let arguments = [
+            "clippy",
+            "--locked",
+            "--workspace",
+            "--all-targets",
+            "--",
+            "-D",
+            "warnings",
+        ];
+        run_cargo(workspace, &arguments, &[])
+    });
     report.step("cargo doc", || {
         let arguments = [
             "doc",
@@ -76,7 +76,8 @@ pub fn package(workspace: &Workspace, options: &[&str]) -> Result<()> {
 }
 
 /// The shell scripts that shellcheck lints, as shell patterns.
-const SHELL_SCRIPTS: &str = ".ci/run oracle/cluster xtask/packaging/image/* xtask/packaging/deb/p*";
+const SHELL_SCRIPTS: &str =
+    ".ci/run oracle/cluster xtask/rustc-with-clippy xtask/packaging/image/* xtask/packaging/deb/p*";
 
 fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
     if !is_installed("shellcheck") {

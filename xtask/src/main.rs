@@ -229,7 +229,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
     match arguments.task {
         Task::Check => {
             check::all(&workspace, report);
-            check::documentation(&workspace, report);
+            check::lints(&workspace, report);
         }
         Task::Test { long } => {
             let tier = if long { tests::LONG } else { tests::SHORT };

@@ -23,6 +23,11 @@ pub fn run_cargo(
 ) -> Result<()> {
     let mut command = Command::new(cargo());
     command.args(arguments).current_dir(&workspace.root);
+    if workspace.uses_test_build {
+        // A separate `cargo clippy` would check all dependencies once more, which takes minutes.
+        let wrapper = workspace.root.join("xtask/rustc-with-clippy");
+        command.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+    }
     for (key, value) in environment {
         command.env(key, value);
     }

@@ -65,8 +65,10 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
     let finished = prepare::in_background(workspace, || {
         check::all(workspace, report);
         let test = ["test", "--locked", "--workspace", "--no-fail-fast"];
+        // The short tier's build includes clippy; see `run_cargo`.
         report.step("cargo test: build", || {
-            run_cargo(workspace, &[&test[..], &["--no-run"]].concat(), &[])
+            let build = ["--no-run", "--all-targets"];
+            run_cargo(workspace, &[&test[..], &build].concat(), &[])
         });
         report.step("cargo test", || run_cargo(workspace, &test, &[]));
         Instant::now()
@@ -94,7 +96,7 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
         Err(error) => report.fail("dist", &format!("{error:#}")),
     }
     if tier.rebuilds {
-        check::documentation(workspace, report);
+        check::lints(workspace, report);
         report.step("cargo install --git", || {
             dist::verify::cargo_install(workspace)
         });

@@ -12,7 +12,8 @@ pub struct Workspace {
     pub root: PathBuf,
     /// Cargo's target directory.
     pub target: PathBuf,
-    /// Whether the stages run the binaries of the test build. It saves a release build.
+    /// Whether the stages run the binaries of the test build. It saves a release build. Clippy
+    /// compiles that build, so a lint fails it.
     pub uses_test_build: bool,
 }
 
