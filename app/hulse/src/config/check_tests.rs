@@ -166,7 +166,9 @@ fn unknown_hulse_key_is_an_error() {
         "hulse.shard (--set) is not a key: did you mean hulse.shards?"
     );
     let text = error(&["hulse.fsync=false"]);
-    assert!(text.contains("hulse.dataDirectory, hulse.shards"), "{text}");
+    for key in ["hulse.dataDirectory, ", "hulse.shards, "] {
+        assert!(text.contains(key), "{text}");
+    }
 }
 
 #[test]
