@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use hulse_bookie::node::{ReadCall, Session};
+use hulse_bookie::node::{ReadCall, Session, WriteCall};
 use hulse_bookkeeper_wire::Status;
 use hulse_bookkeeper_wire::server::{Call, Operation, Read, Reply, Tag};
 use hulse_journal::inline_poll::yield_if_inline;
@@ -22,10 +22,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::open_ledgers::HeldWrites;
 use crate::server::Context;
 use crate::store::{self, Inbox, Request};
 
-/// Above this backlog over all connections, those with unconfirmed writes stop reading.
+/// Above this backlog over all connections, held writes included, those with unconfirmed writes stop
+/// reading.
 const JOURNAL_BYTES_MAX: u64 = 24 * 1024 * 1024;
 /// Unanswered requests at which a connection stops reading.
 const PENDING_MAX: usize = 16 * 1024;
@@ -59,6 +61,7 @@ struct Connection {
     context: Arc<Context>,
     number: u64,
     session: Session,
+    held: HeldWrites,
     input: BytesMut,
     input_bytes: usize,
     inbox: Arc<Inbox>,
@@ -84,6 +87,7 @@ pub(crate) async fn serve(
     let _ = hulse_os_io::socket::enable_keepalive(&socket);
     let (inbox, replies) = Inbox::new();
     let mut connection = Connection {
+        held: HeldWrites::new(Arc::clone(&context.open_ledgers)),
         context,
         number,
         session: Session::default(),
@@ -146,6 +150,14 @@ impl Connection {
                 () = &mut draining, if accepts_requests => accepts_requests = false,
                 () = &mut closed, if !accepts_requests => return Ok(()),
                 Some(reply) = self.replies.recv() => self.on_reply(reply),
+                Some(released) = self.held.released() => match released {
+                    Ok(writes) => {
+                        let requests = vec![self.write_request(writes)];
+                        let inbox = Arc::clone(&self.inbox);
+                        self.context.journal.send(requests, inbox);
+                    }
+                    Err(refusals) => self.session.on_written(refusals),
+                },
                 Some(Ok(call)) = self.long_polls.join_next() => {
                     self.session.read(call.tag, call.read, None);
                 }
@@ -159,9 +171,10 @@ impl Connection {
     }
 
     fn has_capacity(&self) -> bool {
+        let held_bytes = self.context.open_ledgers.held_bytes();
         // Only a connection with unconfirmed writes is woken when the backlog shrinks.
         let is_journal_full = self.session.unconfirmed() > 0
-            && self.context.journal.backlog_bytes() > JOURNAL_BYTES_MAX;
+            && self.context.journal.backlog_bytes() + held_bytes > JOURNAL_BYTES_MAX;
         !is_journal_full && self.session.pending() < PENDING_MAX && self.acceptor.is_none()
     }
 
@@ -276,11 +289,10 @@ impl Connection {
     /// Passes the queued requests to the journal's threads.
     fn submit(&mut self) {
         let mut requests = Vec::new();
-        let writes = self.session.take_writes();
+        let mut writes = self.session.take_writes();
+        self.held.hold(&mut writes);
         if !writes.is_empty() {
-            let queue = &self.context.metrics.journal_queue;
-            queue.fetch_add(writes.len() as u64, Ordering::Relaxed);
-            requests.push(Request::Writes(writes, Instant::now()));
+            requests.push(self.write_request(writes));
         }
         if self.session.output().remaining() < OUTPUT_BYTES_FOR_READS {
             let reads = self.session.take_reads();
@@ -292,6 +304,13 @@ impl Connection {
             let inbox = Arc::clone(&self.inbox);
             self.context.journal.send(requests, inbox);
         }
+    }
+
+    /// Counts `writes` as queued for the journal.
+    fn write_request(&self, writes: Vec<WriteCall>) -> Request {
+        let queue = &self.context.metrics.journal_queue;
+        queue.fetch_add(writes.len() as u64, Ordering::Relaxed);
+        Request::Writes(writes, Instant::now())
     }
 
     /// Writes as much as the socket takes.

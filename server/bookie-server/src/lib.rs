@@ -15,6 +15,7 @@ mod long_polls;
 mod metrics;
 mod mode;
 pub mod node;
+mod open_ledgers;
 mod server;
 mod settings;
 mod store;

@@ -103,8 +103,8 @@ impl Node {
             tracing::info!("rebuilding {} ledgers from other bookies", incomplete.len());
             directory.set_limbo(incomplete.iter().copied().collect());
         }
-        let server_settings = settings.server.clone();
-        let start = move || Server::start(directory, &server_settings, listener);
+        let (server_settings, metadata) = (settings.server.clone(), Some(store.clone()));
+        let start = move || Server::start_with(directory, &server_settings, listener, metadata);
         let server = tokio::task::spawn_blocking(start).await;
         let server = server.map_err(|error| Error::Failed(error.to_string()))?;
         let server = server.map_err(failed)?;

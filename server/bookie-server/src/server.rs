@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use hulse_auto_recovery::Store;
 use hulse_bookie::node::Lookup;
 use hulse_journal::supervisor::Supervisor;
 use hulse_journal::{Journal, JournalHandle, JournalSettings, inline_poll};
@@ -20,6 +21,7 @@ use crate::disk_monitor::{DiskMonitor, DiskSpace, reserve_sizes};
 use crate::long_polls::LongPolls;
 use crate::metrics::{self, Metrics, write_sample};
 use crate::mode::{Mode, ReadOnlyReason};
+use crate::open_ledgers::OpenLedgers;
 use crate::settings::{Settings, StartError};
 use crate::store::{Inbox, NodeStore, Request};
 
@@ -52,6 +54,7 @@ pub(crate) struct Context {
     pub(crate) journal: JournalHandle<NodeStore>,
     pub(crate) lookup: Lookup,
     pub(crate) long_polls: Arc<LongPolls>,
+    pub(crate) open_ledgers: Arc<OpenLedgers>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) disk_monitor: Arc<DiskMonitor>,
     pub(crate) connections: AtomicUsize,
@@ -59,14 +62,25 @@ pub(crate) struct Context {
 }
 
 impl Server {
-    /// Recovers the log, which blocks, and then serves `listener` on the current runtime.
+    /// Recovers the log, which blocks, and then serves `listener` on the current runtime. Without
+    /// a metadata store, this server accepts adds for any ledger that it has not fenced.
     ///
     /// # Errors
     /// The settings are invalid, or the log cannot be opened.
     pub fn start(
+        directory: DataDirectory,
+        settings: &Settings,
+        listener: TcpListener,
+    ) -> Result<Server, StartError> {
+        Server::start_with(directory, settings, listener, None)
+    }
+
+    /// Like [`Server::start`]. With `metadata`, only open ledgers accept ordinary adds.
+    pub(crate) fn start_with(
         mut directory: DataDirectory,
         settings: &Settings,
         listener: TcpListener,
+        metadata: Option<Store>,
     ) -> Result<Server, StartError> {
         settings.check()?;
         let acceptor = settings.tls.as_ref().map(Acceptor::new).transpose()?;
@@ -115,6 +129,7 @@ impl Server {
             journal: journal.handle(),
             lookup,
             long_polls,
+            open_ledgers: Arc::new(OpenLedgers::new(metadata)),
             metrics,
             disk_monitor,
             connections: AtomicUsize::new(0),
@@ -173,6 +188,7 @@ impl Handle {
     /// Deletes ledgers. Parts of them may reappear after a restart, and must be deleted again.
     pub async fn delete_ledgers(&self, ledgers: Vec<i64>) {
         for ledgers in ledgers.chunks(DELETIONS_PER_STEP) {
+            self.0.open_ledgers.forget(ledgers);
             let (inbox, mut replies) = Inbox::new();
             let request = Request::Delete(ledgers.to_vec());
             self.0.journal.send(vec![request], inbox);

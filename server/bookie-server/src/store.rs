@@ -94,6 +94,15 @@ fn entry_bytes(call: &WriteCall) -> Option<u64> {
     }
 }
 
+/// What a call counts as in the limit on queued writes.
+pub(crate) fn queued_bytes(call: &WriteCall) -> u64 {
+    let body = match &call.write {
+        Write::Lac { body, .. } => body.len() as u64,
+        _ => entry_bytes(call).unwrap_or(0),
+    };
+    body + WRITE_OVERHEAD_BYTES
+}
+
 impl Store for NodeStore {
     const PROGRAM: &'static str = "bookie";
     type Request = Request;
@@ -111,10 +120,7 @@ impl Store for NodeStore {
 
     fn route(request: &Request) -> Route {
         match request {
-            Request::Writes(calls, _) => {
-                let entries: u64 = calls.iter().filter_map(entry_bytes).sum();
-                Route::Append(entries + calls.len() as u64 * WRITE_OVERHEAD_BYTES)
-            }
+            Request::Writes(calls, _) => Route::Append(calls.iter().map(queued_bytes).sum()),
             Request::Reads(.., connection) => Route::Read(*connection),
             Request::Delete(_) => Route::Other,
         }

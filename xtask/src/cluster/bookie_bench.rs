@@ -3,6 +3,9 @@
 //! Both sync every add before they confirm it. The load is that of a broker: protocol version 2,
 //! CRC32C and several ledgers per connection. Apache's bookie has Pulsar's write path with small
 //! caches (`oracle/cluster`). The first round warms up, and the medians of the others are reported.
+//!
+//! The ledgers have no metadata, so the adds have the recovery flag. Both bookies write them like
+//! any other add, but skip the fence, and Hulse's skips its one metadata read for each ledger.
 
 use super::{Store, initialize};
 use crate::pulsar_bench::monitor::Monitor;
@@ -185,7 +188,7 @@ impl Load {
                 let request = Request::Add {
                     master_key,
                     entry: digester.encode(header, self.payload.clone()),
-                    recovery: false,
+                    recovery: true,
                     high_priority: false,
                 };
                 let buffer = &mut buffers[add % CONNECTIONS];

@@ -137,19 +137,12 @@ impl Bookie {
     }
 
     async fn add(&self, ledger: i64, entry: i64) -> Result<(), Status> {
-        let header = EntryHeader {
-            ledger,
-            entry,
-            last_confirmed: entry - 1,
-            length: entry.cast_unsigned() + 1,
-        };
-        let add = Request::Add {
-            master_key: MasterKey::new(b""),
-            entry: Digester::new(DigestType::Crc32c, b"").encode(header, "x".into()),
-            recovery: false,
-            high_priority: false,
-        };
-        self.ask(add).await.map(drop)
+        self.ask(add_request(ledger, entry, false)).await.map(drop)
+    }
+
+    /// Stores an entry whatever the ledger's state is, as recovery does.
+    async fn copy(&self, ledger: i64, entry: i64) -> Result<(), Status> {
+        self.ask(add_request(ledger, entry, true)).await.map(drop)
     }
 
     async fn read(&self, ledger: i64, entry: i64) -> Result<(), Status> {
@@ -187,6 +180,21 @@ impl Bookie {
         };
         let before = failures().await;
         wait_until(async || failures().await >= before + 3).await;
+    }
+}
+
+fn add_request(ledger: i64, entry: i64, recovery: bool) -> Request {
+    let header = EntryHeader {
+        ledger,
+        entry,
+        last_confirmed: entry - 1,
+        length: entry.cast_unsigned() + 1,
+    };
+    Request::Add {
+        master_key: MasterKey::new(b""),
+        entry: Digester::new(DigestType::Crc32c, b"").encode(header, "x".into()),
+        recovery,
+        high_priority: false,
     }
 }
 
@@ -302,7 +310,7 @@ async fn garbage_is_collected_only_if_the_store_proves_the_deletion() {
         let backup = cluster.keys.back_up();
         for ledger in 1..=3 {
             cluster.name(ledger, &["a"], true);
-            bookie.add(ledger, 0).await.unwrap();
+            bookie.copy(ledger, 0).await.unwrap();
         }
         cluster.keys.set(&ledger_path(1), None);
         wait_until(async || bookie.ledgers() == [2, 3]).await;
@@ -333,7 +341,7 @@ async fn a_bookie_whose_store_is_replaced_deletes_nothing_and_ends() {
     let cluster = Cluster::new();
     let mut bookie = cluster.start("a", "a").await.unwrap();
     cluster.name(1, &["a"], true);
-    bookie.add(1, 0).await.unwrap();
+    bookie.copy(1, 0).await.unwrap();
     cluster.keys.restore(Cluster::new().keys.back_up());
     bookie.wait_for_gc_failures().await;
     assert_eq!(bookie.ledgers(), [1]);
@@ -358,10 +366,62 @@ async fn a_surplus_copy_is_kept_while_the_others_are_in_doubt() {
     // Ledgers are examined in the order of their ids, so the last one shows a whole round.
     cluster.name(6, &["up"], true);
     for ledger in 1..=6 {
-        bookie.add(ledger, 0).await.unwrap();
+        bookie.copy(ledger, 0).await.unwrap();
     }
     wait_until(async || bookie.ledgers().len() < 6).await;
     assert_eq!(bookie.ledgers(), [1, 2, 3, 4, 5]);
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_writer_is_refused_without_a_fence_unless_its_ledger_is_open() {
+    let cluster = Cluster::new();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    cluster.name(1, &["other"], true);
+    cluster.keys.set(&ledger_path(2), Some("unreadable".into()));
+    assert_eq!(bookie.add(1, 1).await, Err(Status::FENCED));
+    assert_eq!(bookie.add(2, 0).await, Err(Status::IO));
+    for missing in [3, -1] {
+        assert_eq!(bookie.add(missing, 0).await, Err(Status::FENCED));
+    }
+    assert!(bookie.ledgers().is_empty());
+
+    // A refusal is not remembered, and neither is a collected ledger.
+    for ledger in [3, 4] {
+        cluster.name(ledger, &["a"], false);
+        assert_eq!(bookie.add(ledger, 0).await, Ok(()));
+    }
+    cluster.keys.set(&ledger_path(3), None);
+    wait_until(async || bookie.ledgers() == [4]).await;
+    assert_eq!(bookie.add(3, 1).await, Err(Status::FENCED));
+    bookie.node.stop().await;
+
+    // Entries on the disk do not replace the check.
+    cluster.name(4, &["a"], true);
+    let bookie = cluster.start("a", "a").await.unwrap();
+    assert_eq!(bookie.add(4, 1).await, Err(Status::FENCED));
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn only_unchecked_ledgers_wait_for_the_metadata_store() {
+    let cluster = Cluster::new();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    for ledger in [1, 2] {
+        cluster.name(ledger, &["a"], false);
+    }
+    bookie.add(1, 0).await.unwrap();
+    cluster.keys.fail(Some("/ledgers/00"));
+    let adds = [(2, 0), (2, 1), (1, 1)].map(|(ledger, entry)| add_request(ledger, entry, false));
+    let mut connection = BookieConnection::new(bookie.address.clone(), None, 1 << 20);
+    let outage = async {
+        wait_until(async || bookie.read(1, 1).await.is_ok()).await;
+        assert_eq!(bookie.ledgers(), [1]);
+        cluster.keys.fail(None);
+    };
+    let (results, ()) = tokio::join!(connection.exchange(&adds), outage);
+    assert_eq!(results.unwrap(), vec![Ok(Bytes::new()); 3]);
+    assert_eq!(bookie.read(2, 1).await, Ok(()));
     bookie.node.stop().await;
 }
 
@@ -377,7 +437,7 @@ async fn a_new_disk_denies_nothing_until_it_is_rebuilt() {
     cluster.name(2, &["a", "b"], false);
     for bookie in both {
         for (ledger, entry) in [(1, 0), (2, 0), (2, 1)] {
-            bookie.add(ledger, entry).await.unwrap();
+            bookie.copy(ledger, entry).await.unwrap();
         }
         bookie.node.stop().await;
     }
