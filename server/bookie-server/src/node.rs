@@ -110,6 +110,7 @@ impl Node {
         let server = server.map_err(failed)?;
 
         let (handle, status) = (server.handle(), Arc::new(Status::default()));
+        (status.ledgers_to_rebuild).store(incomplete.len() as u64, Ordering::Relaxed);
         let registration = Registration::new(store, &settings, &cookie, &handle, &status)?;
         let mut node = Node {
             server,
@@ -135,7 +136,6 @@ impl Node {
         let collector = GarbageCollector::new(store, &settings, cookie, &handle, &status);
         node.tasks.spawn(collector.run());
         if let Some(rebuild) = rebuild {
-            (status.ledgers_to_rebuild).store(incomplete.len() as u64, Ordering::Relaxed);
             node.tasks.spawn(rebuild.run(incomplete, move |ledger| {
                 handle.end_limbo(ledger);
                 status.ledgers_to_rebuild.fetch_sub(1, Ordering::Relaxed);

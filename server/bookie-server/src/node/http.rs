@@ -67,6 +67,10 @@ async fn answer(
         "/api/v1/bookie/is_ready" if !status.is_registered.load(Ordering::Relaxed) => {
             return unavailable("the bookie is not registered");
         }
+        // A disruption budget must not count a bookie that lacks its copies.
+        "/api/v1/bookie/is_ready" if status.ledgers_to_rebuild.load(Ordering::Relaxed) > 0 => {
+            return unavailable("the bookie is rebuilding");
+        }
         "/heartbeat" | "/api/v1/bookie/is_ready" => match handle.ping().await {
             true => (TEXT, "OK\n".to_owned()),
             false => return unavailable("the journal does not respond"),

@@ -450,6 +450,9 @@ async fn a_new_disk_denies_nothing_until_it_is_rebuilt() {
         assert_eq!(a.read(2, 1).await, Err(Status::UNKNOWN_LEDGER_STATE));
         assert_eq!(a.add(2, 2).await, Err(Status::FENCED));
         assert_eq!(a.read(9, 0).await, Err(Status::NO_LEDGER));
+        let readiness = a.get("/api/v1/bookie/is_ready").await;
+        assert!(readiness.starts_with("HTTP/1.1 503"), "{readiness}");
+        assert!(a.get("/heartbeat").await.starts_with("HTTP/1.1 200"));
         a.node.stop().await;
     }
     (cluster.assert_refused("a", "a", "another disk has taken")).await;
@@ -457,6 +460,8 @@ async fn a_new_disk_denies_nothing_until_it_is_rebuilt() {
     let b = cluster.start("b", "b").await.unwrap();
     let a = cluster.start("a", "new").await.unwrap();
     wait_until(async || !cluster.has("underreplication/rebuilding/a")).await;
+    let readiness = a.get("/api/v1/bookie/is_ready").await;
+    assert!(readiness.starts_with("HTTP/1.1 200"), "{readiness}");
     a.node.stop().await;
     b.node.stop().await;
     let a = cluster.start("a", "new").await.unwrap();
