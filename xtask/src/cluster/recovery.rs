@@ -180,7 +180,10 @@ fn without_a_jvm(cluster: &mut Cluster) -> Result<()> {
 fn apache_broker(cluster: &mut Cluster, class_path: &str) -> Result<()> {
     cluster.add_apache_bookie(&[])?;
     cluster.add_hulse_bookie(&[])?;
-    cluster.broker = Some(cluster.metadata.start_apache_broker(&BROKER_SETTINGS)?);
+    // The load acknowledges single messages of a batch, which Pulsar 4.0 forgets by default.
+    let batch_index_acks = ["acknowledgmentAtBatchIndexLevelEnabled=true"];
+    let settings = [&BROKER_SETTINGS[..], &batch_index_acks].concat();
+    cluster.broker = Some(cluster.metadata.start_apache_broker(&settings)?);
     cluster.publish()?;
     cluster.add_hulse_bookie(&[])?;
     cluster.add_hulse_bookie(&[])?;
