@@ -24,7 +24,8 @@ pub fn install_system_tools() {
         let mut command = Command::new("apt-get");
         run_checked(command.arg("-qq").args(arguments), BUILD_TIMEOUT)
     };
-    let install = [&["install", "--yes"], &missing[..]].concat();
+    let install = ["install", "--yes", "--no-install-recommends"];
+    let install = [&install, &missing[..]].concat();
     if let Err(error) = apt(&["update"]).and_then(|_| apt(&install)) {
         println!("{error:#}");
     }
