@@ -60,10 +60,18 @@ fn sigterm_and_sigint_shut_down_gracefully() {
     }
 }
 
+#[cfg(target_os = "linux")]
+fn handles_signal(pid: u32, number: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let mask = status.lines().find_map(|it| it.strip_prefix("SigCgt:"));
+    u64::from_str_radix(mask.unwrap().trim(), 16).unwrap() & (1 << (number - 1)) != 0
+}
+
 /// Startup can be slow, and a container that ignores signals is killed.
+#[cfg(target_os = "linux")]
 #[test]
 fn a_start_that_hangs_can_be_ended() {
-    for signal in ["TERM", "INT"] {
+    for (signal, number) in [("TERM", 15), ("INT", 2)] {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("log")).unwrap();
         // Opening a FIFO for reading blocks until there is a writer.
@@ -74,7 +82,9 @@ fn a_start_that_hangs_can_be_ended() {
             .stdout(Stdio::piped())
             .spawn();
         let child = child.unwrap();
-        while !folder.path().join("LOCK").exists() {
+        let begin = std::time::Instant::now();
+        while !handles_signal(child.id(), number) {
+            assert!(begin.elapsed().as_secs() < 60, "no handler for SIG{signal}");
             std::thread::yield_now();
         }
         send_signal(signal, child.id());
