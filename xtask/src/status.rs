@@ -186,7 +186,12 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
         let unset = ["/namespaceIsolationPolicies", "{domainName}", "{bookie}"];
         let has_none = has_none || unset.iter().any(|part| row[1].contains(part));
         // The broker is standalone, and the topic has no subscription.
-        let has_none = has_none || row[1] == "/hulse/cluster" || row[1].ends_with("/{subName}");
+        let absent = [
+            "/hulse/cluster",
+            "/{subName}",
+            "/replicatedSubscriptionStatus",
+        ];
+        let has_none = has_none || absent.iter().any(|end| row[1].ends_with(end));
         let wanted = if has_none { 404 } else { 200 };
         ensure!(
             // 204 means the policy is not set.
