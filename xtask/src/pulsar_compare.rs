@@ -55,6 +55,19 @@ pub struct Options {
     /// Compare only schema verdicts, on this many generated changes.
     #[arg(long, conflicts_with = "write")]
     schema_pairs: Option<usize>,
+    /// Leave out the admin clients and the generated schema changes.
+    #[arg(long, conflicts_with_all = ["write", "schema_pairs"])]
+    short: bool,
+}
+
+impl Options {
+    /// The options of a test tier.
+    pub fn of_tier(is_long: bool) -> Options {
+        Options {
+            short: !is_long,
+            ..Options::default()
+        }
+    }
 }
 
 /// Compares the brokers, or records Pulsar's responses. Returns the Pulsar that it started, for a
@@ -111,12 +124,14 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
         Ok(())
     });
     if let Some(pulsar) = reference.filter(|_| !options.write) {
-        report.step("the admin clients get the same results from both", || {
-            let hulse = start_hulse(workspace, &tool)?;
-            let endpoints = Endpoints::new(&hulse.url, &hulse.http);
-            pulsar_admin_clients::compare(workspace, &pulsar, &endpoints)
-        });
-        compare_schemas(&pulsar, SCHEMA_PAIRS, report);
+        if !options.short {
+            report.step("the admin clients get the same results from both", || {
+                let hulse = start_hulse(workspace, &tool)?;
+                let endpoints = Endpoints::new(&hulse.url, &hulse.http);
+                pulsar_admin_clients::compare(workspace, &pulsar, &endpoints)
+            });
+            compare_schemas(&pulsar, SCHEMA_PAIRS, report);
+        }
         crate::lens_test::against(workspace, &tool, &pulsar, report);
     }
     Ok(started)

@@ -130,7 +130,8 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
         &check_client::Options::of_tier(tier.rebuilds),
         report,
     )?;
-    let pulsar = pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
+    let options = pulsar_compare::Options::of_tier(tier.rebuilds);
+    let pulsar = pulsar_compare::run(workspace, options, report)?;
     let options = client_test::Options::of_tier(tier.rebuilds, pulsar.as_ref());
     client_test::run(workspace, &options, report)?;
     let options = replication::Options::of_tier(tier.rebuilds, pulsar.as_ref());

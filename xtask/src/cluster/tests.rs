@@ -33,7 +33,8 @@ pub struct Options {
     /// Seed for the order, targets and timing of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Runs the scenarios of all clients that follow redirects on each store, not only Java's on one.
+    /// Runs the scenarios of all clients that follow redirects on each store, not only Java's on one;
+    /// also Apache's proxy, and the moves on each store.
     #[arg(long)]
     all_clients: bool,
     /// Use this binary instead of a release build.
@@ -88,9 +89,10 @@ impl Options {
         match part {
             _ if !self.only.is_empty() => self.only.contains(&part),
             Part::Clients => store == Store::Zookeeper || self.all_clients,
-            Part::Proxy => store == Store::Etcd,
+            Part::Proxy => store == Store::Etcd && self.all_clients,
+            Part::Moves => store == Store::Etcd || self.all_clients,
             Part::Console | Part::Offload | Part::JavaBrokers => store == Store::Zookeeper,
-            Part::Moves | Part::Faults | Part::Servers => true,
+            Part::Faults | Part::Servers => true,
         }
     }
 }
