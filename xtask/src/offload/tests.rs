@@ -211,8 +211,11 @@ fn store_killed(setup: &mut Setup<'_>) -> Result<()> {
     let error = topic.wait_for_status("ERROR")?;
     ensure!(error.contains("the object store failed"), "{error}");
     topic.expect("local", LARGE)?;
+    // The broker keeps trying to abort the upload, and must not succeed before the check.
+    setup.proxy.cut();
     setup.minio.server.restart()?;
     ensure!(setup.minio.open_uploads() == 1, "MinIO has lost the upload");
+    setup.proxy.heal();
     topic.offload()?;
     topic.wait_for_status("SUCCESS")?;
     wait_for_objects(&setup.minio, 2)?;
