@@ -54,7 +54,12 @@ impl Election {
     /// Stands for election if necessary, and returns whether `id` has won.
     pub(crate) async fn take_part(self, store: &Store, id: &str) -> Result<bool, Error> {
         let mut candidates = self.candidates(store).await?;
-        if !candidates.iter().any(|candidate| candidate == id) {
+        // Even a refused write wakes the caller's watch, so the loser must not keep trying.
+        let must_write = match self {
+            Election::Votes => !candidates.iter().any(|candidate| candidate == id),
+            Election::LeaderKey => candidates.is_empty(),
+        };
+        if must_write {
             let (path, value, kind) = match self {
                 Election::Votes => (
                     format!("{}/V_", self.path(store)),

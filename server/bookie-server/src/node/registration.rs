@@ -129,13 +129,19 @@ impl Registration {
         };
         // The new key first, or the auditor would take the bookie for lost.
         let (value, kind) = (self.value.clone(), KeyKind::Ephemeral);
-        let created = self.store.put(wanted, value, Expect::Absent, kind).await?;
+        // Even a write that changes nothing wakes the watch, which would repeat this for ever.
+        let created = match self.store.get(wanted).await? {
+            Some(_) => None,
+            None => self.store.put(wanted, value, Expect::Absent, kind).await?,
+        };
         match (created, reason) {
             (None, _) => {}
             (Some(_), Some(reason)) => tracing::warn!("registered as read-only: {reason}"),
             (Some(_), None) => tracing::info!("registered at {wanted}"),
         }
-        self.store.delete(other, Expect::Anything).await?;
+        if self.store.get(other).await?.is_some() {
+            self.store.delete(other, Expect::Anything).await?;
+        }
         self.status.is_registered.store(true, Ordering::Relaxed);
         Ok(Ok(()))
     }
