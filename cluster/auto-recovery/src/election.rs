@@ -54,7 +54,7 @@ impl Election {
     /// Stands for election if necessary, and returns whether `id` has won.
     pub(crate) async fn take_part(self, store: &Store, id: &str) -> Result<bool, Error> {
         let mut candidates = self.candidates(store).await?;
-        // Even a refused write wakes the caller's watch, so the loser must not keep trying.
+        // While another bookie holds the leader key, a write could only be refused.
         let must_write = match self {
             Election::Votes => !candidates.iter().any(|candidate| candidate == id),
             Election::LeaderKey => candidates.is_empty(),

@@ -129,7 +129,7 @@ impl Registration {
         };
         // The new key first, or the auditor would take the bookie for lost.
         let (value, kind) = (self.value.clone(), KeyKind::Ephemeral);
-        // Even a write that changes nothing wakes the watch, which would repeat this for ever.
+        // Write only what differs: a write may wake the watch even if it changes nothing.
         let created = match self.store.get(wanted).await? {
             Some(_) => None,
             None => self.store.put(wanted, value, Expect::Absent, kind).await?,
