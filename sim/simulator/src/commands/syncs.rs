@@ -33,18 +33,13 @@ const TESTED_ELSEWHERE: [(&str, &str); 2] = [
     ),
 ];
 
-/// A sync for which no detecting seed is known. `--seeds` above the default searches for one.
-const WITHOUT_KNOWN_SEED: &str = "sync_dir log/segments (remove log/segments/*.seg)";
-
-/// The default of `--seeds`.
-const DEFAULT_SEEDS: u64 = 4000;
-
 /// Seeds known to detect a rarely needed sync. They are tried first, because a search takes
 /// minutes. A stale seed only costs that time, and the output shows its replacement.
-const KNOWN_SEEDS: [(&str, u64); 5] = [
+const KNOWN_SEEDS: [(&str, u64); 6] = [
     ("sync_dir log/segments while opening", 113),
     ("sync_data log/segments/*.seg (entries) while opening", 64),
     ("sync_data metadata.redb.new", 155),
+    ("sync_dir log/segments (remove log/segments/*.seg)", 170),
     (
         "sync_dir log/segments (rename log/segments/*.survivors to log/segments/*.seg)",
         4,
@@ -74,10 +69,6 @@ pub fn syncs(seeds: u64) -> bool {
     for (name, test) in TESTED_ELSEWHERE {
         names.retain(|(other, _)| other != name);
         println!("  {name:<64} not simulated; see {test}");
-    }
-    if seeds <= DEFAULT_SEEDS {
-        names.retain(|(name, _)| name != WITHOUT_KNOWN_SEED);
-        println!("  {WITHOUT_KNOWN_SEED:<64} NOT CHECKED: no detecting seed is known");
     }
     let next = AtomicUsize::new(0);
     let (sender, receiver) = mpsc::channel();
