@@ -4,6 +4,7 @@
 //! Receipts become acknowledgements. A method that fails ends the attempt, and the remote starts
 //! another later.
 
+mod acceptance;
 mod sending;
 
 use crate::links::{Links, RETRY_DELAY_MAX, failure, partition_count, refused};

@@ -293,6 +293,7 @@ fn entries_that_are_not_for_the_remote_are_acknowledged_unsent() {
         (&fixture.done[..], fixture.expired),
         (&[0, 1, 2, 3, 4][..], 1)
     );
+    fixture.receipt(7, 5);
     let sent = fixture
         .sends
         .iter()
@@ -376,23 +377,49 @@ fn busy_replicators_share_the_window() {
 }
 
 #[test]
-fn the_last_sequence_id_of_the_edge_links_service_confirms_only_chunks() {
+fn only_a_receipt_confirms_chunks_that_the_edge_links_service_has_received() {
     let mut fixture = Fixture::new();
     fixture.edge_sequence_id = Some((7 << 28) + 1);
     fixture.start("u");
-    let chunk = entry(0, |it| it.num_chunks_from_msg = Some(2));
-    fixture.deliver(0, std::iter::once(chunk).chain(plain(1..2)));
-    assert_eq!((fixture.sends.len(), &fixture.done[..]), (1, &[0][..]));
+    let chunk = |id| {
+        entry(0, |it| {
+            (it.chunk_id, it.num_chunks_from_msg) = (Some(id), Some(2))
+        })
+    };
+    fixture.deliver(0, [chunk(0), chunk(1)]);
+    assert_eq!((fixture.sends.len(), &fixture.done[..]), (1, &[][..]));
     fixture.receipt((7 << 28) + 1, 0);
     assert_eq!(fixture.done, [0, 1]);
 }
 
 #[test]
-fn nothing_follows_an_entry_of_a_new_size_until_it_is_confirmed() {
-    let mut fixture = Fixture::new();
-    let large = |id| entry(id, |it| it.partition_key = Some("k".repeat(100_000)));
-    fixture.deliver(0, (100..103).map(large));
-    assert_eq!(fixture.sends.len(), 1);
-    fixture.receipt(7, 0);
-    assert_eq!((fixture.sends.len(), &fixture.done[..]), (3, &[0][..]));
+fn an_entry_that_may_be_rejected_is_followed_only_by_those_that_would_be_too() {
+    let size: fn(&mut MessageMetadata, i64) = |it, level| {
+        it.partition_key = Some("k".repeat(level as usize));
+    };
+    let delay = |it: &mut MessageMetadata, level| {
+        it.deliver_at_time = Some(it.publish_time() as i64 + level);
+    };
+    // Chunks have no size limit.
+    let encryption = |it: &mut MessageMetadata, level| {
+        it.num_chunks_from_msg = Some(9);
+        it.encryption_keys = Vec::from_iter((level < 2).then(|| proto::EncryptionKeys {
+            key: Some("key".to_owned()),
+            value: Some(Bytes::new()),
+            metadata: Vec::new(),
+        }));
+    };
+    for (set_level, levels) in [
+        (size, [1, 2, 3, 1, 3, 2]),
+        (delay, [1, 2, 3, 1, 3, 2]),
+        (encryption, [1, 1, 2, 1, 2, 1]),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.deliver(0, levels.map(|level| entry(0, |it| set_level(it, level))));
+        for id in 0..3 {
+            assert_eq!(fixture.sends.len(), 3);
+            fixture.receipt(7, id);
+        }
+        assert_eq!(fixture.sends.len(), 6);
+    }
 }

@@ -1,5 +1,6 @@
 //! A replicator with an open producer: which entries it sends, and in what form.
 
+use super::acceptance::{Acceptance, Demands};
 use super::{Replicator, Step};
 use crate::Context;
 use crate::entry::{Changes, Entry, sequence_id_of};
@@ -22,9 +23,6 @@ use std::time::Duration;
 /// More than a SEND adds to its entry.
 const COMMAND_BYTES_MAX: usize = 128;
 
-/// Entries up to this size are assumed to be within the remote's limits.
-const SMALL_ENTRY_BYTES: u64 = 16 * 1024;
-
 #[derive(Default)]
 pub(super) struct Sending {
     producer_name: String,
@@ -35,8 +33,9 @@ pub(super) struct Sending {
     pending: VecDeque<Pending>,
     schemas: SchemaVersions,
     sent: u64,
-    /// The size of the largest entry that the remote has confirmed.
-    confirmed_bytes_max: u64,
+    acceptance: Acceptance,
+    /// See [`Disposition::AlreadySent`].
+    already_sent: Vec<Position>,
     /// Not yet reported to the topic.
     done: ReplicatorProgress,
 }
@@ -48,8 +47,9 @@ struct Pending {
     messages: u32,
     /// The first and the last.
     sequence_ids: [u64; 2],
-    /// The remote may reject it, so nothing follows it until it is confirmed.
-    holds_queue: bool,
+    demands: Demands,
+    /// Earlier chunks that its receipt confirms too.
+    already_sent: Vec<Position>,
 }
 
 impl Sending {
@@ -61,14 +61,6 @@ impl Sending {
         }
     }
 
-    /// Whether the remote may reject an entry for its size. It does not announce a topic's own
-    /// limit. The margin keeps slowly growing entries from costing a round trip each.
-    fn may_be_too_large(&self, bytes: u64, size_max: u32) -> bool {
-        let usual = self.confirmed_bytes_max + self.confirmed_bytes_max / 8;
-        bytes > usual.max(SMALL_ENTRY_BYTES).min(size_max.into())
-            && bytes > self.confirmed_bytes_max
-    }
-
     fn finish(&mut self, position: Position, bytes: u64) {
         self.done.positions.push(position);
         self.done.bytes += bytes;
@@ -77,8 +69,11 @@ impl Sending {
 
 /// What becomes of a delivered entry.
 enum Disposition {
-    Send(EncodedEntry, Option<Origin>),
+    Send(EncodedEntry, Option<Origin>, Demands),
     Skip,
+    /// A chunk that the remote has received and would store again, because it deduplicates only a
+    /// message's last chunk. Its write may still fail, so the next receipt confirms it.
+    AlreadySent,
     Expired(u32),
     /// This local schema version must be registered with the remote first.
     NeedsSchema(i64),
@@ -99,7 +94,8 @@ impl Replicator {
 
     /// Tells the topic which entries are done, and its window from now on.
     pub fn report_progress(&mut self, window_bytes: u64, links: &Links, ctx: &mut Context<'_>) {
-        if let Some(sending) = self.sending().filter(|it| !it.done.positions.is_empty()) {
+        let has_progress = |it: &&mut Sending| it.done.bytes > 0 || !it.done.positions.is_empty();
+        if let Some(sending) = self.sending().filter(has_progress) {
             let done = std::mem::take(&mut sending.done);
             let progress = ReplicatorProgress {
                 consumer_id: self.id,
@@ -135,11 +131,12 @@ impl Replicator {
         let Some(sent) = sending.pending.pop_front() else {
             return Ok(());
         };
+        sending.done.positions.extend(sent.already_sent);
         sending.finish(sent.position, sent.bytes);
         sending.done.messages_sent += u64::from(sent.messages);
         sending.done.bytes_sent += sent.bytes;
-        sending.confirmed_bytes_max = sending.confirmed_bytes_max.max(sent.bytes);
-        let is_unblocked = sending.pending.is_empty() && !sending.queue.is_empty();
+        let has_raised_limits = sending.acceptance.confirm(sent.demands);
+        let is_unblocked = has_raised_limits || sending.pending.is_empty();
         self.failures = 0;
         if self.rejected.take_if(|it| *it == sent.position).is_some() && stored_at.ledger < 0 {
             let text = format!(
@@ -232,7 +229,7 @@ impl Replicator {
         let size_max = links.pool.producer(self.id).map(|it| it.max_message_size());
         let size_max = size_max.unwrap_or_default();
         while !sending.schemas.is_waiting()
-            && (sending.pending.back()).is_none_or(|last| !last.holds_queue)
+            && (sending.pending.back()).is_none_or(|last| Some(last.position) != self.rejected)
             && let Some(next) = sending.queue.pop_front()
         {
             let (position, bytes) = (next.position, next.entry.len() as u64);
@@ -255,6 +252,10 @@ impl Replicator {
             };
             match disposition {
                 Disposition::Skip => sending.finish(position, bytes),
+                Disposition::AlreadySent => {
+                    sending.already_sent.push(position);
+                    sending.done.bytes += bytes;
+                }
                 Disposition::Expired(messages) => {
                     sending.finish(position, bytes);
                     sending.done.messages_expired += u64::from(messages);
@@ -270,7 +271,7 @@ impl Replicator {
                     ctx.command(schema_owner(topic).map_err(|it| it.to_string())?, command);
                 }
                 // The remote would close the connection, which other topics use too.
-                Disposition::Send(entry, _)
+                Disposition::Send(entry, ..)
                     if entry.bytes.len() + COMMAND_BYTES_MAX
                         > max_frame_size(size_max) as usize =>
                 {
@@ -283,17 +284,20 @@ impl Replicator {
                     sending.queue.push_front(next);
                     break;
                 }
-                Disposition::Send(entry, origin) => {
+                Disposition::Send(entry, origin, demands) => {
+                    if topic.domain() == Domain::Persistent && !sending.acceptance.try_send(demands)
+                    {
+                        sending.queue.push_front(next);
+                        break;
+                    }
                     let first = entry.sequence_id;
-                    let holds_queue = self.rejected == Some(position)
-                        || (topic.domain() == Domain::Persistent
-                            && sending.may_be_too_large(bytes, size_max));
                     sending.pending.push_back(Pending {
                         position,
                         bytes,
                         messages: entry.messages,
                         sequence_ids: [first, entry.highest_sequence_id.unwrap_or(first)],
-                        holds_queue,
+                        demands,
+                        already_sent: std::mem::take(&mut sending.already_sent),
                     });
                     (links.pool).forward_entry(ctx.now, (self.id, 0), entry, origin);
                 }
@@ -339,13 +343,14 @@ impl Sending {
         match source.position {
             Some(position) if is_edge => {
                 encoded.sequence_id = sequence_id_of(position)?;
-                // Apache Pulsar's last sequence id includes writes that may still fail, so only a
-                // receipt confirms an entry. But it would store a resent chunk again.
+                let is_last_chunk = metadata.chunk_id
+                    == metadata.num_chunks_from_msg.map(|it| it.saturating_sub(1));
                 if encoded.is_chunk
+                    && !is_last_chunk
                     && Some(encoded.sequence_id) <= self.stored_sequence_id
                     && !source.was_rejected
                 {
-                    return Ok(Disposition::Skip);
+                    return Ok(Disposition::AlreadySent);
                 }
                 changes.producer = Some((self.producer_name.as_str(), encoded.sequence_id));
             }
@@ -369,6 +374,7 @@ impl Sending {
         };
         encoded.bytes = entry.rewrite(changes);
         self.sent += 1;
-        Ok(Disposition::Send(encoded, origin))
+        let demands = Demands::of(metadata, encoded.bytes.len());
+        Ok(Disposition::Send(encoded, origin, demands))
     }
 }
