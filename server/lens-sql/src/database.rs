@@ -11,6 +11,9 @@ use std::path::Path;
 
 const PAGE_BYTES: u64 = 4096;
 
+/// With a query, SQLite may take this much memory beyond twice the tables' limit.
+const QUERY_BYTES: u64 = 256 << 20;
+
 /// A table's definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Table {
@@ -111,6 +114,10 @@ impl Database {
         query: &str,
         on_row: &mut impl FnMut(&[String], Vec<Value>) -> ControlFlow<()>,
     ) -> Result<Vec<String>, SqlError> {
+        // The limit applies to the whole process.
+        let heap_bytes = self.max_bytes.saturating_mul(2).saturating_add(QUERY_BYTES);
+        let heap_bytes = i64::try_from(heap_bytes).unwrap_or(i64::MAX);
+        (self.connection).pragma_update(None, "hard_heap_limit", heap_bytes)?;
         let connection = self.into_read_only()?;
         let mut statement = prepare(&connection, query)?;
         let names = distinct(statement.column_names());
@@ -174,6 +181,9 @@ fn query_error(error: Error) -> SqlError {
         Error::MultipleStatement | Error::Empty => SqlError::NotReadOnly,
         _ if error.sqlite_error_code() == Some(ErrorCode::AuthorizationForStatementDenied) => {
             SqlError::NotReadOnly
+        }
+        _ if error.sqlite_error_code() == Some(ErrorCode::OutOfMemory) => {
+            SqlError::Query("it needs more memory than --max-size allows".to_owned())
         }
         Error::SqlInputError { msg, .. } => SqlError::Query(msg),
         error => SqlError::Query(error.to_string()),

@@ -109,3 +109,10 @@ fn an_export_is_a_database_and_overwrites_nothing() {
     assert!(matches!(empty().export(&file), Err(SqlError::Export(..))));
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "precious");
 }
+
+#[test]
+fn a_query_has_a_memory_limit() {
+    let database = Database::new(recorded::TABLES, 1 << 20).unwrap();
+    let error = rows(database, "SELECT length(randomblob(300000000))").unwrap_err();
+    assert!(error.to_string().contains("--max-size"), "{error}");
+}
