@@ -41,7 +41,6 @@ const KERNEL_UNSENT_BYTES_MAX: u32 = 256 * 1024;
 const LONG_POLLS_MAX: usize = 16 * 1024;
 /// A longer timeout of a long poll is shortened to this.
 const LONG_POLL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The input buffer doubles, within these limits, whenever a read fills it.
 const INPUT_BYTES_MIN: usize = 16 * 1024;
 const INPUT_BYTES_MAX: usize = 256 * 1024;
@@ -123,6 +122,9 @@ impl Connection {
         let mut closing = stage.clone();
         let mut draining = pin!(async { _ = stage.wait_for(|it| *it != Stage::Serving).await });
         let mut closed = pin!(async { _ = closing.wait_for(|it| *it == Stage::Closed).await });
+        // Without it, clients that have no certificate could keep all connections occupied.
+        let tls_timeout = self.context.settings.tls_timeout;
+        let mut tls_deadline = pin!(tokio::time::sleep(tls_timeout));
         // Also false after the client's last byte.
         let mut accepts_requests = true;
         loop {
@@ -138,7 +140,7 @@ impl Connection {
             if unsent == 0
                 && let Some(acceptor) = self.acceptor.take()
             {
-                let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket.into_tcp()));
+                let handshake = timeout(tls_timeout, acceptor.accept(socket.into_tcp()));
                 socket = Box::pin(handshake).await??.into();
                 self.is_tls = true;
             }
@@ -149,6 +151,9 @@ impl Connection {
                 biased;
                 () = &mut draining, if accepts_requests => accepts_requests = false,
                 () = &mut closed, if !accepts_requests => return Ok(()),
+                () = &mut tls_deadline, if self.context.settings.requires_tls && !self.is_tls => {
+                    return Err(io::Error::other("the client has not started TLS in time"));
+                }
                 Some(reply) = self.replies.recv() => self.on_reply(reply),
                 Some(released) = self.held.released() => match released {
                     Ok(writes) => {

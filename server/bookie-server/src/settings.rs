@@ -38,6 +38,8 @@ pub struct Settings {
     pub tls: Option<hulse_tls::ServerSettings>,
     /// Refuses requests before the switch to TLS.
     pub requires_tls: bool,
+    /// The time for the handshake, and for requesting it if TLS is required.
+    pub tls_timeout: Duration,
 }
 
 impl Default for Settings {
@@ -58,6 +60,7 @@ impl Default for Settings {
             connections_max: 10_000,
             tls: None,
             requires_tls: false,
+            tls_timeout: Duration::from_secs(30),
         }
     }
 }

@@ -196,6 +196,20 @@ async fn required_tls_admits_only_clients_with_a_certificate() {
 }
 
 #[tokio::test]
+async fn required_tls_closes_a_connection_that_stays_plain() {
+    let secrets = tempfile::tempdir().unwrap();
+    let bookie = TestBookie::start(|settings| {
+        settings.requires_tls = true;
+        settings.tls = Some(TestCa::new(secrets.path()).server_settings());
+        settings.tls_timeout = Duration::from_millis(50);
+    })
+    .await;
+    let mut plain = bookie.connect().await;
+    assert!(timeout(DEADLINE, plain.frame()).await.unwrap().is_err());
+    bookie.stop().await;
+}
+
+#[tokio::test]
 async fn tls_without_a_certificate_is_refused() {
     let bookie = TestBookie::start(|_| {}).await;
     let mut client = bookie.connect().await;
