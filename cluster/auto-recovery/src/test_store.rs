@@ -18,6 +18,8 @@ struct State {
     watchers: WatcherList,
     sessions: u64,
     failing_prefix: Option<String>,
+    /// The path of every put and delete, successful or not.
+    writes: Vec<String>,
 }
 
 /// The store. Clones share it.
@@ -78,6 +80,17 @@ impl TestStore {
         self.apply(&request, 0);
     }
 
+    /// The number of puts and deletes so far for paths with this prefix, successful or not.
+    #[must_use]
+    pub fn writes(&self, prefix: &str) -> usize {
+        let state = self.state();
+        state
+            .writes
+            .iter()
+            .filter(|it| it.starts_with(prefix))
+            .count()
+    }
+
     /// A copy of all keys.
     #[must_use]
     pub fn back_up(&self) -> Tree {
@@ -94,6 +107,12 @@ impl TestStore {
         let failing = state.failing_prefix.as_deref();
         if failing.is_some_and(|prefix| request.path().starts_with(prefix)) {
             return request.failed(MetadataError::Timeout(request.path().to_owned()));
+        }
+        if matches!(
+            request,
+            MetadataRequest::Put { .. } | MetadataRequest::Delete { .. }
+        ) {
+            state.writes.push(request.path().to_owned());
         }
         let (reply, changed) = state.tree.apply(request, session, WallTime(0));
         if let Some(path) = changed {

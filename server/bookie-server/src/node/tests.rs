@@ -266,6 +266,17 @@ async fn an_interrupted_first_start_is_completed() {
 }
 
 #[tokio::test]
+async fn the_registration_is_written_only_when_it_differs() {
+    let cluster = Cluster::new();
+    let bookie = cluster.start("a", "a").await.unwrap();
+    let before = cluster.keys.writes("/ledgers/available");
+    cluster.keys.expire(bookie.session);
+    wait_until(async || cluster.has("available/a")).await;
+    assert_eq!(cluster.keys.writes("/ledgers/available"), before + 1);
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
 async fn the_registration_follows_the_session_and_the_mode() {
     let cluster = Cluster::new();
     let bookie = cluster.start("a", "a").await.unwrap();
