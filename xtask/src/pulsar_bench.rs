@@ -121,12 +121,13 @@ impl<'a> Target<'a> {
 }
 
 /// Keeps a broker process suspended until dropped.
-struct SuspendGuard(String);
+pub struct SuspendGuard(String);
 
 impl SuspendGuard {
-    fn suspend(other: &Target<'_>) -> Result<SuspendGuard> {
+    /// Flushes the file systems first.
+    pub fn suspend(pid: u32) -> Result<SuspendGuard> {
         run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
-        let pid = other.pid.to_string();
+        let pid = pid.to_string();
         run_checked(Command::new("kill").args(["-STOP", &pid]), LONG_TIMEOUT)?;
         Ok(SuspendGuard(pid))
     }
@@ -190,7 +191,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         for round in 0..=options.rounds {
             println!("round {round} of {}", options.rounds);
             for (at, target) in targets.iter().enumerate() {
-                let _suspended = SuspendGuard::suspend(&targets[1 - at])?;
+                let _suspended = SuspendGuard::suspend(targets[1 - at].pid)?;
                 let mut measurements = Vec::new();
                 if !options.perf_only {
                     bench(workspace, &tool, target, &mut measurements)?;

@@ -6,13 +6,14 @@
 //! | `window` | The throughput over a round trip of 100 ms, by `hulse.replication.windowBytes` |
 //! | `edge` | The peak memory of a restarted edge broker |
 //!
-//! Messages are not batched. A dispatch rate of one message a second lets a backlog build up, and
-//! only the time after its removal is measured.
+//! Messages are not batched. The receiver is suspended while the backlog builds up, and only the
+//! time after that is measured.
 
 use super::delay_proxy;
 use crate::broker::Broker;
 use crate::cluster::admin::call_url;
 use crate::pulsar::{self, Pulsar};
+use crate::pulsar_bench::SuspendGuard;
 use crate::pulsar_bench::monitor::Monitor;
 use crate::report::Report;
 use crate::run::run_checked;
@@ -25,6 +26,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const MESSAGE_BYTES: u64 = 1024;
 const MIB: u64 = 1 << 20;
@@ -89,7 +91,7 @@ impl Region {
             if let Some(value) = replicator.map(|it| &it[field]).filter(|it| is_met(it)) {
                 return Ok(value.clone());
             }
-            ensure!(started.elapsed() < LONG_TIMEOUT, "{path}: {replicator:?}");
+            ensure!(started.elapsed() < DRAIN_TIMEOUT, "{path}: {replicator:?}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -143,19 +145,15 @@ impl Bench {
             let policies = json!({"replication_clusters": listed});
             region.admin("PUT", &format!("namespaces/{namespace}"), &policies)?;
         }
-        let rate = format!("namespaces/{namespace}/replicatorDispatchRate");
-        let slow = json!({
-            "dispatchThrottlingRateInMsg": 1,
-            "dispatchThrottlingRateInByte": -1,
-            "ratePeriodInSecond": 1,
-        });
-        from.admin("POST", &rate, &slow)?;
-        self.publish(from, &namespace, count)?;
+        self.publish(from, &namespace, 1)?;
         from.wait_for(&namespace, "connected", |it| *it == true)?;
+        from.wait_for(&namespace, "replicationBacklog", |it| *it == 0)?;
+        let suspended = SuspendGuard::suspend(to.pid)?;
+        self.publish(from, &namespace, count)?;
         let backlog = from.wait_for(&namespace, "replicationBacklog", Value::is_number)?;
         let [sender, receiver] = [from.pid, to.pid].map(Monitor::start);
         let started = Instant::now();
-        from.admin("DELETE", &rate, &Value::Null)?;
+        drop(suspended);
         from.wait_for(&namespace, "replicationBacklog", |it| *it == 0)?;
         Ok(Drain {
             entries: backlog.as_f64().unwrap_or_default(),
