@@ -221,7 +221,7 @@ fn apache_broker(cluster: &mut Cluster, class_path: &str) -> Result<()> {
 
     // Hulse's bookie takes the place of Apache's, under the same id.
     cluster.run(&["auto-recovery", "--disable"])?;
-    cluster.expect_from_shell(&["autorecovery", "-status"], "is disabled")?;
+    cluster.expect_from_shell(&["autorecovery", "-d"], "already disabled")?;
     cluster.bookies[0].kill()?;
     cluster.wait_for(0, "state", "down")?;
     cluster.run(&["rebuild", &ids[0]])?;
