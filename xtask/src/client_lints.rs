@@ -7,7 +7,7 @@ use crate::workspace::Workspace;
 use anyhow::Result;
 use std::process::Command;
 
-/// Runs ruff, mypy, `javac -Xlint` and `go vet`. Needs the Python, Java and Go clients.
+/// Runs ruff, mypy, `javac -Xlint`, clippy and `go vet`. Needs the clients in those languages.
 pub fn run(workspace: &Workspace, report: &mut Report) {
     let run = |command: &mut Command, directory: &str| -> Result<()> {
         let directory = workspace.root.join("guests").join(directory);
@@ -49,6 +49,8 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
         javac.arg(workspace.scratch("java-lints")?);
         javac.args(["Compaction.java", "CompactionLoad.java", "Echo.java"]);
         run(&mut javac, "java/src")?;
+
+        client_setup::build_rust(workspace, &["--examples"])?;
 
         let mut go = Command::new("go");
         go.envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]);

@@ -192,6 +192,11 @@ pub fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> 
         if let Some(protoc) = protoc {
             build.env("PROTOC", protoc).args(arguments);
         }
+        // The scenarios in `src` are exempt from clippy.
+        if protoc.is_some() && arguments.iter().any(|it| it.starts_with("--example")) {
+            let wrapper = workspace.root.join("xtask/rustc-with-clippy");
+            build.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+        }
         run_checked(&mut build, LONG_TIMEOUT).context("the Rust client could not be built")
     };
     build("protoc", None)?;
