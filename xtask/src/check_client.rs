@@ -18,6 +18,10 @@ use std::time::{Duration, Instant};
 /// The failures of each client: client, scenario and kind. A client passes all other scenarios.
 const RECORDED: &str = "guests/check-client.tsv";
 
+/// Precedes the kind of a failure that depends on a race in the client. Either result of that scenario
+/// is accepted, and `--write` keeps the line.
+const INTERMITTENT: &str = "sometimes ";
+
 const HULSE_CLIENT: &str = "hulse-client";
 
 const HEADING: &str = "\n## Unusual broker behaviour\n";
@@ -103,11 +107,13 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             bail!("checking {} panicked", client.name);
         };
         report.step(&format!("check-client {}", client.name), || {
-            let (found, output) = checked?;
+            let (mut found, output) = checked?;
             ensure!(client.name != HULSE_CLIENT || found.is_empty(), "{output}");
             let leak = found.get("corrupt-batch").map(String::as_str);
             ensure!(client.name != "java" || leak == Some("leaked-permits"), "the known leak was not found:\n{output}");
             let expected = recorded.entry(client.name.to_owned()).or_default();
+            let intermittent = expected.clone().into_iter();
+            found.extend(intermittent.filter(|(_, kind)| kind.starts_with(INTERMITTENT)));
             if options.write {
                 *expected = found.clone();
             }
