@@ -39,14 +39,14 @@ const KNOWN_SEEDS: [(&str, u64); 6] = [
     ("sync_dir log/segments while opening", 113),
     ("sync_data log/segments/*.seg (entries) while opening", 64),
     ("sync_data metadata.redb.new", 155),
-    ("sync_dir log/segments (remove log/segments/*.seg)", 170),
+    ("sync_dir log/segments (remove log/segments/*.seg)", 353),
     (
         "sync_dir log/segments (rename log/segments/*.survivors to log/segments/*.seg)",
         4,
     ),
     (
         "sync_dir log/segments (rename log/segments/*.seg to log/segments/*.spare)",
-        26,
+        31,
     ),
 ];
 
