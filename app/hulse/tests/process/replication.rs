@@ -10,6 +10,7 @@ use hulse_client::schema::Utf8;
 use regions::{Mesh, Region, wait_until};
 use scenarios::{Load, fail_over, migrate};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 fn three_standalones() -> Mesh {
     Mesh::replicated(vec![Region::hulse(), Region::hulse(), Region::hulse()])
@@ -136,6 +137,41 @@ fn apache_and_hulse_replicate_schemas_and_chunks() {
         let (_, schema) = mesh.regions[to].call("GET", &schema, "");
         assert!(schema.contains("STRING"), "{schema}");
     }
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_gets_an_entry_that_it_first_rejected() {
+    // Long numbers, so that only its delay sets the rejected entry apart.
+    const LATER: u64 = 1 << 60;
+    let mesh = Mesh::new(vec![Region::hulse(), Region::apache()]);
+    let (hulse, apache) = (&mesh.regions[0], &mesh.regions[1]);
+    let limit_delay = |millis: u64| {
+        let policy = json!({"active": true, "tickTime": 1000, "maxDeliveryDelayInMillis": millis});
+        let path = format!("namespaces/{}/delayedDelivery", mesh.namespace);
+        apache.admin("POST", &path, &policy);
+    };
+    limit_delay(1);
+    for region in &mesh.regions {
+        mesh.create_subscription(region, "all");
+    }
+    mesh.start_replication();
+    let producer = producer(hulse, &mesh.topic);
+    mesh.link(0, 1).cut();
+    let delayed = producer.message(b"0:0".to_vec());
+    finish(delayed.deliver_after(Duration::from_millis(500)).send());
+    publish(&producer, 0, LATER..LATER + 2);
+    mesh.link(0, 1).heal();
+    let (namespace, remote) = (&mesh.namespace, &apache.name);
+    let why = format!("/hulse/why/persistent/{namespace}/t?subscription=pulsar.repl.{remote}");
+    wait_until("the entry is rejected", || {
+        hulse.call("GET", &why, "").1.contains("delivery delay")
+    });
+    limit_delay(60_000);
+    mesh.wait_until_replicated();
+    let mut numbers = read_to_end(apache, &mesh.topic, "all", 1).remove(0);
+    numbers.sort_unstable();
+    assert_eq!(numbers, [0, LATER, LATER + 1]);
 }
 
 #[test]
