@@ -125,9 +125,9 @@ fn with_both_brokers(
             ];
             // Selecting only the package would change features and compile everything again.
             let test = ["test", "--locked", "--workspace", "--test", "client"];
-            // The security tests start brokers of their own. The others mostly wait.
-            let selection = ["--", "--skip", "security", "--test-threads", "6"];
-            run_cargo(workspace, &[test, selection].concat(), &environment)
+            // The ignored test starts an Apache Pulsar that requires credentials. All mostly wait.
+            let selection = ["--", "--include-ignored", "--test-threads", "6"];
+            run_cargo(workspace, &[&test[..], &selection].concat(), &environment)
         });
     }
     Ok(())

@@ -21,6 +21,8 @@ pub struct Tier {
     cluster_seeds: u64,
     /// Simulator seeds with geo-replication.
     region_seeds: u64,
+    /// Seeds of each simulation of `hulse-client`'s staging.
+    staging_seeds: &'static str,
     /// Kills under load.
     kills: u32,
     /// Faults under load in a cluster, on each metadata store.
@@ -39,6 +41,7 @@ pub const SHORT: Tier = Tier {
     seeds: 150,
     cluster_seeds: 50,
     region_seeds: 50,
+    staging_seeds: "2",
     kills: 30,
     cluster_faults: cluster::EACH_FAULT_ONCE,
     all_clients_on_cluster: false,
@@ -52,6 +55,7 @@ pub const LONG: Tier = Tier {
     seeds: 2000,
     cluster_seeds: 1000,
     region_seeds: 1000,
+    staging_seeds: "100",
     kills: 200,
     cluster_faults: 200,
     all_clients_on_cluster: true,
@@ -70,7 +74,8 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
             let build = ["--no-run", "--all-targets"];
             run_cargo(workspace, &[&test[..], &build].concat(), &[])
         });
-        report.step("cargo test", || run_cargo(workspace, &test, &[]));
+        let seeds = [("HULSE_STAGING_SEEDS", tier.staging_seeds)];
+        report.step("cargo test", || run_cargo(workspace, &test, &seeds));
         Instant::now()
     });
     report.record_time("waiting for downloads", finished);

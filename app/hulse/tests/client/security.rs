@@ -2,9 +2,13 @@
 
 use crate::process::{Broker, hulse, run, text};
 use crate::support::{block_on, consume, consumer, eventually};
+use hulse_admin_compare::http::call_with_headers;
 use hulse_auth::test_issuer::{AUDIENCE, TestIssuer};
 use hulse_client::{Client, ClientBuilder, Credentials, ErrorKind, OAuth2, Tls};
+use hulse_test_servers::free_port;
 use hulse_tls::test_certificates::TestCa;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const PACKAGE: &str = "org.apache.pulsar.broker.authentication";
 const KEY: &str = "data:,a-key-of-at-least-thirty-two-bytes";
@@ -26,12 +30,78 @@ async fn round_trip(client: ClientBuilder) -> Result<(), ErrorKind> {
 
 #[test]
 fn each_kind_of_credentials_works_over_tls() {
+    try_each_kind_of_credentials(|data, settings| {
+        let ports = ["brokerServicePortTls=0", "brokerServicePort="];
+        let broker = Broker::start(data, &[settings, &ports].concat());
+        let url = broker.urls.iter().find(|it| it.starts_with("pulsar+ssl"));
+        (url.unwrap().clone(), broker)
+    });
+}
+
+/// An Apache Pulsar standalone in a directory, killed on drop.
+struct Apache(PathBuf);
+
+impl Apache {
+    fn run(&self, task: &str, settings: &[&str]) -> bool {
+        let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../oracle/pulsar"));
+        script.arg(task).arg(&self.0).args(settings);
+        script.status().is_ok_and(|status| status.success())
+    }
+}
+
+impl Drop for Apache {
+    fn drop(&mut self) {
+        self.run("kill", &[]);
+    }
+}
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn apache_accepts_each_kind_of_credentials_over_tls() {
+    try_each_kind_of_credentials(|data, settings| {
+        let [plain, secure, web] = [(); 3].map(|()| free_port().unwrap());
+        let more = [
+            &format!("brokerServicePort={plain}"),
+            &format!("brokerServicePortTls={secure}"),
+            &format!("webServicePort={web}"),
+            "brokerClientAuthenticationPlugin=org.apache.pulsar.client.impl.auth.AuthenticationToken",
+            &format!(
+                "brokerClientAuthenticationParameters={}",
+                token("bob").trim()
+            ),
+        ];
+        let apache = Apache(data.to_owned());
+        assert!(apache.run("start", &[settings, &more].concat()));
+        // It answers before it has created its namespace.
+        let bearer = format!("Authorization: Bearer {}\r\n", token("bob").trim());
+        let (web, path) = (
+            format!("127.0.0.1:{web}"),
+            "/admin/v2/namespaces/public/default",
+        );
+        let status = || {
+            call_with_headers(&web, "GET", path, &bearer, "")
+                .unwrap()
+                .status
+        };
+        block_on(eventually(|| status() == 200));
+        (format!("pulsar+ssl://127.0.0.1:{secure}"), apache)
+    });
+}
+
+fn token(role: &str) -> String {
+    text(run(&mut hulse(&[
+        "tokens", "create", "-sk", KEY, "-s", role,
+    ])))
+}
+
+/// `start` takes a data directory and settings, and returns the TLS URL and the running broker.
+fn try_each_kind_of_credentials<B>(start: impl FnOnce(&Path, &[&str]) -> (String, B)) {
     let folder = tempfile::tempdir().unwrap();
     let ca = TestCa::new(&folder.path().join("ca"));
     let server = ca.server_settings();
     let providers =
         ["Token", "Tls", "Basic"].map(|it| format!("{PACKAGE}.AuthenticationProvider{it}"));
-    let broker = Broker::start(
+    let (url, _broker) = start(
         &folder.path().join("data"),
         &[
             "authenticationEnabled=true",
@@ -40,25 +110,17 @@ fn each_kind_of_credentials_works_over_tls() {
             &format!("authenticationProviders={}", providers.join(",")),
             &format!("tokenSecretKey={KEY}"),
             "basicAuthConf=data:,bob:abNANd1rDfiNc",
-            "brokerServicePortTls=0",
-            "brokerServicePort=",
             &format!("tlsCertificateFilePath={}", server.certificate.display()),
             &format!("tlsKeyFilePath={}", server.key.display()),
             &format!("tlsTrustCertsFilePath={}", ca.certificate_path().display()),
         ],
     );
-    let url = broker.urls.iter().find(|it| it.starts_with("pulsar+ssl"));
-    let token = |role| {
-        text(run(&mut hulse(&[
-            "tokens", "create", "-sk", KEY, "-s", role,
-        ])))
-    };
     let (bob, file) = (token("bob"), folder.path().join("token"));
     std::fs::write(&file, &bob).unwrap();
     let certificate = ca.issue("bob", &[]);
     let supplied = bob.clone();
     block_on(async {
-        let client = Client::builder(url.unwrap());
+        let client = Client::builder(&url);
         let trusting = Tls::new().trust_certificates(ca.certificate_path());
         for (credentials, expected) in [
             (Credentials::token(&bob), Ok(())),

@@ -7,18 +7,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+const MIB: u64 = 1024 * 1024;
+
+/// A limit of 1,000 MiB, of which the test sets the used part.
+fn memory(used: &Arc<AtomicU64>) -> Memory {
+    let used = used.clone();
+    Memory::custom(move || MemoryUsage {
+        used: used.load(SeqCst),
+        limit: 1000 * MIB,
+    })
+}
+
 #[test]
 fn partitions_are_added_shed_and_added_again_without_losing_a_message() {
-    const MIB: u64 = 1024 * 1024;
     run(async |it| {
         it.partition("t", 4);
         let used = Arc::new(AtomicU64::new(999 * MIB));
-        let sample = used.clone();
-        let memory = Memory::custom(move || MemoryUsage {
-            used: sample.load(SeqCst),
-            limit: 1000 * MIB,
-        });
-        let staging = Staging::new(memory).batch(2).interval(SOON).cooldown(SOON);
+        let staging = Staging::new(memory(&used))
+            .batch(2)
+            .interval(SOON)
+            .cooldown(SOON);
         let consumer = it.client.consumer("s").topic(it.topic("t"));
         let consumer = consumer.subscription_type(SubscriptionType::Shared);
         let consumer = consumer.staging(staging.lag_aware(true));
@@ -46,6 +54,56 @@ fn partitions_are_added_shed_and_added_again_without_losing_a_message() {
                 numbers.remove(&number(&message));
             }
         }
+    });
+}
+
+#[test]
+fn shedding_keeps_the_order_of_each_key_on_key_shared() {
+    const KEYS: u32 = 40;
+    run(async |it| {
+        it.partition("t", 4);
+        let used = Arc::new(AtomicU64::new(10 * MIB));
+        let staging = Staging::new(memory(&used)).interval(SOON).cooldown(SOON);
+        let consumer = || {
+            it.consumer("t")
+                .subscription_type(SubscriptionType::KeyShared)
+        };
+        let staged = consumer().staging(staging).subscribe().await.unwrap();
+        let other = consumer().subscribe().await.unwrap();
+        eventually(|| {
+            let mut stats = (0..4).map(|index| it.subscription(&format!("t-partition-{index}")));
+            stats.all(|it| it["consumers"][1].is_object())
+        })
+        .await;
+        let producer = it.producer("t").batching(None).create().await.unwrap();
+        for number in 0..KEYS * 10 {
+            let message = producer.message(number.to_string());
+            drop(
+                message
+                    .key((number % KEYS).to_string())
+                    .enqueue()
+                    .await
+                    .unwrap(),
+            );
+        }
+        producer.flush().await.unwrap();
+        let mut handled = consume(&staged, 20).await;
+        used.store(999 * MIB, SeqCst);
+        eventually(|| staged.coverage().unwrap().shed > 0).await;
+        while handled.len() < KEYS as usize * 10 {
+            let (consumer, message) = tokio::select! {
+                message = staged.receive() => (&staged, message.unwrap()),
+                message = other.receive() => (&other, message.unwrap()),
+            };
+            match consumer.ack(&message) {
+                Ok(()) => handled.push(number(&message)),
+                Err(error) => assert_eq!(error.kind(), ErrorKind::Revoked),
+            }
+        }
+        // The sort is stable, so it keeps each key's order.
+        handled.sort_by_key(|number| number % KEYS);
+        let expected = (0..KEYS).flat_map(|key| (0..10).map(move |round| round * KEYS + key));
+        assert_eq!(handled, Vec::from_iter(expected));
     });
 }
 

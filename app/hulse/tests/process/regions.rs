@@ -181,8 +181,13 @@ impl Relay {
 
     /// Closes all connections, and passes new ones to this broker, if any.
     pub fn connect(&self, broker: Option<&Broker>) {
+        self.connect_to(broker.map(|broker| broker.binary.clone()));
+    }
+
+    /// Like [`Relay::connect`], with `HOST:PORT`.
+    pub fn connect_to(&self, address: Option<String>) {
         let mut target = self.target.lock().unwrap();
-        *target = broker.map(|broker| broker.binary.clone());
+        *target = address;
         for socket in self.sockets.lock().unwrap().drain(..) {
             let _ = socket.shutdown(Shutdown::Both);
         }

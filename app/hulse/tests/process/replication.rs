@@ -1,6 +1,7 @@
 //! Geo-replication and replicated subscriptions between real brokers. `cargo xtask replication-test`
 //! runs the ignored tests.
 
+mod apache_edge;
 mod clients;
 mod regions;
 mod scenarios;
