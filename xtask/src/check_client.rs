@@ -18,10 +18,6 @@ use std::time::{Duration, Instant};
 /// The failures of each client: client, scenario and kind. A client passes all other scenarios.
 const RECORDED: &str = "guests/check-client.tsv";
 
-/// Precedes the kind of a failure that depends on a race in the client. Either result of its scenario
-/// is accepted, and `--write` keeps the line. The scenario `*` accepts this kind in any scenario.
-const INTERMITTENT: &str = "sometimes ";
-
 const HULSE_CLIENT: &str = "hulse-client";
 
 const HEADING: &str = "\n## Unusual broker behaviour\n";
@@ -107,12 +103,11 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             bail!("checking {} panicked", client.name);
         };
         report.step(&format!("check-client {}", client.name), || {
-            let (mut found, output) = checked?;
+            let (found, output) = checked?;
             ensure!(client.name != HULSE_CLIENT || found.is_empty(), "{output}");
             let leak = found.get("corrupt-batch").map(String::as_str);
             ensure!(client.name != "java" || leak == Some("leaked-permits"), "the known leak was not found:\n{output}");
             let expected = recorded.entry(client.name.to_owned()).or_default();
-            accept_intermittent(&mut found, expected);
             if options.write {
                 *expected = found.clone();
             }
@@ -131,19 +126,6 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     match options.write {
         true => write_recorded(workspace, &recorded),
         false => Ok(()),
-    }
-}
-
-/// Replaces the failures that are recorded as intermittent by their records.
-fn accept_intermittent(found: &mut Failures, recorded: &Failures) {
-    for (pattern, record) in recorded {
-        let Some(accepted) = record.strip_prefix(INTERMITTENT) else {
-            continue;
-        };
-        if pattern == "*" {
-            found.retain(|scenario, kind| kind != accepted || recorded.contains_key(scenario));
-        }
-        found.insert(pattern.clone(), record.clone());
     }
 }
 
@@ -284,7 +266,7 @@ pub fn section(workspace: &Workspace) -> Result<String> {
     let mut text = format!(
         "{HEADING}\nThe failures that [`hulse lens check-client`](testing-clients.md) finds. Every \
          client passes the scenarios that are not\nlisted. The broker is scripted, so these are \
-         properties of the clients. `cargo xtask check-client --long --write` records them.\n`*` stands for any scenario.\n\n| | \
+         properties of the clients. `cargo xtask check-client --long --write` records them.\n\n| | \
          `{HULSE_CLIENT}` |"
     );
     for client in CLIENTS {
