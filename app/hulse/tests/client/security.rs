@@ -1,6 +1,6 @@
 //! TLS and credentials, against brokers that require them.
 
-use crate::process::{Broker, hulse, run, text};
+use crate::process::{Broker, hulse, run, run_apache, text};
 use crate::support::{block_on, consume, consumer, eventually};
 use hulse_admin_compare::http::call_with_headers;
 use hulse_auth::test_issuer::{AUDIENCE, TestIssuer};
@@ -8,7 +8,6 @@ use hulse_client::{Client, ClientBuilder, Credentials, ErrorKind, OAuth2, Tls};
 use hulse_test_servers::free_port;
 use hulse_tls::test_certificates::TestCa;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const PACKAGE: &str = "org.apache.pulsar.broker.authentication";
 const KEY: &str = "data:,a-key-of-at-least-thirty-two-bytes";
@@ -41,17 +40,9 @@ fn each_kind_of_credentials_works_over_tls() {
 /// An Apache Pulsar standalone in a directory, killed on drop.
 struct Apache(PathBuf);
 
-impl Apache {
-    fn run(&self, task: &str, settings: &[&str]) -> bool {
-        let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../oracle/pulsar"));
-        script.arg(task).arg(&self.0).args(settings);
-        script.status().is_ok_and(|status| status.success())
-    }
-}
-
 impl Drop for Apache {
     fn drop(&mut self) {
-        self.run("kill", &[]);
+        run_apache("kill", &self.0, &[]);
     }
 }
 
@@ -71,7 +62,7 @@ fn apache_accepts_each_kind_of_credentials_over_tls() {
             ),
         ];
         let apache = Apache(data.to_owned());
-        assert!(apache.run("start", &[settings, &more].concat()));
+        assert!(run_apache("start", data, &[settings, &more].concat()));
         // It answers before it has created its namespace.
         let bearer = format!("Authorization: Bearer {}\r\n", token("bob").trim());
         let (web, path) = (

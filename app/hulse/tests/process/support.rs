@@ -233,3 +233,10 @@ pub fn failure(output: Output) -> (Option<i32>, String) {
         String::from_utf8(output.stderr).unwrap(),
     )
 }
+
+/// Runs a task of `oracle/pulsar` on a directory, and returns whether it succeeded.
+pub fn run_apache(task: &str, data: &Path, settings: &[&str]) -> bool {
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../oracle/pulsar"));
+    script.arg(task).arg(data).args(settings);
+    script.status().is_ok_and(|status| status.success())
+}

@@ -1,12 +1,11 @@
 //! Clusters of either broker, and a namespace that is replicated between them over links that can be
 //! cut.
 
-use crate::support::Broker;
+use crate::support::{Broker, run_apache};
 use hulse_admin_compare::http::call;
 use hulse_test_servers::{CLUSTER_NAME, MetadataKind, Proxy, Storage, free_port};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -127,7 +126,7 @@ impl Region {
             Servers::Standalone(broker, data) => {
                 *broker = Some(Broker::start(data.path(), &settings))
             }
-            Servers::Apache(Some(data)) => assert!(run_apache("start", data, &settings)),
+            Servers::Apache(Some(data)) => assert!(run_apache("start", data.path(), &settings)),
             _ => panic!("{} cannot be started", self.name),
         }
     }
@@ -136,7 +135,7 @@ impl Region {
     pub fn kill_and_restart(&mut self) {
         match &mut self.servers {
             Servers::Standalone(broker, _) => broker.take().unwrap().kill(),
-            Servers::Apache(Some(data)) => assert!(run_apache("kill", data, &[])),
+            Servers::Apache(Some(data)) => assert!(run_apache("kill", data.path(), &[])),
             _ => panic!("{} cannot be killed", self.name),
         }
         self.start();
@@ -202,15 +201,9 @@ impl Region {
 impl Drop for Region {
     fn drop(&mut self) {
         if let Servers::Apache(Some(data)) = &self.servers {
-            run_apache("kill", data, &[]);
+            run_apache("kill", data.path(), &[]);
         }
     }
-}
-
-fn run_apache(task: &str, data: &TempDir, settings: &[&str]) -> bool {
-    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../oracle/pulsar"));
-    script.arg(task).arg(data.path()).args(settings);
-    script.status().is_ok_and(|status| status.success())
 }
 
 /// Regions with separate configuration stores that know each other, and a namespace with
