@@ -142,6 +142,8 @@ async fn start(
         server: config.server,
         gc_interval: config.gc_interval,
         over_replicated_wait: config.over_replicated_wait,
+        scrub_interval: config.scrub_interval,
+        scrub_bytes_per_second: config.scrub_bytes_per_second,
         runs_auto_recovery: config.runs_auto_recovery,
         recovery: config.recovery,
     };

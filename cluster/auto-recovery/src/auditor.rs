@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_metadata_store::Expect;
 use hulse_model::paths::ledgers::writable_bookies;
 use hulse_model::varint;
@@ -68,6 +69,7 @@ impl Auditor {
             writable_bookies(store.root()),
             store.recovery_path(switches::DISABLE),
             store.recovery_path(switches::DELAY),
+            restore_path(store.root()),
             store.recovery_path(DECOMMISSIONING),
         ])
     }
@@ -108,7 +110,7 @@ impl Auditor {
             delay: stored_delay,
         });
         term.observe(&bookies, now, settings.settling_time);
-        if !switches::is_enabled(store).await? {
+        if !switches::may_run(store).await? {
             return Ok(IDLE_PERIOD);
         }
         let is_requested = matches!((term.delay, stored_delay), (Some(old), Some(new))
@@ -218,7 +220,7 @@ impl LedgerCheck {
         Ok(LedgerCheck {
             store: store.clone(),
             interval: settings.ledger_check_interval,
-            copier: Copier::new(settings, Arc::clone(&counters))?,
+            copier: Copier::new(store, settings, Arc::clone(&counters))?,
             counters,
         })
     }
@@ -242,7 +244,7 @@ impl LedgerCheck {
             varint::decode(|| bytes.next())
         });
         let age = Duration::from_millis(now_ms().saturating_sub(checked_ms.unwrap_or(0)));
-        if age < self.interval || !switches::is_enabled(store).await? {
+        if age < self.interval || !switches::may_run(store).await? {
             return Ok(());
         }
         let mut scan = Scan::new(store);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
-use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::registration::{Address, Registration};
 use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
 use serde_json::Value;
 
@@ -60,6 +60,10 @@ pub struct Bookie {
     pub state: State,
     /// Where it listens, while it is registered.
     pub address: Option<Address>,
+    /// The identity of its process, if it is a registered bookie of Hulse.
+    pub identity: Option<String>,
+    /// Why it is read-only, if it says so.
+    pub read_only_reason: Option<String>,
     /// The rack from `pulsar-admin bookies set-bookie-rack`.
     pub rack: Option<String>,
     /// Its ledgers are being moved to other bookies.
@@ -92,10 +96,13 @@ impl Bookies {
             ids.retain(|id| id != READ_ONLY_NAME && is_new(id));
             let paths = ids.iter().map(|id| format!("{parent}/{id}")).collect();
             for (id, found) in ids.into_iter().zip(store.get_all(paths).await?) {
-                let address = found.and_then(|(value, _)| Address::from_registration(&value));
-                let address = address.or_else(|| Address::from_bookie_id(&id));
+                let found = found.map(|(value, _)| Registration::decode(&value));
+                let found = found.unwrap_or_default();
+                let address = found.address.or_else(|| Address::from_bookie_id(&id));
                 let bookie = all.entry(id).or_default();
                 (bookie.state, bookie.address) = (*state, address);
+                (bookie.identity, bookie.read_only_reason) =
+                    (found.identity, found.read_only_reason);
             }
         }
         let decommissioning = store.recovery_path(DECOMMISSIONING);
@@ -132,6 +139,14 @@ impl Bookies {
     #[must_use]
     pub fn state(&self, id: &str) -> State {
         self.get(id).map_or(State::Down, |bookie| bookie.state)
+    }
+
+    /// Another registered bookie with this one's address.
+    #[must_use]
+    pub fn rival(&self, id: &str) -> Option<&str> {
+        let address = self.get(id)?.address.as_ref()?;
+        let mut others = self.iter().filter(|(other, _)| *other != id);
+        others.find_map(|(other, it)| (it.address.as_ref() == Some(address)).then_some(other))
     }
 
     /// Whether a bookie's copies must move to other bookies.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::bookies::Bookies;
 use crate::connections::Connections;
 use crate::ledger::{Ledger, Replica};
-use crate::{Counters, Error, Settings};
+use crate::{Counters, Error, Settings, Store};
 
 /// A batch has as many entries as fit into this, judging by the largest entry so far.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
@@ -28,17 +28,79 @@ pub(crate) enum CopyError {
     Sources(i64, String),
 }
 
+/// Why a bookie has not returned an intact copy of an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BadCopy {
+    /// `None` for a digest mismatch or a failed connection.
+    status: Option<Status>,
+    pub(crate) reason: String,
+}
+
+impl BadCopy {
+    fn failed(reason: String) -> BadCopy {
+        let status = None;
+        BadCopy { status, reason }
+    }
+
+    /// The bookie is certain not to have it.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self.status, Some(Status::NO_ENTRY | Status::NO_LEDGER))
+    }
+
+    /// The bookie has no such record, as opposed to a damaged one.
+    pub(crate) fn is_absent(&self) -> bool {
+        self.is_denied() || self.status == Some(Status::UNKNOWN_LEDGER_STATE)
+    }
+}
+
+/// The entries of a fragment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Extent {
+    /// Every bookie must have its entries up to this one.
+    pub(crate) confirmed: i64,
+    /// In an open ledger, later ones up to this may be confirmed too, or still on their way.
+    pub(crate) last: i64,
+}
+
+impl Extent {
+    pub(crate) fn closed(last: i64) -> Extent {
+        let confirmed = last;
+        Extent { confirmed, last }
+    }
+}
+
+/// The size and the pace of a series of batches.
+pub(crate) struct Pace {
+    pub(crate) batch_size: usize,
+    largest: usize,
+    started: Instant,
+}
+
+impl Pace {
+    pub(crate) fn new() -> Pace {
+        Pace {
+            batch_size: 1,
+            largest: 1,
+            started: Instant::now(),
+        }
+    }
+}
+
 pub(crate) struct Copier {
-    connections: Connections,
+    pub(crate) connections: Connections,
     batch_entries_max: usize,
     bytes_per_second: u64,
     counters: Arc<Counters>,
 }
 
 impl Copier {
-    pub(crate) fn new(settings: &Settings, counters: Arc<Counters>) -> Result<Copier, Error> {
+    pub(crate) fn new(
+        store: &Store,
+        settings: &Settings,
+        counters: Arc<Counters>,
+    ) -> Result<Copier, Error> {
         Ok(Copier {
-            connections: Connections::new(settings)?,
+            connections: Connections::new(store, settings)?,
             batch_entries_max: settings.batch_entries_max.max(1),
             bytes_per_second: settings.bytes_per_second,
             counters,
@@ -50,13 +112,13 @@ impl Copier {
     }
 
     /// Each entry if the bookie has it intact, or else the reason.
-    async fn read(
+    pub(crate) async fn read(
         &mut self,
         bookies: &Bookies,
         bookie: &str,
         ledger: &Ledger,
         entries: &[i64],
-    ) -> Result<Vec<Result<Bytes, String>>, String> {
+    ) -> Result<Vec<Result<Bytes, BadCopy>>, String> {
         let read = |entry: &i64| Request::Read {
             ledger: ledger.id,
             entry: *entry,
@@ -66,42 +128,66 @@ impl Copier {
         let requests: Vec<Request> = entries.iter().map(read).collect();
         let results = (self.connections.exchange(bookies, bookie, &requests)).await?;
         let verify = |(&entry, result): (&i64, Result<Bytes, Status>)| {
-            let stored = result.map_err(|status| format!("{bookie}: {status}"))?;
+            let stored = result.map_err(|status| BadCopy {
+                status: Some(status),
+                reason: format!("{bookie}: {status}"),
+            })?;
             match ledger.verify(&stored) {
                 Some(header) if entry == header.entry => Ok(stored),
-                _ => Err(format!("{bookie}: digest mismatch")),
+                _ => Err(BadCopy::failed(format!("{bookie}: digest mismatch"))),
             }
         };
         Ok(entries.iter().zip(results).map(verify).collect())
     }
 
-    /// The highest entry that the bookies of a replica's fragment know to be confirmed, without
-    /// fencing. `None` if no other bookie has answered: the replica's own cannot tell what it lacks.
-    pub(crate) async fn last_confirmed(
+    /// Like [`Copier::read`], but does not wait again for a bookie that has just failed.
+    pub(crate) async fn read_or_skip(
+        &mut self,
+        bookies: &Bookies,
+        bookie: &str,
+        ledger: &Ledger,
+        entries: &[i64],
+    ) -> Vec<Result<Bytes, BadCopy>> {
+        let results = match self.connections.recent_failure(bookie) {
+            Some(reason) => Err(reason.to_owned()),
+            None => self.read(bookies, bookie, ledger, entries).await,
+        };
+        results.unwrap_or_else(|reason| vec![Err(BadCopy::failed(reason)); entries.len()])
+    }
+
+    /// How far the bookies of an open fragment have entries, without fencing. `None` if only the
+    /// bookie at `doubted` has answered, which cannot tell what it lacks.
+    pub(crate) async fn open_extent(
         &mut self,
         bookies: &Bookies,
         ledger: &Ledger,
-        replica: Replica,
-    ) -> Option<i64> {
+        fragment: usize,
+        doubted: Option<usize>,
+    ) -> Option<Extent> {
         let request = [Request::Read {
             ledger: ledger.id,
             entry: LAST_ENTRY,
             fence: None,
             high_priority: false,
         }];
-        let ensemble = ledger.ensemble(replica.fragment);
-        let (mut highest, mut is_known) = (None, ensemble.len() == 1);
+        let ensemble = ledger.ensemble(fragment);
+        let (mut highest, mut is_known) = (Extent::closed(-1), false);
         for (position, bookie) in ensemble.iter().enumerate() {
             let results = self.connections.exchange(bookies, bookie, &request).await;
-            let confirmed = match results.map(|mut all| all.remove(0)) {
-                Ok(Ok(stored)) => ledger.verify(&stored).map(|header| header.last_confirmed),
-                Ok(Err(Status::NO_ENTRY | Status::NO_LEDGER)) => Some(-1),
+            let ids = match results.map(|mut all| all.remove(0)) {
+                Ok(Ok(stored)) => ledger
+                    .verify(&stored)
+                    .map(|it| (it.last_confirmed, it.entry)),
+                Ok(Err(Status::NO_ENTRY | Status::NO_LEDGER)) => Some((-1, -1)),
                 _ => None,
             };
-            is_known |= confirmed.is_some() && position != replica.position;
-            highest = highest.max(confirmed);
+            if let Some((confirmed, last)) = ids {
+                is_known |= Some(position) != doubted || ensemble.len() == 1;
+                highest.confirmed = highest.confirmed.max(confirmed);
+                highest.last = highest.last.max(last);
+            }
         }
-        highest.filter(|_| is_known)
+        is_known.then_some(highest)
     }
 
     /// Whether a replica's bookie returns the first and the last of its entries up to `last`.
@@ -119,22 +205,20 @@ impl Copier {
         (read.await).is_ok_and(|results| results.iter().all(Result::is_ok))
     }
 
-    /// Gives `target` the entries of a replica up to `last`, durably. If it is the replica's own
+    /// Gives `target` the entries of a replica, durably. If it is the replica's own
     /// bookie, all entries are read from it, and only those that it lacks are copied.
     pub(crate) async fn fill(
         &mut self,
         bookies: &Bookies,
         ledger: &Ledger,
         replica: Replica,
-        last: i64,
+        extent: Extent,
         target: &str,
     ) -> Result<(), CopyError> {
         let is_in_place = target == ledger.bookie(replica);
-        let mut remaining = ledger.entries(replica, last);
-        let (mut batch_size, mut largest) = (1, 1);
+        let (mut remaining, mut pace) = (ledger.entries(replica, extent.last), Pace::new());
         loop {
-            let started = Instant::now();
-            let mut entries: Vec<i64> = remaining.by_ref().take(batch_size).collect();
+            let mut entries: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
             if entries.is_empty() {
                 return Ok(());
             }
@@ -143,36 +227,47 @@ impl Copier {
                 let present = self.read(bookies, target, ledger, &entries).await;
                 let present = present.map_err(CopyError::Target)?;
                 sizes.extend(present.iter().flatten().map(Bytes::len));
-                let missing = entries.iter().zip(present).filter(|(_, it)| it.is_err());
+                let missing = entries.iter().zip(present).filter(|(entry, copy)| {
+                    (copy.as_ref()).is_err_and(|it| **entry <= extent.confirmed || !it.is_absent())
+                });
                 entries = missing.map(|(entry, _)| *entry).collect();
             }
             let copies = self
                 .fetch(bookies, ledger, replica, target, &entries)
                 .await?;
             sizes.extend(copies.iter().map(Bytes::len));
-            let added = self.add(bookies, target, ledger, copies).await;
+            let added = self.add(bookies, target, ledger, copies, is_in_place).await;
             added.map_err(CopyError::Target)?;
             if is_in_place {
                 // A bookie may take the add for a repetition and keep its damaged copy.
                 let results = self.read(bookies, target, ledger, &entries).await;
-                let failure =
-                    results.map_or_else(Some, |all| all.into_iter().find_map(Result::err));
-                failure.map_or(Ok(()), |reason| Err(CopyError::Target(reason)))?;
+                let bad = results
+                    .map_err(CopyError::Target)?
+                    .into_iter()
+                    .find_map(Result::err);
+                bad.map_or(Ok(()), |bad| Err(CopyError::Target(bad.reason)))?;
             }
-            largest = sizes.iter().copied().fold(largest, usize::max);
-            batch_size =
-                (BATCH_BYTES / largest).clamp(1, self.batch_entries_max.min(4 * batch_size));
-            if self.bytes_per_second > 0 {
-                let seconds = sizes.iter().sum::<usize>() as f64 / self.bytes_per_second as f64;
-                let rest = Duration::from_secs_f64(seconds).saturating_sub(started.elapsed());
-                if !rest.is_zero() {
-                    tokio::time::sleep(rest).await;
-                }
-            }
+            self.end_batch(&mut pace, &sizes).await;
         }
     }
 
-    /// Reads entries from the fragment's bookies other than `target`.
+    /// Sizes the next batch by the entries that were read, and waits as the rate limit requires.
+    pub(crate) async fn end_batch(&self, pace: &mut Pace, sizes: &[usize]) {
+        pace.largest = sizes.iter().copied().fold(pace.largest, usize::max);
+        let grown = self.batch_entries_max.min(4 * pace.batch_size);
+        pace.batch_size = (BATCH_BYTES / pace.largest).clamp(1, grown);
+        if self.bytes_per_second > 0 {
+            let seconds = sizes.iter().sum::<usize>() as f64 / self.bytes_per_second as f64;
+            let rest = Duration::from_secs_f64(seconds).saturating_sub(pace.started.elapsed());
+            if !rest.is_zero() {
+                tokio::time::sleep(rest).await;
+            }
+        }
+        pace.started = Instant::now();
+    }
+
+    /// Reads entries from the fragment's bookies other than `target`, and then from all others: the
+    /// metadata may be older than a move of the ledger.
     async fn fetch(
         &mut self,
         bookies: &Bookies,
@@ -186,22 +281,31 @@ impl Copier {
         sources.retain(|at| ensemble[*at] != target);
         // Starting after the replica's own position spreads the reads over the bookies.
         sources.sort_by_key(|at| {
-            let has_failed = self.connections.has_failed_recently(&ensemble[*at]);
+            let has_failed = self.connections.recent_failure(&ensemble[*at]).is_some();
             (has_failed, *at <= replica.position)
         });
         let mut copies: Vec<Result<Bytes, Vec<String>>> = vec![Err(Vec::new()); entries.len()];
-        for position in sources {
-            let is_wanted =
-                |at: &usize| copies[*at].is_err() && ledger.stores(position, entries[*at]);
+        let members = sources
+            .into_iter()
+            .map(|at| (ensemble[at].as_str(), Some(at)));
+        let others = bookies.iter().filter(|(id, bookie)| {
+            bookie.address.is_some() && *id != target && !ensemble.iter().any(|it| it == id)
+        });
+        let others: Vec<_> = others.map(|(id, _)| (id, None)).collect();
+        for (source, position) in Vec::from_iter(members).into_iter().chain(others) {
+            let is_wanted = |at: &usize| {
+                copies[*at].is_err() && position.is_none_or(|it| ledger.stores(it, entries[*at]))
+            };
             let wanted: Vec<usize> = (0..entries.len()).filter(is_wanted).collect();
             let ids: Vec<i64> = wanted.iter().map(|at| entries[*at]).collect();
-            let results = self.read(bookies, &ensemble[position], ledger, &ids).await;
-            let results = results.unwrap_or_else(|reason| vec![Err(reason); ids.len()]);
+            let results = self.read(bookies, source, ledger, &ids).await;
+            let failed = |reason| vec![Err(BadCopy::failed(reason)); ids.len()];
+            let results = results.unwrap_or_else(failed);
             for (at, result) in wanted.into_iter().zip(results) {
                 match (result, &mut copies[at]) {
                     (Ok(stored), copy) => *copy = Ok(stored),
-                    (Err(reason), Err(reasons)) => reasons.push(reason),
-                    (Err(_), Ok(_)) => {}
+                    (Err(bad), Err(reasons)) if position.is_some() => reasons.push(bad.reason),
+                    (Err(_), _) => {}
                 }
             }
         }
@@ -214,19 +318,21 @@ impl Copier {
         entries.iter().zip(copies).map(explain).collect()
     }
 
+    /// With `high_priority`, a read-only bookie accepts the copies while it has space.
     async fn add(
         &mut self,
         bookies: &Bookies,
         bookie: &str,
         ledger: &Ledger,
         copies: Vec<Bytes>,
+        high_priority: bool,
     ) -> Result<(), String> {
         let bytes: usize = copies.iter().map(Bytes::len).sum();
         let add = |stored| Request::Add {
             master_key: ledger.master_key,
             entry: EncodedEntry::parse(stored).expect("Invariant: copies are verified"),
             recovery: true,
-            high_priority: false,
+            high_priority,
         };
         let requests: Vec<Request> = copies.into_iter().map(add).collect();
         for result in self

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_metadata_store::Expect;
 use tokio::time::Instant;
 
@@ -129,7 +130,13 @@ pub async fn run(
     }
     // In this order, a running bookie never finds itself free to become writable.
     let cookie = bookies::cookie_path(store, id);
-    for path in [cookie, bookies::rebuilding_path(store, id), path] {
+    let generation = generation_path(store.root(), id);
+    for path in [
+        cookie,
+        generation,
+        bookies::rebuilding_path(store, id),
+        path,
+    ] {
         store.delete(&path, Expect::Anything).await?;
     }
     Ok(())

@@ -5,8 +5,8 @@
 
 use hulse_metadata_store::{Expect, KeyKind};
 
-use crate::text_format::{self, string_field};
 use crate::{Error, Store};
+use hulse_bookkeeper_wire::text_format::{self, string_field};
 
 const VOTES: &str = "auditorelection";
 const LEADER: &str = "leader";

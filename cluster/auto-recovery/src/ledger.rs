@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat, State};
+use hulse_bookkeeper_wire::metadata::{self, Fingerprint, LedgerMetadataFormat, State};
 use hulse_bookkeeper_wire::{Digester, EntryHeader, MasterKey};
 use hulse_metadata_store::Expect;
 use hulse_model::ledger::Quorum;
@@ -41,14 +41,22 @@ impl StoredLedger {
         Ok(ledgers.collect())
     }
 
-    /// Whether an ensemble has this bookie. Metadata that cannot be decoded is searched for the id,
-    /// which every format has as text.
+    /// See [`metadata::names`].
     #[must_use]
     pub fn names(&self, bookie: &str) -> bool {
-        match self.members() {
-            Some(members) => members.iter().any(|member| member == bookie),
-            None => String::from_utf8_lossy(&self.value).contains(bookie),
-        }
+        metadata::names(&self.value, bookie)
+    }
+
+    /// What tells it from another ledger that was given the same id.
+    #[must_use]
+    pub fn fingerprint(&self) -> Fingerprint {
+        metadata::decode(&self.value).map_or(Fingerprint::default(), |it| Fingerprint::of(&it))
+    }
+
+    /// See [`metadata::label`].
+    #[must_use]
+    pub fn label(&self) -> String {
+        metadata::decode(&self.value).map_or(String::new(), |it| metadata::label(&it))
     }
 
     /// The bookies of all ensembles, or `None` if the metadata cannot be decoded.
@@ -124,6 +132,14 @@ impl Scan<'_> {
 
     /// The next ledgers, or `None` after the last.
     pub async fn next_batch(&mut self) -> Result<Option<Vec<StoredLedger>>, Error> {
+        let Some(ids) = self.next_ids().await? else {
+            return Ok(None);
+        };
+        let ledgers = StoredLedger::read_all(self.store, &ids).await?;
+        Ok(Some(ledgers.into_iter().flatten().collect()))
+    }
+
+    async fn next_ids(&mut self) -> Result<Option<Vec<i64>>, Error> {
         while self.listed.is_empty() {
             let Some(directory) = self.directories.pop() else {
                 return Ok(None);
@@ -138,10 +154,18 @@ impl Scan<'_> {
             }
         }
         let rest = self.listed.len().saturating_sub(BATCH_LEDGERS);
-        let ids = self.listed.split_off(rest);
-        let ledgers = StoredLedger::read_all(self.store, &ids).await?;
-        Ok(Some(ledgers.into_iter().flatten().collect()))
+        Ok(Some(self.listed.split_off(rest)))
     }
+}
+
+/// The ids of all ledgers, in ascending order.
+pub async fn ids(store: &Store) -> Result<Vec<i64>, Error> {
+    let (mut scan, mut all) = (Scan::new(store), Vec::new());
+    while let Some(ids) = scan.next_ids().await? {
+        all.extend(ids);
+    }
+    all.sort_unstable();
+    Ok(all)
 }
 
 /// The ledgers that name a bookie, in ascending order, each with its ensemble size.
@@ -190,6 +214,19 @@ impl Ledger {
         (0..self.metadata.segment.len()).flat_map(of).collect()
     }
 
+    pub(crate) fn fragments(&self) -> std::ops::Range<usize> {
+        0..self.metadata.segment.len()
+    }
+
+    pub(crate) fn first_entry(&self, fragment: usize) -> i64 {
+        self.metadata.segment[fragment].first_entry_id
+    }
+
+    /// The last entry, if the ledger is closed.
+    pub(crate) fn end(&self) -> Option<i64> {
+        metadata::sealed_end(&self.metadata).map(|(last, _)| last)
+    }
+
     pub(crate) fn ensemble(&self, fragment: usize) -> &[String] {
         &self.metadata.segment[fragment].ensemble_member
     }
@@ -202,8 +239,7 @@ impl Ledger {
     pub(crate) fn last_entry(&self, fragment: usize) -> Option<i64> {
         let next = self.metadata.segment.get(fragment + 1);
         let before_next = next.map(|next| next.first_entry_id - 1);
-        let end = metadata::sealed_end(&self.metadata).map(|(last, _)| last);
-        before_next.into_iter().chain(end).min()
+        before_next.into_iter().chain(self.end()).min()
     }
 
     /// The entries of a replica up to `last`.

@@ -4,25 +4,29 @@
 //! shell can take part. One elected `auditor` marks the ledgers that name a lost bookie. Each
 //! `worker` locks a marked ledger, has it repaired (`repair`, `copy`) and removes the mark.
 //!
-//! Start with [`AutoRecovery`], then `worker` and `repair`.
+//! Start with [`AutoRecovery`], then `worker` and `repair`. [`check`], [`restore`] and [`problems`] serve
+//! an operator's commands.
 
 mod auditor;
 pub mod bookies;
+pub mod check;
 mod connections;
 mod copy;
 pub mod decommission;
 mod election;
+pub mod inventory;
 pub mod ledger;
 pub mod marks;
+pub mod problems;
 pub mod rebuild;
 mod repair;
+pub mod restore;
 mod service;
 mod settings;
 mod store;
 pub mod switches;
 #[cfg(any(test, feature = "test-store"))]
 pub mod test_store;
-pub mod text_format;
 mod worker;
 
 pub use election::Election;

@@ -11,10 +11,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::recovery_keys;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError};
 
-use crate::text_format::{self, string_field};
 use crate::{Error, Store};
+use hulse_bookkeeper_wire::text_format::{self, string_field};
 
 const LAYOUT: &str = "type: \"BASIC\"\nversion: 1\n";
 const RELEASE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -43,9 +44,7 @@ pub async fn prepare(store: &Store) -> Result<(), Error> {
 }
 
 fn mark_path(store: &Store, ledger: i64) -> String {
-    let [a, b, c, d] = [48, 32, 16, 0].map(|shift| ledger >> shift & 0xffff);
-    let name = format!("ledgers/{a:04x}/{b:04x}/{c:04x}/{d:04x}/urL{ledger:010}");
-    store.recovery_path(&name)
+    recovery_keys::mark_path(store.root(), ledger)
 }
 
 /// The mark of an under-replicated ledger.
@@ -79,15 +78,11 @@ impl Mark {
 /// Marks a ledger. An existing mark gets a new version, so that a running repair does not remove it.
 pub async fn mark(store: &Store, ledger: i64, bookies: &[String]) -> Result<(), Error> {
     loop {
-        let old = Mark::read(store, ledger).await?;
-        let expect = (old.as_ref()).map_or(Expect::Absent, |old| Expect::Version(old.version));
-        let created_ms = old.as_ref().and_then(|old| old.created_ms);
-        let mut all = old.map(|old| old.bookies).unwrap_or_default();
-        all.extend(bookies.iter().cloned());
-        let replicas: String = all.iter().map(|id| string_field("replica", id)).collect();
-        let value = format!("{replicas}ctime: {}\n", created_ms.unwrap_or_else(now_ms));
         let path = mark_path(store, ledger);
-        if store.write(&path, value.into(), expect).await?.is_some() {
+        let (old, stat) = store.get(&path).await?.unzip();
+        let expect = stat.map_or(Expect::Absent, |stat| Expect::Version(stat.version));
+        let value = recovery_keys::extend_mark(&old.unwrap_or_default(), bookies, now_ms());
+        if store.write(&path, value, expect).await?.is_some() {
             return Ok(());
         }
     }

@@ -1,4 +1,4 @@
-//! Copies a bookie's ledgers back to it after its disk was replaced. No spare bookie is needed.
+//! Copies a bookie's ledgers back to it after its disk was replaced or restored. No spare bookie is needed.
 //!
 //! The bookie has lost entries and fences that it confirmed. Until a ledger is restored, it must
 //! refuse the ledger's ordinary adds and never deny having an entry.
@@ -6,14 +6,17 @@
 use std::sync::Arc;
 
 use hulse_bookkeeper_wire::Status;
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_metadata_store::Expect;
+use hulse_model::paths::ledgers::writable_bookies;
 
 use crate::bookies::{self, State};
+use crate::copy::Extent;
 use crate::decommission::bookies_with;
 use crate::ledger::StoredLedger;
 use crate::repair::Repairer;
 use crate::worker::BACKOFF_MAX;
-use crate::{Counters, Error, Settings, Store, marks};
+use crate::{Changes, Counters, Error, Settings, Store, marks};
 
 /// Allows a stopped bookie to start on an empty data directory.
 pub async fn allow(store: &Store, id: &str) -> Result<(), Error> {
@@ -22,6 +25,11 @@ pub async fn allow(store: &Store, id: &str) -> Result<(), Error> {
             "{id} is registered. Stop it, and wait until 'hulse cluster status' shows it as down"
         )));
     }
+    record(store, id).await
+}
+
+/// Makes a bookie treat its ledgers as incomplete from its next start until it has restored them.
+pub async fn record(store: &Store, id: &str) -> Result<(), Error> {
     marks::prepare(store).await?;
     let (path, started) = (bookies::rebuilding_path(store, id), marks::now_ms());
     let written = store.write(&path, started.to_string().into(), Expect::Anything);
@@ -34,6 +42,8 @@ pub struct Rebuild {
     settings: Settings,
     id: String,
     repairer: Repairer,
+    /// A bookie that returns, or an accepted restore, may let it go on.
+    changes: Arc<Changes>,
 }
 
 impl Rebuild {
@@ -48,6 +58,7 @@ impl Rebuild {
             store: store.clone(),
             settings: settings.clone(),
             id: id.to_owned(),
+            changes: store.watch(&[writable_bookies(store.root()), restore_path(store.root())])?,
             repairer: Repairer::new(store, settings, Arc::clone(counters)).await?,
         })
     }
@@ -72,7 +83,7 @@ impl Rebuild {
             if ledgers.is_empty() && self.store.delete(&path, Expect::Anything).await.is_ok() {
                 return tracing::info!("the rebuild is complete");
             }
-            tokio::time::sleep(backoff).await;
+            self.changes.wait(backoff).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
@@ -94,7 +105,8 @@ impl Rebuild {
             if let Some(last) = ledger.last_entry(replica.fragment)
                 && ledger.bookie(replica) == own
             {
-                result = result.and(copier.fill(&bookies, &ledger, replica, last, own).await);
+                let extent = Extent::closed(last);
+                result = result.and(copier.fill(&bookies, &ledger, replica, extent, own).await);
             }
         }
         result.map_err(|error| Error::Failed(error.to_string()))

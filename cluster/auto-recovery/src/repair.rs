@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::bookies::Bookies;
-use crate::copy::{Copier, CopyError};
+use crate::copy::{Copier, CopyError, Extent};
 use crate::ledger::{Ledger, Replica};
 use crate::{Counters, Error, Settings, Store};
 
@@ -45,6 +45,7 @@ impl Repairer {
         counters: Arc<Counters>,
     ) -> Result<Repairer, Error> {
         let client = hulse_bookkeeper_client::Settings {
+            accepts_restore: settings.accepts_restore,
             ledgers_root: store.root().to_owned(),
             request_timeout: settings.request_timeout,
             frame_bytes_max: settings.frame_bytes_max,
@@ -54,7 +55,7 @@ impl Repairer {
         let ledgers = hulse_bookkeeper_client::start_with_tls(store.metadata(), client, tls).await;
         Ok(Repairer {
             store: store.clone(),
-            copier: Copier::new(settings, counters)?,
+            copier: Copier::new(store, settings, counters)?,
             ledgers: ledgers.map_err(|error| Error::Failed(error.to_string()))?,
             client: None,
             bookies: None,
@@ -109,27 +110,28 @@ impl Repairer {
         let end = ledger.last_entry(replica.fragment);
         let mut reasons = Vec::new();
         if !bookies.is_gone(&old) {
-            let last =
-                match end {
-                    Some(last) => last,
-                    None => (copier.last_confirmed(bookies, ledger, replica).await).ok_or_else(
-                        || Error::Failed(format!("no bookie tells which entries {old} must have")),
-                    )?,
-                };
-            if !is_suspect && copier.has_ends(bookies, ledger, replica, last).await {
+            let (fragment, doubted) = (replica.fragment, Some(replica.position));
+            let extent = match end {
+                Some(last) => Some(Extent::closed(last)),
+                None => copier.open_extent(bookies, ledger, fragment, doubted).await,
+            };
+            let unknown =
+                || Error::Failed(format!("no bookie tells which entries {old} must have"));
+            let extent = extent.ok_or_else(unknown)?;
+            if !is_suspect && (copier.has_ends(bookies, ledger, replica, extent.confirmed)).await {
                 return Ok(Outcome::Complete);
             }
-            match copier.fill(bookies, ledger, replica, last, &old).await {
+            match copier.fill(bookies, ledger, replica, extent, &old).await {
                 Ok(()) => return Ok(Outcome::Complete),
                 Err(CopyError::Target(reason)) => reasons.push(reason),
                 Err(error) => return Err(Error::Failed(error.to_string())),
             }
         }
         for new in bookies.replacements(ledger.ensemble(replica.fragment), replica.position) {
-            let Some(last) = end else {
+            let Some(extent) = end.map(Extent::closed) else {
                 return Ok(Outcome::MustClose);
             };
-            let mut copied = copier.fill(bookies, ledger, replica, last, &new).await;
+            let mut copied = copier.fill(bookies, ledger, replica, extent, &new).await;
             // The old bookie's fence must be replaced too, or the ledger's writer could go on.
             if copied.is_ok() && !ledger.is_open() {
                 copied = copier.fence(bookies, &new, ledger, None).await;
@@ -158,18 +160,29 @@ impl Repairer {
 
     /// Fences the ledger's writer and closes the ledger.
     pub(crate) async fn close(&mut self, ledger: i64) -> Result<(), Error> {
+        let failures = self.close_all(&[ledger]).await?;
+        (failures.into_iter().next()).map_or(Ok(()), |(_, reason)| Err(Error::Failed(reason)))
+    }
+
+    /// Closes several ledgers at once. Returns those that stay open, with the reasons.
+    pub(crate) async fn close_all(&mut self, ledgers: &[i64]) -> Result<Vec<(i64, String)>, Error> {
         let (client, replies) = self.client.get_or_insert_with(|| {
             let (sender, replies) = mpsc::unbounded_channel();
             (self.ledgers.connect(Arc::new(Replies(sender))), replies)
         });
-        client.submit(vec![LedgerRequest::Recover { op_id: 0, ledger }]);
-        let Some(LedgerReply::Recovered { result, .. }) = replies.recv().await else {
-            return Err(Error::Failed("the ledger client has stopped".to_owned()));
-        };
-        match result {
-            Ok(_) | Err(LedgerError::NoSuchLedger(_)) => Ok(()),
-            Err(error) => Err(Error::Failed(error.to_string())),
+        let recover = |(op_id, &ledger)| LedgerRequest::Recover { op_id, ledger };
+        client.submit((0..).zip(ledgers).map(recover).collect());
+        let mut failures = Vec::new();
+        for _ in ledgers {
+            let Some(LedgerReply::Recovered { ledger, result, .. }) = replies.recv().await else {
+                return Err(Error::Failed("the ledger client has stopped".to_owned()));
+            };
+            match result {
+                Ok(_) | Err(LedgerError::NoSuchLedger(_)) => {}
+                Err(error) => failures.push((ledger, error.to_string())),
+            }
         }
+        Ok(failures)
     }
 }
 

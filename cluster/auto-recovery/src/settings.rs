@@ -33,6 +33,8 @@ pub struct Settings {
     pub retry_delay: Duration,
     /// With these, only bookies that accept TLS are used.
     pub tls: Option<ClientSettings>,
+    /// Only for `hulse cluster accept-restore`: ledgers are closed even if entries may be lost.
+    pub accepts_restore: bool,
 }
 
 impl Default for Settings {
@@ -50,6 +52,7 @@ impl Default for Settings {
             request_timeout: Duration::from_secs(30),
             retry_delay: Duration::from_secs(1),
             tls: None,
+            accepts_restore: false,
         }
     }
 }

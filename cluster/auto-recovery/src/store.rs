@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hulse_metadata_store::{
-    Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore, SessionState,
-    Stat, Watcher,
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore,
+    SessionState, Stat, Watcher,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -87,12 +87,20 @@ impl Store {
 
     /// The sorted names below a path.
     pub async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
-        let path = path.to_owned();
-        let request = MetadataRequest::Children { op_id: 0, path };
-        match self.execute(vec![request]).await?.remove(0) {
-            MetadataReply::Children { result, .. } => Ok(result?),
+        Ok(self.children_of_all(&[path.to_owned()]).await?.remove(0))
+    }
+
+    /// The sorted names below each path.
+    pub async fn children_of_all(&self, paths: &[String]) -> Result<Vec<Vec<String>>, Error> {
+        let list = |path| MetadataRequest::Children { op_id: 0, path };
+        let replies = self
+            .execute(paths.iter().cloned().map(list).collect())
+            .await?;
+        let names = |reply| match reply {
+            MetadataReply::Children { result, .. } => result.map_err(Error::from),
             other => unreachable!("Invariant: {other:?} is no reply to a Children"),
-        }
+        };
+        replies.into_iter().map(names).collect()
     }
 
     /// Writes a key and returns its version, or `None` if it was not as expected.
@@ -103,17 +111,32 @@ impl Store {
         expect: Expect,
         kind: KeyKind,
     ) -> Result<Option<i64>, Error> {
-        let request = MetadataRequest::Put {
+        let written = self.put_if(path, value, expect, kind, None).await?;
+        Ok(written.map(|(_, stat)| stat.version))
+    }
+
+    /// [`Store::put`] with a condition on another key. Returns the path too.
+    pub(crate) async fn put_if(
+        &self,
+        path: &str,
+        value: Bytes,
+        expect: Expect,
+        kind: KeyKind,
+        condition: Option<Condition>,
+    ) -> Result<Option<(String, Stat)>, Error> {
+        let mut request = MetadataRequest::Put {
             op_id: 0,
             path: path.to_owned(),
             value,
             expect,
             kind,
         };
+        if let Some(condition) = condition {
+            let (conditions, change) = (vec![condition], Box::new(request));
+            request = MetadataRequest::OnlyIf { conditions, change };
+        }
         match self.execute(vec![request]).await?.remove(0) {
-            MetadataReply::Put { result, .. } => {
-                unless_conflict(result.map(|(_, stat)| stat.version))
-            }
+            MetadataReply::Put { result, .. } => unless_conflict(result),
             other => unreachable!("Invariant: {other:?} is no reply to a Put"),
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_metadata_store::Expect;
 
 use crate::{Error, Store};
@@ -13,6 +14,12 @@ pub(crate) const DELAY: &str = "lostBookieRecoveryDelay";
 /// Whether auto-recovery is enabled.
 pub async fn is_enabled(store: &Store) -> Result<bool, Error> {
     Ok(store.get(&store.recovery_path(DISABLE)).await?.is_none())
+}
+
+/// Whether auto-recovery is enabled, and the metadata is not in doubt after a restore.
+pub(crate) async fn may_run(store: &Store) -> Result<bool, Error> {
+    let paths = vec![store.recovery_path(DISABLE), restore_path(store.root())];
+    Ok(store.get_all(paths).await?.iter().all(Option::is_none))
 }
 
 /// Enables or disables auto-recovery.

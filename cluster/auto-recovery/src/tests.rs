@@ -1,4 +1,5 @@
 mod audit;
+mod check;
 mod fixture;
 mod operations;
 mod repair;

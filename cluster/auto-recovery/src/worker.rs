@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_model::paths::ledgers::writable_bookies;
 use tokio::time::Instant;
 
@@ -63,6 +64,7 @@ impl Worker {
         self.store.watch(&[
             self.store.recovery_path("ledgers"),
             self.store.recovery_path(switches::DISABLE),
+            restore_path(self.store.root()),
             writable_bookies(self.store.root()),
         ])
     }
@@ -104,7 +106,7 @@ impl Worker {
             if due.is_some_and(|due| due > Instant::now()) {
                 continue;
             }
-            if !switches::is_enabled(&self.store).await? {
+            if !switches::may_run(&self.store).await? {
                 return Ok(BACKOFF_MAX);
             }
             let wait = match self.attempt(ledger).await {

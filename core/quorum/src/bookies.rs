@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::registration::{Address, Registration};
 use hulse_model::Instant;
 
 use crate::Settings;
@@ -40,6 +40,8 @@ pub(crate) struct Bookie {
     id: String,
     /// Kept after the registration is gone, because the bookie may still serve.
     address: Option<Address>,
+    /// Of the process that registered last.
+    identity: Option<String>,
     mode: Mode,
     rack: Option<String>,
     last_error: String,
@@ -58,6 +60,10 @@ impl Bookie {
 
     pub(crate) fn address(&self) -> Option<&Address> {
         self.address.as_ref()
+    }
+
+    pub(crate) fn identity(&self) -> Option<&str> {
+        self.identity.as_deref()
     }
 
     pub(crate) fn mode(&self) -> Mode {
@@ -89,11 +95,16 @@ impl Bookie {
         self.slow_until = now.after(SLOW_PERIOD);
     }
 
-    /// Records a new registration, which means that the bookie has started or changed its mode.
-    pub(crate) fn register(&mut self, value: &[u8]) {
-        let address = Address::from_registration(value);
+    /// Records a registration. `is_new`: the bookie may have started or changed its mode.
+    pub(crate) fn register(&mut self, value: &[u8], is_new: bool) {
+        let Registration {
+            address, identity, ..
+        } = Registration::decode(value);
+        if is_new || identity != self.identity {
+            self.retry_at = Instant::default();
+        }
         self.address = address.or_else(|| Address::from_bookie_id(&self.id));
-        self.retry_at = Instant::default();
+        self.identity = identity;
     }
 
     pub(crate) fn on_add_succeeded(&mut self) {
@@ -164,6 +175,34 @@ impl Bookies {
             bookie.mode = modes.get(&index).copied().unwrap_or_default();
             let by_address = || racks.get(&bookie.address.as_ref()?.to_string());
             bookie.rack = racks.get(&bookie.id).or_else(by_address).cloned();
+        }
+    }
+
+    /// Checks that the process at `address`, which gave this identity, is the bookie. One without
+    /// an identity is known only by its address, so no other bookie may claim that.
+    pub(crate) fn verify(
+        &self,
+        index: BookieIndex,
+        address: &Address,
+        identity: Option<&str>,
+    ) -> Result<(), String> {
+        let bookie = &self[index];
+        let is_rival = |(other_index, other): &(BookieIndex, &Bookie)| {
+            *other_index != index
+                && other.address() == Some(address)
+                && (other.mode != Mode::Unregistered || bookie.mode == Mode::Unregistered)
+        };
+        if bookie.identity() != identity {
+            let found = identity.unwrap_or("a bookie without an identity");
+            Err(format!("{found} answers at {address} instead"))
+        } else if identity.is_some() {
+            Ok(())
+        } else if bookie.address() != Some(address) {
+            Err(format!("it has moved from {address}"))
+        } else if let Some((_, rival)) = self.iter().find(is_rival) {
+            Err(format!("{} has registered {address} too", rival.id))
+        } else {
+            Ok(())
         }
     }
 

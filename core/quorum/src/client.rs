@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hulse_bookkeeper_wire::EntryHeader;
+use hulse_bookkeeper_wire::frame::LAST_ENTRY;
+use hulse_bookkeeper_wire::recovery_keys::RESTORE_PENDING;
 use hulse_io::Rng;
 use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest, ReplicationStats};
 use hulse_model::metadata::MetadataReply;
@@ -13,12 +15,14 @@ use hulse_model::{Instant, Now, OpId};
 use crate::bookies::{Bookie, Mode};
 use crate::connections::{Channel, Completion, Connections, Outcome};
 use crate::context::{Caller, Context, ledger_error};
-use crate::create::Create;
+use crate::create::{Create, Created, Ids};
+use crate::damage::DamageReports;
 use crate::discovery::Discovery;
 use crate::ledger::{self, Loaded};
 use crate::read::Read;
 use crate::reads::Reads;
 use crate::recovery::Recovery;
+use crate::restore::RestoreReport;
 use crate::writer::Writer;
 use crate::writers::Writers;
 use crate::{Effect, Input, Settings};
@@ -34,8 +38,9 @@ pub struct Client {
     /// Requests that arrived before the bookies were first listed.
     early_requests: Vec<LedgerRequest>,
     creates: BTreeMap<OpId, Create>,
-    /// The id generator that is known to exist.
-    generator: Option<i64>,
+    ids: Ids,
+    restore: RestoreReport,
+    damage: DamageReports,
     writers: Writers,
     /// Each ledger's recovery and the requests that wait for it.
     recoveries: BTreeMap<i64, (Recovery, Vec<OpId>)>,
@@ -53,7 +58,9 @@ impl Client {
             discovery: Discovery::default(),
             early_requests: Vec::new(),
             creates: BTreeMap::new(),
-            generator: None,
+            ids: Ids::default(),
+            restore: RestoreReport::default(),
+            damage: DamageReports::default(),
             writers: Writers::default(),
             recoveries: BTreeMap::new(),
             reads: Reads::default(),
@@ -95,13 +102,18 @@ impl Client {
         let ctx = &mut self.ctx;
         match input {
             Input::Request(request) => self.on_request(request),
-            Input::Response(id, response) => self.connections.on_response(ctx, id, response),
+            Input::Response(id, response) => {
+                (self.connections).on_response(ctx, &mut self.discovery, id, response);
+            }
             Input::Disconnected(id, reason) => self.connections.on_disconnected(ctx, id, reason),
             Input::Metadata(reply) => self.on_metadata(reply),
             Input::Timeout => self.on_timer(),
         }
         while let Some(completion) = self.connections.next_completion() {
             self.on_completion(completion);
+        }
+        while let Some((ledger, bookie)) = self.ctx.damaged.pop() {
+            self.damage.report(&mut self.ctx, ledger, bookie);
         }
         if self.deadline.is_none() && self.needs_timer() {
             self.deadline = Some(now.instant.after(self.timer_period()));
@@ -110,7 +122,16 @@ impl Client {
     }
 
     fn needs_timer(&self) -> bool {
-        !self.connections.is_idle() || self.writers.need_timer() || self.discovery.needs_refresh()
+        !self.connections.is_idle()
+            || self.writers.need_timer()
+            || self.discovery.needs_refresh()
+            || self.restore.is_pending()
+    }
+
+    /// Whether the metadata is known to be older than the ledgers.
+    fn is_suspended(&self) -> bool {
+        let is_restored = self.discovery.is_restore_pending() || self.restore.is_pending();
+        is_restored && !self.ctx.settings.accepts_restore
     }
 
     fn timer_period(&self) -> Duration {
@@ -128,9 +149,14 @@ impl Client {
         self.writers
             .for_each_timed(|writer| writer.on_timer(ctx, connections));
         self.reads.speculate(ctx, connections);
+        self.restore.write(ctx);
+        for op_id in Vec::from_iter(self.creates.keys().copied()) {
+            self.with_create(op_id, |create, ctx, _, _| create.on_timer(ctx));
+        }
     }
 
     fn on_request(&mut self, request: LedgerRequest) {
+        let is_suspended = self.is_suspended();
         let (ctx, connections) = (&mut self.ctx, &mut self.connections);
         match request {
             LedgerRequest::Append {
@@ -175,12 +201,13 @@ impl Client {
                 }
             }
             request if !self.discovery.has_run() => self.early_requests.push(request),
+            request if is_suspended => ctx.reply(refusal(request)),
             LedgerRequest::Create {
                 op_id,
                 quorum,
                 custom,
             } => {
-                match Create::start(ctx, op_id, quorum, custom) {
+                match Create::start(ctx, &self.ids, op_id, quorum, custom) {
                     Ok(create) => _ = self.creates.insert(op_id, create),
                     Err(text) => {
                         let result = Err(LedgerError::Io(match self.discovery.error() {
@@ -244,6 +271,13 @@ impl Client {
                     self.finish_recovery(ledger, Err(error));
                 }
             }
+            (_, Outcome::Read(readers, result)) if entry == LAST_ENTRY => {
+                for op_id in readers {
+                    self.with_create(*op_id, |create, ctx, connections, _| {
+                        create.on_answer(ctx, connections, (bookie, ledger), result)
+                    });
+                }
+            }
             _ => self.reads.on_completion(ctx, connections, completion),
         }
     }
@@ -258,7 +292,12 @@ impl Client {
         match caller {
             None | Some(Caller::Ignored) => {}
             Some(Caller::Discovery) => {
+                let refreshes = self.discovery.succeeded();
                 self.discovery.on_reply(ctx, reply);
+                if self.discovery.succeeded() > refreshes {
+                    connections.on_refreshed(ctx, self.discovery.succeeded());
+                }
+                self.stop_writers_if_suspended();
                 if self.discovery.has_run() {
                     for request in std::mem::take(&mut self.early_requests) {
                         self.on_request(request);
@@ -266,17 +305,14 @@ impl Client {
                 }
             }
             Some(Caller::Create(op_id)) => {
-                if let Some(create) = self.creates.get_mut(&op_id)
-                    && let Some(created) = create.on_reply(ctx, &mut self.generator, reply)
-                {
-                    self.creates.remove(&op_id);
-                    let result = created.map(|ledger| {
-                        self.writers.insert(Arc::clone(&ledger), ctx.now.instant);
-                        ledger.id
-                    });
-                    ctx.reply(LedgerReply::Created { op_id, result });
-                }
+                self.with_create(op_id, |create, ctx, connections, ids| {
+                    create.on_reply(ctx, connections, ids, reply)
+                });
             }
+            Some(Caller::Damage(ledger, bookie)) => {
+                self.damage.on_mark(ctx, (ledger, bookie), reply);
+            }
+            Some(Caller::Restore) => self.restore.on_reply(&reply),
             Some(Caller::Writer(ledger)) => {
                 self.writers.with(ledger, |writer| {
                     writer.on_metadata(ctx, connections, reply);
@@ -302,6 +338,39 @@ impl Client {
                     });
                 }
             }
+        }
+    }
+
+    /// Runs `step` on a creation, and replies if that ends it.
+    fn with_create(
+        &mut self,
+        op_id: OpId,
+        step: impl FnOnce(&mut Create, &mut Context, &mut Connections, &mut Ids) -> Option<Created>,
+    ) {
+        let (ctx, create) = (&mut self.ctx, self.creates.get_mut(&op_id));
+        let result = match create.and_then(|it| step(it, ctx, &mut self.connections, &mut self.ids))
+        {
+            None => return,
+            Some(Created::Ledger(ledger)) => {
+                self.writers.insert(Arc::clone(&ledger), ctx.now.instant);
+                Ok(ledger.id)
+            }
+            Some(Created::Failed(error)) => Err(error),
+            Some(Created::IdReused(evidence)) => {
+                self.restore.start(ctx, evidence);
+                Err(LedgerError::Io(RESTORE_PENDING.to_owned()))
+            }
+        };
+        self.creates.remove(&op_id);
+        ctx.reply(LedgerReply::Created { op_id, result });
+        self.stop_writers_if_suspended();
+    }
+
+    /// The restored metadata may not list their ledgers, so what they confirmed would be lost.
+    fn stop_writers_if_suspended(&mut self) {
+        if self.is_suspended() {
+            self.writers.for_each(|writer| writer.fence(&mut self.ctx));
+            self.reads.forget_all();
         }
     }
 
@@ -341,6 +410,41 @@ impl Client {
                 ledger,
                 result,
             });
+        }
+    }
+}
+
+/// The reply of a suspended client.
+fn refusal(request: LedgerRequest) -> LedgerReply {
+    let error = LedgerError::Io(RESTORE_PENDING.to_owned());
+    match request {
+        LedgerRequest::Create { op_id, .. } => LedgerReply::Created {
+            op_id,
+            result: Err(error),
+        },
+        LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
+            op_id,
+            ledger,
+            result: Err(error),
+        },
+        LedgerRequest::Read {
+            op_id,
+            ledger,
+            first,
+            ..
+        } => LedgerReply::Read {
+            op_id,
+            ledger,
+            first,
+            result: Err(error),
+        },
+        LedgerRequest::Delete { op_id, ledger } => LedgerReply::Deleted {
+            op_id,
+            ledger,
+            result: Err(error),
+        },
+        LedgerRequest::Append { .. } | LedgerRequest::Seal { .. } => {
+            unreachable!("Invariant: a suspended client has no writers")
         }
     }
 }

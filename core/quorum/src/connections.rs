@@ -3,17 +3,27 @@
 //! A response is identified only by its operation, ledger and entry. So a request that is already
 //! in flight is not sent again, and a timeout closes the whole connection: no response can be
 //! taken for that of a later request.
+//!
+//! An address does not name a bookie. A connection first asks for the identity of its peer, and
+//! holds all other requests until that agrees with the bookie's registration. Apache's bookies have
+//! no identity, but they register before they serve: registrations that are read after their first
+//! answer show who is at the address.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::extensions::{IDENTITY_LEDGER, decode_identity, identity_request};
+use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{EncodedEntry, MasterKey, Request, Response, Status};
 use hulse_model::{Instant, OpId};
 
 use crate::bookies::BookieIndex;
 use crate::context::Context;
+use crate::discovery::Discovery;
 use crate::{ConnectionId, Effect, append_cost};
+
+const NO_ADDRESS: &str = "it has not registered an address";
 
 /// A client has one connection to a bookie per channel. Large reads then do not delay adds, and a
 /// recovery sees only responses to requests that fence.
@@ -29,6 +39,10 @@ pub(crate) enum Channel {
 pub(crate) enum Failure {
     /// The bookie definitely does not have the entry.
     Absent,
+    /// The bookie does not have the entry, but may have had it.
+    Forgotten,
+    /// The bookie has the entry, but cannot read it.
+    Unreadable,
     Fenced,
     /// Any other error, a timeout or a lost connection.
     Unknown,
@@ -51,10 +65,23 @@ pub(crate) enum Outcome {
     Read(Vec<OpId>, Result<Bytes, Failure>),
 }
 
+/// What is known about the process at the other end.
+#[derive(Debug)]
+enum Peer {
+    Unknown,
+    /// Its identity, and the refresh of the registrations that will decide.
+    InDoubt(Option<String>, u64),
+    Verified(Option<String>),
+}
+
 #[derive(Debug)]
 struct Connection {
     bookie: BookieIndex,
     channel: Channel,
+    address: Option<Address>,
+    peer: Peer,
+    /// The requests that wait until the peer is verified.
+    held: Vec<Request>,
     /// The send time and cost of each add, by ledger and entry.
     adds: BTreeMap<(i64, i64), (Instant, usize)>,
     add_bytes: usize,
@@ -66,6 +93,27 @@ struct Connection {
 impl Connection {
     fn is_idle(&self) -> bool {
         self.adds.is_empty() && self.reads.is_empty()
+    }
+
+    fn verify(&self, ctx: &Context, identity: Option<&str>) -> Result<(), String> {
+        let address = self.address.as_ref();
+        let address = address.expect("Invariant: a connection without an address is closed");
+        ctx.bookies.verify(self.bookie, address, identity)
+    }
+
+    fn accept(&mut self, ctx: &mut Context, id: ConnectionId, identity: Option<String>) {
+        self.peer = Peer::Verified(identity);
+        let held = std::mem::take(&mut self.held).into_iter();
+        ctx.effects.extend(held.map(|it| Effect::Send(id, it)));
+    }
+
+    /// Returns false if the request cannot be sent.
+    fn send(&mut self, ctx: &mut Context, id: ConnectionId, request: Request) -> bool {
+        match self.peer {
+            Peer::Verified(_) => ctx.effects.push(Effect::Send(id, request)),
+            _ => self.held.push(request),
+        }
+        self.address.is_some()
     }
 }
 
@@ -115,7 +163,9 @@ impl Connections {
             recovery,
             high_priority: recovery,
         };
-        self.send(ctx, id, bookie, request);
+        if !connection.send(ctx, id, request) {
+            self.disconnect(ctx, id, NO_ADDRESS.to_owned());
+        }
     }
 
     /// Reads an entry for the caller's read `op_id`.
@@ -161,7 +211,9 @@ impl Connections {
                     fence,
                     high_priority,
                 };
-                self.send(ctx, id, bookie, request);
+                if !connection.send(ctx, id, request) {
+                    self.disconnect(ctx, id, NO_ADDRESS.to_owned());
+                }
             }
         }
     }
@@ -178,11 +230,16 @@ impl Connections {
         });
         let connection = self.connections.entry(id).or_insert_with(|| {
             let address = ctx.bookies[bookie].address().cloned();
-            ctx.effects
-                .extend(address.map(|address| Effect::Connect(id, address)));
+            if let Some(address) = &address {
+                ctx.effects.push(Effect::Connect(id, address.clone()));
+                ctx.effects.push(Effect::Send(id, identity_request()));
+            }
             Connection {
                 bookie,
                 channel,
+                address,
+                peer: Peer::Unknown,
+                held: Vec::new(),
                 adds: BTreeMap::new(),
                 add_bytes: 0,
                 reads: BTreeMap::new(),
@@ -192,17 +249,57 @@ impl Connections {
         (id, connection)
     }
 
-    fn send(&mut self, ctx: &mut Context, id: ConnectionId, bookie: BookieIndex, request: Request) {
-        match ctx.bookies[bookie].address() {
-            Some(_) => ctx.effects.push(Effect::Send(id, request)),
-            None => self.disconnect(ctx, id, "it has not registered an address".to_owned()),
+    /// Decides on the connections that waited for the registrations, and closes those to a process
+    /// that another has replaced.
+    pub(crate) fn on_refreshed(&mut self, ctx: &mut Context, refresh: u64) {
+        let mut refused = Vec::new();
+        for (id, connection) in &mut self.connections {
+            let bookie = &ctx.bookies[connection.bookie];
+            match &connection.peer {
+                Peer::InDoubt(identity, awaited) if *awaited <= refresh => {
+                    match connection.verify(ctx, identity.as_deref()) {
+                        Ok(()) => connection.accept(ctx, *id, identity.clone()),
+                        Err(reason) => refused.push((*id, reason)),
+                    }
+                }
+                Peer::Verified(identity)
+                    if bookie.identity() != identity.as_deref()
+                        || bookie.address() != connection.address.as_ref() =>
+                {
+                    refused.push((*id, "another process has taken its place".to_owned()));
+                }
+                _ => {}
+            }
+        }
+        for (id, reason) in refused {
+            self.disconnect(ctx, id, reason);
         }
     }
 
-    pub(crate) fn on_response(&mut self, ctx: &mut Context, id: ConnectionId, response: Response) {
+    pub(crate) fn on_response(
+        &mut self,
+        ctx: &mut Context,
+        discovery: &mut Discovery,
+        id: ConnectionId,
+        response: Response,
+    ) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
+        if !matches!(connection.peer, Peer::Verified(_)) {
+            if let Response::Read { ledger, result, .. } = response
+                && ledger == IDENTITY_LEDGER
+            {
+                let identity = decode_identity(result);
+                // A plain read changes nothing and believes no denial, so it need not wait.
+                let is_decisive = identity.is_some() || connection.channel == Channel::Read;
+                match connection.verify(ctx, identity.as_deref()) {
+                    Ok(()) if is_decisive => connection.accept(ctx, id, identity),
+                    _ => connection.peer = Peer::InDoubt(identity, discovery.confirm(ctx)),
+                }
+            }
+            return;
+        }
         let (channel, bookie, now) = (connection.channel, connection.bookie, ctx.now.instant);
         let state = &mut ctx.bookies[bookie];
         let (ledger, entry, outcome) = match response {
@@ -240,6 +337,8 @@ impl Connections {
                     state.set_last_error(status.to_string());
                     match status {
                         Status::NO_ENTRY | Status::NO_LEDGER => Failure::Absent,
+                        Status::UNKNOWN_LEDGER_STATE => Failure::Forgotten,
+                        Status::IO => Failure::Unreadable,
                         _ => Failure::Unknown,
                     }
                 });

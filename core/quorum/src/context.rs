@@ -9,7 +9,7 @@ use hulse_model::metadata::{Expect, KeyKind, MetadataError, MetadataRequest};
 use hulse_model::paths::ledgers::ledger_path_under;
 use hulse_model::{Now, OpId};
 
-use crate::bookies::Bookies;
+use crate::bookies::{BookieIndex, Bookies};
 use crate::{Effect, Settings};
 
 /// The operation that receives a metadata reply.
@@ -22,6 +22,9 @@ pub(crate) enum Caller {
     /// A read of a ledger's metadata for the cache.
     Load(i64),
     Delete(OpId, i64),
+    /// A read of a ledger's under-replication mark, to add this bookie.
+    Damage(i64, BookieIndex),
+    Restore,
     /// The reply is not needed.
     Ignored,
 }
@@ -35,6 +38,8 @@ pub(crate) struct Context {
     /// The cost of the appends that have no reply yet.
     pub(crate) unconfirmed_bytes: usize,
     pub(crate) effects: Vec<Effect>,
+    /// The ledger and the bookie of each bad copy that the current input has revealed.
+    pub(crate) damaged: Vec<(i64, BookieIndex)>,
     callers: BTreeMap<OpId, Caller>,
     last_op_id: OpId,
 }
@@ -49,6 +54,7 @@ impl Context {
             stats: ReplicationStats::default(),
             unconfirmed_bytes: 0,
             effects: Vec::new(),
+            damaged: Vec::new(),
             callers: BTreeMap::new(),
             last_op_id: 0,
         }

@@ -1,10 +1,11 @@
-//! Follows the bookies' registrations and racks in the metadata store.
+//! Follows the bookies' registrations, their racks and the restore key in the metadata store.
 //!
 //! A refresh lists both kinds of registrations, reads the racks and the registrations that have
 //! changed, and then applies the result as a whole. If it fails, the last result stays in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_model::metadata::MetadataReply;
 use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
 
@@ -23,6 +24,15 @@ pub(crate) struct Discovery {
     racks: BTreeMap<String, String>,
     /// The paths of the registrations that were read since their last change.
     known: BTreeSet<String>,
+    /// Those that are being read because of a change.
+    changed: BTreeSet<String>,
+    /// The refreshes that have started.
+    started: u64,
+    /// The refreshes up to this number read every registration, changed or not.
+    thorough_until: u64,
+    /// The last one that has succeeded.
+    succeeded: u64,
+    is_restore_pending: bool,
 }
 
 impl Discovery {
@@ -36,6 +46,24 @@ impl Discovery {
 
     pub(crate) fn error(&self) -> Option<&str> {
         self.error.as_deref()
+    }
+
+    pub(crate) fn is_restore_pending(&self) -> bool {
+        self.is_restore_pending
+    }
+
+    /// The number of the last refresh that has succeeded.
+    pub(crate) fn succeeded(&self) -> u64 {
+        self.succeeded
+    }
+
+    /// Reads all registrations again without waiting for a change. Returns the number of the first
+    /// refresh whose result is newer than this call.
+    pub(crate) fn confirm(&mut self, ctx: &mut Context) -> u64 {
+        self.thorough_until = self.started + 1;
+        self.is_current = false;
+        self.refresh(ctx);
+        self.thorough_until
     }
 
     /// Handles a change of one path, or with `None` possible changes of any.
@@ -55,7 +83,10 @@ impl Discovery {
         self.is_current = true;
         self.error = None;
         self.modes.clear();
-        self.replies_pending = 3;
+        self.changed.clear();
+        self.started += 1;
+        self.replies_pending = 4;
+        ctx.get(Caller::Discovery, restore_path(&ctx.settings.ledgers_root));
         ctx.children(
             Caller::Discovery,
             writable_bookies(&ctx.settings.ledgers_root),
@@ -91,13 +122,20 @@ impl Discovery {
             }
             MetadataReply::Got {
                 path,
+                result: Ok(found),
+                ..
+            } if path == restore_path(&ctx.settings.ledgers_root) => {
+                self.is_restore_pending = found.is_some();
+            }
+            MetadataReply::Got {
+                path,
                 result: Ok(Some((value, _))),
                 ..
             } => {
                 let bookie = ctx
                     .bookies
                     .intern(path.rsplit('/').next().unwrap_or_default());
-                ctx.bookies[bookie].register(&value);
+                ctx.bookies[bookie].register(&value, self.changed.remove(&path));
             }
             MetadataReply::Got {
                 result: Err(error), ..
@@ -118,6 +156,7 @@ impl Discovery {
             self.is_current = false;
             self.known.clear();
         } else {
+            self.succeeded = self.started;
             ctx.bookies.update(&self.modes, &self.racks);
             self.refresh(ctx);
         }
@@ -135,7 +174,8 @@ impl Discovery {
                 *mode = Mode::ReadOnly;
             }
             let path = format!("{parent}/{name}");
-            if self.known.insert(path.clone()) {
+            let is_changed = self.known.insert(path.clone()) && self.changed.insert(path.clone());
+            if is_changed || self.started <= self.thorough_until {
                 self.replies_pending += 1;
                 ctx.get(Caller::Discovery, path);
             }

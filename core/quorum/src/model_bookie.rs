@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::extensions::{IDENTITY_LEDGER, encode_identity};
 use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_bookkeeper_wire::{EncodedEntry, EntryHeader, MasterKey, Request, Response, Status};
 
@@ -19,6 +20,7 @@ struct StoredLedger {
 pub struct ModelBookie {
     ledgers: BTreeMap<i64, StoredLedger>,
     is_read_only: bool,
+    identity: Option<String>,
 }
 
 impl ModelBookie {
@@ -63,6 +65,11 @@ impl ModelBookie {
         self.is_read_only = is_read_only;
     }
 
+    /// Makes it answer identity requests, as Hulse's bookies do.
+    pub fn set_identity(&mut self, identity: &str) {
+        self.identity = Some(identity.to_owned());
+    }
+
     /// The stored entries of a ledger.
     #[must_use]
     pub fn entries(&self, ledger: i64) -> Option<&BTreeMap<i64, Bytes>> {
@@ -91,6 +98,9 @@ impl ModelBookie {
     }
 
     fn read(&mut self, ledger: i64, entry: i64, fence: Option<MasterKey>) -> Result<Bytes, Status> {
+        if let (IDENTITY_LEDGER, Some(identity)) = (ledger, &self.identity) {
+            return Ok(encode_identity(identity).to_bytes());
+        }
         if let Some(master_key) = fence {
             self.open(ledger, master_key)?.is_fenced = true;
         }

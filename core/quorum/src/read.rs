@@ -33,6 +33,7 @@ pub(crate) struct Source {
 struct Slot {
     asked: Positions,
     answered: Positions,
+    absent: Positions,
     damaged: Positions,
     asked_at: Instant,
     body: Option<Bytes>,
@@ -116,14 +117,22 @@ impl Read {
             && slot.asked.without(slot.answered).contains(position)
         {
             slot.answered.insert(position);
-            if let Ok(stored) = result {
-                slot.body = ledger.verify(Some(entry), stored).map(|(_, body)| body);
-                if slot.body.is_none() {
-                    let (id, state) = (ledger.id, &mut ctx.bookies[bookie]);
-                    tracing::warn!("entry {id}:{entry} is damaged on bookie {}", state.id());
-                    state.set_last_error("digest mismatch".to_owned());
+            let (id, ensemble) = (ledger.id, &ledger.fragment_of(entry).ensemble);
+            match result.map(|stored| ledger.verify(Some(entry), stored)) {
+                Ok(Some((_, body))) => {
+                    slot.body = Some(body);
+                    // In an open ledger, a copy may still be on its way.
+                    let lacking = slot.absent.iter().filter(|_| ledger.end().is_some());
+                    ctx.damaged.extend(lacking.map(|at| (id, ensemble[at])));
+                }
+                Ok(None) => {
+                    ctx.bookies[bookie].set_last_error("digest mismatch".to_owned());
+                    ctx.damaged.push((id, bookie));
                     slot.damaged.insert(position);
                 }
+                Err(Failure::Unreadable) => ctx.damaged.push((id, bookie)),
+                Err(Failure::Absent) => slot.absent.insert(position),
+                Err(_) => {}
             }
             if slot.body.is_none() {
                 slot.ask_next(ctx, connections, ledger, entry, self.op_id);

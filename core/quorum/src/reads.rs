@@ -124,6 +124,11 @@ impl Reads {
         self.cache.remove(&ledger);
     }
 
+    pub(crate) fn forget_all(&mut self) {
+        self.cache.clear();
+        self.cache_order.clear();
+    }
+
     pub(crate) fn on_completion(
         &mut self,
         ctx: &mut Context,

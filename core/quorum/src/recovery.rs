@@ -14,7 +14,7 @@ use bytes::Bytes;
 use hulse_bookkeeper_wire::EncodedEntry;
 use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_bookkeeper_wire::metadata::{self, State};
-use hulse_model::ledger::LedgerError;
+use hulse_model::ledger::{LedgerError, Quorum};
 use hulse_model::metadata::{Expect, MetadataReply};
 
 use crate::bookies::BookieIndex;
@@ -158,6 +158,8 @@ struct Probe {
     asked: Positions,
     answered: Positions,
     absent: Positions,
+    /// Only if the operator accepts a restore. Otherwise these have failed.
+    forgotten: Positions,
     failed: Positions,
     copy: Option<EncodedEntry>,
 }
@@ -181,6 +183,7 @@ impl Probe {
             asked,
             answered: Positions::default(),
             absent: Positions::default(),
+            forgotten: Positions::default(),
             failed: Positions::default(),
             copy: None,
         }
@@ -206,7 +209,13 @@ impl Probe {
                 self.copy = EncodedEntry::parse(stored);
                 return self.copy.as_ref();
             }
-            Ok(_) => ctx.bookies[bookie].set_last_error("digest mismatch".to_owned()),
+            Ok(_) => {
+                ctx.bookies[bookie].set_last_error("digest mismatch".to_owned());
+                ctx.damaged.push((ledger.id, bookie));
+            }
+            Err(Failure::Forgotten) if ctx.settings.accepts_restore => {
+                self.forgotten.insert(position);
+            }
             Err(Failure::Absent) => self.absent.insert(position),
             Err(_) => self.failed.insert(position),
         }
@@ -215,6 +224,12 @@ impl Probe {
 
     fn is_exhausted(&self) -> bool {
         self.answered == self.asked
+    }
+
+    /// Whether the entry cannot have been confirmed, or its loss is accepted.
+    fn is_past_end(&self, quorum: Quorum) -> bool {
+        let may_have_it = self.asked.without(self.absent).without(self.forgotten);
+        prevents_ack(quorum, self.asked, self.absent) || may_have_it.is_empty()
     }
 
     fn error(&self, ctx: &Context, ledger: &Ledger, text: &str) -> LedgerError {
@@ -291,7 +306,7 @@ impl Tail {
                 self.window = WINDOW_MAX.min(self.window + 1);
                 self.length = Some(copy.header().length);
                 self.replication.push(ctx, connections, copy);
-            } else if prevents_ack(self.ledger.quorum, probe.asked, probe.absent) {
+            } else if probe.is_past_end(self.ledger.quorum) {
                 self.has_ended = true;
                 self.probes.clear();
             } else if probe.is_exhausted() {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hulse_bookkeeper_wire::DigestType;
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers;
 
@@ -45,6 +46,9 @@ pub struct Settings {
     pub unconfirmed_bytes_max: usize,
     /// The bytes of confirmed entries that a bookie may lag behind before it counts as failed.
     pub bookie_lag_bytes_max: usize,
+    /// An operator accepts the losses of a restore. The client works while the cluster is suspended,
+    /// and a recovery also ends before an entry that all its bookies may have forgotten.
+    pub accepts_restore: bool,
 }
 
 impl Default for Settings {
@@ -70,6 +74,7 @@ impl Default for Settings {
             frame_bytes_max: 5 * 1024 * 1024 + 10 * 1024,
             unconfirmed_bytes_max: 32 * 1024 * 1024,
             bookie_lag_bytes_max: 64 * 1024 * 1024,
+            accepts_restore: false,
         }
     }
 }
@@ -91,8 +96,9 @@ impl Settings {
 
     /// The metadata prefixes whose changes the client must be told about.
     #[must_use]
-    pub fn watched_prefixes(&self) -> [String; 2] {
-        let registrations = ledgers::writable_bookies(&self.ledgers_root);
-        [registrations, ledgers::RACKS.to_owned()]
+    pub fn watched_prefixes(&self) -> [String; 3] {
+        let root = &self.ledgers_root;
+        let racks = ledgers::RACKS.to_owned();
+        [ledgers::writable_bookies(root), racks, restore_path(root)]
     }
 }

@@ -2,7 +2,9 @@
 
 mod cluster;
 mod creation;
+mod identity;
 mod reading;
 mod recovering;
+mod restores;
 mod simulation;
 mod writing;

@@ -67,6 +67,12 @@ impl Writers {
         !self.timed.is_empty()
     }
 
+    pub(crate) fn for_each(&mut self, mut action: impl FnMut(&mut Writer)) {
+        for ledger in Vec::from_iter(self.writers.keys().copied()) {
+            self.with(ledger, &mut action);
+        }
+    }
+
     pub(crate) fn for_each_timed(&mut self, mut action: impl FnMut(&mut Writer)) {
         for ledger in std::mem::take(&mut self.timed) {
             self.with(ledger, &mut action);

@@ -12,8 +12,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use hulse_bookie::node::{ReadCall, Session, WriteCall};
+use hulse_bookie::node::{ReadCall, Session};
 use hulse_bookkeeper_wire::Status;
+use hulse_bookkeeper_wire::extensions::{IDENTITY_LEDGER, encode_identity};
 use hulse_bookkeeper_wire::server::{Call, Operation, Read, Reply, Tag};
 use hulse_journal::inline_poll::yield_if_inline;
 use hulse_tls::{Acceptor, Socket};
@@ -22,12 +23,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::open_ledgers::HeldWrites;
+use crate::held_calls::HeldCalls;
 use crate::server::Context;
 use crate::store::{self, Inbox, Request};
 
 /// Above this backlog over all connections, held writes included, those with unconfirmed writes stop
-/// reading.
+/// reading. One commit takes it all, so it is also limited to a segment, for which the disk has room.
 const JOURNAL_BYTES_MAX: u64 = 24 * 1024 * 1024;
 /// Unanswered requests at which a connection stops reading.
 const PENDING_MAX: usize = 16 * 1024;
@@ -60,7 +61,9 @@ struct Connection {
     context: Arc<Context>,
     number: u64,
     session: Session,
-    held: HeldWrites,
+    held: HeldCalls,
+    /// The client has asked for this bookie's identity.
+    is_identified: bool,
     input: BytesMut,
     input_bytes: usize,
     inbox: Arc<Inbox>,
@@ -86,7 +89,8 @@ pub(crate) async fn serve(
     let _ = hulse_os_io::socket::enable_keepalive(&socket);
     let (inbox, replies) = Inbox::new();
     let mut connection = Connection {
-        held: HeldWrites::new(Arc::clone(&context.open_ledgers)),
+        held: HeldCalls::new(context.checks.clone()),
+        is_identified: false,
         context,
         number,
         session: Session::default(),
@@ -134,7 +138,7 @@ impl Connection {
             self.flush(&mut socket)?;
             self.submit();
             let unsent = self.session.output().remaining();
-            if unsent == 0 && self.session.pending() == 0 && !accepts_requests {
+            if unsent == 0 && self.pending() == 0 && !accepts_requests {
                 return Ok(());
             }
             if unsent == 0
@@ -155,14 +159,14 @@ impl Connection {
                     return Err(io::Error::other("the client has not started TLS in time"));
                 }
                 Some(reply) = self.replies.recv() => self.on_reply(reply),
-                Some(released) = self.held.released() => match released {
-                    Ok(writes) => {
-                        let requests = vec![self.write_request(writes)];
-                        let inbox = Arc::clone(&self.inbox);
-                        self.context.journal.send(requests, inbox);
+                Some(released) = self.held.released(self.is_identified) => {
+                    for (call, verdict) in released {
+                        match verdict {
+                            Ok(()) => self.serve_call(call),
+                            Err(status) => self.session.refuse(call, status),
+                        }
                     }
-                    Err(refusals) => self.session.on_written(refusals),
-                },
+                }
                 Some(Ok(call)) = self.long_polls.join_next() => {
                     self.session.read(call.tag, call.read, None);
                 }
@@ -175,12 +179,17 @@ impl Connection {
         }
     }
 
+    fn pending(&self) -> usize {
+        self.session.pending() + self.held.count()
+    }
+
     fn has_capacity(&self) -> bool {
-        let held_bytes = self.context.open_ledgers.held_bytes();
+        let held_bytes = self.context.checks.as_ref().map_or(0, |it| it.held_bytes());
+        let bytes_max = JOURNAL_BYTES_MAX.min(self.context.settings.segment_bytes.into());
         // Only a connection with unconfirmed writes is woken when the backlog shrinks.
-        let is_journal_full = self.session.unconfirmed() > 0
-            && self.context.journal.backlog_bytes() + held_bytes > JOURNAL_BYTES_MAX;
-        !is_journal_full && self.session.pending() < PENDING_MAX && self.acceptor.is_none()
+        let is_journal_full = self.session.unconfirmed() + self.held.count() > 0
+            && self.context.journal.backlog_bytes() + held_bytes > bytes_max;
+        !is_journal_full && self.pending() < PENDING_MAX && self.acceptor.is_none()
     }
 
     /// Reads once and queues the complete requests. Returns false at the end of the stream.
@@ -215,7 +224,33 @@ impl Connection {
         self.input.capacity() - self.input.len()
     }
 
-    fn on_call(&mut self, Call { tag, operation }: Call) {
+    fn on_call(&mut self, call: Call) {
+        let context = &self.context;
+        let is_read = matches!(
+            call.operation,
+            Operation::Read(_) | Operation::FencingRead(..)
+        );
+        let result = match (&call.operation, &context.checks) {
+            (Operation::StartTls, _) => self.start_tls(),
+            (Operation::Authenticate, _) => Ok(Reply::Done),
+            _ if context.settings.requires_tls && !self.is_tls => Err(Status::UNAUTHORIZED),
+            (Operation::Read(_), Some(checks)) if call.tag.ledger == IDENTITY_LEDGER => {
+                self.is_identified = true;
+                Ok(Reply::Entry(encode_identity(checks.identity()), None))
+            }
+            // Other clients know nothing of a restore, and could read an older ledger's entries.
+            _ if is_read && !self.is_identified && context.mode.is_suspended() => {
+                return self.session.refuse(call, Status::UNKNOWN_LEDGER_STATE);
+            }
+            _ => match self.held.pass(call, self.is_identified) {
+                Some(call) => return self.serve_call(call),
+                None => return,
+            },
+        };
+        call.tag.respond(result, self.session.output());
+    }
+
+    fn serve_call(&mut self, Call { tag, operation }: Call) {
         let settings = &self.context.settings;
         let limit = |read| match read {
             Read::Batch {
@@ -228,9 +263,7 @@ impl Connection {
             read => read,
         };
         let result = match operation {
-            Operation::StartTls => self.start_tls(),
-            Operation::Authenticate => Ok(Reply::Done),
-            _ if settings.requires_tls && !self.is_tls => Err(Status::UNAUTHORIZED),
+            Operation::StartTls | Operation::Authenticate => unreachable!("they never wait"),
             Operation::Write(write) => return self.session.write(tag, write),
             Operation::Read(read) => return self.session.read(tag, limit(read), None),
             Operation::FencingRead(key, read) => {
@@ -247,8 +280,7 @@ impl Connection {
 
     fn start_tls(&mut self) -> Result<Reply, Status> {
         // Plain bytes after this request must not pass for the encrypted client's.
-        let is_idle =
-            self.input.is_empty() && self.session.pending() == 0 && self.long_polls.is_empty();
+        let is_idle = self.input.is_empty() && self.pending() == 0 && self.long_polls.is_empty();
         let acceptor = self.context.acceptor.clone();
         self.acceptor = acceptor.filter(|_| is_idle && !self.is_tls);
         match self.acceptor {
@@ -294,10 +326,11 @@ impl Connection {
     /// Passes the queued requests to the journal's threads.
     fn submit(&mut self) {
         let mut requests = Vec::new();
-        let mut writes = self.session.take_writes();
-        self.held.hold(&mut writes);
+        let writes = self.session.take_writes();
         if !writes.is_empty() {
-            requests.push(self.write_request(writes));
+            let queue = &self.context.metrics.journal_queue;
+            queue.fetch_add(writes.len() as u64, Ordering::Relaxed);
+            requests.push(Request::Writes(writes, Instant::now()));
         }
         if self.session.output().remaining() < OUTPUT_BYTES_FOR_READS {
             let reads = self.session.take_reads();
@@ -309,13 +342,6 @@ impl Connection {
             let inbox = Arc::clone(&self.inbox);
             self.context.journal.send(requests, inbox);
         }
-    }
-
-    /// Counts `writes` as queued for the journal.
-    fn write_request(&self, writes: Vec<WriteCall>) -> Request {
-        let queue = &self.context.metrics.journal_queue;
-        queue.fetch_add(writes.len() as u64, Ordering::Relaxed);
-        Request::Writes(writes, Instant::now())
     }
 
     /// Writes as much as the socket takes.

@@ -11,11 +11,11 @@
 mod connection;
 mod directory;
 mod disk_monitor;
+mod held_calls;
 mod long_polls;
 mod metrics;
 mod mode;
 pub mod node;
-mod open_ledgers;
 mod server;
 mod settings;
 mod store;

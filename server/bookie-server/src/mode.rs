@@ -9,6 +9,8 @@ use tokio::sync::watch;
 /// Why a bookie refuses ordinary adds. It still serves reads, fences and ledger recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadOnlyReason {
+    /// The metadata store was restored from a backup, and that is not accepted yet.
+    Suspended,
     /// The log may have lost records.
     Damaged,
     /// The settings say so.
@@ -22,6 +24,7 @@ pub enum ReadOnlyReason {
 impl fmt::Display for ReadOnlyReason {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
+            ReadOnlyReason::Suspended => "a restore of the metadata store is not accepted yet",
             ReadOnlyReason::Damaged => "the entry log is damaged",
             ReadOnlyReason::Configured => "forceReadOnlyBookie is set",
             ReadOnlyReason::Requested => "an operator asked for it",
@@ -35,6 +38,7 @@ impl fmt::Display for ReadOnlyReason {
 pub(crate) struct Restrictions {
     /// Lasts until the process exits.
     pub(crate) permanent: Option<ReadOnlyReason>,
+    pub(crate) is_suspended: bool,
     pub(crate) is_requested: bool,
     pub(crate) is_disk_full: bool,
     /// The remaining space is kept for fences and compaction.
@@ -45,7 +49,8 @@ impl Restrictions {
     fn reason(self) -> Option<ReadOnlyReason> {
         let requested = self.is_requested.then_some(ReadOnlyReason::Requested);
         let full = self.is_disk_full.then_some(ReadOnlyReason::DiskFull);
-        self.permanent.or(requested).or(full)
+        let suspended = self.is_suspended.then_some(ReadOnlyReason::Suspended);
+        suspended.or(self.permanent).or(requested).or(full)
     }
 }
 
@@ -67,6 +72,10 @@ impl Mode {
             (true, Some(reason)) => tracing::warn!("the bookie is read-only: {reason}"),
             (true, None) => tracing::info!("the bookie is writable again"),
         }
+    }
+
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.lock().is_suspended
     }
 
     pub(crate) fn admission(&self) -> Admission {

@@ -1,7 +1,9 @@
-//! A bookie as a member of a cluster: the [`Server`] together with its cookie, its registration,
-//! garbage collection, auto-recovery and the HTTP endpoints.
+//! A bookie as a member of a cluster: the [`Server`] together with its cookie, its generation, its
+//! registration, garbage collection, scrubbing, auto-recovery and the HTTP endpoints.
 
+mod continuity;
 mod cookie;
+mod damage;
 mod garbage_collector;
 mod http;
 mod registration;
@@ -12,13 +14,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use hulse_auto_recovery::rebuild::Rebuild;
+use hulse_auto_recovery::rebuild::{self, Rebuild};
 use hulse_auto_recovery::{AutoRecovery, Counters, Error, Store, bookies, ledger};
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_bookkeeper_wire::registration::Address;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::held_calls::Membership;
 use crate::{DataDirectory, Server, Settings};
+use continuity::Witness;
 use cookie::Cookie;
 use garbage_collector::GarbageCollector;
 use registration::Registration;
@@ -39,6 +44,10 @@ pub struct NodeSettings {
     pub gc_interval: Duration,
     /// `gcOverreplicatedLedgerWaitTime`. Zero keeps such ledgers.
     pub over_replicated_wait: Duration,
+    /// `hulse.scrubIntervalSeconds`. Zero turns scrubbing off.
+    pub scrub_interval: Duration,
+    /// `hulse.scrubBytesPerSecond`. Not zero.
+    pub scrub_bytes_per_second: u64,
     /// `autoRecoveryDaemonEnabled`.
     pub runs_auto_recovery: bool,
     /// The settings of auto-recovery, and of a rebuild.
@@ -61,6 +70,8 @@ struct Status {
     collected_ledgers: AtomicU64,
     gc_failures: AtomicU64,
     ledgers_to_rebuild: AtomicU64,
+    scrubs: AtomicU64,
+    scrubbed_bytes: AtomicU64,
     recovery: Arc<Counters>,
 }
 
@@ -68,14 +79,16 @@ struct Status {
 pub struct Node {
     server: Server,
     registration: Arc<Registration>,
-    /// The task that keeps the registration.
+    witness: Arc<Witness>,
+    /// The tasks that keep the registration and the generation.
     membership: JoinSet<Ending>,
     tasks: JoinSet<()>,
     auto_recovery: Option<AutoRecovery>,
 }
 
 impl Node {
-    /// Checks the cookie, opens the data directory, serves `listener` and registers the bookie.
+    /// Checks the cookie and the generation, opens the data directory, registers the bookie and only
+    /// then serves `listener`.
     ///
     /// # Errors
     /// The data directory is not this bookie's disk in this cluster, or it or the store has failed.
@@ -85,13 +98,40 @@ impl Node {
         listener: TcpListener,
         http_listener: Option<TcpListener>,
     ) -> Result<Node, Error> {
+        // A client fails over at once if it is refused, but would wait in the listener's backlog.
+        let refuse = async { while listener.accept().await.is_ok() {} };
+        let mut node = tokio::select! {
+            biased;
+            node = Node::join(store, settings, http_listener) => node?,
+            never = async { refuse.await; std::future::pending().await } => never,
+        };
+        node.server.serve(listener);
+        Ok(node)
+    }
+
+    async fn join(
+        store: &Store,
+        settings: NodeSettings,
+        http_listener: Option<TcpListener>,
+    ) -> Result<Node, Error> {
         let failed = |error: crate::StartError| Error::Failed(error.to_string());
         let id = settings.id.as_str();
         let mut directory = DataDirectory::lock(&settings.server).map_err(failed)?;
         hulse_auto_recovery::check_layout(store).await?;
-        let is_rebuilding = (store.get(&bookies::rebuilding_path(store, id)).await?).is_some();
+        let rebuilding_path = bookies::rebuilding_path(store, id);
+        let is_rebuilding = store.get(&rebuilding_path).await?.is_some();
         let cookie = Cookie::establish(store, &directory, &settings.server, id, is_rebuilding);
         let cookie = Arc::new(cookie.await?);
+        registration::wait_for_place(store, id, &settings.address).await?;
+        let witness = Arc::new(Witness::load(store, id, &cookie, &directory)?);
+        if !is_rebuilding && witness.is_disk_outdated().await? {
+            tracing::warn!(
+                "the data directory is a copy or a backup, and may lack confirmed entries. They \
+                 are copied back from the other bookies"
+            );
+            rebuild::record(store, id).await?;
+        }
+        let is_rebuilding = store.get(&rebuilding_path).await?.is_some();
         let mut incomplete = Vec::new();
         if is_rebuilding {
             incomplete.extend(
@@ -103,18 +143,24 @@ impl Node {
             tracing::info!("rebuilding {} ledgers from other bookies", incomplete.len());
             directory.set_limbo(incomplete.iter().copied().collect());
         }
-        let (server_settings, metadata) = (settings.server.clone(), Some(store.clone()));
-        let start = move || Server::start_with(directory, &server_settings, listener, metadata);
-        let server = tokio::task::spawn_blocking(start).await;
-        let server = server.map_err(|error| Error::Failed(error.to_string()))?;
-        let server = server.map_err(failed)?;
+        let identity = format!("{id} (process {})", uuid::Uuid::new_v4().simple());
+        let membership = Membership {
+            store: store.clone(),
+            id: id.to_owned(),
+            identity: identity.clone(),
+        };
+        let server_settings = settings.server.clone();
+        let open = move || Server::open(directory, &server_settings, Some(membership));
+        let server = blocking(open).await?.map_err(failed)?;
 
         let (handle, status) = (server.handle(), Arc::new(Status::default()));
         (status.ledgers_to_rebuild).store(incomplete.len() as u64, Ordering::Relaxed);
-        let registration = Registration::new(store, &settings, &cookie, &handle, &status)?;
+        let registration =
+            Registration::new(store, &settings, &identity, &cookie, &handle, &status)?;
         let mut node = Node {
             server,
             registration: Arc::new(registration),
+            witness: Arc::clone(&witness),
             membership: JoinSet::new(),
             tasks: JoinSet::new(),
             auto_recovery: None,
@@ -128,13 +174,24 @@ impl Node {
             true => Some(Rebuild::new(store, recovery, id, counters).await?),
             false => None,
         };
-        node.registration.take_over().await?;
+        let [writable, read_only] = registration::paths(store, id);
+        let changes = store.watch(&[restore_path(store.root()), writable, read_only])?;
+        witness.begin(&handle).await?;
+        node.registration.begin().await?;
+        (node.membership).spawn(Arc::clone(&witness).keep(handle.clone(), changes));
         node.membership.spawn(Arc::clone(&node.registration).keep());
         if settings.runs_auto_recovery {
             node.auto_recovery = Some(AutoRecovery::start(store, recovery, id, counters).await?);
         }
-        let collector = GarbageCollector::new(store, &settings, cookie, &handle, &status);
+        let collector = GarbageCollector::new(store, &settings, &witness, &handle, &status);
         node.tasks.spawn(collector.run());
+        let lookup = &handle.context().lookup;
+        (node.tasks).spawn(damage::report(store.clone(), id.to_owned(), lookup.clone()));
+        let (interval, rate) = (settings.scrub_interval, settings.scrub_bytes_per_second);
+        if !interval.is_zero() {
+            let scrub = damage::scrub(lookup.clone(), interval, rate, Arc::clone(&status));
+            node.tasks.spawn(scrub);
+        }
         if let Some(rebuild) = rebuild {
             node.tasks.spawn(rebuild.run(incomplete, move |ledger| {
                 handle.end_limbo(ledger);
@@ -161,6 +218,16 @@ impl Node {
         self.tasks.shutdown().await;
         let deregistration = self.registration.remove();
         let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, deregistration).await;
-        self.server.shutdown().await;
+        let handle = self.server.handle();
+        let _directory = self.server.close().await;
+        let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, self.witness.end(&handle)).await;
     }
+}
+
+/// Runs work that waits for the disk.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| Error::Failed(error.to_string()))
 }

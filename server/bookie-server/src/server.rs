@@ -4,24 +4,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use hulse_auto_recovery::Store;
 use hulse_bookie::node::Lookup;
 use hulse_journal::supervisor::Supervisor;
 use hulse_journal::{Journal, JournalHandle, JournalSettings, inline_poll};
 use hulse_reserve::{Reserve, ReserveAccess};
 use hulse_tls::Acceptor;
 use tokio::net::TcpListener;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
 use crate::connection::{Stage, serve};
 use crate::directory::{DataDirectory, RESERVE_FILE, open_files_max, open_node};
 use crate::disk_monitor::{DiskMonitor, DiskSpace, reserve_sizes};
+use crate::held_calls::{LedgerChecks, Membership};
 use crate::long_polls::LongPolls;
 use crate::metrics::{self, Metrics, write_sample};
 use crate::mode::{Mode, ReadOnlyReason};
-use crate::open_ledgers::OpenLedgers;
 use crate::settings::{Settings, StartError};
 use crate::store::{Inbox, NodeStore, Request};
 
@@ -54,11 +53,14 @@ pub(crate) struct Context {
     pub(crate) journal: JournalHandle<NodeStore>,
     pub(crate) lookup: Lookup,
     pub(crate) long_polls: Arc<LongPolls>,
-    pub(crate) open_ledgers: Arc<OpenLedgers>,
+    /// `None` outside a cluster.
+    pub(crate) checks: Option<Arc<LedgerChecks>>,
+    /// Told after each change of the disk.
+    pub(crate) changed: Arc<Notify>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) disk_monitor: Arc<DiskMonitor>,
     pub(crate) connections: AtomicUsize,
-    mode: Arc<Mode>,
+    pub(crate) mode: Arc<Mode>,
 }
 
 impl Server {
@@ -72,15 +74,16 @@ impl Server {
         settings: &Settings,
         listener: TcpListener,
     ) -> Result<Server, StartError> {
-        Server::start_with(directory, settings, listener, None)
+        let mut server = Server::open(directory, settings, None)?;
+        server.serve(listener);
+        Ok(server)
     }
 
-    /// Like [`Server::start`]. With `metadata`, only open ledgers accept ordinary adds.
-    pub(crate) fn start_with(
+    /// Recovers the log. With `membership`, requests are checked against their ledgers' metadata.
+    pub(crate) fn open(
         mut directory: DataDirectory,
         settings: &Settings,
-        listener: TcpListener,
-        metadata: Option<Store>,
+        membership: Option<Membership>,
     ) -> Result<Server, StartError> {
         settings.check()?;
         let acceptor = settings.tls.as_ref().map(Acceptor::new).transpose()?;
@@ -102,8 +105,10 @@ impl Server {
         disk_monitor.check();
 
         let (long_polls, metrics) = (Arc::default(), Arc::new(Metrics::default()));
+        let changed = Arc::new(Notify::new());
         let store = NodeStore {
             node,
+            changed: Arc::clone(&changed),
             mode: Arc::clone(&mode),
             long_polls: Arc::clone(&long_polls),
             metrics: Arc::clone(&metrics),
@@ -127,17 +132,17 @@ impl Server {
             settings: settings.clone(),
             acceptor,
             journal: journal.handle(),
+            checks: membership.map(|it| Arc::new(LedgerChecks::new(it, lookup.clone()))),
+            changed,
             lookup,
             long_polls,
-            open_ledgers: Arc::new(OpenLedgers::new(metadata)),
             metrics,
             disk_monitor,
             connections: AtomicUsize::new(0),
             mode,
         });
-        let (stage, stages) = watch::channel(Stage::Serving);
+        let stage = watch::Sender::new(Stage::Serving);
         let mut tasks = JoinSet::new();
-        tasks.spawn(listen(listener, Arc::clone(&context), stages));
         tasks.spawn(check_disk(Arc::clone(&context)));
         tasks.spawn(end_periods(Arc::clone(&context.metrics)));
         Ok(Server {
@@ -148,6 +153,11 @@ impl Server {
             tasks,
             directory,
         })
+    }
+
+    pub(crate) fn serve(&mut self, listener: TcpListener) {
+        let context = Arc::clone(&self.handle.0);
+        (self.tasks).spawn(listen(listener, context, self.stage.subscribe()));
     }
 
     /// A handle for the bookie's other parts.
@@ -162,23 +172,29 @@ impl Server {
     }
 
     /// Answers the requests already read, closes the log and unlocks the directory.
-    pub async fn shutdown(mut self) {
+    pub async fn shutdown(self) {
+        drop(self.close().await);
+    }
+
+    /// Like [`Server::shutdown`], but the directory stays locked.
+    pub(crate) async fn close(mut self) -> DataDirectory {
         self.tasks.shutdown().await;
         self.stage.send_replace(Stage::Draining);
         // Clients that have not read their responses by then lose them.
         let _ = timeout(DRAIN_TIMEOUT, self.stage.closed()).await;
         self.stage.send_replace(Stage::Closed);
-        let (journal, directory) = (self.journal, self.directory);
-        let close = move || {
-            journal.close();
-            drop(directory);
-        };
+        let journal = self.journal;
         // A thread that panicked has already notified the supervisor.
-        let _ = tokio::task::spawn_blocking(close).await;
+        let _ = tokio::task::spawn_blocking(move || journal.close()).await;
+        self.directory
     }
 }
 
 impl Handle {
+    pub(crate) fn context(&self) -> &Context {
+        &self.0
+    }
+
     /// All ledgers that have an entry, a key or a fence here, sorted.
     #[must_use]
     pub fn ledgers(&self) -> Vec<i64> {
@@ -188,7 +204,9 @@ impl Handle {
     /// Deletes ledgers. Parts of them may reappear after a restart, and must be deleted again.
     pub async fn delete_ledgers(&self, ledgers: Vec<i64>) {
         for ledgers in ledgers.chunks(DELETIONS_PER_STEP) {
-            self.0.open_ledgers.forget(ledgers);
+            if let Some(checks) = &self.0.checks {
+                ledgers.iter().for_each(|it| checks.gate().forget(*it));
+            }
             let (inbox, mut replies) = Inbox::new();
             let request = Request::Delete(ledgers.to_vec());
             self.0.journal.send(vec![request], inbox);

@@ -9,14 +9,14 @@ use hulse_bookie::node::{Node, NodeReader, ReadCall, ReadResults, WriteCall, Wri
 use hulse_bookkeeper_wire::server::Write;
 use hulse_journal::{Caller, Route, Store};
 use hulse_ledger_store::Wakeup;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use crate::long_polls::LongPolls;
 use crate::metrics::Metrics;
 use crate::mode::Mode;
 
 /// What a queued write is counted as, besides its entry.
-const WRITE_OVERHEAD_BYTES: u64 = 256;
+pub(crate) const WRITE_OVERHEAD_BYTES: u64 = 256;
 
 /// Work for the journal's threads, with the time of its arrival.
 pub(crate) enum Request {
@@ -58,6 +58,8 @@ pub(crate) struct NodeStore {
     pub(crate) mode: Arc<Mode>,
     pub(crate) long_polls: Arc<LongPolls>,
     pub(crate) metrics: Arc<Metrics>,
+    /// Told after each change of the disk.
+    pub(crate) changed: Arc<Notify>,
 }
 
 impl NodeStore {
@@ -94,13 +96,14 @@ fn entry_bytes(call: &WriteCall) -> Option<u64> {
     }
 }
 
-/// What a call counts as in the limit on queued writes.
-pub(crate) fn queued_bytes(call: &WriteCall) -> u64 {
-    let body = match &call.write {
-        Write::Lac { body, .. } => body.len() as u64,
-        _ => entry_bytes(call).unwrap_or(0),
+/// What a write counts as in the limit on queued writes.
+pub(crate) fn queued_bytes(write: &Write) -> u64 {
+    let body = match write {
+        Write::Add { entry, .. } => entry.size(),
+        Write::Lac { body, .. } => body.len(),
+        Write::Fence(_) | Write::Force => 0,
     };
-    body + WRITE_OVERHEAD_BYTES
+    body as u64 + WRITE_OVERHEAD_BYTES
 }
 
 impl Store for NodeStore {
@@ -120,7 +123,9 @@ impl Store for NodeStore {
 
     fn route(request: &Request) -> Route {
         match request {
-            Request::Writes(calls, _) => Route::Append(calls.iter().map(queued_bytes).sum()),
+            Request::Writes(calls, _) => {
+                Route::Append(calls.iter().map(|call| queued_bytes(&call.write)).sum())
+            }
             Request::Reads(.., connection) => Route::Read(*connection),
             Request::Delete(_) => Route::Other,
         }
@@ -141,6 +146,9 @@ impl Store for NodeStore {
                 self.node.delete_ledger(ledger);
             }
             replies.push(Reply::Deleted);
+        }
+        if !replies.is_empty() {
+            self.changed.notify_one();
         }
         replies
     }

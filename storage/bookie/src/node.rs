@@ -2,7 +2,8 @@
 //! of a [`Bookie`]'s entries. It has no sockets, threads or clock, so the simulator runs it.
 //!
 //! [`Node::write`] handles changes on the journal thread, a [`NodeReader`] handles reads on any
-//! thread, and a [`Session`] orders one connection's requests.
+//! thread, and a [`Session`] orders one connection's requests. The [`Gate`] checks requests against
+//! their ledgers' metadata, and a [`Generation`] the whole disk against the metadata store.
 //!
 //! A ledger's state is stored as records of that ledger with reserved entry ids, so it is synced,
 //! indexed, compacted and deleted with the entries:
@@ -10,12 +11,17 @@
 //! ```text
 //! entry id  record        body
 //! -0x1000   master key    the 20 bytes of the key; precedes the ledger's other records
+//!                         the field "length" is the ledger's fingerprint, or 0
 //! -0x2000   fence         none
+//! -0x4000   label         what the ledger is used for, as text; may be missing
 //! -0x8000   explicit LAC  the client's bytes; the LAC is in the field "last confirmed"
 //! ```
 
+mod gate;
+mod generation;
 mod lookup;
 mod reader;
+mod scrub;
 mod session;
 
 #[cfg(test)]
@@ -37,13 +43,18 @@ use hulse_io::Disk;
 use hulse_ledger_store::LedgerError;
 
 use crate::bookie::Bookie;
+use gate::Checked;
 
+pub use gate::{Finding, Gate};
+pub use generation::{Continuity, GENERATION_FILE, Generation};
 pub use lookup::{Lookup, Progress};
 pub use reader::{NodeReader, ReadCall, ReadResults};
+pub use scrub::Scrub;
 pub use session::{Session, WriteCall, WriteResult};
 
 const KEY_RECORD: i64 = -0x1000;
 const FENCE_RECORD: i64 = -0x2000;
+const LABEL_RECORD: i64 = -0x4000;
 pub(crate) const LAC_RECORD: i64 = -0x8000;
 
 /// Higher ids are refused, which keeps arithmetic on ids from overflowing.
@@ -291,7 +302,16 @@ impl Node {
     fn load_state(&mut self, ledger: i64, new_key: MasterKey) -> Result<WriteState, Status> {
         let key = self.lookup.master_key(ledger)?.unwrap_or_else(|| {
             let body = Bytes::copy_from_slice(&new_key.0);
-            self.append(ledger, KEY_RECORD, -1, 0, body);
+            let checked = self
+                .lookup
+                .checked()
+                .get_mut(&ledger)
+                .map(Checked::take_origin);
+            let (fingerprint, label) = checked.unwrap_or_default();
+            self.append(ledger, KEY_RECORD, -1, fingerprint.0.cast_unsigned(), body);
+            if !label.is_empty() {
+                self.append(ledger, LABEL_RECORD, -1, 0, label);
+            }
             new_key
         });
         let is_fenced = self.lookup.is_fenced(ledger) || self.deleted_fences.contains(&ledger);

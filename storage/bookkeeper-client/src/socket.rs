@@ -26,7 +26,7 @@ const READ_BYTES_MIN: usize = 4096;
 const READS_PER_POLL: usize = 8;
 
 enum Stream {
-    Connecting(Pin<Box<dyn Future<Output = io::Result<hulse_tls::Stream>> + Send>>),
+    Connecting(Pin<Box<dyn Future<Output = io::Result<hulse_tls::Stream>> + Send + Sync>>),
     Open(hulse_tls::Stream),
 }
 

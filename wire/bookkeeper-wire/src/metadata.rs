@@ -2,6 +2,7 @@
 //! varint length and a `LedgerMetadataFormat`.
 
 use bytes::Bytes;
+use crc_fast::CrcAlgorithm;
 use hulse_model::ledger::Quorum;
 use prost::Message;
 
@@ -11,6 +12,46 @@ use crate::proto::ledger_metadata_format::{CMetadataMapEntry, DigestType as Stor
 pub use crate::proto::ledger_metadata_format::{Segment, State};
 
 const VERSION_LINE: &[u8] = b"BookieMetadataFormatVersion\t3\n";
+
+/// Tells two ledgers apart that were given the same id. It is stored on bookies, and is made of what
+/// no client changes: the creation time, or else a negative hash of the custom metadata, or else 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fingerprint(pub i64);
+
+impl Fingerprint {
+    /// The fingerprint of a ledger.
+    #[must_use]
+    pub fn of(metadata: &LedgerMetadataFormat) -> Fingerprint {
+        let hash = |pair: &CMetadataMapEntry| {
+            let bytes = [pair.key().as_bytes(), b"=", pair.value()].concat();
+            crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &bytes).cast_signed() + 1
+        };
+        // Java writes the pairs in any order.
+        let of_custom = || -metadata.custom_metadata.iter().map(hash).sum::<i64>();
+        Fingerprint((metadata.ctime.filter(|ms| *ms > 0)).unwrap_or_else(of_custom))
+    }
+
+    /// Whether the two certainly belong to different ledgers.
+    #[must_use]
+    pub fn conflicts_with(self, other: Fingerprint) -> bool {
+        self != other && self.0.signum() == other.0.signum()
+    }
+}
+
+/// Says in at most 512 bytes what Pulsar uses a ledger for, such as `managed-ledger
+/// public/default/persistent/orders, cursor billing`.
+#[must_use]
+pub fn label(metadata: &LedgerMetadataFormat) -> String {
+    let part = |pair: &CMetadataMapEntry| {
+        let (key, value) = (pair.key().strip_prefix("pulsar/")?, pair.value());
+        Some(format!("{key} {}", std::str::from_utf8(value).ok()?))
+    };
+    let mut parts: Vec<String> = metadata.custom_metadata.iter().filter_map(part).collect();
+    parts.sort_unstable_by(|a, b| b.cmp(a));
+    let mut label = parts.join(", ");
+    label.truncate(label.floor_char_boundary(512));
+    label
+}
 
 /// The metadata of a new, open ledger.
 pub fn open_ledger(
@@ -90,6 +131,17 @@ pub fn sealed_end(metadata: &LedgerMetadataFormat) -> Option<(i64, u64)> {
     }
     let length = u64::try_from(metadata.length).unwrap_or(0);
     Some((metadata.last_entry_id.unwrap_or(-1), length))
+}
+
+/// Whether an ensemble of the encoded metadata has this bookie. Metadata that cannot be decoded is
+/// searched for the id, which every format has as text.
+#[must_use]
+pub fn names(bytes: &[u8], bookie: &str) -> bool {
+    let has_it = |segment: &Segment| segment.ensemble_member.iter().any(|id| id == bookie);
+    match decode(bytes) {
+        Ok(metadata) => metadata.segment.iter().any(has_it),
+        Err(_) => String::from_utf8_lossy(bytes).contains(bookie),
+    }
 }
 
 /// Encodes ledger metadata.

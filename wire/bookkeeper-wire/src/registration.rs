@@ -4,9 +4,66 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::proto::BookieServiceInfoFormat;
-use crate::proto::bookie_service_info_format::Endpoint;
+use crate::proto::bookie_service_info_format::{Endpoint, Property};
 
 const PROTOCOL: &str = "bookie-rpc";
+const IDENTITY: &str = "hulse.identity";
+const READ_ONLY_REASON: &str = "hulse.readOnlyReason";
+
+/// What a bookie says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Registration {
+    /// `None` in the registrations of old versions of BookKeeper.
+    pub address: Option<Address>,
+    /// The process's answer to an [identity request](crate::extensions). Apache's bookies have none.
+    pub identity: Option<String>,
+    /// Why one of Hulse's bookies is read-only.
+    pub read_only_reason: Option<String>,
+}
+
+impl Registration {
+    /// Decodes a key's value. An invalid one has no fields.
+    #[must_use]
+    pub fn decode(value: &[u8]) -> Registration {
+        let info = BookieServiceInfoFormat::decode(value).unwrap_or_default();
+        let endpoint = info.endpoints.iter().find(|it| it.protocol == PROTOCOL);
+        let property = |key| {
+            let found = info.properties.iter().find(|it| it.key() == key)?;
+            found.value.clone()
+        };
+        Registration {
+            address: endpoint.and_then(|it| Some(Address::new(&it.host, it.port.try_into().ok()?))),
+            identity: property(IDENTITY),
+            read_only_reason: property(READ_ONLY_REASON),
+        }
+    }
+
+    /// The key's value.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let endpoint = |address: &Address| Endpoint {
+            id: "bookie".to_owned(),
+            port: address.port.into(),
+            host: address.host.clone(),
+            protocol: PROTOCOL.to_owned(),
+        };
+        let property = |(key, value): (&str, &Option<String>)| {
+            Some(Property {
+                key: Some(key.to_owned()),
+                value: Some(value.clone()?),
+            })
+        };
+        let properties = [
+            (IDENTITY, &self.identity),
+            (READ_ONLY_REASON, &self.read_only_reason),
+        ];
+        let info = BookieServiceInfoFormat {
+            endpoints: self.address.iter().map(endpoint).collect(),
+            properties: properties.into_iter().filter_map(property).collect(),
+        };
+        info.encode_to_vec().into()
+    }
+}
 
 /// Where a bookie listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,21 +85,17 @@ impl Address {
     /// The address in a registration. `None` if it names none, as those of old bookies do.
     #[must_use]
     pub fn from_registration(value: &[u8]) -> Option<Address> {
-        let endpoints = BookieServiceInfoFormat::decode(value).ok()?.endpoints;
-        let endpoint = endpoints.iter().find(|found| found.protocol == PROTOCOL)?;
-        Some(Address::new(&endpoint.host, endpoint.port.try_into().ok()?))
+        Registration::decode(value).address
     }
 
-    /// The registration of a bookie at this address.
+    /// The registration of a bookie without an identity at this address.
     #[must_use]
     pub fn to_registration(&self) -> Bytes {
-        let endpoints = vec![Endpoint {
-            id: "bookie".to_owned(),
-            port: self.port.into(),
-            host: self.host.clone(),
-            protocol: PROTOCOL.to_owned(),
-        }];
-        BookieServiceInfoFormat { endpoints }.encode_to_vec().into()
+        let registration = Registration {
+            address: Some(self.clone()),
+            ..Registration::default()
+        };
+        registration.encode()
     }
 
     fn new(host: &str, port: u16) -> Address {

@@ -62,6 +62,10 @@ pub struct BookieConfig {
     pub gc_interval: Duration,
     /// `gcOverreplicatedLedgerWaitTime`.
     pub over_replicated_wait: Duration,
+    /// `hulse.scrubIntervalSeconds`.
+    pub scrub_interval: Duration,
+    /// `hulse.scrubBytesPerSecond`.
+    pub scrub_bytes_per_second: u64,
     /// `autoRecoveryDaemonEnabled`.
     pub runs_auto_recovery: bool,
     /// The auditor and the worker.
@@ -116,6 +120,12 @@ pub fn check(config: &RawConfig) -> Result<BookieConfig, ConfigErrors> {
             0,
             Duration::from_secs(86_400),
         ),
+        scrub_interval: Duration::from_secs(keys.number(
+            "hulse.scrubIntervalSeconds",
+            0..=DAYS_MAX * 86_400,
+            86_400,
+        )),
+        scrub_bytes_per_second: keys.number("hulse.scrubBytesPerSecond", 1..=u64::MAX, 4 * MIB),
         runs_auto_recovery: keys.flag("autoRecoveryDaemonEnabled", true),
         recovery,
         without_effect: keys.report_unread(),

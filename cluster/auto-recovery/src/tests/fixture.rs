@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use hulse_bookkeeper_wire::extensions::identity_request;
 use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat, Segment};
-use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::registration::{Address, Registration};
 use hulse_bookkeeper_wire::{
     DigestType, Digester, EncodedEntry, EntryHeader, MasterKey, Request, Response, Status,
 };
@@ -92,6 +93,19 @@ impl Cluster {
         self.deregister(index);
         let value = self.bookies[index].0.to_registration();
         (self.keys).set(&format!("/ledgers/{parent}/b{index}"), Some(value));
+    }
+
+    /// Registers a bookie at the address of the bookie `place`.
+    pub fn register_at(&self, index: usize, place: usize, identity: Option<&str>) {
+        let registration = Registration {
+            address: Some(self.bookies[place].0.clone()),
+            identity: identity.map(str::to_owned),
+            read_only_reason: None,
+        };
+        (self.keys).set(
+            &format!("/ledgers/available/b{index}"),
+            Some(registration.encode()),
+        );
     }
 
     pub fn deregister(&self, index: usize) {
@@ -222,7 +236,11 @@ async fn serve(mut socket: TcpStream, bookie: Arc<Mutex<TestBookie>>) -> std::io
 }
 
 fn answer(bookie: &mut TestBookie, request: Request) -> Response {
-    let refusal = bookie.hook.as_mut().and_then(|hook| hook(&request));
+    let hook = bookie
+        .hook
+        .as_mut()
+        .filter(|_| request != identity_request());
+    let refusal = hook.and_then(|hook| hook(&request));
     match (refusal, request) {
         (None, request) => bookie.model.handle(request),
         (Some(status), Request::Add { entry, .. }) => Response::Add {

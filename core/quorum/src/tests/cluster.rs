@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::extensions::identity_request;
 use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat};
+use hulse_bookkeeper_wire::registration::{Address, Registration};
 use hulse_bookkeeper_wire::{EncodedEntry, MasterKey, Request, Response, Status};
 use hulse_metadata_store::Tree;
 use hulse_model::ledger::{
@@ -55,6 +57,10 @@ pub(super) struct Cluster {
     /// The bookie of each open connection.
     pub(super) links: BTreeMap<Link, usize>,
     pub(super) seed: u64,
+    /// The bookies have no identity, like Apache's.
+    pub(super) is_anonymous: bool,
+    /// The ports at which another bookie than the original one listens.
+    pub(super) listeners: BTreeMap<u16, usize>,
     last_op_id: OpId,
 }
 
@@ -111,8 +117,13 @@ impl Cluster {
     }
 
     pub(super) fn with(bookies: usize, settings: Settings) -> Cluster {
+        Cluster::of_kind(bookies, settings, false)
+    }
+
+    pub(super) fn of_kind(bookies: usize, settings: Settings, is_anonymous: bool) -> Cluster {
         let mut cluster = Cluster {
             settings,
+            is_anonymous,
             ..Cluster::default()
         };
         for _ in 0..bookies {
@@ -126,13 +137,26 @@ impl Cluster {
         let bookie = self.bookies.len();
         self.bookies.push(ModelBookie::default());
         self.conditions.push(Condition::Up);
+        if !self.is_anonymous {
+            self.bookies[bookie].set_identity(&bookie_id(bookie));
+        }
         self.register(bookie, true);
         bookie
     }
 
     pub(super) fn register(&mut self, bookie: usize, is_registered: bool) {
+        self.register_at(bookie, is_registered.then_some(bookie));
+    }
+
+    /// Registers a bookie at the original address of the bookie `place`.
+    pub(super) fn register_at(&mut self, bookie: usize, place: Option<usize>) {
         let path = format!("/ledgers/available/{}", bookie_id(bookie));
-        self.write_key(&path, is_registered.then(Bytes::new));
+        let registration = place.map(|place| Registration {
+            address: Address::from_bookie_id(&bookie_id(place)),
+            identity: (!self.is_anonymous).then(|| bookie_id(bookie)),
+            read_only_reason: None,
+        });
+        self.write_key(&path, registration.map(|it| it.encode()));
     }
 
     pub(super) fn add_client(&mut self) -> usize {
@@ -251,7 +275,8 @@ impl Cluster {
             match effect {
                 Effect::Reply(reply) => self.replies[client].push(reply),
                 Effect::Connect(id, address) => {
-                    _ = self.links.insert((client, id), address.port.into())
+                    let listener = self.listeners.get(&address.port).copied();
+                    (self.links).insert((client, id), listener.unwrap_or(address.port.into()));
                 }
                 Effect::Disconnect(id) => _ = self.links.remove(&(client, id)),
                 Effect::Send(id, request) => {
@@ -288,7 +313,7 @@ impl Cluster {
             Message::Bookie(link, bookie, request) => {
                 let response = match self.conditions[bookie] {
                     Condition::Down => return self.disconnect(link),
-                    Condition::Faulty => io_error(&request),
+                    Condition::Faulty if request != identity_request() => io_error(&request),
                     _ => self.bookies[bookie].handle(request),
                 };
                 (link.0, Input::Response(link.1, response))

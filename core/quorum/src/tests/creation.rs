@@ -154,7 +154,7 @@ fn discovery_catches_up_after_a_reconnect_and_retries_after_errors() {
 
 #[test]
 fn a_bookie_id_is_resolved_through_its_registration() {
-    let mut cluster = Cluster::new(2);
+    let mut cluster = Cluster::of_kind(2, Settings::default(), true);
     for bookie in 0..2 {
         cluster.register(bookie, false);
     }

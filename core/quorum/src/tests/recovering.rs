@@ -93,7 +93,7 @@ fn every_read_of_a_recovery_fences() {
     while let Some(message) = cluster.messages.pop_front() {
         assert!(!matches!(
             message,
-            Message::Bookie(_, _, Request::Read { fence: None, .. })
+            Message::Bookie(_, _, Request::Read { fence: None, ledger: read, .. }) if read == ledger
         ));
         cluster.deliver(message);
     }

@@ -50,7 +50,7 @@ fn the_ledger_store_suite_passes() {
 
 const BOOKIES: usize = 5;
 const CLIENTS: usize = 4;
-const STEPS: u64 = 800;
+const STEPS: u64 = 1000;
 
 struct Simulation {
     cluster: Cluster,
@@ -73,6 +73,7 @@ impl Simulation {
         let mut rng = SimRng::new(seed);
         let mut cluster = Cluster::default();
         cluster.seed = seed;
+        cluster.is_anonymous = seed % 2 == 1;
         cluster.settings.request_timeout = 4 * SECOND;
         cluster.settings.speculative_read_timeout = SECOND;
         (0..BOOKIES).for_each(|_| _ = cluster.add_bookie());

@@ -228,7 +228,8 @@ fn a_bookie_that_lags_beyond_the_budget_is_failed() {
         cluster.append_all(ledger, entry..entry + 1);
     }
     assert_eq!(cluster.messages.len(), 11);
-    assert!(!cluster.links.values().any(|bookie| *bookie == 0));
+    let links = cluster.links.values().filter(|bookie| **bookie == 0);
+    assert_eq!(links.count(), 1, "only the connection for reads remains");
 }
 
 #[test]

@@ -13,8 +13,8 @@
 //! ```
 //!
 //! A first start writes `COOKIE.new`, creates the log, writes the key and renames the file, and can
-//! be repeated after a crash at any point. A running bookie regularly rewrites the key and keeps its
-//! version in `COOKIE.version`. A lower version reveals a store that was restored from a backup.
+//! be repeated after a crash at any point. Versions without a generation regularly rewrite the key
+//! and keep its version in `COOKIE.version`, which reveals restores during their time.
 
 use std::io;
 use std::path::PathBuf;
@@ -23,8 +23,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use hulse_auto_recovery::bookies::{Bookies, State, cookie_path};
-use hulse_auto_recovery::text_format::{self, string_field};
-use hulse_auto_recovery::{Error, Store, instance_id, ledger};
+use hulse_auto_recovery::{Error, Store, instance_id, ledger, rebuild, restore};
+use hulse_bookie::node::Continuity;
+use hulse_bookkeeper_wire::text_format::{self, string_field};
 use hulse_io::{Disk, OpenMode};
 use hulse_metadata_store::Expect;
 
@@ -35,6 +36,9 @@ const PENDING_FILE: &str = "COOKIE.new";
 const VERSION_FILE: &str = "COOKIE.version";
 const FILE_BYTES_MAX: usize = 64 * 1024;
 
+const AFTER_RESTORE: &str = "If the store was restored from a backup that is older than this disk, \
+    run 'hulse cluster begin-restore' and start the bookie again";
+
 /// How the metadata store differs from what the disk expects.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Mismatch {
@@ -44,11 +48,14 @@ pub(super) enum Mismatch {
     )]
     Instance(String, String),
     #[error(
-        "the metadata store has no cookie of bookie {0}: it was decommissioned, or the store is \
-         older than the bookie. To join as a new bookie, start on an empty data directory"
+        "the metadata store has no cookie of bookie {0}. If it was decommissioned, it can join as \
+         a new bookie on an empty data directory. {AFTER_RESTORE}"
     )]
     Missing(String),
-    #[error("another disk has taken the place of bookie {0}, so this data directory is outdated")]
+    #[error(
+        "another disk has taken the place of bookie {0}, so this data directory is outdated. \
+         {AFTER_RESTORE}"
+    )]
     Replaced(String),
 }
 
@@ -103,8 +110,17 @@ impl Cookie {
                  bookieId={owner} to keep the id at another address"
             )));
         }
-        if let Err(mismatch) = cookie.stored_version().await? {
-            return Err(cookie.refusal(&mismatch.to_string()));
+        match cookie.stored_version().await? {
+            Ok(_) => {}
+            Err(Mismatch::Missing(_) | Mismatch::Replaced(_))
+                if restore::evidence(store).await?.is_some() =>
+            {
+                // The disk may be newer than the backup, or have left before it.
+                rebuild::record(store, id).await?;
+                let (path, text) = (cookie_path(store, id), cookie.text.clone());
+                store.write(&path, text, Expect::Anything).await?;
+            }
+            Err(mismatch) => return Err(cookie.refusal(&mismatch.to_string())),
         }
         if let Some(text) = cookie.read(VERSION_FILE)? {
             let version = String::from_utf8_lossy(&text).trim().parse();
@@ -191,36 +207,35 @@ impl Cookie {
         })
     }
 
-    /// Fails unless a ledger's absence from the store proves that it was deleted. Returns the
-    /// version of the key.
-    pub(super) async fn check_store(&self) -> Result<i64, Error> {
-        let version = self.stored_version().await?;
-        let version = version.map_err(|mismatch| Error::Failed(mismatch.to_string()))?;
-        if version >= self.version.load(Ordering::Relaxed) {
-            return Ok(version);
-        }
-        Err(Error::Failed(format!(
-            "the metadata store is older than this disk, as after a restore from a backup. To \
-             accept it and delete the ledgers that it lacks, remove {} and restart the bookie",
-            self.directory.join(VERSION_FILE).display()
-        )))
+    /// Compares the key's version with the recorded one.
+    ///
+    /// # Errors
+    /// Also if the store does not know this disk.
+    pub(super) async fn compare(&self) -> Result<Continuity, Error> {
+        // A crash can have come between a write of the key and that of the file.
+        Ok(
+            match self.known_version().await? - self.version.load(Ordering::Relaxed) {
+                ..0 => Continuity::StoreIsOlder,
+                0 | 1 => Continuity::Proven,
+                _ => Continuity::DiskIsOlder,
+            },
+        )
     }
 
-    /// Raises the version of the key, so that a later restore of the store is noticed.
-    pub(super) async fn advance(&self) -> Result<(), Error> {
-        let expect = Expect::Version(self.check_store().await?);
-        let path = cookie_path(&self.store, &self.id);
-        let Some(version) = self.store.write(&path, self.text.clone(), expect).await? else {
-            return Ok(());
-        };
-        self.version.store(version, Ordering::Relaxed);
-        let (disk, text) = (Arc::clone(&self.disk), format!("{version}\n"));
-        let save = move || write(&*disk, VERSION_FILE, text.as_bytes());
-        // Only garbage collection can empty a full disk, so it must go on.
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(save).await {
-            tracing::warn!("cannot write {VERSION_FILE}: {error}");
+    /// Records the key's version, once a difference has been dealt with.
+    pub(super) async fn adopt_version(&self) -> Result<(), Error> {
+        let (disk, version) = (Arc::clone(&self.disk), self.known_version().await?);
+        if version != self.version.load(Ordering::Relaxed) {
+            let save = move || write(&*disk, VERSION_FILE, format!("{version}\n").as_bytes());
+            (super::blocking(save).await?).map_err(|error| self.refusal(&error.to_string()))?;
+            self.version.store(version, Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    async fn known_version(&self) -> Result<i64, Error> {
+        let version = self.stored_version().await?;
+        version.map_err(|mismatch| Error::Failed(mismatch.to_string()))
     }
 
     fn read(&self, name: &str) -> Result<Option<Bytes>, Error> {

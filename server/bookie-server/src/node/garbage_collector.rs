@@ -1,7 +1,7 @@
 //! Deletes the local copies of ledgers that were deleted or have moved to other bookies.
 //!
 //! Nothing is concluded from a listing. A ledger is deleted only after a read of its own key, and
-//! after the store has then shown this disk's cookie at its latest version.
+//! after the store has then shown this disk's cookie and its latest generation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use hulse_auto_recovery::marks::{self, Locks, Mark};
 use hulse_auto_recovery::{Error, Store};
 use tokio::time::Instant;
 
-use super::cookie::Cookie;
+use super::continuity::Witness;
 use super::{NodeSettings, Status};
 use crate::Handle;
 
-/// The longest time between two versions of the cookie.
-const ADVANCE_PERIOD: Duration = Duration::from_secs(60);
+/// The longest time between two collections of a read-only bookie, or after a failure.
+const URGENT_PERIOD: Duration = Duration::from_secs(60);
 
 pub(super) struct GarbageCollector {
     store: Store,
     id: String,
     interval: Duration,
     over_replicated_wait: Duration,
-    cookie: Arc<Cookie>,
+    witness: Arc<Witness>,
     handle: Handle,
     status: Arc<Status>,
     locks: Locks,
@@ -38,7 +38,7 @@ impl GarbageCollector {
     pub(super) fn new(
         store: &Store,
         settings: &NodeSettings,
-        cookie: Arc<Cookie>,
+        witness: &Arc<Witness>,
         handle: &Handle,
         status: &Arc<Status>,
     ) -> GarbageCollector {
@@ -47,7 +47,7 @@ impl GarbageCollector {
             id: settings.id.clone(),
             interval: settings.gc_interval,
             over_replicated_wait: settings.over_replicated_wait,
-            cookie,
+            witness: Arc::clone(witness),
             handle: handle.clone(),
             status: Arc::clone(status),
             locks: Locks::new(store, &settings.id),
@@ -59,19 +59,17 @@ impl GarbageCollector {
         // The first collection is at once: a restart brings back recently deleted ledgers.
         let mut collected_at: Option<Instant> = None;
         loop {
-            let mut result = self.cookie.advance().await;
             let is_due = collected_at.is_none_or(|at| at.elapsed() >= self.interval);
             // A read-only bookie may be waiting for space.
-            let is_read_only = self.handle.read_only().borrow().is_some();
-            if result.is_ok() && (is_due || is_read_only) {
+            if is_due || self.handle.read_only().borrow().is_some() {
                 collected_at = Some(Instant::now());
-                result = self.collect().await;
+                if let Err(error) = self.collect().await {
+                    collected_at = None;
+                    self.status.gc_failures.fetch_add(1, Ordering::Relaxed);
+                    tracing::warn!("no garbage is collected: {error}");
+                }
             }
-            if let Err(error) = result {
-                self.status.gc_failures.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!("no garbage is collected: {error}");
-            }
-            tokio::time::sleep(self.interval.min(ADVANCE_PERIOD)).await;
+            tokio::time::sleep(self.interval.min(URGENT_PERIOD)).await;
         }
     }
 
@@ -142,7 +140,7 @@ impl GarbageCollector {
 
     async fn delete(&self, ledgers: Vec<i64>) -> Result<(), Error> {
         if !ledgers.is_empty() {
-            self.cookie.check_store().await?;
+            let ledgers = self.witness.confirm_deletion(ledgers, &self.handle).await?;
             let count = ledgers.len() as u64;
             tracing::debug!("deleting ledgers {ledgers:?}");
             self.handle.delete_ledgers(ledgers).await;

@@ -103,6 +103,11 @@ fn metrics(handle: &Handle, status: &Status) -> String {
             "hulse_bookie_collected_ledgers_total",
             load(&status.collected_ledgers),
         ),
+        ("hulse_bookie_scrubs_total", load(&status.scrubs)),
+        (
+            "hulse_bookie_scrubbed_bytes_total",
+            load(&status.scrubbed_bytes),
+        ),
         ("hulse_bookie_gc_failures_total", load(&status.gc_failures)),
         (
             "hulse_bookie_ledgers_to_rebuild",

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use hulse_auto_recovery::bookies::{cookie_path, decommissioning_path};
+use hulse_auto_recovery::bookies::{Bookies, cookie_path, decommissioning_path};
 use hulse_auto_recovery::{Changes, Error, Store};
-use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::registration::{self, Address};
 use hulse_metadata_store::{Expect, KeyKind};
 use hulse_model::paths::ledgers::{read_only_bookies, writable_bookies};
 
@@ -26,7 +25,8 @@ pub(super) struct Registration {
     handle: Handle,
     status: Arc<Status>,
     changes: Arc<Changes>,
-    value: Bytes,
+    address: Address,
+    identity: String,
     /// The key of a writable bookie, and that of a read-only one.
     paths: [String; 2],
     decommissioning_path: String,
@@ -37,13 +37,13 @@ impl Registration {
     pub(super) fn new(
         store: &Store,
         settings: &NodeSettings,
+        identity: &str,
         cookie: &Arc<Cookie>,
         handle: &Handle,
         status: &Arc<Status>,
     ) -> Result<Registration, Error> {
         let id = &settings.id;
-        let paths = [writable_bookies, read_only_bookies]
-            .map(|parent| format!("{}/{id}", parent(store.root())));
+        let paths = paths(store, id);
         let decommissioning_path = decommissioning_path(store, id);
         let others = [decommissioning_path.clone(), cookie_path(store, id)];
         Ok(Registration {
@@ -52,28 +52,16 @@ impl Registration {
             handle: handle.clone(),
             status: Arc::clone(status),
             changes: store.watch(&[&paths[..], &others].concat())?,
-            value: settings.address.to_registration(),
+            address: settings.address.clone(),
+            identity: identity.to_owned(),
             paths,
             decommissioning_path,
             is_decommissioning: AtomicBool::new(false),
         })
     }
 
-    /// Registers for the first time. A key with the same address is that of a dead process, because
-    /// this one has the disk and the port; with another address, the disk may have been cloned.
-    pub(super) async fn take_over(&self) -> Result<(), Error> {
-        self.remove().await?;
-        for path in &self.paths {
-            let mut is_reported = false;
-            while let Some((value, _)) = self.store.get(path).await? {
-                if !std::mem::replace(&mut is_reported, true) {
-                    let address = Address::from_registration(&value);
-                    let address = address.map_or("another address".to_owned(), |it| it.to_string());
-                    tracing::warn!("{path} is registered at {address}; waiting until it expires");
-                }
-                self.changes.wait(CHECK_PERIOD).await;
-            }
-        }
+    /// Registers for the first time, after [`wait_for_place`].
+    pub(super) async fn begin(&self) -> Result<(), Error> {
         match self.refresh().await? {
             Ok(()) => Ok(()),
             Err(mismatch) => Err(Error::Failed(mismatch.to_string())),
@@ -128,36 +116,93 @@ impl Registration {
             false => (writable, read_only),
         };
         // The new key first, or the auditor would take the bookie for lost.
-        let (value, kind) = (self.value.clone(), KeyKind::Ephemeral);
+        let value = registration::Registration {
+            address: Some(self.address.clone()),
+            identity: Some(self.identity.clone()),
+            read_only_reason: reason.clone(),
+        };
+        let (value, kind) = (value.encode(), KeyKind::Ephemeral);
+        let mut found = self
+            .store
+            .get_all(vec![wanted.clone(), other.clone()])
+            .await?;
+        // It may also be a key of an earlier process that a restore has brought back.
+        if found.iter().flatten().any(|(value, _)| !self.is_own(value)) {
+            return Err(Error::Failed(format!("another process holds {wanted}")));
+        }
         // Write only what differs: a write may wake the watch even if it changes nothing.
-        let created = match self.store.get(wanted).await? {
-            Some(_) => None,
-            None => self.store.put(wanted, value, Expect::Absent, kind).await?,
+        let expect = match found.remove(0) {
+            Some((stored, stat)) => (stored != value).then_some(Expect::Version(stat.version)),
+            None => Some(Expect::Absent),
+        };
+        let created = match expect {
+            Some(expect) => self.store.put(wanted, value, expect, kind).await?,
+            None => None,
         };
         match (created, reason) {
             (None, _) => {}
             (Some(_), Some(reason)) => tracing::warn!("registered as read-only: {reason}"),
             (Some(_), None) => tracing::info!("registered at {wanted}"),
         }
-        if self.store.get(other).await?.is_some() {
+        if found.remove(0).is_some() {
             self.store.delete(other, Expect::Anything).await?;
         }
         self.status.is_registered.store(true, Ordering::Relaxed);
         Ok(Ok(()))
     }
 
-    /// Deletes the keys that have this bookie's address, unless another disk now has the id.
+    fn is_own(&self, value: &[u8]) -> bool {
+        registration::Registration::decode(value).identity.as_ref() == Some(&self.identity)
+    }
+
+    /// Deletes this process's keys.
     pub(super) async fn remove(&self) -> Result<(), Error> {
-        if let Err(Mismatch::Instance(..) | Mismatch::Replaced(_)) =
-            self.cookie.stored_version().await?
-        {
-            return Ok(());
-        }
         for path in &self.paths {
-            if (self.store.get(path).await?).is_some_and(|(value, _)| value == self.value) {
+            if (self.store.get(path).await?).is_some_and(|(value, _)| self.is_own(&value)) {
                 self.store.delete(path, Expect::Anything).await?;
             }
         }
         Ok(())
     }
+}
+
+/// The key of a writable bookie, and that of a read-only one.
+pub(super) fn paths(store: &Store, id: &str) -> [String; 2] {
+    [writable_bookies, read_only_bookies].map(|parent| format!("{}/{id}", parent(store.root())))
+}
+
+/// Waits until no other process is registered with this id or this address.
+///
+/// A key with both is that of a dead process, because this one has the disk and the port. With
+/// another address, the disk may have been cloned. With another id, clients that do not check
+/// identities would take this bookie for that one.
+pub(super) async fn wait_for_place(
+    store: &Store,
+    id: &str,
+    address: &Address,
+) -> Result<(), Error> {
+    let mut is_reported = false;
+    loop {
+        let bookies = Bookies::read(store).await?;
+        let rival = bookies.iter().find_map(|(other, bookie)| {
+            let place = bookie.address.as_ref()?;
+            ((other == id) != (place == address)).then_some((other, place))
+        });
+        let Some((other, place)) = rival else {
+            break;
+        };
+        if !std::mem::replace(&mut is_reported, true) {
+            tracing::warn!("bookie {other} is registered at {place}; waiting until that expires");
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    for path in paths(store, id) {
+        let found = store.get(&path).await?;
+        if found.is_some_and(|(value, _)| {
+            Address::from_registration(&value).is_none_or(|place| place == *address)
+        }) {
+            store.delete(&path, Expect::Anything).await?;
+        }
+    }
+    Ok(())
 }

@@ -1,9 +1,13 @@
 //! Whole bookies on loopback, with a metadata store in memory.
 
+mod continuity;
+mod identity;
+
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hulse_auto_recovery::restore::{self, Loss};
 use hulse_auto_recovery::test_store::TestStore;
 use hulse_auto_recovery::{Store, decommission, marks, rebuild};
 use hulse_bookkeeper_client::BookieConnection;
@@ -30,6 +34,9 @@ struct Cluster {
     directory: TempDir,
     recovery: hulse_auto_recovery::Settings,
     tls: Option<ServerSettings>,
+    scrub_interval: Duration,
+    /// The creation time of new ledgers, or 0.
+    time: i64,
 }
 
 struct Bookie {
@@ -64,6 +71,8 @@ impl Cluster {
             keys,
             directory: TempDir::new().unwrap(),
             tls: None,
+            scrub_interval: Duration::ZERO,
+            time: 0,
             recovery: hulse_auto_recovery::Settings {
                 retry_delay: PERIOD,
                 open_ledger_grace_period: Duration::ZERO,
@@ -73,7 +82,16 @@ impl Cluster {
     }
 
     async fn start(&self, id: &str, disk: &str) -> Result<Bookie, String> {
-        let ((listener, address), (http_listener, http)) = (listen().await, listen().await);
+        self.start_at(id, disk, listen().await).await
+    }
+
+    async fn start_at(
+        &self,
+        id: &str,
+        disk: &str,
+        (listener, address): (TcpListener, Address),
+    ) -> Result<Bookie, String> {
+        let (http_listener, http) = listen().await;
         let settings = NodeSettings {
             id: id.to_owned(),
             address: address.clone(),
@@ -90,6 +108,8 @@ impl Cluster {
             },
             gc_interval: PERIOD,
             over_replicated_wait: PERIOD,
+            scrub_interval: self.scrub_interval,
+            scrub_bytes_per_second: u64::MAX,
             runs_auto_recovery: false,
             recovery: self.recovery.clone(),
         };
@@ -109,6 +129,13 @@ impl Cluster {
         assert!(!self.has(&format!("available/{id}")));
     }
 
+    async fn accept_restore(&self) -> Vec<(i64, Loss)> {
+        let survey = restore::survey(&self.store, &self.recovery, async |_| Ok(true));
+        let survey = survey.await.unwrap();
+        restore::accept(&self.store, &survey).await.unwrap();
+        (survey.lost.into_iter().map(|it| (it.ledger, it.loss))).collect()
+    }
+
     fn has(&self, key: &str) -> bool {
         self.keys.get(&format!("/ledgers/{key}")).is_some()
     }
@@ -123,6 +150,7 @@ impl Cluster {
         };
         let ensemble = ensemble.iter().map(|id| (*id).to_owned()).collect();
         let mut stored = metadata::open_ledger(quorum, ensemble, DigestType::Crc32c, b"", vec![]);
+        stored.ctime = Some(self.time);
         if is_closed {
             stored = metadata::closed(stored, 0, 1);
         }
@@ -153,6 +181,18 @@ impl Bookie {
             high_priority: false,
         };
         self.ask(read).await.map(drop)
+    }
+
+    async fn fence(&self, ledger: i64) -> Result<(), Status> {
+        self.ask(fence_request(ledger)).await.map(drop)
+    }
+
+    /// Ends as in a crash: the store learns nothing until the session has expired.
+    async fn kill(mut self, keys: &TestStore) {
+        self.node.membership.shutdown().await;
+        self.node.tasks.shutdown().await;
+        self.node.server.shutdown().await;
+        keys.expire(self.session);
     }
 
     fn ledgers(&self) -> Vec<i64> {
@@ -195,6 +235,15 @@ fn add_request(ledger: i64, entry: i64, recovery: bool) -> Request {
         entry: Digester::new(DigestType::Crc32c, b"").encode(header, "x".into()),
         recovery,
         high_priority: false,
+    }
+}
+
+fn fence_request(ledger: i64) -> Request {
+    Request::Read {
+        ledger,
+        entry: -1,
+        fence: Some(MasterKey::new(b"")),
+        high_priority: true,
     }
 }
 
@@ -339,10 +388,8 @@ async fn garbage_is_collected_only_if_the_store_proves_the_deletion() {
     cluster.keys.set("/ledgers/available/a", None);
     let bookie = cluster.start("a", "a").await.unwrap();
     bookie.wait_for_gc_failures().await;
-    assert_eq!(bookie.read(2, 0).await, Ok(()));
-    bookie.node.stop().await;
-    std::fs::remove_file(cluster.directory.path().join("a/COOKIE.version")).unwrap();
-    let bookie = cluster.start("a", "a").await.unwrap();
+    assert!(bookie.ledgers().ends_with(&[2, 3]));
+    cluster.accept_restore().await;
     wait_until(async || bookie.ledgers().is_empty()).await;
     bookie.node.stop().await;
 }

@@ -9,12 +9,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use hulse_bookkeeper_wire::extensions::HeldLedger;
+use hulse_bookkeeper_wire::metadata::Fingerprint;
 use hulse_bookkeeper_wire::{MasterKey, Status};
 use hulse_disk_log::{Location, ReadError, Segment, StoredEntry};
 
-use super::{FENCE_RECORD, KEY_RECORD, LAC_RECORD};
+use super::gate::Checked;
+use super::{FENCE_RECORD, KEY_RECORD, LABEL_RECORD, LAC_RECORD};
 use crate::index::{EntryRange, Ledger, without_holes};
 use crate::read::LedgerIndex;
+
+/// Further damage is noted when it is seen again.
+const DAMAGED_MAX: usize = 10_000;
+/// The most ledgers in one answer to an inventory request.
+const INVENTORY_LEDGERS_MAX: usize = 128;
 
 /// A view of a [`Node`](super::Node)'s durable records. Cheap to clone.
 #[derive(Clone)]
@@ -27,6 +35,9 @@ struct Shared {
     /// Ledgers whose records an earlier disk may have held.
     limbo: RwLock<BTreeSet<i64>>,
     read_errors: AtomicU64,
+    /// The ledger and entry of each record that had no readable copy.
+    damaged: Mutex<BTreeSet<(i64, i64)>>,
+    checked: Mutex<HashMap<i64, Checked, FixedState>>,
 }
 
 type Lacs = HashMap<i64, Lac, FixedState>;
@@ -71,6 +82,8 @@ impl Lookup {
             may_be_incomplete,
             limbo: RwLock::default(),
             read_errors: AtomicU64::new(0),
+            damaged: Mutex::default(),
+            checked: Mutex::default(),
         }))
     }
 
@@ -113,6 +126,53 @@ impl Lookup {
         self.0.read_errors.load(Ordering::Relaxed)
     }
 
+    /// The ledgers with an entry that could not be read since the last call, and still cannot. Reads
+    /// the disk.
+    pub fn take_damaged(&self) -> BTreeSet<i64> {
+        let (noted, mut ledgers) = (std::mem::take(&mut *self.damaged()), BTreeSet::new());
+        for (ledger, entry) in noted {
+            if !ledgers.contains(&ledger)
+                && matches!(self.any_copy(ledger, entry, 1, 0), Err(Status::IO))
+            {
+                ledgers.insert(ledger);
+            }
+        }
+        ledgers
+    }
+
+    /// Whether a ledger has a record here.
+    pub fn has(&self, ledger: i64) -> bool {
+        self.with(ledger, |_| ()).is_ok()
+    }
+
+    /// The fingerprint that a ledger had when it was first stored here. Reads the disk.
+    pub fn fingerprint(&self, ledger: i64) -> Fingerprint {
+        let found = self.any_copy(ledger, KEY_RECORD, 1, 0).unwrap_or_default();
+        Fingerprint(found.first().map_or(0, |it| it.length.cast_signed()))
+    }
+
+    /// Some of the ledgers from the id `first` on.
+    pub(super) fn inventory(&self, first: i64) -> Vec<HeldLedger> {
+        let held = |id| {
+            let label = self.any_copy(id, LABEL_RECORD, 1, 0).unwrap_or_default();
+            HeldLedger {
+                id,
+                last_entry: self.last_id(id).unwrap_or(-1),
+                entries: self.entry_ids(id).map_or(0, |ids| ids.len() as u64),
+                fingerprint: self.fingerprint(id),
+                label: label.first().map(|it| it.body.clone()).unwrap_or_default(),
+            }
+        };
+        let mut ids: Vec<i64> = self.0.index.read().iter().map(|(id, _)| *id).collect();
+        ids.retain(|id| *id >= first);
+        if ids.len() > INVENTORY_LEDGERS_MAX {
+            ids.select_nth_unstable(INVENTORY_LEDGERS_MAX);
+            ids.truncate(INVENTORY_LEDGERS_MAX);
+        }
+        ids.sort_unstable();
+        ids.into_iter().map(held).collect()
+    }
+
     /// A ledger's progress. Does not read the disk.
     pub fn progress(&self, ledger: i64) -> Progress {
         let lac = self.lacs().get(&ledger).and_then(|lac| lac.highest);
@@ -152,6 +212,20 @@ impl Lookup {
         count_max: u32,
         bytes_max: usize,
     ) -> Result<Vec<StoredEntry>, Status> {
+        let found = self.any_copy(ledger, entry, count_max, bytes_max);
+        if matches!(found, Err(Status::IO)) {
+            self.note_damage(ledger, entry);
+        }
+        found
+    }
+
+    fn any_copy(
+        &self,
+        ledger: i64,
+        entry: i64,
+        count_max: u32,
+        bytes_max: usize,
+    ) -> Result<Vec<StoredEntry>, Status> {
         let mut status = Status::NO_ENTRY;
         for range in self.with(ledger, |ledger| ledger.copies(entry, count_max))? {
             match read_range(ledger, entry, range, bytes_max) {
@@ -169,7 +243,10 @@ impl Lookup {
         for (first, range) in self.with(ledger, Ledger::ranges)? {
             if first >= 0 {
                 let located = range.locations();
-                let (_, locations) = located.map_err(|error| self.report(ledger, &error))?;
+                let (_, locations) = located.map_err(|error| {
+                    self.note_damage(ledger, first);
+                    self.report(ledger, &error)
+                })?;
                 all.extend(without_holes(first, locations).0);
             }
         }
@@ -205,6 +282,22 @@ impl Lookup {
     /// Call after the ledger has left the index.
     pub(super) fn forget(&self, ledger: i64) {
         self.lacs().remove(&ledger);
+        self.checked().remove(&ledger);
+    }
+
+    pub(super) fn checked(&self) -> MutexGuard<'_, HashMap<i64, Checked, FixedState>> {
+        (self.0.checked.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn damaged(&self) -> MutexGuard<'_, BTreeSet<(i64, i64)>> {
+        (self.0.damaged.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_damage(&self, ledger: i64, entry: i64) {
+        let mut damaged = self.damaged();
+        if damaged.len() < DAMAGED_MAX {
+            damaged.insert((ledger, entry));
+        }
     }
 
     pub(super) fn lacs(&self) -> MutexGuard<'_, Lacs> {

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use hulse_bookkeeper_wire::extensions::{INVENTORY_LEDGER, encode_inventory};
 use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_bookkeeper_wire::server::{
     BATCH_ENTRY_BYTES, BATCH_HEAD_BYTES, Read, Reply, Tag, encode_entry_list,
@@ -107,6 +108,10 @@ impl NodeReader {
     fn answer(&mut self, call: ReadCall) -> Result<Option<Reply>, Status> {
         let (ledger, entry) = (call.tag.ledger, call.tag.entry);
         Ok(Some(match call.read {
+            Read::Entry { .. } if ledger == INVENTORY_LEDGER => {
+                let ledgers = self.lookup.inventory(entry);
+                Reply::Entry(encode_inventory(entry, &ledgers), None)
+            }
             Read::Entry { wants_lac } => {
                 let entry = self.entry(ledger, entry)?;
                 let lac = wants_lac.then(|| self.lookup.lac(ledger));

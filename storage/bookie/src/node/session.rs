@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use hulse_bookkeeper_wire::server::{Output, Read, Reply, Tag, Write};
+use hulse_bookkeeper_wire::server::{Call, Operation, Output, Read, Reply, Tag, Write};
 use hulse_bookkeeper_wire::{MasterKey, Status};
 
 use super::reader::{ReadCall, ReadResults};
@@ -34,6 +34,15 @@ pub struct WriteResult {
     pub result: Result<(), Status>,
 }
 
+/// What a queued read depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    /// It is served or refused.
+    Decided(Result<(), Status>),
+    /// The next of `fences`.
+    Fence,
+}
+
 /// One connection's unanswered requests and unsent responses.
 #[derive(Debug, Default)]
 pub struct Session {
@@ -41,8 +50,7 @@ pub struct Session {
     writes: Vec<WriteCall>,
     /// Taken or not, without a result.
     unconfirmed: usize,
-    /// Each with whether it needs the next of `fences`.
-    reads: VecDeque<(ReadCall, bool)>,
+    reads: VecDeque<(ReadCall, Condition)>,
     fences: VecDeque<Result<(), Status>>,
     is_reading: bool,
     output: Output,
@@ -60,8 +68,19 @@ impl Session {
         if let Some(key) = fence {
             self.write(tag, Write::Fence(key));
         }
-        let call = ReadCall { tag, read };
-        self.reads.push_back((call, fence.is_some()));
+        let condition = fence.map_or(Condition::Decided(Ok(())), |_| Condition::Fence);
+        self.reads.push_back((ReadCall { tag, read }, condition));
+    }
+
+    /// Answers a request with an error, a read in its turn.
+    pub fn refuse(&mut self, Call { tag, operation }: Call, status: Status) {
+        match operation {
+            Operation::Read(read) | Operation::FencingRead(_, read) => {
+                let condition = Condition::Decided(Err(status));
+                self.reads.push_back((ReadCall { tag, read }, condition));
+            }
+            _ => tag.respond(Err(status), &mut self.output),
+        }
     }
 
     /// The changes to pass to [`Node::write`](super::Node::write).
@@ -88,11 +107,11 @@ impl Session {
         let mut calls = Vec::new();
         while !self.is_reading
             && calls.len() < READS_MAX
-            && let Some(&(call, needs_fence)) = self.reads.front()
+            && let Some(&(call, condition)) = self.reads.front()
         {
-            let fence = match needs_fence {
-                true => self.fences.front().copied(),
-                false => Some(Ok(())),
+            let fence = match condition {
+                Condition::Fence => self.fences.front().copied(),
+                Condition::Decided(result) => Some(result),
             };
             match fence {
                 Some(Ok(())) => calls.push(call),
@@ -102,7 +121,7 @@ impl Session {
                 Some(Err(_)) | None => break,
             }
             self.reads.pop_front();
-            if needs_fence {
+            if condition == Condition::Fence {
                 self.fences.pop_front();
             }
         }
@@ -117,7 +136,7 @@ impl Session {
             tag.respond(result, &mut self.output);
         }
         for call in results.unserved.into_iter().rev() {
-            self.reads.push_front((call, false));
+            self.reads.push_front((call, Condition::Decided(Ok(()))));
         }
         results.waiting
     }

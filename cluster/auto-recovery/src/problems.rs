@@ -1,0 +1,151 @@
+//! What is wrong with a cluster's storage, for `hulse cluster status` and the brokers' health check.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hulse_bookkeeper_wire::recovery_keys::{RESTORE_PENDING, restore_path};
+use hulse_metadata_store::Expect;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::bookies::{Bookies, State};
+use crate::connections::Connections;
+use crate::ledger::Scan;
+use crate::{Error, Settings, Store, marks, restore};
+
+/// How long a bookie gets to give its identity.
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A condition that an operator should know of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// A name for programs.
+    pub kind: &'static str,
+    /// Whether topics cannot take messages, now or from their next ledger on.
+    pub blocks_writes: bool,
+    /// The cause and the remedy.
+    pub message: String,
+}
+
+impl Problem {
+    /// The problem as a JSON object.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        json!({"kind": self.kind, "blocksWrites": self.blocks_writes, "message": self.message})
+    }
+}
+
+fn problem(kind: &'static str, blocks_writes: bool, message: String) -> Problem {
+    Problem {
+        kind,
+        blocks_writes,
+        message,
+    }
+}
+
+/// Tries a write whose condition cannot hold, which a full store refuses all the same.
+async fn of_metadata_store(store: &Store) -> Option<Problem> {
+    let (path, expect) = (restore_path(store.root()), Expect::Version(1 << 30));
+    let error = store.write(&path, Bytes::new(), expect).await.err()?;
+    let message = match error {
+        Error::Metadata(hulse_metadata_store::MetadataError::Io(_, reason)) => reason,
+        error => error.to_string(),
+    };
+    Some(problem("metadataStoreNotWritable", true, message))
+}
+
+/// The ensemble size of one of the newest ledgers, for callers that do not know the brokers' setting.
+pub async fn usual_ensemble_size(store: &Store) -> Result<usize, Error> {
+    let batch = Scan::new(store).next_batch().await?.unwrap_or_default();
+    let newest = batch.iter().rev().find_map(|stored| stored.decode().ok());
+    Ok(newest.map_or(1, |ledger| ledger.ensemble(0).len()))
+}
+
+/// The problems that block writes. `pulsar` is the store of the topics, which may be another one.
+pub async fn blocking(
+    [store, pulsar]: [&Store; 2],
+    bookies: &Bookies,
+    ensemble_size: usize,
+) -> Result<Vec<Problem>, Error> {
+    if let Some(evidence) = restore::evidence(store).await? {
+        let message = format!("{RESTORE_PENDING} ({evidence})");
+        return Ok(vec![problem("restorePending", true, message)]);
+    }
+    let unwritable = tokio::join!(of_metadata_store(store), of_metadata_store(pulsar));
+    let mut found = Vec::from_iter(unwritable.0.or(unwritable.1));
+    let writable = bookies
+        .iter()
+        .filter(|(_, it)| it.state == State::Writable)
+        .count();
+    if writable < ensemble_size {
+        let message = format!(
+            "not enough bookies: a new ledger needs {ensemble_size} writable ones, found {writable}"
+        );
+        found.push(problem("notEnoughBookies", true, message));
+    }
+    Ok(found)
+}
+
+/// The problems of single bookies and ledgers. Asks every bookie for its identity.
+pub async fn others(
+    store: &Store,
+    settings: &Settings,
+    bookies: &Bookies,
+) -> Result<Vec<Problem>, Error> {
+    let mut found = Vec::new();
+    let mut add = |kind, message| found.push(problem(kind, false, message));
+    let has_racks = bookies.iter().any(|(_, it)| it.rack.is_some());
+    let mut identities = JoinSet::new();
+    for (id, bookie) in bookies.iter() {
+        let reason = bookie
+            .read_only_reason
+            .as_deref()
+            .unwrap_or("its log says why");
+        match bookie.state {
+            State::Writable => {}
+            State::ReadOnly => add(
+                "bookieReadOnly",
+                format!("bookie {id} is read-only: {reason}"),
+            ),
+            State::Down => add("bookieDown", format!("bookie {id} is down")),
+        }
+        if bookie.is_rebuilding {
+            let text =
+                "has a new or restored disk, and lacks entries until it has copied them back";
+            add("bookieRebuilding", format!("bookie {id} {text}"));
+        }
+        if has_racks && bookie.rack.is_none() && bookie.state != State::Down {
+            add(
+                "bookieWithoutRack",
+                format!("bookie {id} has no rack, but others have one"),
+            );
+        }
+        let Some(address) = bookie.address.clone() else {
+            continue;
+        };
+        if let Some(rival) = bookies.rival(id).filter(|rival| id < *rival) {
+            let message = format!("bookies {id} and {rival} have both registered {address}");
+            add("bookieAddressConflict", message);
+        }
+        let connections = Connections::new(store, settings)?;
+        let (id, expected) = (id.to_owned(), bookie.identity.clone());
+        identities.spawn(async move {
+            let answer = tokio::time::timeout(IDENTITY_TIMEOUT, connections.identify(&address));
+            // The caller may have no route or no certificate for the bookies.
+            let (_, identity) = answer.await.ok()?.ok()?;
+            let other = identity.as_deref().unwrap_or("another bookie");
+            (identity != expected)
+                .then(|| format!("bookie {id} has registered {address}, but {other} answers there"))
+        });
+    }
+    for message in identities.join_all().await.into_iter().flatten() {
+        add("bookieAddressConflict", message);
+    }
+    let count = marks::list(store).await?.len();
+    if count > 0 {
+        let message =
+            format!("{count} ledgers have lost or damaged copies that are not repaired yet");
+        add("underReplicated", message);
+    }
+    Ok(found)
+}

@@ -1,0 +1,228 @@
+//! Disks and metadata stores that go back in time, and disks that rot.
+
+use std::process::Command;
+
+use hulse_bookkeeper_wire::recovery_keys::StoredGeneration;
+
+use super::*;
+
+const REBUILDING: &str = "underreplication/rebuilding/a";
+const SUSPENDED: &str = "underreplication/restore";
+
+impl Cluster {
+    /// Overwrites the files of `to`. If they exist, they keep their identity, as in a snapshot.
+    fn copy(&self, from: &str, to: &str) {
+        let mut copy = Command::new("cp");
+        copy.current_dir(self.directory.path());
+        assert!(
+            copy.args(["-R", &format!("{from}/."), to])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    fn generation(&self) -> u64 {
+        let value = self.keys.get("/ledgers/underreplication/generations/a");
+        StoredGeneration::decode(&value.unwrap_or_default()).number
+    }
+
+    /// Creates a ledger with the next id, and gives it entries on the bookies.
+    async fn fill(&mut self, bookies: &[(&str, &Bookie)], entries: i64) -> i64 {
+        self.time += 1;
+        let ledger = restore::take_ledger_id(&self.store).await.unwrap();
+        self.name(
+            ledger,
+            &Vec::from_iter(bookies.iter().map(|(id, _)| *id)),
+            false,
+        );
+        for ((_, bookie), entry) in bookies
+            .iter()
+            .flat_map(|it| (0..entries).map(move |at| (it, at)))
+        {
+            bookie.add(ledger, entry).await.unwrap();
+        }
+        ledger
+    }
+}
+
+#[tokio::test]
+async fn a_restored_disk_denies_nothing_until_it_has_its_entries_back() {
+    for is_snapshot in [true, false] {
+        let mut cluster = Cluster::new();
+        let (a, b) = (
+            cluster.start("a", "a").await.unwrap(),
+            cluster.start("b", "b").await.unwrap(),
+        );
+        let ledger = cluster.fill(&[("a", &a), ("b", &b)], 1).await;
+        a.kill(&cluster.keys).await;
+        let mut a = cluster.start("a", "a").await.unwrap();
+        assert!(!cluster.has(REBUILDING), "a crash is no restore");
+        if !is_snapshot {
+            // A copy is noticed even if the generation has not been raised since.
+            a.node.membership.shutdown().await;
+        }
+        cluster.copy("a", "backup");
+        let generation = cluster.generation();
+        for bookie in [&a, &b] {
+            bookie.add(ledger, 1).await.unwrap();
+        }
+        wait_until(async || !is_snapshot || cluster.generation() > generation).await;
+        a.kill(&cluster.keys).await;
+        b.node.stop().await;
+        std::fs::remove_dir_all(cluster.directory.path().join("a/log")).unwrap();
+        cluster.copy("backup", "a");
+
+        let a = cluster
+            .start("a", if is_snapshot { "a" } else { "backup" })
+            .await
+            .unwrap();
+        assert_eq!(a.read(ledger, 1).await, Err(Status::UNKNOWN_LEDGER_STATE));
+        let b = cluster.start("b", "b").await.unwrap();
+        wait_until(async || !cluster.has(REBUILDING)).await;
+        assert_eq!(a.read(ledger, 1).await, Ok(()));
+        assert_eq!(a.read(ledger, 2).await, Err(Status::NO_ENTRY));
+        a.node.stop().await;
+        b.node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_bookie_may_be_copied_and_the_original_is_then_outdated() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 1).await;
+    a.node.stop().await;
+    cluster.copy("a", "clone");
+    let clone = cluster.start("a", "clone").await.unwrap();
+    assert_eq!(clone.read(ledger, 1).await, Err(Status::NO_ENTRY));
+    clone.add(ledger, 1).await.unwrap();
+    clone.kill(&cluster.keys).await;
+
+    // Its only copy is in doubt, so the ledger ends only with the operator's consent.
+    let a = cluster.start("a", "a").await.unwrap();
+    assert_eq!(a.read(ledger, 1).await, Err(Status::UNKNOWN_LEDGER_STATE));
+    assert_eq!(cluster.accept_restore().await, [(ledger, Loss::EndUnknown)]);
+    wait_until(async || !cluster.has(REBUILDING)).await;
+    a.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_bookie_ends_when_a_clone_has_taken_over() {
+    let cluster = Cluster::new();
+    let mut a = cluster.start("a", "a").await.unwrap();
+    cluster.copy("a", "clone");
+    a.node.membership.shutdown().await;
+    cluster.keys.expire(a.session);
+    let clone = cluster.start("a", "clone").await.unwrap();
+    let changes = cluster.store.watch(&[]).unwrap();
+    let handle = a.node.server.handle();
+    handle.context().changed.notify_one();
+    (a.node.membership).spawn(std::sync::Arc::clone(&a.node.witness).keep(handle, changes));
+    assert!(matches!(a.node.ended().await, Ending::Failed(reason) if reason.contains("a copy")));
+    a.node.stop().await;
+    assert!(cluster.has("available/a"));
+    clone.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_restore_is_noticed_even_if_the_generation_was_not_raised_since_the_backup() {
+    for is_id_reused in [false, true] {
+        let mut cluster = Cluster::new();
+        let mut a = cluster.start("a", "a").await.unwrap();
+        a.node.membership.shutdown().await;
+        let backup = cluster.keys.back_up();
+        let ledger = cluster.fill(&[("a", &a)], 3).await;
+        cluster.keys.restore(backup);
+        let mut expected = vec![(ledger, Loss::Newer)];
+        if is_id_reused {
+            assert_eq!(cluster.fill(&[("a", &a)], 0).await, ledger);
+            assert_eq!(a.add(ledger, 0).await, Err(Status::UNKNOWN_LEDGER_STATE));
+            assert_eq!(a.fence(ledger).await, Err(Status::UNKNOWN_LEDGER_STATE));
+            expected.push((ledger, Loss::Reused));
+        }
+        a.kill(&cluster.keys).await;
+
+        let a = cluster.start("a", "a").await.unwrap();
+        assert!(cluster.has(SUSPENDED) && cluster.has("available/readonly/a"));
+        assert_eq!(a.read(ledger, 0).await, Err(Status::UNKNOWN_LEDGER_STATE));
+        if !is_id_reused {
+            a.wait_for_gc_failures().await;
+        }
+        assert_eq!(a.ledgers(), [ledger]);
+        assert_eq!(cluster.accept_restore().await, expected);
+        wait_until(async || a.ledgers().is_empty() && cluster.has("available/a")).await;
+        assert_eq!(cluster.fill(&[("a", &a)], 1).await >> 32, 1);
+        assert!(!cluster.has(SUSPENDED));
+        a.node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_reports_ledgers_deleted_since_and_lets_a_newer_bookie_join() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let (deleted, kept) = (
+        cluster.fill(&[("a", &a)], 2).await,
+        cluster.fill(&[("a", &a)], 2).await,
+    );
+    cluster.time = 1;
+    cluster.name(deleted, &["a"], true);
+    cluster.time = 2;
+    let backup = cluster.keys.back_up();
+    cluster.keys.set(&ledger_path(deleted), None);
+    let b = cluster.start("b", "b").await.unwrap();
+    let newer = cluster.fill(&[("b", &b)], 1).await;
+    wait_until(async || a.ledgers() == [kept]).await;
+    b.node.stop().await;
+
+    cluster.keys.restore(backup);
+    (cluster.assert_refused("b", "b", "hulse cluster begin-restore")).await;
+    restore::suspend(&cluster.store, "test", None)
+        .await
+        .unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    let expected = [(deleted, Loss::Deleted), (newer, Loss::Newer)];
+    assert_eq!(cluster.accept_restore().await, expected);
+    wait_until(async || cluster.has("available/a") && b.ledgers().is_empty()).await;
+    assert_eq!(a.read(kept, 1).await, Ok(()));
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
+async fn the_scrub_finds_a_flipped_bit_that_nobody_reads() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let intact = cluster.fill(&[("a", &a)], 3).await;
+    let ledger = cluster.fill(&[("a", &a)], 0).await;
+    let payload = b"a payload that can be found";
+    for entry in 0..3 {
+        let header = EntryHeader {
+            ledger,
+            entry,
+            last_confirmed: -1,
+            length: 0,
+        };
+        let body = Bytes::from_static(if entry == 1 { payload } else { b"x" });
+        let mut add = add_request(ledger, entry, false);
+        if let Request::Add { entry, .. } = &mut add {
+            *entry = Digester::new(DigestType::Crc32c, b"").encode(header, body);
+        }
+        a.ask(add).await.unwrap();
+    }
+    a.node.stop().await;
+    for file in std::fs::read_dir(cluster.directory.path().join("a/log/segments")).unwrap() {
+        let path = file.unwrap().path();
+        let mut bytes = std::fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(payload.len()).position(|it| it == payload) {
+            bytes[at] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }
+    }
+    cluster.scrub_interval = PERIOD;
+    let a = cluster.start("a", "a").await.unwrap();
+    wait_until(async || marks::list(&cluster.store).await.unwrap() == [ledger]).await;
+    assert_eq!(a.read(intact, 1).await, Ok(()));
+    a.node.stop().await;
+}
