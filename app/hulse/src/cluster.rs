@@ -1,5 +1,8 @@
 //! `hulse cluster`: operations on a cluster's metadata store. They need no running broker.
 
+mod check;
+mod references;
+mod restore;
 mod status;
 
 use crate::config::bookie::{self as config, BookieConfig};
@@ -37,7 +40,7 @@ pub struct ClusterArguments {
 
 #[derive(Subcommand)]
 enum ClusterCommand {
-    /// Show the brokers, the bookies and the under-replicated ledgers
+    /// Show the brokers, the bookies, the under-replicated ledgers and any problems
     Status {
         /// Print JSON
         #[arg(long)]
@@ -46,6 +49,23 @@ enum ClusterCommand {
         #[arg(long)]
         ledgers: bool,
     },
+    /// Read every copy of every entry, and find missing and orphaned ledgers. Exits with 1 if
+    /// anything is damaged or missing
+    Check {
+        /// Restore damaged and missing copies from intact ones
+        #[arg(long)]
+        repair: bool,
+        /// The most bytes to read in a second, or 0 for no limit [default: replicationRateByBytes]
+        #[arg(long, value_name = "BYTES")]
+        rate: Option<u64>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Suspend the cluster after its metadata store was restored from a backup
+    BeginRestore,
+    /// Say what a restore from a backup has lost, give that up and resume the cluster
+    AcceptRestore(restore::Arguments),
     /// Move all ledgers off a running or lost bookie, and remove it from the cluster
     Decommission {
         /// The bookie's id
@@ -76,6 +96,46 @@ enum ClusterCommand {
 enum Output {
     Lines(Vec<String>),
     Json(serde_json::Value),
+    /// Printed, and then the command fails.
+    Failure(Box<Output>),
+}
+
+/// The result of a command that has `--json`.
+struct Report {
+    lines: Vec<String>,
+    json: serde_json::Value,
+    is_success: bool,
+}
+
+impl Report {
+    fn into_output(self, is_json: bool) -> Output {
+        let output = match is_json {
+            true => Output::Json(self.json),
+            false => Output::Lines(self.lines),
+        };
+        match self.is_success {
+            true => output,
+            false => Output::Failure(Box::new(output)),
+        }
+    }
+}
+
+fn ledger_name(ledger: i64, label: &str) -> String {
+    match label {
+        "" => format!("ledger {ledger}"),
+        label => format!("ledger {ledger} ({label})"),
+    }
+}
+
+fn print(output: Output) -> ExitCode {
+    match output {
+        Output::Lines(lines) => exit::print_lines(&lines),
+        Output::Json(value) => exit::print_text(&format!("{value:#}")),
+        Output::Failure(output) => {
+            print(*output);
+            ExitCode::from(exit::FAILED)
+        }
+    }
 }
 
 /// Runs the command.
@@ -86,8 +146,7 @@ pub fn run(arguments: &ClusterArguments) -> ExitCode {
     };
     let runtime = server::runtime().map_err(Into::into);
     match runtime.and_then(|runtime| runtime.block_on(connect_and_run(arguments, &config))) {
-        Ok(Output::Lines(lines)) => exit::print_lines(&lines),
-        Ok(Output::Json(value)) => exit::print_text(&format!("{value:#}")),
+        Ok(output) => print(output),
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
@@ -141,11 +200,28 @@ async fn execute(
     hulse_auto_recovery::check_layout(store).await?;
     let line = match command {
         ClusterCommand::Status { json, ledgers } => {
-            let status = status::read(store, brokers, *ledgers).await?;
+            let status = status::read(store, brokers, &config.recovery, *ledgers).await?;
             return Ok(match json {
                 true => Output::Json(status),
                 false => Output::Lines(status::lines(&status)),
             });
+        }
+        ClusterCommand::Check { repair, rate, json } => {
+            let settings = hulse_auto_recovery::Settings {
+                bytes_per_second: rate.unwrap_or(config.recovery.bytes_per_second),
+                ..config.recovery.clone()
+            };
+            let report = check::run([store, brokers], &settings, *repair).await?;
+            return Ok(report.into_output(*json));
+        }
+        ClusterCommand::BeginRestore => {
+            hulse_auto_recovery::restore::suspend(store, restore::DECLARED, None).await?;
+            "the cluster is suspended. Start all bookies, then run 'hulse cluster accept-restore'"
+                .to_owned()
+        }
+        ClusterCommand::AcceptRestore(arguments) => {
+            let report = restore::run([store, brokers], &config.recovery, arguments).await?;
+            return Ok(report.into_output(arguments.json));
         }
         ClusterCommand::Decommission {
             bookie,

@@ -3,7 +3,8 @@
 use hulse_auto_recovery::bookies::{Bookies, State};
 use hulse_auto_recovery::ledger::{Scan, StoredLedger};
 use hulse_auto_recovery::marks::{self, Mark};
-use hulse_auto_recovery::{Election, Error, Store, switches};
+use hulse_auto_recovery::problems::{self, Problem};
+use hulse_auto_recovery::{Election, Error, Settings, Store, switches};
 use hulse_model::paths::cluster::{BROKERS, LEADER};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -12,7 +13,12 @@ use std::collections::BTreeMap;
 const LEDGERS_SHOWN_MAX: usize = 20;
 
 /// Reads the state of the bookies from `store`, and that of the brokers from `pulsar`.
-pub async fn read(store: &Store, pulsar: &Store, counts_ledgers: bool) -> Result<Value, Error> {
+pub async fn read(
+    store: &Store,
+    pulsar: &Store,
+    settings: &Settings,
+    counts_ledgers: bool,
+) -> Result<Value, Error> {
     let parse = |found: Option<(bytes::Bytes, _)>| {
         let value = found.and_then(|(value, _)| serde_json::from_slice(&value).ok());
         value.unwrap_or(Value::Null)
@@ -34,8 +40,11 @@ pub async fn read(store: &Store, pulsar: &Store, counts_ledgers: bool) -> Result
         let members = batch.iter().flat_map(StoredLedger::members).flatten();
         members.for_each(|id| *counts.entry(id).or_default() += 1);
     }
-    let mut bookies = Vec::new();
-    for (id, bookie) in Bookies::read(store).await?.iter() {
+    let (known, mut bookies) = (Bookies::read(store).await?, Vec::new());
+    let ensemble_size = problems::usual_ensemble_size(store).await?;
+    let mut found = problems::blocking([store, pulsar], &known, ensemble_size).await?;
+    found.extend(problems::others(store, settings, &known).await?);
+    for (id, bookie) in known.iter() {
         bookies.push(json!({
             "id": id,
             "state": match bookie.state {
@@ -60,6 +69,7 @@ pub async fn read(store: &Store, pulsar: &Store, counts_ledgers: bool) -> Result
         "bookies": bookies,
         "autoRecovery": auto_recovery(store).await?,
         "underReplicated": {"count": marked.len(), "ledgers": ledgers},
+        "problems": Vec::from_iter(found.iter().map(Problem::to_json)),
     }))
 }
 
@@ -125,6 +135,17 @@ pub fn lines(status: &Value) -> Vec<String> {
     }
     if marked["count"].as_u64() > Some(LEDGERS_SHOWN_MAX as u64) {
         lines.push("  ...".to_owned());
+    }
+    let problems = items(&status["problems"]);
+    lines.push(format!("problems: {}", problems.len()));
+    for problem in &problems {
+        let is_blocking = problem["blocksWrites"] == true;
+        let prefix = if is_blocking {
+            "writes are blocked: "
+        } else {
+            ""
+        };
+        lines.push(format!("  {prefix}{}", text(&problem["message"])));
     }
     lines
 }

@@ -100,6 +100,11 @@ impl ListedLedger {
         self.complete_copy().is_some()
     }
 
+    /// Whether a Java broker has completed a copy in an object store.
+    pub(super) fn is_offloaded_by_pulsar(&self) -> bool {
+        (self.rest.offload_context.as_ref()).is_some_and(|context| context.complete())
+    }
+
     /// Whether the ledger is in the ledger store.
     #[must_use]
     pub fn is_local(&self) -> bool {

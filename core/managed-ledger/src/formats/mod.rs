@@ -5,6 +5,7 @@ pub mod compressed;
 pub mod cursor_node;
 pub mod ledger_list;
 pub mod offloaded_copy;
+mod references;
 
 /// The generated types.
 #[expect(missing_docs, reason = "generated from proto/ManagedLedger.proto")]

@@ -1,0 +1,79 @@
+//! The ledgers that a ledger list refers to, for tools that compare topics with the ledger store.
+
+use super::compacted::{self, COMPACTED};
+use super::ledger_list::LedgerList;
+use crate::buckets::Buckets;
+use crate::dropped_ledgers;
+use std::collections::BTreeSet;
+
+impl LedgerList {
+    /// The ledgers that hold the topic's messages, and so must exist.
+    #[must_use]
+    pub fn required_ledgers(&self) -> Vec<i64> {
+        let local = self
+            .ledgers
+            .iter()
+            .filter(|listed| !listed.is_offloaded() && !listed.is_offloaded_by_pulsar());
+        let compacted = compacted::ledger_in(self, COMPACTED);
+        local.map(|listed| listed.ledger).chain(compacted).collect()
+    }
+
+    /// Those, and the ledgers that the topic can do without.
+    #[must_use]
+    pub fn all_ledgers(&self) -> Vec<i64> {
+        let mut all: Vec<i64> = self.ledgers.iter().map(|listed| listed.ledger).collect();
+        all.extend(compacted::ledgers_in(self));
+        all.extend(Buckets::from_list(self).ledgers());
+        all.extend(dropped_ledgers::listed_in(self));
+        all
+    }
+
+    /// Lets the topic go on without these ledgers. One that was offloaded is read from its copy.
+    pub fn remove_lost(&mut self, lost: &BTreeSet<i64>) {
+        if self
+            .ledgers
+            .iter()
+            .any(|listed| lost.contains(&listed.ledger))
+        {
+            self.remember_highest();
+        }
+        self.ledgers.retain_mut(|listed| {
+            let is_lost = lost.contains(&listed.ledger);
+            match &mut listed.copy {
+                Some(copy) if copy.is_complete => copy.is_local_deleted |= is_lost,
+                _ => return !is_lost || listed.is_offloaded_by_pulsar(),
+            }
+            true
+        });
+        if compacted::ledger_in(self, COMPACTED).is_some_and(|ledger| lost.contains(&ledger)) {
+            compacted::set(self, COMPACTED, None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ledger_list::ListedLedger;
+    use super::*;
+
+    #[test]
+    fn lost_ledgers_leave_the_list_and_their_ids_stay_used() {
+        let mut list = LedgerList {
+            ledgers: [3, 5, 7].map(ListedLedger::open).into(),
+            ..LedgerList::default()
+        };
+        for (key, value) in [
+            (COMPACTED, "4:1:1:0:1:3:0"),
+            ("hulse.dropped", "1"),
+            ("hulse.buckets", "6:2"),
+        ] {
+            list.properties.push((key.to_owned(), value.to_owned()));
+        }
+        assert_eq!(list.required_ledgers(), [3, 5, 7, 4]);
+        assert_eq!(list.all_ledgers(), [3, 5, 7, 4, 6, 1]);
+        list.remove_lost(&[4, 7].into());
+        let list = LedgerList::decode(&list.encode()).unwrap();
+        assert_eq!(list.required_ledgers(), [3, 5]);
+        assert_eq!(list.highest_ledger(), Some(7));
+    }
+}
