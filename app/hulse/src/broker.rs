@@ -53,6 +53,7 @@ async fn start(
     stores.bookkeeper.frame_bytes_max = stores.bookkeeper.frame_bytes_max.max(frame_bytes);
     let cluster = &mut settings.cluster_settings;
     cluster.session_timeout = connected.session_timeout();
+    cluster.ensemble_size = stores.bookkeeper.default_quorum.ensemble.into();
     cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;
     let (metadata, bookkeeper) = (connected.pulsar(), connected.bookkeeper());
     let root = &stores.bookkeeper.ledgers_root;

@@ -81,6 +81,9 @@ pub enum AdminOp {
         subscription: Option<String>,
         message: Option<(Position, Option<u32>)>,
     },
+    /// Asks the stores whether the topic could start a new ledger. Result: `Explanations`, empty if
+    /// it could.
+    CheckWrites,
     /// Deletes fully consumed ledgers now; with `ignore_retention`, also retained ones. Result:
     /// `Done`.
     Trim { ignore_retention: bool },

@@ -56,7 +56,7 @@ pub enum LogRequest {
         snapshot: Bytes,
     },
     /// Persists a cursor record. Reply: `CursorSaved`, once durable. After a failure, the cursor's
-    /// next record must be a snapshot.
+    /// next record must be a snapshot. A `Reset` never fails with `SnapshotNeeded`.
     SaveCursor {
         op_id: OpId,
         name: String,
@@ -102,6 +102,9 @@ pub enum LogRequest {
         /// new one.
         include_open_ledger: bool,
     },
+    /// Checks whether the log could start a new ledger. Reply: `WritesChecked`, unless the log
+    /// closes first.
+    CheckWrites { op_id: OpId },
     /// Offloads the sealed ledgers before the ledger of `before`. Reply: `Offload` with `Finished`.
     Offload { before: Position },
     /// Terminates the log: pending appends complete and later ones are rejected. Reply:
@@ -220,6 +223,11 @@ pub enum LogReply {
         op_id: OpId,
         result: Result<(), LogError>,
     },
+    /// Reply to `CheckWrites`.
+    WritesChecked {
+        op_id: OpId,
+        result: Result<(), LogError>,
+    },
     /// The progress of offloading.
     Offload(OffloadEvent),
     /// Reply to `Terminate`: the last entry's position, or a placeholder if the log is empty.
@@ -305,6 +313,12 @@ pub enum LogError {
     /// No space for entries.
     #[error("no space left to store entries: {0}")]
     Full(String),
+    /// No ledger took the cursor record. A snapshot needs none, so it can follow at once.
+    #[error("the cursor must be stored as a snapshot: {0}")]
+    SnapshotNeeded(String),
+    /// No ledger took the snapshot, and it does not fit in the cursor's node.
+    #[error("the cursor is too large for the metadata store, and no ledger takes it: {0}")]
+    CursorTooLarge(String),
     /// The outcome is unknown. A retry may succeed.
     #[error("storage timed out: {0}")]
     Timeout(String),

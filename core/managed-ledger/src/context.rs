@@ -53,6 +53,8 @@ pub(crate) enum Caller {
     Log,
     /// The creation of the ledger that will follow this one.
     NextLedger { after: i64 },
+    /// The creation of a trial ledger for the `CheckWrites` with this id.
+    WriteCheck(hulse_events::log::OpId),
     /// An upload to an object store, or the cleanup after one.
     Offload,
     /// The writer or recovery of this cursor.

@@ -193,7 +193,7 @@ impl CursorRecovery {
         match CursorNode::decode(&value)
             .map_err(|error| RecoveryError::Unrecognized(error.to_string()))?
         {
-            CursorNode::Inline(snapshot) => {
+            CursorNode::Inline { snapshot, previous } => {
                 let state = State {
                     snapshot,
                     deltas: Vec::new(),
@@ -202,7 +202,7 @@ impl CursorRecovery {
                     state,
                     version,
                     ledger: None,
-                    previous: Vec::new(),
+                    previous,
                     lost: None,
                 })))
             }

@@ -4,8 +4,11 @@
 //! node. The first change creates a cursor ledger. The node is switched to a new ledger only after
 //! that ledger's snapshot is durable, and the previous ledger is deleted after the switch. The node
 //! therefore always refers to a complete state.
+//!
+//! In a cluster, a snapshot that no ledger takes is stored in the node too (`in_node.rs`).
 
 mod delete;
+mod in_node;
 mod replies;
 
 use crate::context::{Caller, Context};
@@ -95,7 +98,7 @@ struct Fenced;
 #[derive(Debug)]
 enum Step {
     Idle,
-    /// Writing the first snapshot into the node.
+    /// Writing a snapshot into the node.
     WritingInline {
         write: NodeWrite,
         op_id: OpId,
@@ -110,8 +113,7 @@ enum Step {
     /// Writing the initial records of a new ledger.
     InitializingLedger {
         ledger: CursorLedger,
-        /// The ledger's first snapshot, if it is small enough for the node.
-        fallback: Option<Bytes>,
+        records: Records,
         op_id: OpId,
     },
     /// Pointing the node at the new ledger.
@@ -321,22 +323,10 @@ impl CursorWriter {
                 let error = LogError::Io(format!("cursor {} already exists", self.name));
                 ctx.reply_cursor_saved(op_id, &self.name, Err(error));
             }
-            // Ledgers of an earlier cursor with this name must stay referenced until deleted, which
-            // an inline node cannot do.
             CursorOp::Create { op_id, snapshot }
-                if snapshot.len() <= self.settings.node_snapshot_bytes_max
-                    && self.stale_ledgers.is_empty() =>
+                if snapshot.len() <= self.settings.node_snapshot_bytes_max =>
             {
-                let state = State {
-                    snapshot: snapshot.clone(),
-                    deltas: Vec::new(),
-                };
-                let write = self.write_node(ctx, &CursorNode::Inline(snapshot));
-                self.step = Step::WritingInline {
-                    write,
-                    op_id,
-                    state,
-                };
+                self.write_inline(ctx, op_id, snapshot)
             }
             CursorOp::Create { op_id, snapshot } => {
                 self.create_ledger(ctx, op_id, vec![(Kind::Snapshot, snapshot)], 0)

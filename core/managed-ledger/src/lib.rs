@@ -29,6 +29,7 @@ mod retention;
 mod rollover;
 mod termination;
 mod trimming;
+mod write_check;
 
 mod cursor_ledger;
 mod cursor_recovery;

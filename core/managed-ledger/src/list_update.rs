@@ -456,8 +456,12 @@ impl ManagedLedger {
     fn retry_create(&mut self, now: Now, error: LogError, tries: u32, effects: &mut Vec<Effect>) {
         if tries + 1 < TRIES_MAX {
             self.create(now, tries + 1, effects);
-        } else {
+        } else if matches!(error, LogError::Timeout(_)) {
             self.pause(now, error, effects);
+        } else {
+            // Only appends need a ledger. Trimming and deletion go on, because they make room.
+            self.fail_queued_appends(&error, effects);
+            self.advance(now, effects);
         }
     }
 

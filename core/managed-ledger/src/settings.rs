@@ -35,6 +35,8 @@ pub struct Settings {
     pub cursor_ledger_bytes_max: u64,
     /// Hulse only: the largest snapshot that is stored in the cursor's node.
     pub node_snapshot_bytes_max: usize,
+    /// Hulse only: the same, in a cluster, while no ledger can be written.
+    pub node_cursor_bytes_max: usize,
     /// Hulse only: cursor records are split into entries of at most this size.
     pub cursor_part_bytes_max: usize,
     /// The backoff after repeated storage failures.
@@ -69,6 +71,7 @@ impl Default for Settings {
             cursor_ledger_entries_max: 50_000,
             cursor_ledger_bytes_max: 1024 * 1024,
             node_snapshot_bytes_max: 16 * 1024,
+            node_cursor_bytes_max: 256 * 1024,
             cursor_part_bytes_max: 1024 * 1024,
             retry_pause: Duration::from_secs(1),
             skip_missing_entries: false,

@@ -313,6 +313,7 @@ impl ManagedLedger {
                 };
                 self.trim_now(now, request, effects);
             }
+            LogRequest::CheckWrites { op_id } => self.check_writes(now, op_id, effects),
             LogRequest::Offload { before } => self.request_offload(now, before, effects),
             LogRequest::Terminate => self.terminate(now, effects),
             LogRequest::Delete => self.delete(now, effects),
@@ -363,6 +364,7 @@ impl ManagedLedger {
             Some(Caller::NextLedger { after }) => {
                 self.on_next_ledger_created(now, after, &reply, effects)
             }
+            Some(Caller::WriteCheck(op_id)) => self.on_write_checked(now, op_id, &reply, effects),
             Some(Caller::Offload) => {
                 if let StoreReply::Offload(reply) = reply {
                     self.handle_offload_reply(now, reply, effects);

@@ -92,6 +92,8 @@ pub enum ManagerInput {
     CheckBacklogQuotas,
     /// The disk is approaching its usage limit: free space where possible.
     ReclaimSpace,
+    /// Full bookies leave too few for a new ledger. Repeated every few seconds while they do.
+    BookiesFull,
     /// The disk became nearly full, or has free space again.
     DiskChanged {
         /// Whether the disk is nearly full.
@@ -273,6 +275,13 @@ impl TopicManager {
                     effects,
                     |_| true,
                     |topic, topic_effects| topic.trim_if_unsubscribed(now, topic_effects),
+                );
+            }
+            ManagerInput::BookiesFull => {
+                self.for_each_topic(
+                    effects,
+                    |_| true,
+                    |topic, topic_effects| topic.free_bookie_space(now, topic_effects),
                 );
             }
             ManagerInput::DiskChanged { is_full } => {

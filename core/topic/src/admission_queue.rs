@@ -42,6 +42,8 @@ pub(crate) enum WaitsFor {
     Log,
     /// Completion of the appends that were in flight when one failed.
     Unfencing,
+    /// The log's check of its stores, after a failed append.
+    WriteCheck,
     /// The first record of this subscription's cursor.
     Subscription(String),
     /// A liveness probe of the session that it conflicts with.

@@ -48,6 +48,7 @@ impl InFlight {
                 PendingOp::Recount(recount) => recount.callers,
                 PendingOp::AdminRead(caller)
                 | PendingOp::Trim(caller)
+                | PendingOp::WriteCheck(caller)
                 | PendingOp::Properties(caller, _) => vec![caller],
                 PendingOp::SeekSearch(_)
                 | PendingOp::LastMessageId
@@ -110,6 +111,8 @@ pub(crate) enum PendingOp {
     Recount(Box<Recount>),
     /// An admin trim.
     Trim(Caller),
+    /// An admin client's check of the stores.
+    WriteCheck(Caller),
     /// An admin write of topic properties.
     Properties(Caller, PropertyChanges),
 }

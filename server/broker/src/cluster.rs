@@ -1,6 +1,7 @@
 //! A broker's part in a cluster. `driver` runs the `hulse_ownership` state machine in a task;
 //! connections and the admin API reach it through a [`ClusterHandle`].
 
+pub(crate) mod bookie_space;
 mod bundle_load;
 pub(crate) mod dead_letters;
 mod driver;
@@ -51,6 +52,8 @@ pub struct ClusterSettings {
     pub ownership: hulse_ownership::Settings,
     /// Whether `/metrics` lists bundles (`exposeBundlesMetricsInPrometheus`).
     pub bundle_metrics: bool,
+    /// The bookies that a ledger needs by default (`managedLedgerDefaultEnsembleSize`).
+    pub ensemble_size: u64,
 }
 
 impl Default for ClusterSettings {
@@ -59,6 +62,7 @@ impl Default for ClusterSettings {
             session_timeout: Duration::from_secs(30),
             ownership: hulse_ownership::Settings::default(),
             bundle_metrics: false,
+            ensemble_size: 2,
         }
     }
 }

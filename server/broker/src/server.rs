@@ -165,6 +165,15 @@ impl Broker {
         let mut session_settings = components::session_settings(&settings, advertised);
         let mut cluster = None;
         if storage.is_shared {
+            let (ledgers, size) = (
+                Arc::clone(&storage.ledgers),
+                settings.cluster_settings.ensemble_size,
+            );
+            tokio::spawn(cluster::bookie_space::monitor(
+                ledgers,
+                size,
+                inboxes.clone(),
+            ));
             session_settings.is_clustered = true;
             // The next owner is not known yet when a topic's clients are told to reconnect.
             session_settings.send_assigned_broker_url = false;

@@ -98,6 +98,8 @@ pub enum ShardInput {
     },
     /// The disk is approaching its usage limit: data that no subscription needs may be deleted.
     ReclaimSpace,
+    /// Full bookies leave too few for a new ledger. Repeated every few seconds while they do.
+    BookiesFull,
     /// The disk became nearly full, or has free space again.
     DiskChanged {
         /// Whether the disk is nearly full.
@@ -280,6 +282,9 @@ impl Shard {
                 ShardInput::ReclaimSpace => self
                     .work
                     .push_back(Work::Manager(ManagerInput::ReclaimSpace)),
+                ShardInput::BookiesFull => self
+                    .work
+                    .push_back(Work::Manager(ManagerInput::BookiesFull)),
                 ShardInput::DiskChanged { is_full } => {
                     let input = ManagerInput::DiskChanged { is_full };
                     self.work.push_back(Work::Manager(input));

@@ -58,6 +58,10 @@ pub fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
             op_id,
             result: Err(error),
         },
+        LogRequest::CheckWrites { op_id } => LogReply::WritesChecked {
+            op_id,
+            result: Err(error),
+        },
         LogRequest::Terminate => LogReply::Terminated { result: Err(error) },
         LogRequest::Offload { .. } => LogReply::Offload(OffloadEvent::Finished {
             result: Err(error.to_string()),

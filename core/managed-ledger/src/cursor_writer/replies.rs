@@ -32,11 +32,8 @@ impl CursorWriter {
                     }
                 }
                 Progress::Done(version) => {
-                    self.version = Some(version);
+                    self.on_switched(ctx, version, None, op_id);
                     self.base_state = Some(state);
-                    self.is_removed = false;
-                    self.needs_snapshot = false;
-                    ctx.reply_cursor_saved(op_id, &self.name, Ok(()));
                 }
                 Progress::Conflict(_) => {
                     self.step = Step::WritingInline {
@@ -48,7 +45,7 @@ impl CursorWriter {
                 }
                 Progress::Stalled(error) => {
                     (self.version, self.unconfirmed_writes) = write.into_known();
-                    ctx.reply_cursor_saved(op_id, &self.name, Err(error.to_log_error(&self.path)));
+                    self.fail(ctx, op_id, &error);
                 }
             },
             Step::CreatingLedger {
@@ -73,7 +70,7 @@ impl CursorWriter {
                         op_id,
                     }
                 }
-                Progress::Done(version) => self.on_switched(ctx, version, ledger, op_id),
+                Progress::Done(version) => self.on_switched(ctx, version, Some(ledger), op_id),
                 Progress::Conflict(_) => {
                     self.step = Step::SwitchingLedger {
                         write,
@@ -129,21 +126,23 @@ impl CursorWriter {
         match result {
             Ok(id) => {
                 let mut ledger = CursorLedger::new(id);
-                let fallback = self.fallback_of(&records);
-                for (kind, body) in records {
-                    ledger.write(ctx, &self.caller, &self.settings, kind, &body, None);
+                for (kind, body) in &records {
+                    ledger.write(ctx, &self.caller, &self.settings, *kind, body, None);
                 }
                 self.step = Step::InitializingLedger {
                     ledger,
-                    fallback,
+                    records,
                     op_id,
                 };
             }
             Err(_) if tries + 1 < TRIES_MAX => self.create_ledger(ctx, op_id, records, tries + 1),
-            Err(error) => self.fail(ctx, op_id, &error),
+            // It is the metadata store that does not respond.
+            Err(error @ LedgerError::Timeout(_)) => self.fail(ctx, op_id, &error),
+            Err(error) => self.fall_back_to_node(ctx, op_id, records, &error),
         }
     }
 
+    /// The ledger's first snapshot, if it is small enough for the node.
     fn fallback_of(&self, records: &Records) -> Option<Bytes> {
         let (_, first) = records.first()?;
         (first.len() <= self.settings.node_snapshot_bytes_max).then(|| first.clone())
@@ -162,7 +161,7 @@ impl CursorWriter {
         if let Some(open) = self.open.as_mut().filter(|open| open.ledger == ledger) {
             let (op_ids, outcome) = match open.handle_reply(entry, result) {
                 Ok(stored) => (stored, Ok(())),
-                Err((failed, error)) => (failed, Err(error.to_log_error(&self.path))),
+                Err((failed, error)) => (failed, Err(self.record_error(&error))),
             };
             for op_id in op_ids {
                 ctx.reply_cursor_saved(op_id, &self.name, outcome.clone());
@@ -172,13 +171,13 @@ impl CursorWriter {
         match std::mem::replace(&mut self.step, Step::Idle) {
             Step::InitializingLedger {
                 ledger: mut new_ledger,
-                fallback,
+                records,
                 op_id,
             } if new_ledger.ledger == ledger => match new_ledger.handle_reply(entry, result) {
                 Ok(_) if new_ledger.is_busy() => {
                     self.step = Step::InitializingLedger {
                         ledger: new_ledger,
-                        fallback,
+                        records,
                         op_id,
                     }
                 }
@@ -186,7 +185,7 @@ impl CursorWriter {
                     let previous = self.stale_ledgers.iter().copied().chain(self.stored_ledger);
                     let node = CursorNode::InLedger {
                         ledger,
-                        fallback,
+                        fallback: self.fallback_of(&records),
                         previous: previous.collect(),
                     };
                     let write = self.write_node(ctx, &node);
@@ -198,7 +197,7 @@ impl CursorWriter {
                 }
                 Err((_, error)) => {
                     ctx.delete_in_background(ledger, 0);
-                    self.fail(ctx, op_id, &error);
+                    self.fall_back_to_node(ctx, op_id, records, &error);
                 }
             },
             // A reply for an abandoned ledger.
@@ -207,13 +206,21 @@ impl CursorWriter {
         Ok(())
     }
 
-    fn on_switched(&mut self, ctx: &mut Context, version: i64, ledger: CursorLedger, op_id: OpId) {
+    /// The node now refers to `ledger`, or holds the state itself.
+    fn on_switched(
+        &mut self,
+        ctx: &mut Context,
+        version: i64,
+        ledger: Option<CursorLedger>,
+        op_id: OpId,
+    ) {
         self.version = Some(version);
-        let previous = self.stored_ledger.replace(ledger.ledger);
+        let previous = self.stored_ledger;
+        self.stored_ledger = ledger.as_ref().map(|open| open.ledger);
         for old in self.stale_ledgers.drain(..).chain(previous) {
             ctx.delete_in_background(old, 0);
         }
-        self.open = Some(ledger);
+        self.open = ledger;
         self.base_state = None;
         self.is_removed = false;
         self.needs_snapshot = false;

@@ -14,7 +14,12 @@ use prost::Message;
 #[derive(Clone, Debug, PartialEq)]
 pub enum CursorNode {
     /// The state is this snapshot.
-    Inline(Bytes),
+    Inline {
+        /// The whole state.
+        snapshot: Bytes,
+        /// Replaced cursor ledgers that may still exist.
+        previous: Vec<i64>,
+    },
     /// The state is in a cursor ledger.
     InLedger {
         /// The cursor ledger's id.
@@ -46,7 +51,10 @@ impl CursorNode {
                     previous,
                 })
             }
-            (Some(-1), Some(snapshot)) => Ok(CursorNode::Inline(snapshot)),
+            (Some(-1), Some(snapshot)) => Ok(CursorNode::Inline {
+                snapshot,
+                previous: info.hulse_before,
+            }),
             (Some(-1), None) if !info.hulse_before.is_empty() => Ok(CursorNode::Removed {
                 ledgers: info.hulse_before,
             }),
@@ -64,7 +72,9 @@ impl CursorNode {
     #[must_use]
     pub fn encode(&self, last_active: WallTime) -> Bytes {
         let (ledger, snapshot, previous) = match self {
-            CursorNode::Inline(snapshot) => (-1, Some(snapshot.clone()), Vec::new()),
+            CursorNode::Inline { snapshot, previous } => {
+                (-1, Some(snapshot.clone()), previous.clone())
+            }
             CursorNode::InLedger {
                 ledger,
                 fallback,

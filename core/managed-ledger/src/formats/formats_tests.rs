@@ -111,7 +111,10 @@ fn no_prefix_of_a_compressed_value_panics() {
 #[test]
 fn cursor_node_variants_round_trip() {
     let none = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
-    let inline = CursorNode::Inline(Bytes::from_static(b"xy"));
+    let inline = CursorNode::Inline {
+        snapshot: Bytes::from_static(b"xy"),
+        previous: Vec::new(),
+    };
     let bytes = [&[8][..], &none, &[48, 9], &[0xca, 0x3e, 2], b"xy"].concat();
     assert_eq!(inline.encode(WallTime(9)), bytes);
     assert_eq!(CursorNode::decode(&bytes.into()), Ok(inline));

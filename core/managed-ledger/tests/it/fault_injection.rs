@@ -293,6 +293,7 @@ impl Scenario {
                 | LogReply::BlockRead { .. }
                 | LogReply::Compaction { .. }
                 | LogReply::TrimDone { .. }
+                | LogReply::WritesChecked { .. }
                 | LogReply::Offload(_)
                 | LogReply::Terminated { .. } => {}
             }

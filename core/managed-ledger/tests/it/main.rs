@@ -6,6 +6,7 @@ mod cursors;
 mod deletion;
 mod dropped_ledgers;
 mod fault_injection;
+mod full_bookies;
 mod offload;
 mod properties;
 mod rules;

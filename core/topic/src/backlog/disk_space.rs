@@ -7,8 +7,9 @@ use crate::context::Context;
 use hulse_events::LogRequest;
 
 impl BacklogManager<'_> {
-    /// Deletes the data that a topic without subscriptions keeps for future subscribers.
-    pub(crate) fn trim_unsubscribed(&mut self, ctx: &mut Context<'_>) {
+    /// Deletes the data that a topic without subscriptions keeps for future subscribers, and with
+    /// `include_open_ledger` a fully consumed open ledger.
+    pub(crate) fn trim_unneeded(&mut self, include_open_ledger: bool, ctx: &mut Context<'_>) {
         // Exclude later entries: a subscription may exist by the time they are stored.
         let up_to = self
             .view()
@@ -19,7 +20,7 @@ impl BacklogManager<'_> {
             op_id,
             up_to,
             ignore_retention: false,
-            include_open_ledger: false,
+            include_open_ledger,
         });
     }
 

@@ -223,6 +223,8 @@ impl Lifecycle {
             LogError::IsPartitioned(_) => ErrorCode::NotAllowedError,
             LogError::Fenced(_) | LogError::Timeout(_) => ErrorCode::ServiceNotReady,
             LogError::Full(_)
+            | LogError::SnapshotNeeded(_)
+            | LogError::CursorTooLarge(_)
             | LogError::Damaged(_)
             | LogError::Io(_)
             | LogError::Terminated(_) => ErrorCode::PersistenceError,

@@ -4,6 +4,7 @@ use super::LoadedTopic;
 use crate::context::{Caller, Context, broker_error};
 use crate::dispatch::retries::policy::check_properties;
 use crate::ledgers::time_search::TimeSearch;
+use crate::publish::failure::check_writes;
 use crate::subscription::Subscriptions;
 use hulse_events::{AdminOp, AdminResult, ErrorCode, InitialPosition};
 
@@ -118,6 +119,7 @@ impl LoadedTopic {
                 let result = inspector.explain(subscription.as_deref(), message, ctx);
                 caller.respond(Ok(result), ctx);
             }
+            AdminOp::CheckWrites => check_writes(Some(caller), ctx),
             AdminOp::TopicProperties => {
                 self.properties
                     .get_properties(caller, self.publisher.epoch(), ctx)

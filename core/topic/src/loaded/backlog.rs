@@ -74,6 +74,18 @@ impl LoadedTopic {
 
     /// Deletes the data that is kept for future subscribers.
     pub(crate) fn free_disk_space(&mut self, ctx: &mut Context<'_>) {
-        self.backlog_manager(ctx.config).trim_unsubscribed(ctx);
+        self.backlog_manager(ctx.config).trim_unneeded(false, ctx);
+    }
+
+    /// Deletes what nobody needs. The open ledger stays while it takes writes, because there would
+    /// be no other.
+    pub(crate) fn free_bookie_space(&mut self, ctx: &mut Context<'_>) {
+        let is_written = self.publisher.take_has_stored() || self.publisher.has_pending_appends();
+        if self.is_ready() && !self.ledgers.entry_ranges().is_empty() {
+            // Entries after the last snapshot are kept for a replay.
+            self.publisher.deduplication_mut().save_sequences(ctx);
+            self.backlog_manager(ctx.config)
+                .trim_unneeded(!is_written, ctx);
+        }
     }
 }

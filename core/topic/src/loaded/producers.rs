@@ -9,6 +9,7 @@ use crate::lifecycle::migration::{redirect, redirect_pending_producers};
 use crate::lifecycle::termination::{TERMINATED_MESSAGE, reject_producers_as_terminated};
 use crate::publish::admission::ProducerAdmission;
 use crate::publish::deduplication::DeduplicationChange;
+use crate::publish::failure::check_writes;
 use hulse_events::{AddProducer, ErrorCode, InitialPosition, LogError, Publish, SessionEvent};
 use hulse_model::{Position, RequestId, SessionId};
 
@@ -61,6 +62,10 @@ impl LoadedTopic {
                 self.publisher.wait_for_exclusive(session, add, ctx)
             }
             ProducerAdmission::Wait(waits_for) => {
+                let is_checking = |pending: &PendingAdmission| pending.waits_for == waits_for;
+                if waits_for == WaitsFor::WriteCheck && !ctx.admissions.iter().any(is_checking) {
+                    check_writes(None, ctx);
+                }
                 let needs_age = waits_for == WaitsFor::BacklogAge;
                 enqueue_admission(session, AdmissionRequest::Producer(add), waits_for, ctx);
                 if needs_age {

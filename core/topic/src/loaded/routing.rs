@@ -207,6 +207,10 @@ impl LoadedTopic {
                 self.subscriptions.clamp_cursors(&self.ledgers, ctx);
             }
             LogReply::TrimDone { op_id, result } => on_trim_complete(op_id, result, ctx),
+            LogReply::WritesChecked { op_id, result } => {
+                self.publisher.on_writes_checked(op_id, &result, ctx);
+                self.retry_admissions(|pending| pending.waits_for == WaitsFor::WriteCheck, ctx);
+            }
             LogReply::Terminated { result } => self.on_terminated(&result, ctx),
             // Handled by the lifecycle.
             LogReply::Found { .. }
@@ -282,9 +286,11 @@ impl LoadedTopic {
                 is_open,
                 ctx,
             ),
-            Some(PendingOp::Trim(_) | PendingOp::Properties(..)) | None => self
-                .subscriptions
-                .on_read_complete(&self.ledgers, op_id, result, damaged, ctx),
+            Some(PendingOp::Trim(_) | PendingOp::WriteCheck(_) | PendingOp::Properties(..))
+            | None => {
+                self.subscriptions
+                    .on_read_complete(&self.ledgers, op_id, result, damaged, ctx)
+            }
         }
     }
 

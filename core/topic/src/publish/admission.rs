@@ -47,6 +47,9 @@ impl Publisher {
         if self.producers.fenced {
             return ProducerAdmission::Wait(WaitsFor::Unfencing);
         }
+        if self.needs_write_check() {
+            return ProducerAdmission::Wait(WaitsFor::WriteCheck);
+        }
         match quota {
             QuotaStatus::Within => {}
             QuotaStatus::Exceeded(policy) => {

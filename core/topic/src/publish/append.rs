@@ -231,6 +231,7 @@ impl Publisher {
         position: Position,
         ctx: &mut Context<'_>,
     ) -> Option<Arc<str>> {
+        (self.failure, self.has_stored) = (None, true);
         self.deduplication
             .record_sequence_id(append.identity.as_ref(), position, ctx);
         let messages = append.marker.as_ref().map_or(append.messages, |_| 0);
@@ -323,6 +324,7 @@ impl Publisher {
                 ctx.config.name
             ));
             self.producers.fenced = true;
+            self.record_failure(error, ctx.now.instant);
         }
         self.disconnect_producers(ctx);
     }

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 mod append;
 mod closing;
 pub(crate) mod deduplication;
+pub(crate) mod failure;
 pub(crate) mod fencing;
 pub(crate) mod inbound;
 mod producers;
@@ -20,7 +21,9 @@ use producers::Producers;
 pub(crate) struct Publisher {
     producers: Producers,
     deduplication: Deduplication,
-
+    failure: Option<Box<failure::AppendFailure>>,
+    /// An entry was stored since the last [`Publisher::take_has_stored`].
+    has_stored: bool,
     /// An admin client is unloading the topic, which closed producers are told.
     is_unloading: bool,
 }
@@ -52,6 +55,11 @@ impl Publisher {
     /// Whether any append is in flight.
     pub(crate) fn has_pending_appends(&self) -> bool {
         !self.producers.pending_appends.is_empty()
+    }
+
+    /// Whether an entry was stored since the last call.
+    pub(crate) fn take_has_stored(&mut self) -> bool {
+        std::mem::take(&mut self.has_stored)
     }
 
     /// The producers of a session.

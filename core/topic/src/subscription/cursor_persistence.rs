@@ -4,12 +4,17 @@
 use super::state::Subscription;
 use crate::context::{ClientKey, Context, broker_error};
 use crate::dispatch::TopicView;
+use hulse_events::log::CursorRecord;
 use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent};
 use hulse_model::{Instant, Position, RequestId};
 use std::time::Duration;
 
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+
+/// Paces the snapshots of a cursor that is kept in the metadata store, so that it does not fill up
+/// too: etcd keeps every version until it is compacted.
+const NODE_BYTES_PER_MS: usize = 64;
 
 /// The persistence state of a cursor.
 #[derive(Debug)]
@@ -25,6 +30,10 @@ pub(crate) struct CursorPersistence {
     /// When to retry after a failed write.
     retry_at: Option<Instant>,
     failures: u32,
+    /// Why the last write failed.
+    error: Option<Box<LogError>>,
+    /// The size of the last snapshot that replaced the stored state.
+    reset_bytes: usize,
     /// Save immediately, because the log is about to be closed.
     flushing: bool,
     /// This subscription no longer needs entries up to here, even after a crash.
@@ -90,6 +99,8 @@ impl CursorPersistence {
             acked_just_now: false,
             retry_at: None,
             failures: 0,
+            error: None,
+            reset_bytes: 0,
             flushing: false,
             persisted_mark_delete: mark_delete,
             saved: 0,
@@ -190,6 +201,11 @@ impl CursorPersistence {
 }
 
 impl Subscription {
+    /// Why acknowledgements are not being stored.
+    pub(crate) fn save_error(&self) -> Option<&LogError> {
+        self.persistence.error.as_deref()
+    }
+
     /// Whether nothing is in flight or still to be written before the log is closed.
     pub(crate) fn is_drained(&self) -> bool {
         let to_be_saved = self.persistence.flushing && self.dispatcher.cursor().is_dirty();
@@ -236,6 +252,9 @@ impl Subscription {
         };
         let op_id = ctx.next_op_id();
         let persistence = &mut self.persistence;
+        if let CursorRecord::Reset(snapshot) = &record {
+            persistence.reset_bytes = snapshot.len();
+        }
         persistence.due_at = None;
         persistence.in_flight = Some(PendingSave {
             op_id,
@@ -264,12 +283,14 @@ impl Subscription {
         else {
             return;
         };
+        let is_being_reset = self.is_being_reset();
         let persistence = &mut self.persistence;
         match result {
             Ok(()) => {
                 persistence.created = true;
                 persistence.saved += 1;
                 persistence.failures = 0;
+                persistence.error = None;
                 for waiter in save.waiters {
                     waiter.respond(None, ctx);
                 }
@@ -278,7 +299,20 @@ impl Subscription {
                 persistence.persisted_mark_delete =
                     persistence.persisted_mark_delete.max(save.mark_delete);
             }
+            Err(LogError::SnapshotNeeded(_)) => {
+                let pause = (persistence.reset_bytes / NODE_BYTES_PER_MS) as u64;
+                persistence.retry_at = Some(ctx.now.instant.after(Duration::from_millis(pause)));
+                persistence.due_at = persistence.retry_at;
+                persistence.waiting.splice(..0, save.waiters);
+                self.dispatcher.cursor_mut().save_failed();
+            }
             Err(error) => {
+                // Nothing is confirmed, but the acknowledged ledgers may go: a cursor that is restored
+                // to an earlier position moves on to the first entry that is left.
+                if matches!(error, LogError::CursorTooLarge(_)) && !is_being_reset {
+                    persistence.persisted_mark_delete = save.mark_delete;
+                }
+                persistence.error = Some(Box::new(error.clone()));
                 persistence.failed += 1;
                 // Only one attempt is made before the log closes. Messages acknowledged without a
                 // receipt may be redelivered.

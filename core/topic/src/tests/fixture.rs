@@ -183,6 +183,14 @@ impl Fixture {
         self.run();
     }
 
+    pub fn free_bookie_space(&mut self) {
+        let mut effects = Vec::new();
+        let now = self.now();
+        self.topic.free_bookie_space(now, &mut effects);
+        self.apply(effects);
+        self.run();
+    }
+
     pub fn limit_unacked(&mut self, share: Option<u64>) {
         let mut effects = Vec::new();
         let now = self.now();

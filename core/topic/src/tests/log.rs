@@ -36,6 +36,9 @@ pub struct MemoryLog {
     pub reads_to_fail: u32,
     pub blocks_to_fail: u32,
     pub deletes_to_fail: u32,
+    /// The errors of the next cursor saves.
+    pub save_errors: VecDeque<LogError>,
+    pub check_error: Option<LogError>,
     pub open_error: Option<LogError>,
     pub find_error: Option<LogError>,
     last: Position,
@@ -73,6 +76,8 @@ impl MemoryLog {
             reads_to_fail: 0,
             blocks_to_fail: 0,
             deletes_to_fail: 0,
+            save_errors: VecDeque::new(),
+            check_error: None,
             open_error: None,
             find_error: None,
             last: Position::new(0, -1),
@@ -214,6 +219,10 @@ impl MemoryLog {
                 self.trims.push(up_to);
                 let result = outcome(take_failure(&mut self.saves_to_fail));
                 LogReply::TrimDone { op_id, result }
+            }
+            LogRequest::CheckWrites { op_id } => {
+                let result = self.check_error.clone().map_or(Ok(()), Err);
+                LogReply::WritesChecked { op_id, result }
             }
             LogRequest::Offload { .. } => return None,
             LogRequest::Terminate => {
@@ -397,6 +406,14 @@ impl MemoryLog {
     fn save(&mut self, op_id: u64, name: String, record: CursorRecord) -> LogReply {
         assert!(self.is_open, "save to a log that is not open");
         self.saves += 1;
+        if let Some(error) = self.save_errors.pop_front() {
+            let result = Err(error);
+            return LogReply::CursorSaved {
+                op_id,
+                name,
+                result,
+            };
+        }
         let fails = take_failure(&mut self.saves_to_fail);
         if !fails {
             let cursor = self

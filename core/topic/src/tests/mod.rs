@@ -24,6 +24,7 @@ mod dispatch;
 mod entry_filters;
 mod exclusive_producers;
 mod failover;
+mod full_stores;
 mod hash_ranges;
 mod inactivity;
 mod inbound_replication;

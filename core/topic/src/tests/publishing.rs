@@ -295,6 +295,8 @@ fn failed_append_closes_producers_until_pending_appends_complete() {
     fixture.complete(0);
     assert_eq!(fixture.take_events(), []);
     fixture.complete(0);
+    assert_eq!(fixture.take_events(), [], "the log checks its stores");
+    fixture.complete(0);
     assert_eq!(fixture.take_events(), [(1, ready(2, "a"))]);
     fixture.publish(1, 2, 0);
     fixture.complete_all();

@@ -15,7 +15,7 @@ fn why(fixture: &mut Fixture) -> Vec<Explanation> {
         .collect()
 }
 
-fn explain(fixture: &mut Fixture, subscription: Option<String>) -> Vec<Explanation> {
+pub(super) fn explain(fixture: &mut Fixture, subscription: Option<String>) -> Vec<Explanation> {
     let op = Box::new(AdminOp::Explain {
         subscription,
         message: None,

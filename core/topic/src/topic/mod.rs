@@ -189,6 +189,11 @@ impl Topic {
         }
     }
 
+    /// Frees space. Call every few seconds while full bookies leave too few for a new ledger.
+    pub fn free_bookie_space(&mut self, now: Now, effects: &mut Vec<TopicEffect>) {
+        self.if_open(now, effects, LoadedTopic::free_bookie_space);
+    }
+
     /// While the broker-wide limit is exceeded, blocks subscriptions with more than `share`
     /// unacknowledged messages. `None` lifts the limit.
     pub fn limit_unacked(&mut self, now: Now, share: Option<u64>, effects: &mut Vec<TopicEffect>) {

@@ -3,7 +3,7 @@
 //! explains what blocks delivery or publishing. This is a Hulse extension.
 
 use super::prelude::*;
-use hulse_events::{AdminOp, AdminResult};
+use hulse_events::{AdminOp, AdminResult, Explanation};
 use hulse_model::{Position, TopicName};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -61,12 +61,12 @@ async fn why(
     };
     let results = broker
         .each(&partitions, |partition| {
-            broker.execute(partition, op.clone())
+            explain(&broker, partition, op.clone())
         })
         .await;
     for (partition, result) in partitions.iter().zip(results) {
         match result {
-            Ok(AdminResult::Explanations(found)) => {
+            Ok(found) => {
                 all.extend(found.into_iter().map(|explanation| Reason {
                     about: explanation.about,
                     message: explanation.position.map(|position| position.to_string()),
@@ -75,7 +75,6 @@ async fn why(
                     topic: partition.clone(),
                 }));
             }
-            Ok(_) => {}
             // A reader's subscription may exist on only some partitions.
             Err(error) if count > 0 && error.is_not_found() => missing = Some(error),
             Err(error) => return Err(error),
@@ -84,6 +83,49 @@ async fn why(
     missing
         .filter(|_| all.is_empty())
         .map_or(Ok(Json(all)), Err)
+}
+
+/// Explains one partition. In a cluster it then asks the stores, whose faults a topic notices only
+/// when it writes.
+async fn explain(
+    broker: &BrokerFacade,
+    partition: &TopicName,
+    op: AdminOp,
+) -> ApiResult<Vec<Explanation>> {
+    let is_about_message = matches!(
+        op,
+        AdminOp::Explain {
+            message: Some(_),
+            ..
+        }
+    );
+    let AdminResult::Explanations(mut all) = broker.execute(partition, op).await? else {
+        return Ok(Vec::new());
+    };
+    let is_not_open = |it: &Explanation| it.about == "topic" || it.reason == "opening";
+    if broker.cluster().is_none() || is_about_message || all.iter().any(is_not_open) {
+        return Ok(all);
+    }
+    match timeout(
+        METADATA_TIMEOUT,
+        broker.execute(partition, AdminOp::CheckWrites),
+    )
+    .await
+    {
+        Ok(Ok(AdminResult::Explanations(found))) => all.extend(found),
+        // The topic is non-persistent, or its owner is too old to know the operation.
+        Ok(_) => {}
+        Err(_) => all.push(Explanation {
+            about: "topic".to_owned(),
+            position: None,
+            reason: "no-new-ledger".to_owned(),
+            text: format!(
+                "no ledger can be created: the metadata store has not responded for {} s",
+                METADATA_TIMEOUT.as_secs()
+            ),
+        }),
+    }
+    Ok(all)
 }
 
 /// The partitions to query. A ledger belongs to one partition, so a message id must identify its

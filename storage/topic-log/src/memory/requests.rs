@@ -29,6 +29,10 @@ impl MemoryLogs {
             R::Trim { .. } | R::TrimNow { .. } | R::Terminate | R::Delete | R::Close => {
                 self.serve_lifecycle(topic, request)
             }
+            R::CheckWrites { op_id } => {
+                let result = Ok(());
+                self.push_reply(topic, LogReply::WritesChecked { op_id, result });
+            }
             R::Offload { .. } => self.serve_lifecycle(topic, request),
             R::Find { .. } | R::FindAndCount { .. } | R::Open { .. } | R::DeleteUnopened => {}
         }

@@ -451,6 +451,7 @@ impl TopicModel {
             | LogReply::Compaction { .. }
             | LogReply::Deleted { .. }
             | LogReply::TrimDone { .. }
+            | LogReply::WritesChecked { .. }
             | LogReply::Offload(_)
             | LogReply::Terminated { .. }
             | LogReply::PropertiesSet { .. } => {}

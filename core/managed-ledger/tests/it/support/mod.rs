@@ -77,6 +77,8 @@ pub struct Storage {
     pub write_timeouts: VecDeque<bool>,
     /// Makes all ledger creations fail.
     pub uncreatable: bool,
+    /// Makes all appends fail.
+    pub unwritable: bool,
     /// Makes all ledger deletes fail.
     pub undeletable: bool,
     /// Ledgers whose reads fail with a checksum error.
@@ -141,6 +143,9 @@ impl Storage {
         }
         if let (Call::Ledger(LedgerRequest::Create { .. }), true) = (&call, self.uncreatable) {
             return Some((owner, error_reply(&call, Fault::Io("not enough bookies"))));
+        }
+        if let (Call::Ledger(LedgerRequest::Append { .. }), true) = (&call, self.unwritable) {
+            return Some((owner, error_reply(&call, Fault::Io("read-only"))));
         }
         if let Call::Ledger(LedgerRequest::Read { ledger, .. }) = &call
             && self.unreadable.contains(ledger)

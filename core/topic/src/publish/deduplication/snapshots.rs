@@ -159,6 +159,10 @@ impl Deduplication {
                 }
                 return DeduplicationChange::SnapshotStored { is_first };
             }
+            Err(LogError::SnapshotNeeded(_)) => {
+                self.snapshots.schedule_retry(ctx.now.instant);
+                self.save_sequences(ctx);
+            }
             Err(error) if is_first => {
                 let text = format!("sequence ids cannot be stored: {error}");
                 self.on_deduplication_failed(&text, is_open, ctx);

@@ -53,19 +53,23 @@ impl Inspector<'_> {
                     explanations.extend(self.why(name, None, now));
                     explanations.extend(self.why_next_undelivered(name, now));
                     explanations.extend(self.why_policy_inactive(name));
+                    explanations.extend(self.why_acks_not_stored(name));
                 }
             }
         }
-        // A request for one subscription omits producers, but fencing explains why no new messages
-        // arrive.
-        if let (Some(name), Some((reason, text))) = (subscription, self.publisher.why_fenced())
+        // A request for one subscription omits producers, but a failed write explains why no new
+        // messages arrive.
+        let fenced = (self.publisher.why_fenced())
+            .map(|(reason, text)| (reason, format!("the topic is fenced: {text}")));
+        let failed = fenced.or_else(|| self.publisher.why_write_failed(now));
+        if let (Some(name), Some((reason, text))) = (subscription, failed)
             && !explanations.is_empty()
         {
             explanations.push(Explanation {
                 about: format!("subscription '{name}'"),
                 position: None,
                 reason: reason.to_owned(),
-                text: format!("the topic is fenced: {text}"),
+                text,
             });
         }
         AdminResult::Explanations(explanations)
@@ -161,6 +165,16 @@ impl Inspector<'_> {
         let read = found.dispatcher().first_buffered();
         let next = read.or_else(|| Some(found.dispatcher().next_to_read(&view)?.0))?;
         self.why(subscription, Some(next), now)
+    }
+
+    fn why_acks_not_stored(&self, subscription: &str) -> Option<Explanation> {
+        let error = self.subscriptions.get(subscription)?.save_error()?;
+        Some(Explanation {
+            about: format!("subscription '{subscription}'"),
+            position: None,
+            reason: "acks-not-stored".to_owned(),
+            text: format!("its latest acknowledgements are not stored: {error}"),
+        })
     }
 
     /// Reports a retry policy that has no effect for the subscription type.

@@ -35,6 +35,7 @@ impl Inspector<'_> {
             self.publisher.why_throttled(shared, now),
             self.publisher.why_no_receipts(now),
             self.publisher.why_fenced(),
+            self.publisher.why_write_failed(now),
             self.why_quota_exceeded(now),
             self.why_disk_full(),
         ];
@@ -86,6 +87,10 @@ fn waits_for(waits_for: &WaitsFor) -> (&'static str, String) {
         WaitsFor::BacklogAge => ("backlog-age", "the age of the backlog is being looked up"),
         WaitsFor::Log => ("opening", "the topic is being opened"),
         WaitsFor::Unfencing => ("fenced", "an entry could not be stored"),
+        WaitsFor::WriteCheck => (
+            "write-failed",
+            "a write failed, and the stores are being checked",
+        ),
         WaitsFor::Subscription(name) => {
             let text = format!("its initial subscription '{name}' is being created");
             return ("subscription-busy", text);

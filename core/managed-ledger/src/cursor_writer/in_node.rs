@@ -1,0 +1,61 @@
+//! Stores a cursor in its node. In a cluster this is also the way out when no ledger can be written:
+//! acknowledgements are what frees the space of full bookies, so they must need none.
+//!
+//! Every record tries a ledger first, so the cursor returns to one as soon as that is possible.
+
+use super::{CursorWriter, Records, Step};
+use crate::context::Context;
+use crate::formats::cursor_node::CursorNode;
+use crate::record::{Kind, State};
+use crate::store::StoreError;
+use bytes::Bytes;
+use hulse_events::LogError;
+use hulse_events::log::OpId;
+use hulse_model::ledger::LedgerError;
+
+impl CursorWriter {
+    pub(super) fn write_inline(&mut self, ctx: &mut Context, op_id: OpId, snapshot: Bytes) {
+        let node = CursorNode::Inline {
+            snapshot: snapshot.clone(),
+            previous: self.own_ledgers(),
+        };
+        self.step = Step::WritingInline {
+            write: self.write_node(ctx, &node),
+            op_id,
+            state: State {
+                snapshot,
+                deltas: Vec::new(),
+            },
+        };
+    }
+
+    /// Handles records that no new ledger took.
+    pub(super) fn fall_back_to_node(
+        &mut self,
+        ctx: &mut Context,
+        op_id: OpId,
+        mut records: Records,
+        cause: &LedgerError,
+    ) {
+        let error = match records.pop() {
+            Some((Kind::Snapshot, snapshot)) if self.settings.is_clustered => {
+                if snapshot.len() <= self.settings.node_cursor_bytes_max {
+                    return self.write_inline(ctx, op_id, snapshot);
+                }
+                // A part of it would lose the confirmed acknowledgements in the stored state.
+                LogError::CursorTooLarge(cause.to_string())
+            }
+            _ => self.record_error(cause),
+        };
+        self.abandon_ledger();
+        ctx.reply_cursor_saved(op_id, &self.name, Err(error));
+    }
+
+    /// The error for a record that only a ledger could have stored.
+    pub(super) fn record_error(&self, cause: &LedgerError) -> LogError {
+        match self.settings.is_clustered {
+            true => LogError::SnapshotNeeded(cause.to_string()),
+            false => cause.to_log_error(&self.path),
+        }
+    }
+}
