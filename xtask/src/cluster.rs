@@ -5,6 +5,7 @@ pub mod admin;
 pub mod bench;
 pub mod bookie_bench;
 mod faults;
+mod full_stores;
 pub mod java;
 mod moves;
 pub mod offload;

@@ -5,7 +5,7 @@
 //! only if they were copied.
 
 use super::java::{self, FAST_START, Program};
-use super::{Store, admin, eventually, initialize};
+use super::{Store, admin, eventually, full_stores, initialize};
 use crate::prepare;
 use crate::report::Report;
 use crate::run::{run_captured, run_checked};
@@ -50,10 +50,14 @@ pub struct Options {
 enum Part {
     /// Hulse's broker and bookies on etcd. Needs no Java.
     Hulse,
+    /// Full bookies and a full etcd. Needs no Java.
+    FullStores,
     /// Apache's broker and shell on ZooKeeper, with a mixed ensemble and Hulse's auto-recovery.
     ApacheBroker,
     /// Apache's auditor and worker repair ledgers from and onto Hulse's bookies.
     ApacheRecovery,
+    /// Freeing space on Apache's read-only bookies.
+    ApacheReadOnly,
 }
 
 impl Options {
@@ -63,7 +67,7 @@ impl Options {
             only: if with_apache {
                 Vec::new()
             } else {
-                vec![Part::Hulse]
+                vec![Part::Hulse, Part::FullStores]
             },
             hulse: None,
         }
@@ -78,6 +82,8 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             Part::Hulse,
             "lost disks, a rebuild and decommissioning, without a JVM",
         ),
+        (Part::FullStores, "full bookies and a full etcd"),
+        (Part::ApacheReadOnly, "Apache's read-only bookies"),
         (
             Part::ApacheBroker,
             "Apache's broker and shell on Hulse's bookies",
@@ -92,19 +98,21 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         }
         let name = format!("recovery: {name}");
         let programs = match part {
-            Part::Hulse => prepare::etcd(),
+            Part::Hulse | Part::FullStores => prepare::etcd(),
             _ => Store::Zookeeper.check_programs(),
         };
         match programs {
             Err(reason) => report.skip(&name, &format!("{reason:#}")),
             Ok(()) => report.step(&name, || {
                 let kind = match part {
-                    Part::Hulse => MetadataKind::Etcd,
+                    Part::Hulse | Part::FullStores => MetadataKind::Etcd,
                     _ => MetadataKind::ZooKeeper,
                 };
                 let mut cluster = Cluster::start(hulse, kind)?;
                 let result = match part {
                     Part::Hulse => without_a_jvm(&mut cluster),
+                    Part::FullStores => full_stores::run(&mut cluster),
+                    Part::ApacheReadOnly => full_stores::run_on_apache_bookies(&mut cluster),
                     Part::ApacheBroker => apache_broker(&mut cluster, &java::build(workspace)?),
                     Part::ApacheRecovery => apache_recovery(&mut cluster),
                 };
@@ -271,11 +279,11 @@ fn apache_recovery(cluster: &mut Cluster) -> Result<()> {
     cluster.read_all()
 }
 
-struct Cluster {
-    hulse: PathBuf,
-    broker: Option<Broker>,
+pub(super) struct Cluster {
+    pub hulse: PathBuf,
+    pub broker: Option<Broker>,
     bookies: Vec<Server>,
-    metadata: Metadata,
+    pub metadata: Metadata,
     /// Counts the subscriptions.
     reads: usize,
 }
@@ -293,14 +301,14 @@ impl Cluster {
         })
     }
 
-    fn add_hulse_bookie(&mut self, more: &[&str]) -> Result<()> {
+    pub fn add_hulse_bookie(&mut self, more: &[&str]) -> Result<()> {
         let settings = [&BOOKIE_SETTINGS[..], &["hulse.segmentSizeMb=1"], more].concat();
         let started = self.metadata.start_hulse_bookies(&self.hulse, 1, &settings);
         self.bookies.extend(started?);
         Ok(())
     }
 
-    fn add_apache_bookie(&mut self, more: &[&str]) -> Result<()> {
+    pub fn add_apache_bookie(&mut self, more: &[&str]) -> Result<()> {
         let settings = [&BOOKIE_SETTINGS[..], &["zkTimeout=8000"], more].concat();
         self.bookies
             .extend(self.metadata.start_bookies(1, &settings)?);
@@ -315,7 +323,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn broker(&self) -> Result<&Broker> {
+    pub fn broker(&self) -> Result<&Broker> {
         self.broker.as_ref().context("no broker runs")
     }
 
@@ -333,7 +341,7 @@ impl Cluster {
         run_checked(&mut self.command(arguments), COMMAND_TIMEOUT)
     }
 
-    fn status(&self) -> Result<Value> {
+    pub fn status(&self) -> Result<Value> {
         Ok(serde_json::from_str(&self.run(&[
             "status",
             "--json",
