@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The pause after a failed attempt to connect.
@@ -78,12 +78,19 @@ impl Session {
     }
 
     /// Serves `connection` and its successors, and passes notifications to `notify`.
-    pub async fn run(&self, connection: Connection, notify: &dyn Fn(MetadataReply)) -> Infallible {
+    /// `restart` gives up the current session.
+    pub async fn run(
+        &self,
+        connection: Connection,
+        restart: &Notify,
+        notify: &dyn Fn(MetadataReply),
+    ) -> Infallible {
         let (mut connection, mut is_first) = (connection, true);
         loop {
             let reason = tokio::select! {
                 biased;
                 () = self.wait_for_deadline() => "there was no contact for the session timeout",
+                () = restart.notified() => "this process ended it",
                 () = self.keep(connection, is_first, notify) => "the server expired it",
             };
             tracing::warn!(servers = ?self.address.servers, "lost the metadata session: {reason}");

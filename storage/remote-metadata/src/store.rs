@@ -12,7 +12,7 @@ use hulse_metadata_store::{
 };
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 /// ZooKeeper's protocol has 31 bits for a timeout in milliseconds.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 24 * 3600);
@@ -65,6 +65,7 @@ pub struct RemoteStore {
     /// Its sender is dropped when the sessions have ended.
     stopped: watch::Receiver<()>,
     session_timeout: Duration,
+    restart: Arc<Notify>,
 }
 
 /// Connects to `zk:host:port,host:port/chroot`, the same without `zk:`, or
@@ -106,8 +107,18 @@ pub async fn connect_with_configuration_store(
     let (commands, receiver) = mpsc::unbounded_channel();
     let (on_connected, connected) = oneshot::channel();
     let (running, stopped) = watch::channel(());
+    let restart = Arc::new(Notify::new());
+    let restarts = Arc::clone(&restart);
     spawn_thread("metadata-store", async move || {
-        run(local, configuration, options, receiver, on_connected).await;
+        run(
+            local,
+            configuration,
+            options,
+            receiver,
+            &restarts,
+            on_connected,
+        )
+        .await;
         drop(running);
     })?;
     let session_timeout = connected.await.map_err(std::io::Error::other)??;
@@ -115,6 +126,7 @@ pub async fn connect_with_configuration_store(
         commands,
         stopped,
         session_timeout,
+        restart,
     }))
 }
 
@@ -151,6 +163,7 @@ async fn run(
     configuration: Option<(Address, Option<Tls>)>,
     options: Options,
     commands: mpsc::UnboundedReceiver<Command>,
+    restart: &Notify,
     on_connected: oneshot::Sender<Result<Duration, ConnectError>>,
 ) {
     let prefixes = watch::Sender::default();
@@ -176,11 +189,12 @@ async fn run(
             let from_local = |reply| drop(sender.send(Notification::Local(reply)));
             let from_configuration = |reply| drop(sender.send(Notification::Configuration(reply)));
             let second = configuration.as_ref().zip(second);
-            let second =
-                second.map(|(session, connection)| session.run(connection, &from_configuration));
+            let never = Notify::new();
+            let second = second
+                .map(|(session, connection)| session.run(connection, &never, &from_configuration));
             tokio::select! {
                 biased;
-                _ = join(local.run(first, &from_local), OptionFuture::from(second)) => {}
+                _ = join(local.run(first, restart, &from_local), OptionFuture::from(second)) => {}
                 () = driver.run(commands, notifications) => {}
             }
         }
@@ -194,6 +208,12 @@ impl RemoteStore {
     #[must_use]
     pub fn session_timeout(&self) -> Duration {
         self.session_timeout
+    }
+
+    /// Ends the local store's session and opens a new one, as after an expiry: pending requests
+    /// fail, ephemeral keys are deleted, and watchers get `Lost` and then `Established`.
+    pub fn restart_session(&self) {
+        self.restart.notify_one();
     }
 
     /// Fails pending requests with `Timeout` and ends the session, which deletes its ephemeral

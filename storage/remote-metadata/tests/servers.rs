@@ -43,6 +43,7 @@ on_both_servers! {
     requests::an_oversized_value_is_rejected_without_a_disconnect,
     requests::a_listing_of_several_pages_is_complete,
     sessions::closing_deletes_ephemeral_keys_at_once,
+    sessions::a_restart_replaces_the_session,
     sessions::a_short_outage_keeps_the_session_and_the_watches,
     sessions::a_change_in_flight_at_a_disconnect_times_out,
     sessions::a_long_outage_loses_the_session_and_the_store_rejoins,

@@ -30,6 +30,21 @@ pub fn closing_deletes_ephemeral_keys_at_once(kind: MetadataKind) {
     assert!(client.submit(vec![get("/key")]).recv().is_err());
 }
 
+pub fn a_restart_replaces_the_session(kind: MetadataKind) {
+    let root = Root::new(kind);
+    let (client, other) = (root.client(), root.client());
+    let notifications = client.watch("/w");
+    for key in ["/w/first", "/w/second"] {
+        client.change(ephemeral("/lease")).unwrap();
+        client.0.restart_session();
+        notifications.expect(&SessionLost);
+        notifications.expect(&SessionEstablished);
+        assert_eq!(other.get("/lease"), None);
+        other.change(put(key, "v")).unwrap();
+        notifications.expect(&changed(key));
+    }
+}
+
 pub fn a_short_outage_keeps_the_session_and_the_watches(kind: MetadataKind) {
     let root = Root::new(kind);
     let proxy = root.proxy();
