@@ -23,6 +23,13 @@ pub(crate) struct Address {
 
 impl Address {
     pub fn parse(url: &str) -> Result<Address, ConnectError> {
+        if url.contains('@') {
+            return Err(ConnectError::BadUrl {
+                url: "USER:PASSWORD@HOST".to_owned(),
+                reason: "set the user and password in the file that metadataStoreConfigPath names"
+                    .to_owned(),
+            });
+        }
         parse(url.trim()).map_err(|reason| ConnectError::BadUrl {
             url: url.to_owned(),
             reason,

@@ -34,3 +34,13 @@ fn other_urls_are_rejected_with_the_reason() {
         assert!(error.contains(reason), "{url}: {error}");
     }
 }
+
+#[test]
+fn a_password_in_a_url_is_refused_and_not_repeated() {
+    let error = Address::parse("etcd:http://me:hunter2@a:1").unwrap_err();
+    let text = error.to_string();
+    assert!(
+        text.contains("metadataStoreConfigPath") && !text.contains("hunter2"),
+        "{text}"
+    );
+}

@@ -3,10 +3,11 @@
 use crate::address::Provider;
 use crate::change::{Change, Written};
 use crate::tls::Tls;
-use crate::{etcd, zookeeper};
+use crate::{Credentials, etcd, zookeeper};
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 use hulse_metadata_store::{MetadataError, Stat};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// Why a call failed.
@@ -17,7 +18,7 @@ pub(crate) enum Failure {
     Unavailable(String),
     #[error("the session has expired")]
     Expired,
-    /// Nothing was changed.
+    /// The server refused the call.
     #[error(transparent)]
     Rejected(#[from] MetadataError),
 }
@@ -28,6 +29,7 @@ pub(crate) struct Server<'a> {
     /// `host:port`.
     pub address: &'a str,
     pub tls: Option<&'a Tls>,
+    pub credentials: Option<&'a Credentials>,
 }
 
 /// Changed paths. After an error, changes may be missed and the stream must not be polled.
@@ -37,7 +39,7 @@ pub(crate) type Changes = LocalBoxStream<'static, Result<String, Failure>>;
 #[derive(Clone)]
 pub(crate) enum SessionId {
     ZooKeeper(zookeeper_client::SessionInfo),
-    Etcd(i64),
+    Etcd(Rc<etcd::Lease>),
 }
 
 impl SessionId {
@@ -45,7 +47,7 @@ impl SessionId {
     pub async fn end(&self, server: Server<'_>, timeout: Duration) -> Result<(), Failure> {
         let result = match self {
             SessionId::ZooKeeper(session) => zookeeper::end_session(server, session, timeout).await,
-            SessionId::Etcd(lease) => etcd::revoke(server, *lease).await,
+            SessionId::Etcd(lease) => lease.revoke(server).await,
         };
         match result {
             Err(Failure::Expired) => Ok(()),
@@ -85,7 +87,7 @@ impl Connection {
                 zookeeper::Connection::open(server, Some(session), timeout).await?,
             ),
             SessionId::Etcd(lease) => {
-                Connection::Etcd(etcd::Connection::resume(server, *lease).await?)
+                Connection::Etcd(etcd::Connection::resume(server, Rc::clone(lease)).await?)
             }
         })
     }
@@ -109,7 +111,7 @@ impl Connection {
     pub async fn heartbeat(&self) -> Result<(), Failure> {
         match self {
             Connection::ZooKeeper(connection) => connection.heartbeat().await,
-            Connection::Etcd(connection) => connection.heartbeat().await.map(drop),
+            Connection::Etcd(connection) => connection.heartbeat().await,
         }
     }
 

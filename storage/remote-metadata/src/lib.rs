@@ -23,5 +23,8 @@ mod zookeeper;
 
 pub use change::MAX_VALUE_BYTES;
 pub use driver::{MAX_PENDING_BYTES, MAX_PENDING_REQUESTS};
-pub use store::{ConnectError, Options, RemoteStore, connect, connect_with_configuration_store};
+pub use etcd::FULL;
+pub use store::{
+    ConnectError, Credentials, Options, RemoteStore, connect, connect_with_configuration_store,
+};
 pub use tls::TlsOptions;

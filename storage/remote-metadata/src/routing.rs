@@ -8,7 +8,7 @@ use hulse_metadata_store::{
 };
 
 /// The subtrees that Pulsar keeps in the configuration store, which several clusters may share.
-const CONFIGURATION_PATHS: [&str; 5] = [
+pub(crate) const CONFIGURATION_PATHS: [&str; 5] = [
     "/admin/clusters",
     "/admin/flags",
     "/admin/partitioned-topics",
@@ -16,25 +16,24 @@ const CONFIGURATION_PATHS: [&str; 5] = [
     "/admin/resourcegroups",
 ];
 
-fn is_configuration(path: &str) -> bool {
-    CONFIGURATION_PATHS.iter().any(|prefix| {
-        path.strip_prefix(prefix)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    })
-}
-
 #[derive(Clone)]
 pub(crate) struct Router {
     local: Client,
     /// `None` if the local store also holds the configuration.
     configuration: Option<Client>,
+    configuration_paths: &'static [&'static str],
 }
 
 impl Router {
-    pub fn new(local: Client, configuration: Option<Client>) -> Router {
+    pub fn new(
+        local: Client,
+        configuration: Option<Client>,
+        configuration_paths: &'static [&'static str],
+    ) -> Router {
         Router {
             local,
             configuration,
+            configuration_paths,
         }
     }
 
@@ -86,8 +85,14 @@ impl Router {
     }
 
     fn client(&self, path: &str) -> &Client {
+        let contains_path = |prefix: &&str| {
+            path.strip_prefix(prefix)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
         match &self.configuration {
-            Some(configuration) if is_configuration(path) => configuration,
+            Some(configuration) if self.configuration_paths.iter().any(contains_path) => {
+                configuration
+            }
             _ => &self.local,
         }
     }

@@ -1,12 +1,13 @@
 //! Keeps a session alive: heartbeats, reconnects, watches, and a new session after a loss.
 
+use crate::Credentials;
 use crate::address::Address;
 use crate::client::{Client, Link, from_server_path, to_server_path};
 use crate::connection::{Changes, Connection, Failure, Server, SessionId};
 use crate::tls::Tls;
 use futures_util::StreamExt;
 use futures_util::stream::SelectAll;
-use hulse_metadata_store::{MetadataReply, Watches};
+use hulse_metadata_store::{MetadataError, MetadataReply, Watches};
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
@@ -17,14 +18,24 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The pause after a failed attempt to connect.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The pause after a server has refused a connection.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 /// The least time allowed for one attempt to connect, however short the session timeout is.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const HEARTBEATS_PER_TIMEOUT: u32 = 10;
+
+/// How to reach one store.
+pub(crate) struct Access {
+    pub address: Address,
+    pub tls: Option<Tls>,
+    pub credentials: Option<Credentials>,
+}
 
 /// The current session with one store.
 pub(crate) struct Session {
     address: Address,
     tls: Option<Tls>,
+    credentials: Option<Credentials>,
     requested_timeout: Duration,
     granted_timeout: Cell<Duration>,
     /// Modulo the number of servers, the server in use.
@@ -39,14 +50,14 @@ pub(crate) struct Session {
 
 impl Session {
     pub fn new(
-        address: Address,
-        tls: Option<Tls>,
+        access: Access,
         timeout: Duration,
         prefixes: watch::Receiver<Vec<String>>,
     ) -> Session {
         Session {
-            address,
-            tls,
+            address: access.address,
+            tls: access.tls,
+            credentials: access.credentials,
             requested_timeout: timeout,
             granted_timeout: Cell::new(timeout),
             // Spreads brokers over the servers.
@@ -66,12 +77,19 @@ impl Session {
         self.granted_timeout.get()
     }
 
-    /// Opens the first session, or returns the last failure once `limit` has passed.
+    /// Opens the first session. Returns a refusal at once, and any other failure after `limit`.
     pub async fn open_within(&self, limit: Duration) -> Result<Connection, Failure> {
-        let deadline = Instant::now() + limit;
+        let (deadline, mut failures) = (Instant::now() + limit, 0);
         loop {
             match self.open().await {
-                Err(_) if Instant::now() < deadline => {}
+                Err(reason @ (Failure::Unavailable(_) | Failure::Expired))
+                    if Instant::now() < deadline =>
+                {
+                    failures += 1;
+                    if failures == self.address.servers.len() {
+                        tracing::warn!("waiting for the metadata store at {reason}");
+                    }
+                }
                 result => return result,
             }
         }
@@ -152,6 +170,7 @@ impl Session {
         Server {
             address: self.server(),
             tls: self.tls.as_ref(),
+            credentials: self.credentials.as_ref(),
         }
     }
 
@@ -168,11 +187,18 @@ impl Session {
         match within(limit, call).await {
             Err(Failure::Expired) => Err(Failure::Expired),
             Err(failure) => {
-                let reason = format!("{}: {failure}", self.server());
+                let server = self.server().to_owned();
+                let reason = format!("{server}: {failure}");
                 tracing::debug!("cannot connect to the metadata store at {reason}");
                 self.server.update(|server| server + 1);
-                sleep(RETRY_DELAY).await;
-                Err(Failure::Unavailable(reason))
+                let Failure::Rejected(MetadataError::Io(_, cause)) = failure else {
+                    sleep(RETRY_DELAY).await;
+                    return Err(Failure::Unavailable(reason));
+                };
+                tracing::warn!(server, "the metadata store refused the connection: {cause}");
+                // Checking a password is expensive for the server.
+                sleep(REFUSAL_DELAY).await;
+                Err(MetadataError::Io(server, cause).into())
             }
             connected => connected,
         }

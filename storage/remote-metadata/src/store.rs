@@ -3,8 +3,8 @@
 use crate::address::Address;
 use crate::connection::Failure;
 use crate::driver::{Command, Driver, Notification};
-use crate::routing::Router;
-use crate::session::Session;
+use crate::routing::{CONFIGURATION_PATHS, Router};
+use crate::session::{Access, Session};
 use crate::tls::{Tls, TlsOptions};
 use futures_util::future::{OptionFuture, join};
 use hulse_metadata_store::{
@@ -17,7 +17,23 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 /// ZooKeeper's protocol has 31 bits for a timeout in milliseconds.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 24 * 3600);
 
-/// The timeouts and TLS settings of a store.
+/// An etcd user.
+#[derive(Clone, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names explain the fields")]
+pub struct Credentials {
+    pub user: String,
+    pub password: String,
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Credentials")
+            .finish_non_exhaustive()
+    }
+}
+
+/// The timeouts, TLS settings and credentials of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// `metadataStoreSessionTimeoutMillis`. The server may grant another value.
@@ -29,6 +45,12 @@ pub struct Options {
     pub tls: Option<TlsOptions>,
     /// The same for the configuration store.
     pub configuration_tls: Option<TlsOptions>,
+    /// Used once etcd requires authentication. ZooKeeper has none.
+    pub credentials: Option<Credentials>,
+    /// The same for the configuration store.
+    pub configuration_credentials: Option<Credentials>,
+    /// The subtrees that are in the configuration store; by default Pulsar's.
+    pub configuration_paths: &'static [&'static str],
 }
 
 impl Default for Options {
@@ -38,6 +60,9 @@ impl Default for Options {
             operation_timeout: Duration::from_secs(30),
             tls: None,
             configuration_tls: None,
+            credentials: None,
+            configuration_credentials: None,
+            configuration_paths: &CONFIGURATION_PATHS,
         }
     }
 }
@@ -54,6 +79,10 @@ pub enum ConnectError {
     Tls(String),
     #[error("cannot connect to the metadata store at {0}")]
     Unreachable(String),
+    #[error("the metadata store at {0} refused the connection: {1}")]
+    Refused(String, String),
+    #[error("cannot read the metadata store's settings from {0}")]
+    File(String),
     #[error("cannot start the metadata store's thread: {0}")]
     Thread(#[from] std::io::Error),
 }
@@ -72,7 +101,7 @@ pub struct RemoteStore {
 /// `etcd:http://host:port,http://host:port`. A path after the last etcd endpoint is a key prefix.
 ///
 /// # Errors
-/// The URL is invalid, or no server could be reached within the operation timeout.
+/// The URL is invalid, the password is wrong, or no server could be reached within the operation timeout.
 pub async fn connect(url: &str, options: &Options) -> Result<Arc<RemoteStore>, ConnectError> {
     connect_with_configuration_store(url, "", options).await
 }
@@ -100,9 +129,11 @@ pub async fn connect_with_configuration_store(
         "" => None,
         url => Some(Address::parse(url)?).filter(|address| *address != local),
     };
-    let local = with_tls(local, options.tls.as_ref())?;
-    let configuration =
-        configuration.map(|address| with_tls(address, options.configuration_tls.as_ref()));
+    let local = access(local, options.tls.as_ref(), options.credentials.clone())?;
+    let configuration = configuration.map(|address| {
+        let credentials = options.configuration_credentials.clone();
+        access(address, options.configuration_tls.as_ref(), credentials)
+    });
     let configuration = configuration.transpose()?;
     let (commands, receiver) = mpsc::unbounded_channel();
     let (on_connected, connected) = oneshot::channel();
@@ -130,15 +161,20 @@ pub async fn connect_with_configuration_store(
     }))
 }
 
-fn with_tls(
+fn access(
     address: Address,
     options: Option<&TlsOptions>,
-) -> Result<(Address, Option<Tls>), ConnectError> {
+    credentials: Option<Credentials>,
+) -> Result<Access, ConnectError> {
     let default = address.requires_tls.then(TlsOptions::default);
     let tls = options
         .or(default.as_ref())
         .map(|options| Tls::new(address.provider, options));
-    Ok((address, tls.transpose()?))
+    Ok(Access {
+        tls: tls.transpose()?,
+        address,
+        credentials,
+    })
 }
 
 /// Runs a task on a thread with its own runtime. The tasks that it spawns end with it.
@@ -159,16 +195,15 @@ pub(crate) fn spawn_thread(
 }
 
 async fn run(
-    local: (Address, Option<Tls>),
-    configuration: Option<(Address, Option<Tls>)>,
+    local: Access,
+    configuration: Option<Access>,
     options: Options,
     commands: mpsc::UnboundedReceiver<Command>,
     restart: &Notify,
     on_connected: oneshot::Sender<Result<Duration, ConnectError>>,
 ) {
     let prefixes = watch::Sender::default();
-    let new_session =
-        |(address, tls)| Session::new(address, tls, options.session_timeout, prefixes.subscribe());
+    let new_session = |access| Session::new(access, options.session_timeout, prefixes.subscribe());
     let (local, configuration) = (new_session(local), configuration.map(new_session));
     // The local session is opened last, so that it cannot time out while the other is opened.
     let limit = options.operation_timeout;
@@ -178,12 +213,19 @@ async fn run(
         Ok::<_, Failure>((local.open_within(limit).await?, second))
     };
     match open.await {
+        Err(Failure::Rejected(MetadataError::Io(server, cause))) => {
+            let _ = on_connected.send(Err(ConnectError::Refused(server, cause)));
+        }
         Err(failure) => {
             let _ = on_connected.send(Err(ConnectError::Unreachable(failure.to_string())));
         }
         Ok((first, second)) => {
             let _ = on_connected.send(Ok(local.granted_timeout()));
-            let router = Router::new(local.client(), configuration.as_ref().map(Session::client));
+            let router = Router::new(
+                local.client(),
+                configuration.as_ref().map(Session::client),
+                options.configuration_paths,
+            );
             let driver = Driver::new(router, options.operation_timeout, prefixes);
             let (sender, notifications) = mpsc::unbounded_channel();
             let from_local = |reply| drop(sender.send(Notification::Local(reply)));

@@ -2,6 +2,10 @@
 
 #[path = "servers/apache.rs"]
 mod apache;
+#[path = "servers/etcd_passwords.rs"]
+mod etcd_passwords;
+#[path = "servers/etcd_quota.rs"]
+mod etcd_quota;
 #[path = "servers/requests.rs"]
 mod requests;
 #[path = "servers/routing.rs"]

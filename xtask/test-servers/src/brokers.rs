@@ -22,13 +22,18 @@ pub struct Broker {
 impl Metadata {
     /// Starts `hulse broker`. `settings` are `key=value` lines of `broker.conf`.
     pub fn start_hulse_broker(&self, binary: &Path, settings: &[&str]) -> Result<Broker> {
+        ready(self.spawn_hulse_broker(binary, settings)?)
+    }
+
+    /// Like [`Metadata::start_hulse_broker`], without waiting until it is ready.
+    pub fn spawn_hulse_broker(&self, binary: &Path, settings: &[&str]) -> Result<Broker> {
         let mut command = Command::new(std::path::absolute(binary)?);
         command.arg("broker");
         let ports = [free_port()?, free_port()?];
         for setting in self.settings("brokerServicePort", ports, settings) {
             command.arg("--set").arg(setting);
         }
-        start(command, script::directory("broker")?, ports)
+        spawn(command, script::directory("broker")?, ports)
     }
 
     /// Starts an Apache Pulsar broker. `settings` are `key=value` lines of `broker.conf`.
@@ -48,7 +53,7 @@ impl Metadata {
         let ports = [free_port()?, free_port()?];
         command.arg(self.url());
         command.args(self.settings(port_key, ports, settings));
-        start(command, directory, ports)
+        ready(spawn(command, directory, ports)?)
     }
 
     fn settings(&self, port_key: &str, [port, web]: [u16; 2], more: &[&str]) -> Vec<String> {
@@ -65,11 +70,15 @@ impl Metadata {
     }
 }
 
-fn start(command: Command, directory: TempDir, ports: [u16; 2]) -> Result<Broker> {
+fn ready(mut broker: Broker) -> Result<Broker> {
+    broker.server.wait_until_ready()?;
+    Ok(broker)
+}
+
+fn spawn(command: Command, directory: TempDir, ports: [u16; 2]) -> Result<Broker> {
     let [address, web] = ports.map(|port| format!("127.0.0.1:{port}"));
     let (url, http) = (format!("pulsar://{address}"), format!("http://{web}"));
     let is_ready = move |_: &str| http_get(&web, "/admin/v2/brokers/ready").is_some();
-    let mut server = Server::spawn(command, directory, address, Vec::new(), Box::new(is_ready))?;
-    server.wait_until_ready()?;
+    let server = Server::spawn(command, directory, address, Vec::new(), Box::new(is_ready))?;
     Ok(Broker { server, url, http })
 }

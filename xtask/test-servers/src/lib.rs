@@ -12,6 +12,7 @@
 
 mod bookies;
 mod brokers;
+mod etcd;
 mod metadata;
 mod minio;
 mod nats;

@@ -75,7 +75,7 @@ impl Metadata {
             .collect::<Result<_>>()?;
         let servers = (0..count).map(|index| match kind {
             MetadataKind::ZooKeeper => spawn_zookeeper(index, &ports, options),
-            MetadataKind::Etcd => spawn_etcd(index, &ports, options),
+            MetadataKind::Etcd => spawn_etcd(index, &ports, options, &[]),
         });
         let servers = all_ready(servers.collect::<Result<_>>()?)?;
         let addresses: Vec<&str> = servers.iter().map(Server::address).collect();
@@ -218,7 +218,12 @@ fn spawn_zookeeper(index: usize, ports: &[[u16; 3]], options: Options) -> Result
 }
 
 /// `ports` begins with the client and peer port of each server.
-fn spawn_etcd(index: usize, ports: &[[u16; 3]], options: Options) -> Result<Server> {
+pub(crate) fn spawn_etcd(
+    index: usize,
+    ports: &[[u16; 3]],
+    options: Options,
+    flags: &[&str],
+) -> Result<Server> {
     let directory = script::directory("etcd")?;
     let [client, peer, _] = ports[index];
     let (address, host) = (format!("127.0.0.1:{client}"), options.listen_address());
@@ -234,6 +239,7 @@ fn spawn_etcd(index: usize, ports: &[[u16; 3]], options: Options) -> Result<Serv
         format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"),
         format!("--initial-cluster={}", members.join(",")),
     ]);
+    command.args(flags);
     let probed = address.clone();
     let is_ready = move |_: &str| http_get(&probed, "/health").is_some();
     let proxies = options.proxies(&[client, peer])?;

@@ -137,6 +137,21 @@ impl Server {
         }
     }
 
+    /// Waits until the output of the latest process contains `text`.
+    pub fn wait_for_output(&mut self, text: &str) -> Result<()> {
+        let started = Instant::now();
+        loop {
+            let may_print = self.is_running() && started.elapsed() < STOP_TIMEOUT;
+            let log = self.log();
+            let log = log.get(self.log_start..).unwrap_or(&log);
+            if log.contains(text) {
+                return Ok(());
+            }
+            ensure!(may_print, "{} did not print {text:?}:\n{log}", self.address);
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
     /// `HOST:PORT` for clients. It is the same after a restart.
     pub fn address(&self) -> &str {
         &self.address

@@ -6,7 +6,7 @@ use super::proto::{
     Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, ResponseOp,
     TxnRequest, TxnResponse,
 };
-use super::{Connection, first_key_below, key, stat, unavailable};
+use super::{Connection, first_key_below, key, stat};
 use crate::change::{Change, Written};
 use crate::connection::Failure;
 use bytes::Bytes;
@@ -30,11 +30,14 @@ impl Connection {
             let mut transaction = guarded_by(&conditions);
             let delete = DeleteRangeRequest { key: key(path) };
             transaction.success = vec![operation(Request::DeleteRange(delete))];
-            let response: TxnResponse = self.call("KV/Txn", path, transaction).await?;
+            let response: TxnResponse = self.channel.call("KV/Txn", path, transaction).await?;
             check(&conditions, &response)?;
             return Ok(None);
         };
-        let lease = if kind.is_ephemeral() { self.lease } else { 0 };
+        let lease = match kind.is_ephemeral() {
+            true => self.lease.id(&self.channel, path).await?,
+            false => 0,
+        };
         let value = Some(value);
         if !kind.is_sequential() {
             let stat = self.put(path, *expect, conditions, value, lease).await?;
@@ -86,10 +89,12 @@ impl Connection {
                 operation(Request::Put(put)),
                 operation(Request::Range(lookup(path))),
             ];
-            let response: TxnResponse = self.call("KV/Txn", path, transaction).await?;
+            let response: TxnResponse = self.channel.call("KV/Txn", path, transaction).await?;
             if response.succeeded {
                 let written = response.responses.last().and_then(found).map(stat);
-                return written.ok_or_else(|| unavailable("the response lacks the written key"));
+                return written.ok_or_else(|| {
+                    Failure::Unavailable("the response lacks the written key".to_owned())
+                });
             }
             check(&conditions, &response)?;
             exists = !exists;
