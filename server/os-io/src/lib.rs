@@ -1,12 +1,13 @@
 //! Operating system implementations of the I/O traits (disk, clock, RNG), plus the data directory
 //! lock and resource limits.
 //!
-//! File errors include the path. `unsafe` is confined to system calls in [`memory`], [`socket`] and
-//! `linux`. Start with [`disk`].
+//! File errors include the path. `unsafe` is confined to system calls in [`host`], [`memory`],
+//! [`socket`] and `linux`. Start with [`disk`].
 
 pub mod clock;
 pub mod disk;
 mod file_removal;
+pub mod host;
 pub mod limits;
 #[cfg(target_os = "linux")]
 mod linux;
