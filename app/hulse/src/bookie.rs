@@ -6,7 +6,7 @@ use crate::config::bookie::{self as config, BookieConfig};
 use crate::escape::escape;
 use crate::server::{Signals, announce};
 use crate::stores::MetadataStores;
-use crate::{exit, server};
+use crate::{exit, server, startup};
 use addresses::Addresses;
 use clap::Args;
 use hulse_auto_recovery::Store;
@@ -53,7 +53,7 @@ pub fn run(arguments: &BookieArguments) -> ExitCode {
         let keys = config.without_effect.join(", ");
         tracing::info!("these keys of Apache's bookie have no effect: {keys}");
     }
-    let addresses = match Addresses::find(&config.network) {
+    let addresses = match Addresses::find(&config.network, &config.server.data_directory) {
         Ok(addresses) => addresses,
         Err(error) => return exit::with_error(exit::USAGE, &error),
     };
@@ -79,7 +79,11 @@ async fn serve(
     started: Instant,
 ) -> Result<(), Box<dyn Error>> {
     let mut signals = Signals::listen()?;
-    let (id, url) = (addresses.id.clone(), escape(&config.stores.metadata_url));
+    let url = config.stores.bookkeeper_url.as_ref();
+    let (id, url) = (
+        addresses.id.clone(),
+        escape(url.unwrap_or(&config.stores.metadata_url)),
+    );
     let directory = escape(&config.server.data_directory.display().to_string());
     let (mut node, stores) = tokio::select! {
         biased;
@@ -134,8 +138,9 @@ async fn start(
         Some(address) => Some(listen(address, "httpServerPort or prometheusStatsHttpPort").await?),
         None => None,
     };
-    let stores = MetadataStores::connect(&config.stores).await?;
+    let stores = startup::connect(&config.stores).await?;
     let store = Store::new(stores.bookkeeper(), &config.stores.bookkeeper.ledgers_root);
+    startup::wait_while(|| startup::obstacle_to_bookie(&store)).await?;
     let settings = NodeSettings {
         id: addresses.id,
         address: addresses.advertised,

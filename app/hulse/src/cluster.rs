@@ -154,7 +154,8 @@ pub fn run(arguments: &ClusterArguments) -> ExitCode {
 fn read_config(arguments: &ClusterArguments) -> Result<BookieConfig, ConfigErrors> {
     let mut raw = config::read_layers(arguments.config.as_deref(), &arguments.sets)?;
     let is_set = |key| raw.get(key).is_some_and(|value| !value.text.is_empty());
-    if !is_set("metadataServiceUri") && !is_set("zkServers") {
+    let has_own = is_set("metadataServiceUri") || is_set("zkServers");
+    if !has_own && (arguments.metadata_store.is_some() || !is_set("metadataStoreUrl")) {
         let Some(url) = &arguments.metadata_store else {
             let text = "name the cluster with --metadata-store URL, or with a bookie's \
                         configuration (-c FILE)";
@@ -174,17 +175,12 @@ async fn connect_and_run(
     config: &BookieConfig,
 ) -> Result<Output, Box<dyn Error>> {
     let mut settings: StoreSettings = config.stores.clone();
-    if let Some(url) =
-        (arguments.metadata_store.as_ref()).filter(|it| **it != settings.metadata_url)
-    {
-        settings.bookkeeper_url = Some(std::mem::replace(&mut settings.metadata_url, url.clone()));
+    if let Some(url) = &arguments.metadata_store {
+        settings.set_brokers_url(url);
     }
     let stores = MetadataStores::connect(&settings).await?;
     let store = Store::new(stores.bookkeeper(), &settings.bookkeeper.ledgers_root);
-    let brokers = match arguments.metadata_store {
-        Some(_) => Store::new(stores.pulsar(), hulse_model::paths::ledgers::ROOT),
-        None => store.clone(),
-    };
+    let brokers = Store::new(stores.pulsar(), hulse_model::paths::ledgers::ROOT);
     let result = execute(&arguments.command, &store, &brokers, config).await;
     stores.close().await;
     Ok(result?)

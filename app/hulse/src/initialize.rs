@@ -73,7 +73,7 @@ pub struct InitializeArguments {
     configuration_store: Option<String>,
     #[arg(long, hide = true, group = "shared")]
     global_zookeeper: Option<String>,
-    /// Also -mscp. The metadata store's TLS settings, as for metadataStoreConfigPath
+    /// Also -mscp. The metadata store's TLS settings and password, as for metadataStoreConfigPath
     #[arg(long, value_name = "FILE")]
     metadata_store_config_path: Option<PathBuf>,
     /// Also -cmscp. The same for the configuration store

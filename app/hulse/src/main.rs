@@ -15,6 +15,7 @@ mod log;
 mod pulsar_flags;
 mod server;
 mod standalone;
+mod startup;
 mod stores;
 mod wipe;
 

@@ -2,7 +2,8 @@
 
 use crate::config::{StoreSettings, store_file};
 use hulse_metadata_store::MetadataStore;
-use hulse_remote_metadata::{ConnectError, RemoteStore, connect, connect_with_configuration_store};
+use hulse_model::paths::ledgers::RACKS;
+use hulse_remote_metadata::{ConnectError, Options, RemoteStore, connect_with_configuration_store};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,18 +20,25 @@ impl MetadataStores {
         let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
         let mut options = settings.options.clone();
         if let Some(path) = &settings.metadata_file {
-            options.tls = store_file::read(path, url).map_err(ConnectError::Tls)?;
+            (options.tls, options.credentials) =
+                store_file::read(path, url).map_err(ConnectError::File)?;
         }
-        options.configuration_tls = match &settings.configuration_file {
-            Some(path) if !configuration_url.is_empty() => {
-                store_file::read(path, configuration_url).map_err(ConnectError::Tls)?
-            }
-            _ => options.tls.clone(),
+        (options.configuration_tls, options.configuration_credentials) =
+            (options.tls.clone(), options.credentials.clone());
+        // The racks stay where `set-bookie-rack` writes them.
+        let with_racks = Options {
+            configuration_paths: &[RACKS],
+            ..options.clone()
         };
-        let options = &options;
-        let pulsar = connect_with_configuration_store(url, configuration_url, options).await?;
+        if let Some(path) = &settings.configuration_file
+            && !configuration_url.is_empty()
+        {
+            (options.configuration_tls, options.configuration_credentials) =
+                store_file::read(path, configuration_url).map_err(ConnectError::File)?;
+        }
+        let pulsar = connect_with_configuration_store(url, configuration_url, &options).await?;
         let bookkeeper = match &settings.bookkeeper_url {
-            Some(url) => Some(connect(url, options).await?),
+            Some(own) => Some(connect_with_configuration_store(own, url, &with_racks).await?),
             None => None,
         };
         Ok(MetadataStores { pulsar, bookkeeper })
@@ -41,7 +49,7 @@ impl MetadataStores {
         Arc::clone(&self.pulsar) as _
     }
 
-    /// The store of ledgers and bookies.
+    /// The store of ledgers and bookies, with the racks of Pulsar's store.
     pub fn bookkeeper(&self) -> Arc<dyn MetadataStore> {
         Arc::clone(self.bookkeeper.as_ref().unwrap_or(&self.pulsar)) as _
     }

@@ -11,7 +11,9 @@ mod test_stores;
 
 use crate::Api;
 use crate::authorization::AllowAll;
-use hulse_broker::{Broker, BrokerSettings, ClusterStores, NewCluster, initialize_cluster};
+use hulse_broker::{
+    BookieList, Broker, BrokerSettings, ClusterStores, NewCluster, initialize_cluster,
+};
 use hulse_model::{Bundles, TopicName};
 use serde_json::{Value, json};
 use std::sync::Arc;

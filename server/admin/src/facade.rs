@@ -34,6 +34,7 @@ struct Inner {
     context: Arc<BrokerContext>,
     topic_admin: Arc<TopicAdminClient>,
     web_urls: Urls,
+    bookies: Option<hulse_broker::BookieList>,
     brokers: BrokerClient,
     /// Runs the steps of workflows one at a time per topic.
     leased_calls: KeyedLimiter,
@@ -49,6 +50,7 @@ impl BrokerFacade {
             ),
             context: handle.context,
             web_urls: handle.web_urls,
+            bookies: handle.bookies,
             leased_calls: KeyedLimiter::new(1),
         }))
     }

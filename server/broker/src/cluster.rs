@@ -1,6 +1,7 @@
 //! A broker's part in a cluster. `driver` runs the `hulse_ownership` state machine in a task;
 //! connections and the admin API reach it through a [`ClusterHandle`].
 
+mod bookie_list;
 pub(crate) mod bookie_space;
 mod bundle_load;
 pub(crate) mod dead_letters;
@@ -14,6 +15,7 @@ mod test_stores;
 #[cfg(test)]
 mod tests;
 
+pub use bookie_list::BookieList;
 pub(crate) use driver::start;
 pub use handle::{ClusterHandle, ClusterSnapshot, ClusterStatus};
 pub(crate) use lookup::answer_lookup;
@@ -39,6 +41,8 @@ pub struct ClusterStores {
     pub metadata: Arc<dyn MetadataStore>,
     /// The ledger store.
     pub ledgers: Arc<dyn LedgerStore>,
+    /// Its bookies.
+    pub bookies: BookieList,
     /// Closes both stores and ends the session. Called last, on a thread that may block.
     pub close: Box<dyn FnOnce() + Send + Sync>,
 }

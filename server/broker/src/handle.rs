@@ -26,6 +26,8 @@ pub struct BrokerHandle {
     pub context: Arc<BrokerContext>,
     /// The advertised HTTP and HTTPS URLs.
     pub web_urls: Urls,
+    /// `None` outside a cluster.
+    pub bookies: Option<crate::BookieList>,
     /// Changes when the broker stops.
     pub stage: watch::Receiver<BrokerStage>,
 }
@@ -39,6 +41,7 @@ impl BrokerHandle {
         BrokerHandle {
             context,
             web_urls,
+            bookies: None,
             stage,
         }
     }

@@ -18,7 +18,7 @@ mod topic_watch_tests;
 
 use bytes::Bytes;
 use hulse_metadata_store::{
-    MetadataError, MetadataReply, MetadataRequest, MetadataStore, Stat, Watcher,
+    Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore, Stat, Watcher,
 };
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -65,6 +65,26 @@ impl MetadataClient {
         match self.execute(vec![get]).await?.remove(0) {
             MetadataReply::Got { result, .. } => result,
             other => unreachable!("{other:?} in reply to a Get"),
+        }
+    }
+
+    /// Writes one persistent key.
+    pub async fn put(
+        &self,
+        path: &str,
+        value: String,
+        expect: Expect,
+    ) -> Result<(), MetadataError> {
+        let put = MetadataRequest::Put {
+            op_id: 0,
+            path: path.to_owned(),
+            value: value.into(),
+            expect,
+            kind: KeyKind::Persistent,
+        };
+        match self.execute(vec![put]).await?.remove(0) {
+            MetadataReply::Put { result, .. } => result.map(drop),
+            other => unreachable!("{other:?} in reply to a Put"),
         }
     }
 

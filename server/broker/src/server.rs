@@ -113,6 +113,8 @@ impl Broker {
             is_metadata_stale: false,
             close: stores.close,
         };
+        let bookies = Some(stores.bookies);
+        let start_http = |handle, ports| start_http(BrokerHandle { bookies, ..handle }, ports);
         Broker::start_on(settings, |_, _, _| Ok(storage), start_http).await
     }
 

@@ -55,8 +55,6 @@ pub enum PlacementRequest {
     Quota { path: String },
     /// Sets the resource quota at `path`.
     SetQuota { path: String, quota: Option<Value> },
-    /// The ids of all bookies that have joined and were not decommissioned.
-    Bookies,
     /// Pulsar's `BookieInfo` by group and bookie.
     Racks,
     /// Sets a bookie's group and `BookieInfo`. Returns whether it had them before.
@@ -98,7 +96,6 @@ pub(crate) fn evaluate(request: &PlacementRequest, view: &mut View) -> Result<Ou
         } => group_members(view, cluster, tenant, group),
         PlacementRequest::Quota { path } => quota(view, path),
         PlacementRequest::SetQuota { path, quota } => set_quota(view, path, quota.as_ref()),
-        PlacementRequest::Bookies => respond(view.children(paths::ledgers::COOKIES)?),
         PlacementRequest::Racks => respond(object(view, paths::ledgers::RACKS)?),
         PlacementRequest::SetRack { bookie, rack } => set_rack(view, bookie, rack.as_ref()),
     }

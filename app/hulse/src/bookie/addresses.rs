@@ -2,8 +2,11 @@
 
 use crate::config::bookie::NetworkSettings;
 use hulse_auto_recovery::bookies::is_valid_id;
+use hulse_auto_recovery::text_format;
 use hulse_bookkeeper_wire::registration::Address;
-use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
+use hulse_os_io::host::Host;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 
 /// Where a bookie listens, and what it tells its clients.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,14 +23,31 @@ pub struct Addresses {
 
 impl Addresses {
     /// Looks up the interface and the host name where the settings ask for them.
-    pub fn find(settings: &NetworkSettings) -> Result<Addresses, String> {
+    pub fn find(settings: &NetworkSettings, data_directory: &Path) -> Result<Addresses, String> {
+        let cookie = std::fs::read(data_directory.join("COOKIE")).unwrap_or_default();
+        let owner = text_format::value(&cookie, "bookieHost");
+        Addresses::find_with(settings, owner, Host::find)
+    }
+
+    /// `owner` is the id in the data directory's cookie.
+    fn find_with(
+        settings: &NetworkSettings,
+        owner: Option<String>,
+        find_host: impl Fn(Option<IpAddr>) -> Host,
+    ) -> Result<Addresses, String> {
         let interface = settings.interface.as_deref().map(interface_address);
         let bound = settings.bind.or(interface.transpose()?);
+        let (port, mut id) = (settings.port, settings.id.clone());
         let host = match &settings.advertised {
             Some(host) => host.trim_matches(['[', ']']).to_owned(),
-            None => own_host(settings, bound.filter(|address| !address.is_unspecified()))?,
+            None => {
+                let host = find_host(bound.filter(|address| !address.is_unspecified()));
+                // A bookie that got its id from the unexpanded host name keeps it.
+                let unexpanded = format!("{}:{port}", shorten(settings, &host.name));
+                id = id.or(owner.filter(|owner| settings.uses_host_name && *owner == unexpanded));
+                own_host(settings, &host)?
+            }
         };
-        let port = settings.port;
         let advertised = Address { host, port };
         if !is_valid_id(&advertised.host) {
             let host = &advertised.host;
@@ -38,7 +58,7 @@ impl Addresses {
         let bound = bound.unwrap_or(Ipv4Addr::UNSPECIFIED.into()).to_string();
         let http = settings.http.clone();
         Ok(Addresses {
-            id: (settings.id.clone()).unwrap_or_else(|| advertised.to_string()),
+            id: id.unwrap_or_else(|| advertised.to_string()),
             advertised,
             http: http.map(|(host, port)| (host.unwrap_or_else(|| bound.clone()), port)),
             listen: (bound, port),
@@ -61,34 +81,44 @@ fn interface_address(name: &str) -> Result<IpAddr, String> {
     })
 }
 
-fn own_host(settings: &NetworkSettings, bound: Option<IpAddr>) -> Result<String, String> {
-    let name = rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned();
-    let address = bound.or_else(|| {
-        let addresses = (name.as_str(), 0).to_socket_addrs().ok()?.map(|it| it.ip());
-        addresses.min_by_key(|address| (address.is_loopback(), address.is_ipv6()))
-    });
-    let address = address.ok_or_else(|| format!("{name} has no address: set advertisedAddress"))?;
+fn own_host(settings: &NetworkSettings, host: &Host) -> Result<String, String> {
+    let unresolved = || format!("{} has no address: set advertisedAddress", host.name);
+    let address = host.address.ok_or_else(unresolved)?;
     if address.is_loopback() && !settings.allows_loopback {
         return Err(format!(
             "other hosts cannot reach this bookie at {address}: set advertisedAddress or \
              listeningInterface, or allowLoopback=true"
         ));
     }
-    Ok(
-        match (settings.uses_host_name, settings.shortens_host_name) {
-            (false, _) => address.to_string(),
-            (true, false) => name,
-            (true, true) => name.split('.').next().unwrap_or_default().to_owned(),
-        },
-    )
+    Ok(match settings.uses_host_name {
+        true => shorten(settings, &host.full_name).to_owned(),
+        false => address.to_string(),
+    })
+}
+
+fn shorten<'a>(settings: &NetworkSettings, name: &'a str) -> &'a str {
+    match name.split_once('.') {
+        Some((first, _)) if settings.shortens_host_name => first,
+        _ => name,
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Addresses, NetworkSettings};
+    use super::{Addresses, Host, NetworkSettings};
+
+    fn find_as(settings: &NetworkSettings, owner: Option<&str>) -> Result<Addresses, String> {
+        let host = |address| Host {
+            name: "b1".to_owned(),
+            full_name: "b1.example.com".to_owned(),
+            address,
+        };
+        Addresses::find_with(settings, owner.map(str::to_owned), host)
+    }
+
+    fn find(settings: &NetworkSettings) -> Result<Addresses, String> {
+        find_as(settings, None)
+    }
 
     fn on_loopback() -> NetworkSettings {
         NetworkSettings {
@@ -113,28 +143,43 @@ mod tests {
 
     #[test]
     fn the_interface_gives_the_id_and_limits_both_listeners() {
-        let found = Addresses::find(&on_loopback()).unwrap();
+        let found = find(&on_loopback()).unwrap();
         assert_eq!(found.id, "127.0.0.1:3181");
         assert_eq!(found.listen, ("127.0.0.1".to_owned(), 3181));
         assert_eq!(found.http, Some(("127.0.0.1".to_owned(), 8000)));
     }
 
     #[test]
+    fn the_full_name_is_advertised_and_only_this_hosts_cookie_keeps_a_short_id() {
+        let mut settings = on_loopback();
+        settings.uses_host_name = true;
+        for (owner, id) in [
+            (None, "b1.example.com:3181"),
+            (Some("b1:3181"), "b1:3181"),
+            (Some("b2:3181"), "b1.example.com:3181"),
+        ] {
+            let found = find_as(&settings, owner).unwrap();
+            assert_eq!(
+                (&*found.id, &*found.advertised.host),
+                (id, "b1.example.com")
+            );
+        }
+        settings.shortens_host_name = true;
+        assert_eq!(find(&settings).unwrap().id, "b1:3181");
+    }
+
+    #[test]
     fn loopback_is_advertised_only_on_request() {
         let mut settings = on_loopback();
         settings.allows_loopback = false;
-        assert!(
-            Addresses::find(&settings)
-                .unwrap_err()
-                .contains("allowLoopback")
-        );
+        assert!(find(&settings).unwrap_err().contains("allowLoopback"));
         settings.advertised = Some("localhost".to_owned());
-        assert_eq!(Addresses::find(&settings).unwrap().id, "localhost:3181");
+        assert_eq!(find(&settings).unwrap().id, "localhost:3181");
         settings.id = Some("b1".to_owned());
-        assert_eq!(Addresses::find(&settings).unwrap().id, "b1");
+        assert_eq!(find(&settings).unwrap().id, "b1");
         settings.interface = Some("missing0".to_owned());
         assert!(
-            Addresses::find(&settings)
+            find(&settings)
                 .unwrap_err()
                 .contains("missing0 has no address")
         );

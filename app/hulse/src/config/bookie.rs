@@ -3,7 +3,7 @@
 //! A key that is not read here is reported: as having no effect if `bookie-keys.txt` lists it, and
 //! otherwise as unknown. `docs/bookie.md` describes the keys that are read.
 
-use super::cluster::StoreSettings;
+use super::cluster::{StoreSettings, is_store_url};
 use super::error::{ConfigError, ConfigErrors};
 use super::layers::RawConfig;
 use super::secrets::{printable, redact};
@@ -52,7 +52,8 @@ pub struct NetworkSettings {
 
 /// A checked configuration.
 pub struct BookieConfig {
-    /// The metadata store, as `metadata_url`, and the root of the ledgers.
+    /// The root of the ledgers and their store, which is `metadata_url` unless the brokers have
+    /// another one.
     pub stores: StoreSettings,
     /// The addresses.
     pub network: NetworkSettings,
@@ -141,12 +142,14 @@ fn stores(keys: &mut Keys<'_>) -> (StoreSettings, Election) {
     let mut stores = StoreSettings::default();
     let root = keys.text("zkLedgersRootPath").unwrap_or("/ledgers");
     let servers = keys.text("zkServers");
-    let (key, uri) = match (keys.text("metadataServiceUri"), servers) {
-        (Some(uri), _) => ("metadataServiceUri", uri.to_owned()),
-        (None, Some(servers)) => ("zkServers", format!("zk://{servers}{root}")),
-        (None, None) => {
+    let of_brokers = keys.text("metadataStoreUrl");
+    let (key, uri) = match (keys.text("metadataServiceUri"), servers, of_brokers) {
+        (Some(uri), ..) => ("metadataServiceUri", uri.to_owned()),
+        (None, Some(servers), _) => ("zkServers", format!("zk://{servers}{root}")),
+        (None, None, Some(url)) => ("metadataStoreUrl", format!("metadata-store:{url}")),
+        (None, None, None) => {
             keys.conflict(
-                "metadataServiceUri is not set: expected metadata-store:etcd:http://HOST:2379 or \
+                "metadataServiceUri is not set: expected etcd:http://HOST:2379 or \
                  zk+null://HOST:2181/ledgers",
             );
             return (stores, Election::Votes);
@@ -155,14 +158,17 @@ fn stores(keys: &mut Keys<'_>) -> (StoreSettings, Election) {
     if stores.set_bookkeeper_uri(&uri).is_none() {
         keys.refuse(
             key,
-            "metadata-store:URL, or zk+null://HOST:PORT;HOST:PORT/ledgers",
+            "etcd:http://HOST:PORT, zk:HOST:PORT, metadata-store:URL or zk+null://HOST:PORT;HOST:PORT/ledgers",
         );
     }
     stores.metadata_url = stores.bookkeeper_url.take().unwrap_or_default();
+    if let Some(url) = of_brokers {
+        stores.set_brokers_url(url);
+    }
     stores.metadata_file = keys.path("hulse.metadataStoreConfigPath");
     let timeout = &mut stores.options.session_timeout;
     *timeout = keys.millis("zkTimeout", 1, *timeout);
-    match uri.starts_with("metadata-store:") {
+    match uri.starts_with("metadata-store:") || is_store_url(&uri) {
         true => (stores, Election::LeaderKey),
         false => (stores, Election::Votes),
     }

@@ -45,9 +45,22 @@ fn the_uri_selects_the_store_and_the_election() {
     for (uri, url, root, election) in [
         (
             "zk+null://a:1;b:2/x/ledgers",
-            "zk:a:1,b:2",
-            "/x/ledgers",
+            "zk:a:1,b:2/x",
+            "/ledgers",
             Election::Votes,
+        ),
+        ("zk://a:1/l/", "zk:a:1", "/l", Election::Votes),
+        (
+            "zk:a:1,b:2/x",
+            "zk:a:1,b:2/x",
+            "/ledgers",
+            Election::LeaderKey,
+        ),
+        (
+            "etcd:http://a:1,http://b:2",
+            "etcd:http://a:1,http://b:2",
+            "/ledgers",
+            Election::LeaderKey,
         ),
         (
             "metadata-store:etcd:http://a:1;http://b:2",
@@ -61,6 +74,17 @@ fn the_uri_selects_the_store_and_the_election() {
         assert_eq!(config.stores.bookkeeper.ledgers_root, root);
         assert_eq!(config.recovery.election, election);
     }
+}
+
+#[test]
+fn the_brokers_store_is_the_bookies_unless_they_have_their_own() {
+    let stores = |sets| checked(sets).unwrap().stores;
+    let shared = stores(&["metadataStoreUrl=etcd:http://a:1", "zkServers="]);
+    assert_eq!(shared.metadata_url, "etcd:http://a:1");
+    assert_eq!(shared.bookkeeper_url, None);
+    let separate = stores(&["metadataStoreUrl=etcd:http://a:1", "zkServers=b:2"]);
+    assert_eq!(separate.metadata_url, "etcd:http://a:1");
+    assert_eq!(separate.bookkeeper_url.unwrap(), "zk:b:2");
 }
 
 #[test]

@@ -34,23 +34,37 @@ pub struct StoreSettings {
 }
 
 impl StoreSettings {
+    /// Adds the brokers' store to the settings of a bookie.
+    pub fn set_brokers_url(&mut self, url: &str) {
+        let previous = std::mem::replace(&mut self.metadata_url, url.to_owned());
+        let bookkeeper = self.bookkeeper_url.take().unwrap_or(previous);
+        self.bookkeeper_url = (bookkeeper != url).then_some(bookkeeper);
+    }
+
     pub(super) fn set_bookkeeper_uri(&mut self, uri: &str) -> Option<()> {
         let url = match uri.strip_prefix("metadata-store:") {
             Some(url) => url.to_owned(),
+            None if is_store_url(uri) => uri.to_owned(),
             None => {
                 let (scheme, rest) = uri.split_once("://")?;
-                let (hosts, root) = rest.split_at(rest.find('/')?);
-                let root = root.trim_end_matches('/');
-                if !matches!(scheme, "zk" | "zk+null" | "zk+hierarchical") || root.is_empty() {
+                let rest = rest.trim_end_matches('/');
+                if !matches!(scheme, "zk" | "zk+null" | "zk+hierarchical") {
                     return None;
                 }
+                // With the root's parent as the chroot, Pulsar's keys have their usual paths.
+                let (hosts_and_chroot, root) = rest.split_at(rest.rfind('/')?);
                 self.bookkeeper.ledgers_root = root.to_owned();
-                format!("zk:{hosts}")
+                format!("zk:{hosts_and_chroot}")
             }
         };
         self.bookkeeper_url = Some(url.replace(';', ","));
         Some(())
     }
+}
+
+/// Whether a URI has the form of `metadataStoreUrl`, and not BookKeeper's `SCHEME://`.
+pub(super) fn is_store_url(uri: &str) -> bool {
+    matches!(uri.split_once(':'), Some(("zk" | "etcd", rest)) if !rest.starts_with("//"))
 }
 
 /// Stores a value in the settings. Returns `None` if the value is invalid.

@@ -83,7 +83,8 @@ fn old_names_have_pulsars_precedence() {
 #[test]
 fn bookkeepers_uri_gives_a_store_and_a_root() {
     for (uri, url, root) in [
-        ("zk+null://a:1;b:2/bk/ledgers", "zk:a:1,b:2", "/bk/ledgers"),
+        ("zk+null://a:1;b:2/bk/ledgers", "zk:a:1,b:2/bk", "/ledgers"),
+        ("etcd:http://a:1/bk", "etcd:http://a:1/bk", "/ledgers"),
         (
             "metadata-store:etcd:http://a:1",
             "etcd:http://a:1",
@@ -104,4 +105,18 @@ fn a_cluster_key_without_effect_is_reported() {
         .unwrap()
         .warnings;
     assert!(warnings[0].contains("not supported in this version: bookkeeperEnableStickyReads"));
+}
+
+#[test]
+fn a_password_in_a_stores_url_is_not_shown() {
+    for key in [
+        "metadataStoreUrl",
+        "bookkeeperMetadataServiceUri",
+        "zkServers",
+    ] {
+        assert_eq!(
+            super::secrets::redact(key, "etcd:http://me:hunter2@a:1"),
+            "********"
+        );
+    }
 }

@@ -7,6 +7,9 @@ use crate::escape::escape;
 /// Replaces a secret.
 const MASK: &str = "********";
 
+/// The keys with the URL of a metadata store, which is refused if it holds a password.
+const STORE_KEY_ENDINGS: [&str; 3] = ["StoreUrl", "ServiceUri", "Servers"];
+
 /// Longer values are truncated.
 const DISPLAY_CHARS_MAX: usize = 200;
 
@@ -19,6 +22,8 @@ pub fn redact(key: &str, text: &str) -> String {
         MASK.to_owned()
     } else if key == super::nats::STORAGE && text.contains(['@', '?']) {
         // The URL is refused, but it may hold a password.
+        MASK.to_owned()
+    } else if STORE_KEY_ENDINGS.iter().any(|end| key.ends_with(end)) && text.contains('@') {
         MASK.to_owned()
     } else {
         printable(text)

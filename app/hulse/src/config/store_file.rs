@@ -3,30 +3,42 @@
 
 use super::properties::{self, Property};
 use super::secrets::printable;
-use hulse_remote_metadata::TlsOptions;
+use hulse_remote_metadata::{Credentials, TlsOptions};
 use std::path::{Path, PathBuf};
 
-/// The TLS options for the store at `url`, or `None` if the file leaves TLS off.
-pub fn read(path: &Path, url: &str) -> Result<Option<TlsOptions>, String> {
+/// What a file sets. `None` where it leaves TLS or authentication off.
+pub type Security = (Option<TlsOptions>, Option<Credentials>);
+
+/// Reads the file of the store at `url`.
+pub fn read(path: &Path, url: &str) -> Result<Security, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let options = text.and_then(|text| parse(&text, url));
     options.map_err(|reason| format!("{}: {reason}", path.display()))
 }
 
-fn parse(text: &str, url: &str) -> Result<Option<TlsOptions>, String> {
-    let properties = properties::parse(text)
-        .map_err(|error| format!("line {}: invalid \\u escape", error.line))?;
-    let apply = match url.trim().starts_with("etcd:") {
-        true => etcd,
-        false => zookeeper,
-    };
+/// Errors show no values, which may be passwords.
+fn parse(text: &str, url: &str) -> Result<Security, String> {
     let (mut is_enabled, mut options) = (url.contains("https://"), TlsOptions::default());
-    for Property { key, value, line } in properties {
-        // Values may be passwords.
-        let failed = |reason| format!("line {line}: {} {reason}", printable(&key));
-        apply(&key, &value, &mut is_enabled, &mut options).map_err(failed)?;
+    let mut credentials = Credentials::default();
+    if url.trim().starts_with("etcd:") {
+        for (line, text) in (1..).zip(text.lines().map(str::trim)) {
+            etcd(text, &mut is_enabled, &mut options, &mut credentials)
+                .map_err(|reason| format!("line {line}: {reason}"))?;
+        }
+    } else {
+        let properties = properties::parse(text)
+            .map_err(|error| format!("line {}: invalid \\u escape", error.line))?;
+        for Property { key, value, line } in properties {
+            zookeeper(&key, &value, &mut is_enabled, &mut options)
+                .map_err(|reason| format!("line {line}: {} {reason}", printable(&key)))?;
+        }
     }
-    Ok(is_enabled.then_some(options))
+    let credentials = match (credentials.user.is_empty(), credentials.password.is_empty()) {
+        (true, true) => None,
+        (false, false) => Some(credentials),
+        _ => return Err("user and password must be set together".to_owned()),
+    };
+    Ok((is_enabled.then_some(options), credentials))
 }
 
 fn switch(value: &str) -> Result<bool, &'static str> {
@@ -69,19 +81,21 @@ fn zookeeper(
 }
 
 fn etcd(
-    key: &str,
-    value: &str,
+    line: &str,
     is_enabled: &mut bool,
     options: &mut TlsOptions,
+    credentials: &mut Credentials,
 ) -> Result<(), &'static str> {
-    let value = match value.strip_prefix(['"', '\'']) {
-        Some(rest) => rest.split(&value[..1]).next().unwrap_or_default(),
-        None if value.starts_with('#') || ["null", "~"].contains(&value) => "",
-        None => value.split(" #").next().unwrap_or_default().trim(),
-    };
+    if line.is_empty() || line.starts_with('#') {
+        return Ok(());
+    }
+    let (key, value) = line.split_once(':').unwrap_or((line, ""));
+    let value = &yaml_scalar(value.trim()).ok_or("the quoted value is invalid")?;
     let settings = &mut options.settings;
-    match key {
-        "useTls" => *is_enabled |= switch(value)?,
+    match key.trim_end() {
+        "user" => credentials.user.clone_from(value),
+        "password" => credentials.password.clone_from(value),
+        "useTls" => *is_enabled |= switch(value).map_err(|_| "useTls must be true or false")?,
         "tlsTrustCertsFilePath" => settings.trust_certificates = file(value),
         "tlsCertificateFilePath" => settings.certificate = file(value),
         "tlsKeyFilePath" => settings.key = file(value),
@@ -92,11 +106,26 @@ fn etcd(
         "tlsProvider" | "---" => {}
         _ => {
             return Err(
-                "is not one of useTls, tlsProvider, tlsTrustCertsFilePath, tlsCertificateFilePath, tlsKeyFilePath and authority",
+                "the key is not one of user, password, useTls, tlsProvider, tlsTrustCertsFilePath, tlsCertificateFilePath, tlsKeyFilePath and authority",
             );
         }
     }
     Ok(())
+}
+
+/// A plain or quoted value that a comment may follow. Escapes in double quotes are JSON's.
+fn yaml_scalar(text: &str) -> Option<String> {
+    if text.starts_with('"') {
+        let mut values = serde_json::Deserializer::from_str(text).into_iter();
+        return values.next()?.ok();
+    }
+    if let Some(rest) = text.strip_prefix('\'') {
+        let rest = rest.replace("''", "\n");
+        return Some(rest.split_once('\'')?.0.replace('\n', "'"));
+    }
+    let plain = text.split(" #").next()?.trim_end();
+    let is_null = plain.starts_with('#') || ["null", "~"].contains(&plain);
+    Some(if is_null { "" } else { plain }.to_owned())
 }
 
 #[cfg(test)]
@@ -107,9 +136,9 @@ mod tests {
     fn zookeepers_properties_are_read() {
         let files =
             "zookeeper.ssl.keyStore.location=/k.pem\nzookeeper.ssl.trustStore.location=/t.pem\n";
-        assert_eq!(parse(files, "zk:a:1"), Ok(None));
+        assert_eq!(parse(files, "zk:a:1"), Ok((None, None)));
         let text = format!("{files}zookeeper.client.secure=true");
-        let settings = parse(&text, "zk:a:1").unwrap().unwrap().settings;
+        let settings = parse(&text, "zk:a:1").unwrap().0.unwrap().settings;
         assert_eq!(settings.key, Some("/k.pem".into()));
         assert_eq!(settings.certificate, settings.key);
         assert_eq!(settings.trust_certificates, Some("/t.pem".into()));
@@ -120,23 +149,47 @@ mod tests {
     fn etcds_yaml_is_read() {
         let text = "---\nuseTls: true # on\ntlsProvider: JDK\ntlsTrustCertsFilePath: \"/a #b\"\n\
                     tlsKeyFilePath: '/k'\ntlsCertificateFilePath:\nauthority: etcd-ssl:2379";
-        let options = parse(text, "etcd:http://a:1").unwrap().unwrap();
+        let options = parse(text, "etcd:http://a:1").unwrap().0.unwrap();
         assert_eq!(options.settings.trust_certificates, Some("/a #b".into()));
         assert_eq!(options.settings.key, Some("/k".into()));
         assert_eq!(options.settings.certificate, None);
         assert_eq!(options.authority.as_deref(), Some("etcd-ssl"));
-        assert_eq!(parse("useTls: false", "etcd:http://a:1"), Ok(None));
+        assert_eq!(parse("useTls: false", "etcd:http://a:1"), Ok((None, None)));
         assert!(
             parse("useTls: false", "etcd:https://a:1")
                 .unwrap()
+                .0
                 .is_some()
         );
     }
 
     #[test]
+    fn a_password_keeps_every_character_and_stays_out_of_errors() {
+        for (text, password) in [
+            (r"a\u:b#c # comment", r"a\u:b#c"),
+            (r#""a\"b\\ #" # comment"#, r#"a"b\ #"#),
+            (r"'a''b\' # comment", r"a'b\"),
+        ] {
+            let (_, credentials) = parse(&format!("user: u\npassword: {text}"), "etcd:a").unwrap();
+            assert_eq!(credentials.unwrap().password, password);
+        }
+        for (text, cause) in [
+            ("password: hunter2", "set together"),
+            ("user: u\npassword:\n  hunter2", "line 3"),
+            ("user: u\npassword: 'hunter2", "line 2"),
+        ] {
+            let error = parse(text, "etcd:a").unwrap_err();
+            assert!(
+                error.contains(cause) && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
     fn a_request_for_security_is_never_ignored() {
         for (text, url, cause) in [
-            ("{useTls: true}", "etcd:a", "line 1: {useTls is not one of"),
+            ("{useTls: true}", "etcd:a", "line 1: the key is not one of"),
             ("useTls: yes", "etcd:a", "must be true or false"),
             ("zookeeper.sasl.client=true", "zk:a", "must not be ignored"),
         ] {

@@ -35,6 +35,14 @@ impl BrokerFacade {
         Ok(Empty::NoContent)
     }
 
+    /// Includes bookies that are down. The embedded bookie has no id and is not listed.
+    pub async fn bookie_ids(&self) -> ApiResult<Vec<String>> {
+        match &self.0.bookies {
+            Some(list) => (list.ids().await).map_err(|error| ApiError::new(503, error.to_string())),
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// The names and values of a metadata key's children.
     pub async fn metadata_children(&self, parent: &str) -> ApiResult<Vec<(String, bytes::Bytes)>> {
         let children = self.0.context.resources.children(parent).await;

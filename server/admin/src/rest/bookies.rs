@@ -32,19 +32,8 @@ struct GroupQuery {
     group: Option<String>,
 }
 
-/// Includes bookies that are down. The embedded bookie has no id and is not listed.
-async fn bookie_ids(broker: &BrokerFacade) -> ApiResult<Vec<String>> {
-    let ids: Vec<String> = broker.metadata(PlacementRequest::Bookies.into()).await?;
-    let uri = broker.configuration("bookkeeperMetadataServiceUri");
-    if ids.is_empty() && broker.cluster().is_some() && !uri.is_empty() {
-        let text = "Not implemented for bookies outside /ledgers of the metadata store";
-        return Err(ApiError::new(501, text));
-    }
-    Ok(ids)
-}
-
 async fn list(broker: BrokerFacade) -> ApiResult<Json<Value>> {
-    let ids = bookie_ids(&broker).await?;
+    let ids = broker.bookie_ids().await?;
     let bookies: Vec<Value> = ids.iter().map(|id| json!({"bookieId": id})).collect();
     Ok(Json(json!({ "bookies": bookies })))
 }
@@ -75,8 +64,6 @@ async fn set_rack(
                     because region-aware placement is not implemented";
         return Err(ApiError::new(412, text));
     }
-    // The BookKeeper client reads the racks from the store that holds the bookies.
-    bookie_ids(&broker).await?;
     let request = PlacementRequest::SetRack {
         bookie: target.parameter("bookie").to_owned(),
         rack: Some((group, json!(info))),

@@ -1,6 +1,6 @@
 //! In-memory stores that several brokers share. They reply at once.
 
-use super::ClusterStores;
+use super::{BookieList, ClusterStores};
 use hulse_ledger_store::memory::MemoryLedgerStore;
 use hulse_ledger_store::{LedgerClient, LedgerRequest, LedgerStore, ReplySink, Wakeup};
 use hulse_metadata_store::{
@@ -32,8 +32,10 @@ impl SharedStores {
         let mut state = self.0.lock().unwrap();
         state.last_session += 1;
         let (session, stores) = (state.last_session, self.clone());
+        let metadata = Arc::new(MetadataSession(self.clone(), session));
         ClusterStores {
-            metadata: Arc::new(MetadataSession(self.clone(), session)),
+            bookies: BookieList::new(metadata.clone(), "/ledgers"),
+            metadata,
             ledgers: Arc::new(self.clone()),
             close: Box::new(move || stores.end_session(session)),
         }

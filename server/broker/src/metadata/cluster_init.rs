@@ -2,10 +2,9 @@
 //! `initialize-cluster-metadata` writes for brokers and bookies. Running it again changes nothing.
 
 use super::MetadataClient;
+use super::compatibility::{IncompatibleCluster, check_name};
 use super::initial::{DEFAULT_NAMESPACES, create_missing, namespace, tenant};
-use hulse_metadata_store::{
-    Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore,
-};
+use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
 use hulse_model::paths::{self, ledgers};
 use serde_json::Value;
 use std::sync::Arc;
@@ -33,17 +32,18 @@ pub struct NewCluster {
 pub async fn initialize_cluster(
     store: Arc<dyn MetadataStore>,
     cluster: &NewCluster,
-) -> Result<(), MetadataError> {
+) -> Result<(), IncompatibleCluster> {
     let metadata = MetadataClient::new(store);
+    check_name(&metadata, &cluster.name).await?;
     if let Some(instance) = &cluster.bookkeeper_instance {
         format_bookkeeper(&metadata, instance).await?;
     }
     let name = cluster.name.as_str();
-    let keys = vec![
-        ("/bookies".to_owned(), "{}".to_owned()),
-        (paths::cluster(name), cluster.data.to_string()),
-    ];
-    create_missing(&metadata, keys).await?;
+    create_missing(
+        &metadata,
+        vec![(ledgers::RACKS.to_owned(), "{}".to_owned())],
+    )
+    .await?;
     for (tenant_name, namespace_name) in DEFAULT_NAMESPACES {
         let bundles = cluster.bundles.filter(|_| tenant_name == "public");
         let policies = namespace(name, bundles.unwrap_or(DEFAULT_BUNDLES));
@@ -54,25 +54,33 @@ pub async fn initialize_cluster(
             (namespace_path, policies, "replication_clusters"),
         ] {
             create_missing(&metadata, vec![(path.clone(), value.to_string())]).await?;
-            add_to_list(&metadata, path, list, name).await?;
+            // Repeated if another cluster is added at the same time.
+            loop {
+                match add_to_list(&metadata, &path, list, name).await {
+                    Err(MetadataError::BadVersion(..)) => {}
+                    result => break result?,
+                }
+            }
         }
     }
-    Ok(())
+    // Last, because brokers wait for it.
+    let record = (paths::cluster(name), cluster.data.to_string());
+    Ok(create_missing(&metadata, vec![record]).await?)
 }
 
-/// Writes the layout last. Its presence marks a formatted cluster, whose instance id (or lack of
-/// one) is in the bookies' cookies and must not change.
+/// Leaves a cluster alone once it has bookies: its instance id, or the lack of one, is in their
+/// cookies. Writes the id last, because brokers and bookies wait for it.
 async fn format_bookkeeper(metadata: &MetadataClient, instance: &str) -> Result<(), MetadataError> {
     let path = |name: &str| format!("{}{name}", ledgers::ROOT);
-    if metadata.get(&path("/LAYOUT")).await?.is_some() {
+    if !metadata.descendants(ledgers::COOKIES, 1).await?.is_empty() {
         return Ok(());
     }
     for (name, value) in [
         ("", ""),
         ("/available", ""),
         ("/available/readonly", ""),
-        ("/INSTANCEID", instance),
         ("/LAYOUT", LAYOUT),
+        ("/INSTANCEID", instance),
     ] {
         create_missing(metadata, vec![(path(name), value.to_owned())]).await?;
     }
@@ -82,12 +90,13 @@ async fn format_bookkeeper(metadata: &MetadataClient, instance: &str) -> Result<
 /// Adds a cluster to a list in a JSON node.
 async fn add_to_list(
     metadata: &MetadataClient,
-    path: String,
+    path: &str,
     list: &str,
     cluster: &str,
 ) -> Result<(), MetadataError> {
-    let stored = metadata.get(&path).await?;
-    let invalid = || MetadataError::Io(path.clone(), format!("expected JSON with a list {list}"));
+    let stored = metadata.get(path).await?;
+    let invalid =
+        || MetadataError::Io(path.to_owned(), format!("expected JSON with a list {list}"));
     let (bytes, stat) = stored.ok_or_else(invalid)?;
     let mut value: Value = serde_json::from_slice(&bytes).map_err(|_| invalid())?;
     let clusters = value.get_mut(list).and_then(Value::as_array_mut);
@@ -96,17 +105,7 @@ async fn add_to_list(
         return Ok(());
     }
     clusters.push(cluster.into());
-    let put = MetadataRequest::Put {
-        op_id: 0,
-        path,
-        value: value.to_string().into(),
-        expect: Expect::Version(stat.version),
-        kind: KeyKind::Persistent,
-    };
-    match metadata.execute(vec![put]).await?.remove(0) {
-        MetadataReply::Put { result, .. } => result.map(drop),
-        other => unreachable!("{other:?} in reply to a Put"),
-    }
+    (metadata.put(path, value.to_string(), Expect::Version(stat.version))).await
 }
 
 #[cfg(test)]
@@ -122,6 +121,40 @@ mod tests {
             bundles: Some(3),
             bookkeeper_instance: Some(format!("instance of {name}")),
         }
+    }
+
+    #[tokio::test]
+    async fn concurrent_runs_complete_one_that_stopped_before_the_instance_id() {
+        let (store, metadata) = TestStore::start();
+        store.write("/ledgers/LAYOUT", Some(LAYOUT));
+        let run = async |name| {
+            initialize_cluster(store.clone(), &cluster(name))
+                .await
+                .unwrap()
+        };
+        tokio::join!(run("a"), run("b"), run("c"), run("a"));
+        assert!(metadata.get("/ledgers/INSTANCEID").await.unwrap().is_some());
+        let (tenant, _) = metadata
+            .get("/admin/policies/public")
+            .await
+            .unwrap()
+            .unwrap();
+        let tenant: Value = serde_json::from_slice(&tenant).unwrap();
+        assert_eq!(tenant["allowedClusters"].as_array().unwrap().len(), 3);
+    }
+
+    #[tokio::test]
+    async fn neither_existing_cookies_nor_another_clusters_store_are_disturbed() {
+        let (store, metadata) = TestStore::start();
+        store.write("/ledgers/cookies/b:1", Some(""));
+        store.write("/hulse/cluster", Some(r#"{"format":1,"cluster":"a"}"#));
+        initialize_cluster(store.clone(), &cluster("a"))
+            .await
+            .unwrap();
+        assert_eq!(metadata.get("/ledgers/INSTANCEID").await, Ok(None));
+        let error = initialize_cluster(store.clone(), &cluster("b")).await;
+        assert!(matches!(error, Err(IncompatibleCluster::OtherCluster(_))));
+        assert_eq!(metadata.get("/admin/clusters/b").await, Ok(None));
     }
 
     #[tokio::test]

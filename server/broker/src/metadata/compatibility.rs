@@ -3,11 +3,12 @@
 //! Java brokers store cursors and topic policies in other formats. Each side would miss the other's
 //! subscriptions and retention, and delete messages that are still needed.
 //!
-//! The first Hulse broker writes `/hulse/cluster`: `{"format": 1, "bookkeeperInstance": "..."}`.
+//! The first Hulse broker of an initialized cluster writes `/hulse/cluster`: `{"format": 1,
+//! "bookkeeperInstance": "...", "cluster": "..."}`. Older markers lack the name, and their instance
+//! is null if the broker came before BookKeeper's metadata.
 
 use super::MetadataClient;
-use super::initial::create_missing;
-use hulse_metadata_store::{MetadataError, MetadataStore};
+use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
 use hulse_model::paths;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -27,6 +28,16 @@ const MIGRATE: &str = "Java and Hulse brokers store cursors and topic policies i
 /// Why this broker must not join a cluster.
 #[derive(Debug, Error)]
 pub enum IncompatibleCluster {
+    /// The initialization has not ended yet.
+    #[error("{0}, or run 'hulse initialize-cluster-metadata'")]
+    Uninitialized(String),
+    /// The store holds the topics and brokers of a cluster with another name.
+    #[error(
+        "the metadata store belongs to the cluster {0} ({MARKER}), and two clusters would overwrite \
+         each other's topics: check the cluster's name, or give each cluster its own path, as in \
+         zk:HOST:PORT/NAME or etcd:http://HOST:PORT/NAME"
+    )]
+    OtherCluster(Value),
     /// A Java broker is running.
     #[error("a Java broker is registered at {0}. {MIGRATE}")]
     JavaBroker(String),
@@ -47,19 +58,35 @@ pub enum IncompatibleCluster {
         /// The instance id of the configured BookKeeper cluster.
         found: Value,
     },
+    /// No instance was recorded, so ledgers may exist in another one.
+    #[error(
+        "{MARKER} names no BookKeeper instance, but the cluster has topics or running brokers. If \
+         its ledgers are in the instance {0}, set bookkeeperInstance in that key to it; otherwise \
+         check bookkeeperMetadataServiceUri"
+    )]
+    UnknownInstance(Value),
     /// The check could not be completed.
-    #[error("cannot read the cluster's metadata: {0}")]
+    #[error("cannot read or write the cluster's metadata: {0}")]
     Metadata(#[from] MetadataError),
 }
 
 /// Checks the cluster's metadata in `store` and BookKeeper's in `bookkeeper` at `ledgers_root`, and
-/// marks a new cluster as Hulse's.
+/// marks a new cluster as Hulse's. Writes nothing before both are initialized.
 pub async fn check_cluster(
     store: Arc<dyn MetadataStore>,
     bookkeeper: Arc<dyn MetadataStore>,
     ledgers_root: &str,
+    cluster: &str,
 ) -> Result<(), IncompatibleCluster> {
     let metadata = MetadataClient::new(store);
+    check_name(&metadata, cluster).await?;
+    if metadata.get(&paths::cluster(cluster)).await?.is_none() {
+        return Err(IncompatibleCluster::Uninitialized(format!(
+            "the metadata store has no cluster named {cluster:?}: check clusterName and \
+             metadataStoreUrl"
+        )));
+    }
+    let instance = instance(&MetadataClient::new(bookkeeper), ledgers_root).await?;
     check_brokers(&metadata).await?;
     // List the topics before reading the marker: a Hulse broker writes them in the other order.
     let namespaces = metadata.descendants(paths::MANAGED_LEDGERS, 2).await?;
@@ -71,22 +98,104 @@ pub async fn check_cluster(
             return Err(IncompatibleCluster::JavaTopic(path.clone()));
         }
     }
-    let instance = MetadataClient::new(bookkeeper)
-        .get(&format!("{ledgers_root}/INSTANCEID"))
-        .await?;
-    let instance = json!(instance.map(|(id, _)| String::from_utf8_lossy(&id).into_owned()));
-    if metadata.get(MARKER).await?.is_none() {
-        let mut topics = metadata.descendants(paths::MANAGED_LEDGERS, 4).await?;
-        if let Some(topic) = topics.pop()
-            && metadata.get(MARKER).await?.is_none()
-        {
-            return Err(IncompatibleCluster::JavaTopic(topic));
+    loop {
+        match mark(&metadata, cluster, &instance).await {
+            // Another broker was first.
+            Err(IncompatibleCluster::Metadata(MetadataError::BadVersion(..))) => {}
+            result => return result,
         }
-        let marker = json!({"format": FORMAT, "bookkeeperInstance": instance});
-        create_missing(&metadata, vec![(MARKER.to_owned(), marker.to_string())]).await?;
     }
+}
+
+/// Fails if the brokers of another cluster use this store.
+pub(super) async fn check_name(
+    metadata: &MetadataClient,
+    cluster: &str,
+) -> Result<(), IncompatibleCluster> {
     let (marker, _) = metadata.get(MARKER).await?.unzip();
-    check_marker(&marker.unwrap_or_default(), instance)
+    check_marked_name(&parse(&marker.unwrap_or_default()), cluster)
+}
+
+fn check_marked_name(marker: &Value, cluster: &str) -> Result<(), IncompatibleCluster> {
+    match marker.get("cluster") {
+        Some(name) if name != cluster => Err(IncompatibleCluster::OtherCluster(name.clone())),
+        _ => Ok(()),
+    }
+}
+
+/// BookKeeper's instance id. Null for a cluster whose bookies have joined without one.
+async fn instance(bookkeeper: &MetadataClient, root: &str) -> Result<Value, IncompatibleCluster> {
+    // Cookies first: the id is written before them, if at all.
+    let cookies = bookkeeper
+        .descendants(&format!("{root}/cookies"), 1)
+        .await?;
+    match bookkeeper.get(&format!("{root}/INSTANCEID")).await? {
+        Some((id, _)) => Ok(json!(String::from_utf8_lossy(&id))),
+        None if !cookies.is_empty() => Ok(Value::Null),
+        None => Err(IncompatibleCluster::Uninitialized(format!(
+            "BookKeeper's metadata store has no {root}/INSTANCEID: check \
+             bookkeeperMetadataServiceUri"
+        ))),
+    }
+}
+
+/// Creates or completes the marker, unless it contradicts this broker.
+async fn mark(
+    metadata: &MetadataClient,
+    cluster: &str,
+    instance: &Value,
+) -> Result<(), IncompatibleCluster> {
+    let stored = metadata.get(MARKER).await?;
+    let (old, expect) = match &stored {
+        Some((bytes, stat)) => (parse(bytes), Expect::Version(stat.version)),
+        None => (json!({"format": FORMAT}), Expect::Absent),
+    };
+    if old["format"] != FORMAT {
+        return Err(IncompatibleCluster::Format(old.to_string()));
+    }
+    check_marked_name(&old, cluster)?;
+    let refusal = match &old["bookkeeperInstance"] {
+        _ if stored.is_none() => {
+            let mut topics = metadata.descendants(paths::MANAGED_LEDGERS, 4).await?;
+            topics.pop().map(IncompatibleCluster::JavaTopic)
+        }
+        expected if expected == instance => None,
+        Value::Null => {
+            let refusal = IncompatibleCluster::UnknownInstance(instance.clone());
+            may_have_ledgers(metadata).await?.then_some(refusal)
+        }
+        expected => Some(IncompatibleCluster::BookKeeperInstance {
+            expected: expected.clone(),
+            found: instance.clone(),
+        }),
+    };
+    if let Some(refusal) = refusal {
+        // What was found may be the work of a broker that has marked the cluster meanwhile.
+        return Err(match metadata.get(MARKER).await? == stored {
+            true => refusal,
+            false => MetadataError::BadVersion(MARKER.to_owned(), "no change".to_owned()).into(),
+        });
+    }
+    let mut new = old.clone();
+    (new["bookkeeperInstance"], new["cluster"]) = (instance.clone(), cluster.into());
+    if new != old {
+        metadata.put(MARKER, new.to_string(), expect).await?;
+    }
+    Ok(())
+}
+
+/// Whether a broker runs, or a topic or schema exists. Brokers come first, as they create the others.
+async fn may_have_ledgers(metadata: &MetadataClient) -> Result<bool, MetadataError> {
+    for (root, depth) in [
+        (paths::cluster::BROKERS, 1),
+        (paths::MANAGED_LEDGERS, 4),
+        ("/schemas", 3),
+    ] {
+        if !metadata.descendants(root, depth).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn check_brokers(metadata: &MetadataClient) -> Result<(), IncompatibleCluster> {
@@ -95,18 +204,6 @@ async fn check_brokers(metadata: &MetadataClient) -> Result<(), IncompatibleClus
         if report?.is_some_and(|report| parse(&report)["implementation"] != "hulse") {
             return Err(IncompatibleCluster::JavaBroker(path.clone()));
         }
-    }
-    Ok(())
-}
-
-fn check_marker(bytes: &[u8], found: Value) -> Result<(), IncompatibleCluster> {
-    let marker = parse(bytes);
-    if marker["format"] != FORMAT {
-        return Err(IncompatibleCluster::Format(marker.to_string()));
-    }
-    let expected = marker["bookkeeperInstance"].clone();
-    if expected != found {
-        return Err(IncompatibleCluster::BookKeeperInstance { expected, found });
     }
     Ok(())
 }
@@ -122,14 +219,86 @@ mod tests {
 
     const TOPIC: &str = "/managed-ledgers/t/n/persistent/orders";
 
+    const WITHOUT_INSTANCE: &str = r#"{"bookkeeperInstance":null,"format":1}"#;
+
+    fn initialized() -> (Arc<TestStore>, MetadataClient) {
+        let (store, metadata) = TestStore::start();
+        store.write("/admin/clusters/east", Some("{}"));
+        store.write("/ledgers/INSTANCEID", Some("one"));
+        (store, metadata)
+    }
+
     async fn check(store: &Arc<TestStore>) -> String {
-        let result = check_cluster(store.clone(), store.clone(), "/ledgers").await;
+        check_as(store, "east").await
+    }
+
+    async fn check_as(store: &Arc<TestStore>, cluster: &str) -> String {
+        let result = check_cluster(store.clone(), store.clone(), "/ledgers", cluster).await;
         result.map_or_else(|error| error.to_string(), |()| "ok".to_owned())
     }
 
     #[tokio::test]
+    async fn nothing_is_written_until_both_stores_are_initialized() {
+        let keys = ["/admin/clusters/east", "/ledgers/INSTANCEID"];
+        for order in [keys, [keys[1], keys[0]]] {
+            let (store, metadata) = TestStore::start();
+            store.write("/ledgers/LAYOUT", Some(""));
+            for key in order {
+                assert!(check(&store).await.contains("initialize-cluster-metadata"));
+                assert_eq!(metadata.get(MARKER).await, Ok(None));
+                store.write(key, Some("{}"));
+            }
+            assert_eq!(check(&store).await, "ok");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_marker_without_an_instance_gets_one_only_if_no_ledger_can_exist() {
+        let (store, _) = initialized();
+        store.write(MARKER, Some(WITHOUT_INSTANCE));
+        for key in [TOPIC, "/schemas/t/n/orders", "/loadbalance/brokers/a:1"] {
+            store.write(key, Some(r#"{"implementation":"hulse"}"#));
+            assert!(
+                check(&store).await.contains("set bookkeeperInstance"),
+                "{key}"
+            );
+            store.write(key, None);
+        }
+        assert_eq!(
+            tokio::join!(check(&store), check(&store)),
+            ("ok".into(), "ok".into())
+        );
+        store.write("/ledgers/INSTANCEID", Some("two"));
+        assert!(check(&store).await.contains(r#"instance "one""#));
+    }
+
+    #[tokio::test]
+    async fn bookies_that_never_had_an_instance_id_are_accepted() {
+        let (store, _) = initialized();
+        store.write("/ledgers/INSTANCEID", None);
+        store.write("/ledgers/cookies/b:1", Some(""));
+        store.write(MARKER, Some(WITHOUT_INSTANCE));
+        store.write(TOPIC, Some(""));
+        assert_eq!(check(&store).await, "ok");
+    }
+
+    #[tokio::test]
+    async fn of_two_clusters_on_one_store_only_the_first_starts() {
+        for marker in [None, Some(r#"{"bookkeeperInstance":"one","format":1}"#)] {
+            let (store, _) = initialized();
+            store.write("/admin/clusters/west", Some("{}"));
+            store.write(MARKER, marker);
+            let (east, west) = tokio::join!(check(&store), check_as(&store, "west"));
+            let mut results = [east, west];
+            results.sort();
+            assert_eq!(results[0], "ok");
+            assert!(results[1].contains("belongs to the cluster"), "{results:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn only_a_java_registration_is_refused() {
-        let (store, _) = TestStore::start();
+        let (store, _) = initialized();
         store.write(
             "/loadbalance/brokers/a:1",
             Some(r#"{"implementation":"hulse"}"#),
@@ -148,7 +317,7 @@ mod tests {
 
     #[tokio::test]
     async fn topics_from_before_the_first_hulse_broker_are_refused() {
-        let (store, metadata) = TestStore::start();
+        let (store, metadata) = initialized();
         store.write(TOPIC, Some(""));
         assert!(check(&store).await.contains(TOPIC));
         assert_eq!(metadata.get(MARKER).await, Ok(None));
@@ -156,7 +325,7 @@ mod tests {
 
     #[tokio::test]
     async fn later_topics_are_refused_only_if_a_java_broker_served_the_namespace() {
-        let (store, _) = TestStore::start();
+        let (store, _) = initialized();
         assert_eq!(check(&store).await, "ok");
         store.write(TOPIC, Some(""));
         assert_eq!(check(&store).await, "ok");
@@ -166,8 +335,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_bookkeeper_instance_or_a_newer_format_is_refused() {
-        let (store, _) = TestStore::start();
-        store.write("/ledgers/INSTANCEID", Some("one"));
+        let (store, _) = initialized();
         assert_eq!(check(&store).await, "ok");
         store.write("/ledgers/INSTANCEID", Some("two"));
         assert!(
@@ -181,7 +349,7 @@ mod tests {
 
     #[tokio::test]
     async fn unreadable_metadata_is_refused() {
-        let (store, _) = TestStore::start();
+        let (store, _) = initialized();
         store.set_unreadable(&["/managed-ledgers"]);
         assert!(check(&store).await.contains("cannot read"));
     }
