@@ -18,7 +18,7 @@ x-bookie: &bookie
     start_period: 60s
 
 x-bookie-settings: &bookie-settings
-  PULSAR_PREFIX_metadataServiceUri: metadata-store:etcd:http://etcd-1:2379
+  PULSAR_PREFIX_metadataServiceUri: etcd:http://etcd-1:2379
   PULSAR_PREFIX_bookiePort: "3181"
   PULSAR_PREFIX_httpServerEnabled: "true"
   PULSAR_PREFIX_httpServerPort: "8000"
@@ -56,7 +56,9 @@ services:
       - --listen-peer-urls=http://127.0.0.1:2380
       - --initial-advertise-peer-urls=http://127.0.0.1:2380
       - --initial-cluster=default=http://127.0.0.1:2380
+      # Without compaction, etcd grows to its quota and then refuses writes. See docs/etcd.md.
       - --auto-compaction-retention=1h
+      - --quota-backend-bytes=2147483648
     volumes: ["etcd-1:/var/lib/etcd"]
 
   # Waits up to 30 s for etcd, and adds only what is missing.

@@ -135,7 +135,6 @@ fn compose(workspace: &Workspace, tools: &Tools) -> Result<Deployment> {
                 .flatten()
                 .map(|(it, _)| it.clone())
                 .collect(),
-            first: Vec::new(),
             probes: test.into_iter().collect(),
             is_job: service["restart"].as_str() == Some("on-failure"),
         });
@@ -156,6 +155,16 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
     for values in ["clusterName=hulse", other_values] {
         let mut lint = tools.helm(workspace, &["lint", "--strict", "--set", values]);
         run_checked(&mut lint, LONG_TIMEOUT)?;
+    }
+    let mut with_secret = tools.helm(workspace, &["template", "--set", "metadataStoreSecret=s"]);
+    let rendered = run_checked(&mut with_secret, LONG_TIMEOUT)?;
+    // The bookies, the brokers and the job.
+    for text in [
+        r#""secretName":"s""#,
+        r#""mountPath":"/etc/hulse/metadata-store""#,
+        "/etc/hulse/metadata-store/config",
+    ] {
+        ensure!(rendered.matches(text).count() == 3, "{text}: {rendered}");
     }
     let mut too_few = tools.helm(workspace, &["template", "--set", "bookie.replicas=2"]);
     let errors = run_captured(&mut too_few, LONG_TIMEOUT)?.errors;
@@ -268,10 +277,6 @@ fn pod(spec: &Value, name: &str, host: &str) -> Result<Container> {
             .map(|it| text(&it["mountPath"]))
             .collect(),
         after: Vec::new(),
-        first: items(&spec["initContainers"])
-            .iter()
-            .map(|it| texts(&it["command"]))
-            .collect(),
         probes,
         is_job: false,
     })

@@ -7,6 +7,9 @@ clusterDomain: cluster.local
 
 # An existing, dedicated metadata store, such as zk:zk-1:2181,zk-2:2181. Empty: the chart runs etcd.
 metadataStoreUrl: ""
+# A secret whose key `config` holds the file of metadataStoreConfigPath, with etcd's user and
+# password. The chart does not create the user.
+metadataStoreSecret: ""
 
 # Never puts two pods of one kind on the same node. With false, that is only preferred.
 requireSeparateNodes: true
@@ -15,6 +18,10 @@ etcd:
   image: quay.io/coreos/etcd:v3.5.21
   # Cannot be changed after the installation.
   replicas: 3
+  # How long old revisions are kept.
+  compactionRetention: 1h
+  # Beyond this size, etcd refuses writes. Defragmentation needs as much storage again.
+  quotaBytes: 2147483648
   storage: 8Gi
   storageClass: ""
   resources: {}

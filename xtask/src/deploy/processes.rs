@@ -38,8 +38,6 @@ pub struct Container {
     pub mounts: Vec<String>,
     /// The containers that must be healthy, or have succeeded, before it starts.
     pub after: Vec<String>,
-    /// The commands of its init containers.
-    pub first: Vec<Vec<String>>,
     pub probes: Vec<Probe>,
     /// It is expected to end.
     pub is_job: bool,
@@ -94,8 +92,8 @@ impl Deployment {
     fn start(&self, network: &Network<'_>) -> Result<BTreeMap<String, Server>> {
         let (mut servers, mut started) = (BTreeMap::new(), Vec::new());
         let mut waiting: Vec<&Container> = self.containers.iter().collect();
-        // Jobs and init containers are run to their ends, so what they wait for comes first.
-        waiting.sort_by_key(|it| (!it.first.is_empty(), it.is_job));
+        // Jobs are run to their ends, so what they wait for comes first.
+        waiting.sort_by_key(|it| it.is_job);
         while !waiting.is_empty() {
             let is_due = |it: &&Container| it.after.iter().all(|host| started.contains(host));
             let due = waiting.iter().position(is_due);
@@ -106,9 +104,6 @@ impl Deployment {
                 .filter(|it| container.after.contains(&it.host))
             {
                 network.wait_until_healthy(other, servers.get_mut(&other.host))?;
-            }
-            for words in &container.first {
-                run_checked(&mut network.command(container, words)?, LONG_TIMEOUT)?;
             }
             let mut command = network.command(container, &container.command)?;
             if container.is_job {

@@ -74,15 +74,21 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- define "hulse.waitForInitialization" -}}
-- name: wait-for-initialization
-  image: {{ .Values.image | quote }}
-  command:
-    - bash
-    - -c
-    - until hulse cluster status --metadata-store "$0"; do sleep 1; done
-    - {{ include "hulse.metadataStoreUrl" . | quote }}
-  {{- include "hulse.containerSecurity" . | nindent 2 }}
+{{/* The path of metadataStoreSecret's file, or nothing. */}}
+{{- define "hulse.storeFile" -}}
+{{ if .Values.metadataStoreSecret }}/etc/hulse/metadata-store/config{{ end }}
+{{- end }}
+
+{{/* These two take the root context and a list, and add metadataStoreSecret to the list. */}}
+{{- define "hulse.volumeMounts" -}}
+{{- $mount := dict "name" "metadata-store" "mountPath" "/etc/hulse/metadata-store" "readOnly" true -}}
+{{ toJson (empty (first .).Values.metadataStoreSecret | ternary (last .) (append (last .) $mount)) }}
+{{- end }}
+
+{{- define "hulse.volumes" -}}
+{{- $secret := (first .).Values.metadataStoreSecret -}}
+{{- $volume := dict "name" "metadata-store" "secret" (dict "secretName" $secret) -}}
+{{ toJson (empty $secret | ternary (last .) (append (last .) $volume)) }}
 {{- end }}
 
 {{- define "hulse.volumeClaim" -}}

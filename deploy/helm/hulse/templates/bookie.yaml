@@ -1,6 +1,6 @@
 {{- $bookie := list . "bookie" }}
 {{- $settings := dict
-  "metadataServiceUri" (print "metadata-store:" (include "hulse.metadataStoreUrl" . | replace "," ";"))
+  "metadataServiceUri" (print "metadata-store:" (include "hulse.metadataStoreUrl" .))
   "advertisedAddress" (print "$(POD_NAME)." (include "hulse.domain" $bookie))
   "bookiePort" 3181
   "httpServerEnabled" true
@@ -9,10 +9,10 @@
 {{- if lt (int .Values.bookie.replicas) $ensemble }}
 {{- fail (printf "bookie.replicas must be at least the ensemble size, %d" $ensemble) }}
 {{- end }}
+{{- with include "hulse.storeFile" . }}{{ $_ := set $settings "hulse.metadataStoreConfigPath" . }}{{ end }}
 {{ include "hulse.serviceAndBudget" $bookie }}
 ---
 {{ include "hulse.statefulSet" $bookie }}
-      initContainers: {{- include "hulse.waitForInitialization" . | nindent 8 }}
       containers:
         - name: bookie
           image: {{ .Values.image | quote }}
@@ -23,7 +23,7 @@
           ports:
             - {name: bookie, containerPort: 3181}
             - {name: http, containerPort: 8000}
-          # HTTP is served after the log has been recovered.
+          # HTTP is served after the cluster has been initialized and the log recovered.
           startupProbe:
             httpGet: {path: /heartbeat, port: http}
             periodSeconds: 2
@@ -37,9 +37,8 @@
             timeoutSeconds: 10
             failureThreshold: 6
           resources: {{ toJson .Values.bookie.resources }}
-          volumeMounts:
-            - {name: data, mountPath: /pulsar/data}
-            {{- with .Values.bookie.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- $data := dict "name" "data" "mountPath" "/pulsar/data" }}
+          volumeMounts: {{ include "hulse.volumeMounts" (list . (prepend .Values.bookie.volumeMounts $data)) }}
           {{- include "hulse.containerSecurity" . | nindent 10 }}
-      volumes: {{ toJson .Values.bookie.volumes }}
+      volumes: {{ include "hulse.volumes" (list . .Values.bookie.volumes) }}
   volumeClaimTemplates: {{- include "hulse.volumeClaim" .Values.bookie | nindent 4 }}

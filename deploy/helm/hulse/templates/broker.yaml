@@ -5,6 +5,7 @@
   "advertisedAddress" (print "$(POD_NAME)." (include "hulse.domain" $broker))
   "brokerServicePort" 6650
   "webServicePort" 8080 }}
+{{- with include "hulse.storeFile" . }}{{ $_ := set $settings "metadataStoreConfigPath" . }}{{ end }}
 {{ include "hulse.serviceAndBudget" $broker }}
 ---
 # The service for clients. It has only the ready brokers.
@@ -22,7 +23,6 @@ spec:
 {{ include "hulse.statefulSet" $broker }}
       # Longer than brokerShutdownTimeoutMs, in which a broker hands over its bundles.
       terminationGracePeriodSeconds: 70
-      initContainers: {{- include "hulse.waitForInitialization" . | nindent 8 }}
       containers:
         - name: broker
           image: {{ .Values.image | quote }}
@@ -33,6 +33,11 @@ spec:
           ports:
             - {name: pulsar, containerPort: 6650}
             - {name: http, containerPort: 8080}
+          # The ports open after the cluster has been initialized.
+          startupProbe:
+            tcpSocket: {port: http}
+            periodSeconds: 2
+            failureThreshold: 900
           readinessProbe:
             {{- if eq (toString .Values.broker.settings.authenticationEnabled) "true" }}
             # The health check would need a superuser's credentials.
@@ -47,6 +52,6 @@ spec:
             tcpSocket: {port: http}
             failureThreshold: 12
           resources: {{ toJson .Values.broker.resources }}
-          volumeMounts: {{ toJson .Values.broker.volumeMounts }}
+          volumeMounts: {{ include "hulse.volumeMounts" (list . .Values.broker.volumeMounts) }}
           {{- include "hulse.containerSecurity" . | nindent 10 }}
-      volumes: {{ toJson .Values.broker.volumes }}
+      volumes: {{ include "hulse.volumes" (list . .Values.broker.volumes) }}

@@ -22,13 +22,15 @@
             - --initial-advertise-peer-urls=http://$(POD_NAME).{{ $domain }}:2380
             - --initial-cluster={{ join "," $members }}
             - --initial-cluster-token={{ $name }}
-            - --auto-compaction-retention=1h
+            - --auto-compaction-retention={{ .Values.etcd.compactionRetention }}
+            - --quota-backend-bytes={{ int64 .Values.etcd.quotaBytes }}
           env: {{- include "hulse.settings" dict | nindent 12 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
+          # A full etcd counts as ready, or the update that raises its quota would never proceed.
           readinessProbe:
-            httpGet: {path: /health, port: client}
+            httpGet: {path: "/health?exclude=NOSPACE", port: client}
             timeoutSeconds: 5
           # /health fails without a quorum, which a restart would not bring back.
           livenessProbe:

@@ -25,5 +25,10 @@ spec:
             - {{ print "--metadata-store=" (include "hulse.metadataStoreUrl" .) | quote }}
             - --web-service-url=http://{{ $service }}:8080
             - --broker-service-url=pulsar://{{ $service }}:6650
+            {{- with include "hulse.storeFile" . }}
+            - --metadata-store-config-path={{ . }}
+            {{- end }}
+          volumeMounts: {{ include "hulse.volumeMounts" (list . list) }}
           {{- include "hulse.containerSecurity" . | nindent 10 }}
+      volumes: {{ include "hulse.volumes" (list . list) }}
 {{- end }}
