@@ -8,6 +8,7 @@ mod faults;
 mod full_stores;
 pub mod java;
 mod moves;
+pub mod newer_etcd;
 pub mod offload;
 pub mod recovery;
 pub mod tests;

@@ -127,6 +127,8 @@ enum Task {
     ClusterTest(cluster::tests::Options),
     /// Destroys the disks of bookies and checks auto-recovery, rebuilding and decommissioning.
     RecoveryTest(cluster::recovery::Options),
+    /// Builds etcd 3.5 and 3.6 with Go, and runs the crates' etcd tests on them.
+    EtcdTest,
     /// Lints and renders the compose file and the Helm chart, and runs them as local processes.
     DeployTest(deploy::Options),
     /// Benchmarks Apache Pulsar's and Hulse's brokers alternately on the same bookies.
@@ -255,6 +257,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Cluster(options) => cluster::run(&workspace, &options)?,
         Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
         Task::RecoveryTest(options) => cluster::recovery::run(&workspace, &options, report)?,
+        Task::EtcdTest => cluster::newer_etcd::run(&workspace, report),
         Task::DeployTest(options) => deploy::run(&workspace, &options, report)?,
         Task::BookieBench(options) => cluster::bookie_bench::measure(&workspace, &options, report)?,
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,

@@ -164,6 +164,7 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     cluster::recovery::run(workspace, &options, report)?;
     deploy::run(workspace, &deploy::Options::default(), report)?;
     if tier.rebuilds {
+        cluster::newer_etcd::run(workspace, report);
         let options = cluster::tests::Options::faults_on_mixed_bookies();
         cluster::tests::run(workspace, &options, report)?;
     }
