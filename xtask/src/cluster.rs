@@ -4,14 +4,18 @@
 pub mod admin;
 pub mod bench;
 pub mod bookie_bench;
+mod disks;
 mod faults;
 mod full_stores;
 pub mod java;
 mod moves;
 pub mod newer_etcd;
 pub mod offload;
+mod operator_faults;
+mod operators;
 pub mod recovery;
 pub mod tests;
+pub mod upgrade;
 mod whole_bench;
 
 pub use faults::EACH_FAULT_ONCE;

@@ -125,8 +125,10 @@ enum Task {
     Cluster(cluster::Options),
     /// Tests a cluster on real ZooKeeper, etcd and bookies: clients, moves and faults under load.
     ClusterTest(cluster::tests::Options),
-    /// Destroys the disks of bookies and checks auto-recovery, rebuilding and decommissioning.
+    /// Destroys, fills, moves and restores the stores of a cluster, and checks its recovery.
     RecoveryTest(cluster::recovery::Options),
+    /// Upgrades a cluster from the last release under load, and downgrades it again.
+    UpgradeTest(cluster::upgrade::Options),
     /// Builds etcd 3.5 and 3.6 with Go, and runs the crates' etcd tests on them.
     EtcdTest,
     /// Lints and renders the compose file and the Helm chart, and runs them as local processes.
@@ -257,6 +259,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Cluster(options) => cluster::run(&workspace, &options)?,
         Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
         Task::RecoveryTest(options) => cluster::recovery::run(&workspace, &options, report)?,
+        Task::UpgradeTest(options) => cluster::upgrade::run(&workspace, &options, report)?,
         Task::EtcdTest => cluster::newer_etcd::run(&workspace, report),
         Task::DeployTest(options) => deploy::run(&workspace, &options, report)?,
         Task::BookieBench(options) => cluster::bookie_bench::measure(&workspace, &options, report)?,

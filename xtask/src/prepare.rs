@@ -4,6 +4,7 @@ use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
 use crate::workspace::Workspace;
 use crate::{client_compat, pulsar};
 use anyhow::{Context, Result};
+use std::path::PathBuf;
 use std::process::Command;
 
 /// Small programs that the stages run. Each is in the Debian package of the same name.
@@ -42,6 +43,15 @@ pub fn etcd() -> Result<()> {
         .context("etcd is not on the PATH, and Debian's etcd-server could not be downloaded")
 }
 
+/// The path of `etcdctl` from Debian's package, which can also restore snapshots.
+pub fn etcdctl() -> Result<PathBuf> {
+    let unpacked = pulsar::cache()?.join("etcd-client/usr/bin/etcdctl");
+    if !unpacked.exists() {
+        unpack("etcd-client").context("Debian's etcd-client could not be downloaded")?;
+    }
+    Ok(unpacked)
+}
+
 /// Makes sure that the tests find `nats-server`, in the same way as etcd.
 pub fn nats_server() -> Result<()> {
     if hulse_test_servers::Nats::binary().is_ok() {
@@ -77,6 +87,7 @@ pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
             pulsar::fetch(workspace).ok();
             hulse_test_servers::fetch().ok();
             etcd().ok();
+            etcdctl().ok();
             nats_server().ok();
             crate::offload::minio_binary().ok();
             crate::deploy::Tools::find().ok();

@@ -165,6 +165,7 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     deploy::run(workspace, &deploy::Options::default(), report)?;
     if tier.rebuilds {
         cluster::newer_etcd::run(workspace, report);
+        cluster::upgrade::run(workspace, &cluster::upgrade::Options::default(), report)?;
         let options = cluster::tests::Options::faults_on_mixed_bookies();
         cluster::tests::run(workspace, &options, report)?;
     }

@@ -1,15 +1,19 @@
 //! `hulse broker`: runs one stateless broker of a cluster.
 
+mod storage_health;
+
 use crate::config::{Deployment, StoreSettings};
 use crate::escape::escape;
 use crate::stores::MetadataStores;
 use crate::{config_command, server, startup};
 use clap::Args;
-use hulse_auto_recovery::Store;
+use hulse_auto_recovery::{Store, restore};
+use hulse_bookkeeper_wire::recovery_keys::{RESTORE_PENDING, restore_path};
 use hulse_broker::{
     BookieList, Broker, BrokerSettings, ClusterStores, IncompatibleCluster, check_cluster,
 };
 use hulse_metadata_store::MetadataError;
+use hulse_model::paths::ledgers::ROOT;
 use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -59,7 +63,7 @@ async fn start(
     mut settings: BrokerSettings,
     mut stores: StoreSettings,
 ) -> Result<Broker, Box<dyn Error + Send + Sync>> {
-    let connected = startup::connect(&stores).await?;
+    let connected = Arc::new(startup::connect(&stores).await?);
     let root = &stores.bookkeeper.ledgers_root;
     startup::wait_while(|| obstacle(&connected, root, &settings.cluster)).await?;
     // Never below the bookies' default: cursor records and schemas can be larger than messages.
@@ -74,11 +78,32 @@ async fn start(
     let ledgers =
         hulse_bookkeeper_client::start_with_tls(Arc::clone(&bookkeeper), client, tls.as_ref())
             .await?;
+    let store = Store::new(Arc::clone(&bookkeeper), root);
+    let changes = store.watch(&[restore_path(root)])?;
+    let evidence = restore::evidence(&store).await?;
+    if let Some(evidence) = &evidence {
+        tracing::error!("{RESTORE_PENDING} ({evidence})");
+    }
+    let (all, watched) = (Arc::clone(&connected), (store.clone(), changes));
+    tokio::spawn(storage_health::follow_restores(
+        all,
+        watched,
+        evidence.is_some(),
+    ));
+    let health = storage_health::Health {
+        stores: [store, Store::new(Arc::clone(&metadata), ROOT)],
+        settings: hulse_auto_recovery::Settings {
+            tls,
+            ..Default::default()
+        },
+        ensemble_size: stores.bookkeeper.default_quorum.ensemble as usize,
+    };
     let runtime = tokio::runtime::Handle::current();
     let stores = ClusterStores {
         metadata,
         ledgers,
         bookies: BookieList::new(bookkeeper, root),
+        health: Arc::new(health),
         close: Box::new(move || runtime.block_on(connected.close())),
     };
     Ok(Broker::start_in_cluster(settings, stores, hulse_admin::start).await?)

@@ -59,6 +59,11 @@ impl MetadataStores {
         self.pulsar.session_timeout()
     }
 
+    /// Replaces the session of Pulsar's store, as if it had expired.
+    pub fn restart_session(&self) {
+        self.pulsar.restart_session();
+    }
+
     /// Ends the sessions, which deletes their ephemeral keys.
     pub async fn close(&self) {
         self.pulsar.close().await;

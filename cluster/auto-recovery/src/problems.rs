@@ -28,6 +28,12 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// The metadata store refuses writes, or does not answer.
+    #[must_use]
+    pub fn unwritable_store(message: String) -> Problem {
+        problem("metadataStoreNotWritable", true, message)
+    }
+
     /// The problem as a JSON object.
     #[must_use]
     pub fn to_json(&self) -> Value {
@@ -51,7 +57,7 @@ async fn of_metadata_store(store: &Store) -> Option<Problem> {
         Error::Metadata(hulse_metadata_store::MetadataError::Io(_, reason)) => reason,
         error => error.to_string(),
     };
-    Some(problem("metadataStoreNotWritable", true, message))
+    Some(Problem::unwritable_store(message))
 }
 
 /// The ensemble size of one of the newest ledgers, for callers that do not know the brokers' setting.

@@ -12,7 +12,8 @@ mod test_stores;
 use crate::Api;
 use crate::authorization::AllowAll;
 use hulse_broker::{
-    BookieList, Broker, BrokerSettings, ClusterStores, NewCluster, initialize_cluster,
+    BookieList, Broker, BrokerSettings, ClusterStores, NewCluster, StorageHealth,
+    initialize_cluster,
 };
 use hulse_model::{Bundles, TopicName};
 use serde_json::{Value, json};

@@ -35,6 +35,7 @@ struct Inner {
     topic_admin: Arc<TopicAdminClient>,
     web_urls: Urls,
     bookies: Option<hulse_broker::BookieList>,
+    storage_health: Option<Arc<dyn hulse_broker::StorageHealth>>,
     brokers: BrokerClient,
     /// Runs the steps of workflows one at a time per topic.
     leased_calls: KeyedLimiter,
@@ -51,6 +52,7 @@ impl BrokerFacade {
             context: handle.context,
             web_urls: handle.web_urls,
             bookies: handle.bookies,
+            storage_health: handle.storage_health,
             leased_calls: KeyedLimiter::new(1),
         }))
     }

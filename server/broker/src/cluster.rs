@@ -32,8 +32,17 @@ use hulse_metadata_store::{
 use hulse_model::paths::{self, cluster::PRODUCER_NAME_COUNTER};
 use hulse_ownership::{BrokerAddress, ListenerUrls};
 use hulse_session::ServiceAddress;
+use serde_json::Value;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Finds the problems of a cluster's stores.
+pub trait StorageHealth: Send + Sync {
+    /// JSON objects with `kind`, `blocksWrites` and `message`. Unless `is_thorough`, only those that
+    /// block writes.
+    fn problems(&self, is_thorough: bool) -> Pin<Box<dyn Future<Output = Vec<Value>> + Send + '_>>;
+}
 
 /// The stores that the brokers of a cluster share.
 pub struct ClusterStores {
@@ -43,6 +52,8 @@ pub struct ClusterStores {
     pub ledgers: Arc<dyn LedgerStore>,
     /// Its bookies.
     pub bookies: BookieList,
+    /// What is wrong with both.
+    pub health: Arc<dyn StorageHealth>,
     /// Closes both stores and ends the session. Called last, on a thread that may block.
     pub close: Box<dyn FnOnce() + Send + Sync>,
 }

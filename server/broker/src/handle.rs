@@ -28,6 +28,8 @@ pub struct BrokerHandle {
     pub web_urls: Urls,
     /// `None` outside a cluster.
     pub bookies: Option<crate::BookieList>,
+    /// `None` for a standalone broker.
+    pub storage_health: Option<Arc<dyn crate::StorageHealth>>,
     /// Changes when the broker stops.
     pub stage: watch::Receiver<BrokerStage>,
 }
@@ -42,6 +44,7 @@ impl BrokerHandle {
             context,
             web_urls,
             bookies: None,
+            storage_health: None,
             stage,
         }
     }

@@ -48,7 +48,7 @@ use hulse_journal::{inline_poll, supervisor};
 
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
-pub use cluster::{BookieList, ClusterSettings, ClusterStores};
+pub use cluster::{BookieList, ClusterSettings, ClusterStores, StorageHealth};
 pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
 pub use external::ExternalStores;
 pub use hulse_replicator::{EdgeSettings, ReplicationSettings};

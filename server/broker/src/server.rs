@@ -113,8 +113,17 @@ impl Broker {
             is_metadata_stale: false,
             close: stores.close,
         };
-        let bookies = Some(stores.bookies);
-        let start_http = |handle, ports| start_http(BrokerHandle { bookies, ..handle }, ports);
+        let (bookies, storage_health) = (Some(stores.bookies), Some(stores.health));
+        let start_http = |handle, ports| {
+            start_http(
+                BrokerHandle {
+                    bookies,
+                    storage_health,
+                    ..handle
+                },
+                ports,
+            )
+        };
         Broker::start_on(settings, |_, _, _| Ok(storage), start_http).await
     }
 

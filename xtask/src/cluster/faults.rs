@@ -4,6 +4,7 @@
 //! flow before the repair. The seed selects the order of the faults, their targets and their timing.
 
 use super::java::{FAST_START, Program};
+use super::operator_faults::{self, ACTIONS, Action};
 use super::{Cluster, admin, eventually, service_url};
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Proxy, Server};
@@ -23,7 +24,7 @@ pub const BROKER_SETTINGS: [&str; 7] = [
 ];
 
 /// Longer than both timeouts in [`BROKER_SETTINGS`].
-const LONG_OUTAGE: Duration = Duration::from_millis(5500);
+pub const LONG_OUTAGE: Duration = Duration::from_millis(5500);
 
 /// The client batches on topics named `batched` and expects no duplicates in `deduplicated`.
 const TOPICS: [&str; 4] = [
@@ -47,6 +48,7 @@ enum Fault {
     PartitionMetadataLeader,
     Unload,
     Split,
+    Operator(Action),
 }
 
 const FAULTS: [Fault; 12] = [
@@ -79,14 +81,8 @@ impl Random {
     }
 }
 
-/// Runs `rounds` rounds on brokers that have [`BROKER_SETTINGS`]. `label` begins each printed line.
-pub fn run(
-    cluster: &mut Cluster,
-    class_path: &str,
-    label: &str,
-    rounds: u32,
-    seed: u64,
-) -> Result<()> {
+/// Creates the topics and starts `FaultLoad.java` on them.
+pub fn start_load(cluster: &Cluster, class_path: &str) -> Result<Program> {
     let deduplicated = json!({ "deduplicationEnabled": true });
     admin::create_namespace(&cluster.brokers[0], "public/deduplicated", 4, deduplicated)?;
     let striped = json!({ "persistence": {
@@ -100,12 +96,29 @@ pub fn run(
     let arguments = [&FAST_START[..], &["FaultLoad", &url], &TOPICS].concat();
     let mut client = Program::start(class_path, &arguments)?;
     client.request("progress")?;
+    Ok(client)
+}
 
+/// Runs `rounds` rounds on brokers that have [`BROKER_SETTINGS`]. `label` begins each printed line.
+/// With `has_operator`, every twelve rounds get six more, which need Hulse's bookies on etcd.
+pub fn run(
+    cluster: &mut Cluster,
+    class_path: &str,
+    label: &str,
+    (rounds, seed): (u32, u64),
+    has_operator: bool,
+) -> Result<()> {
+    let mut client = start_load(cluster, class_path)?;
+    let actions = ACTIONS
+        .into_iter()
+        .filter(|_| has_operator)
+        .map(Fault::Operator);
+    let faults: Vec<Fault> = FAULTS.into_iter().chain(actions).collect();
     let mut random = Random(seed);
     let mut pending = Vec::new();
-    for round in 1..=rounds {
+    for round in 1..=rounds as usize * faults.len() / FAULTS.len() {
         if pending.is_empty() {
-            pending.extend(FAULTS);
+            pending.extend(&faults);
         }
         let fault = pending.swap_remove(random.below(pending.len()));
         let started = Instant::now();
@@ -192,6 +205,14 @@ fn run_round(
         }
         Fault::Unload => admin::transfer(&cluster.brokers, topic, other)?,
         Fault::Split => admin::split(&cluster.brokers[other], topic, random.below(2) == 0)?,
+        Fault::Operator(action) => {
+            operator_faults::run(
+                cluster,
+                action,
+                &mut |limit| random.below(limit),
+                &mut progress,
+            )?;
+        }
     }
     let all = proxies(&cluster.metadata.servers).chain(proxies(&cluster.bookies));
     all.for_each(Proxy::heal);

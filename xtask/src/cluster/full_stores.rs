@@ -5,7 +5,7 @@ use super::recovery::Cluster;
 use super::{admin, eventually};
 use crate::run::{Outcome, run_captured, run_checked};
 use anyhow::{Context, Result, ensure};
-use hulse_test_servers::free_port;
+use hulse_test_servers::{Metadata, free_port};
 use serde_json::{Value, json};
 use std::io::{Seek, Write};
 use std::ops::Range;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const NAMESPACE: &str = "public/full";
 const NO_BOOKIES: &str = "not enough bookies";
-const NO_SPACE: &str = "database space exceeded";
+const NO_SPACE: &str = "the metadata store is full";
 
 /// Small frames allow small segments.
 const BOOKIE_SETTINGS: [&str; 3] = [
@@ -25,10 +25,8 @@ const BOOKIE_SETTINGS: [&str; 3] = [
 ];
 
 /// Ledgers do not roll over, so all of a topic's space is in its last one.
-const BROKER_SETTINGS: [&str; 5] = [
+const BROKER_SETTINGS: [&str; 4] = [
     "backlogQuotaCheckIntervalInSeconds=1",
-    // A bookie turns read-only three segments early, which must cover the adds in flight.
-    "maxPendingPublishRequestsPerConnection=10",
     "metadataStoreSessionTimeoutMillis=4000",
     "brokerDeleteInactiveTopicsEnabled=false",
     "brokerDeduplicationEnabled=true",
@@ -116,6 +114,7 @@ fn start_broker_with_topics(cluster: &mut Cluster) -> Result<()> {
 /// Empties each topic of [`start_broker_with_topics`] in its own way, while no bookie is writable.
 fn free_topics(cluster: &mut Cluster) -> Result<()> {
     wait_for_reason(cluster, "idle", "no-new-ledger", NO_BOOKIES)?;
+    expect_blocked(cluster, "notEnoughBookies", NO_BOOKIES)?;
     // The cursor's open ledger and the consumed open ledger take no more writes.
     consume(cluster, "acked", "sub", 2..4)?;
     wait_until_empty(cluster, "idle")?;
@@ -182,7 +181,8 @@ fn full_metadata_store(cluster: &mut Cluster) -> Result<()> {
     produce(cluster, "open", 0..5)?;
     consume(cluster, "open", "sub", 0..2)?;
 
-    set_no_space_alarm(cluster, "ACTIVATE")?;
+    set_no_space_alarm(&cluster.metadata, true)?;
+    expect_blocked(cluster, "metadataStoreNotWritable", NO_SPACE)?;
     wait_for_reason(cluster, "closed", "no-new-ledger", NO_SPACE)?;
     wait_for_reason(cluster, "unloaded", "cannot-open", NO_SPACE)?;
     // Open ledgers need no metadata, but a cursor without one cannot be stored.
@@ -192,7 +192,7 @@ fn full_metadata_store(cluster: &mut Cluster) -> Result<()> {
     ensure!(errors.contains(NO_SPACE), "the consumer says: {errors}");
     wait_for_reason(cluster, "open", "acks-not-stored", NO_SPACE)?;
 
-    set_no_space_alarm(cluster, "DEACTIVATE")?;
+    set_no_space_alarm(&cluster.metadata, false)?;
     for topic in ["open", "closed", "unloaded"] {
         wait_until_unblocked(cluster, topic)?;
     }
@@ -202,8 +202,9 @@ fn full_metadata_store(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Puts etcd into the state that it enters when it exceeds `--quota-backend-bytes`, or out of it.
-fn set_no_space_alarm(cluster: &Cluster, action: &str) -> Result<()> {
-    let address = cluster.metadata.servers[0].address();
+pub(super) fn set_no_space_alarm(metadata: &Metadata, is_full: bool) -> Result<()> {
+    let address = metadata.servers[0].address();
+    let action = if is_full { "ACTIVATE" } else { "DEACTIVATE" };
     let body = json!({"action": action, "alarm": "NOSPACE"}).to_string();
     let url = format!("http://{address}/v3/maintenance/alarm");
     admin::call_url(url, "POST", &body).map(drop)
@@ -244,10 +245,7 @@ fn restart_broker(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn client(cluster: &Cluster, verb: &str, topic: &str) -> Result<Command> {
-    let mut command = Command::new(&cluster.hulse);
-    command.args([verb, &format!("persistent://{NAMESPACE}/{topic}")]);
-    command.args(["--url", &cluster.broker()?.url]);
-    Ok(command)
+    cluster.client(verb, &format!("{NAMESPACE}/{topic}"))
 }
 
 fn produce(cluster: &Cluster, topic: &str, numbers: Range<usize>) -> Result<()> {
@@ -336,6 +334,31 @@ fn wait_until_unblocked(cluster: &Cluster, topic: &str) -> Result<()> {
         let all = why(cluster, topic)?;
         let is_fine = |it: &Value| it["reason"] == "caught-up" || it["reason"] == "no-consumer";
         ensure!(all.iter().all(is_fine), "{topic}: {all:?}");
+        Ok(())
+    })
+}
+
+/// Waits until `hulse cluster status` and the health check name the problem.
+fn expect_blocked(cluster: &Cluster, kind: &str, cause: &str) -> Result<()> {
+    eventually(|| {
+        let problem = cluster.status()?["problems"][0].take();
+        ensure!(
+            problem["kind"] == kind && problem["blocksWrites"] == true,
+            "{problem}"
+        );
+        for path in ["health", "health?details=true"] {
+            let answer = admin::call(
+                cluster.broker()?,
+                "GET",
+                &format!("/admin/v2/brokers/{path}"),
+                "",
+            );
+            let answer = format!("{answer:?}");
+            ensure!(
+                answer.contains(": 503 ") && answer.contains(cause),
+                "{answer}"
+            );
+        }
         Ok(())
     })
 }

@@ -5,12 +5,13 @@
 //! only if they were copied.
 
 use super::java::{self, FAST_START, Program};
+use super::operators::{Mix, bit_rot, moved_bookies, restored_bookie, restored_store};
 use super::{Store, admin, eventually, full_stores, initialize};
 use crate::prepare;
 use crate::report::Report;
 use crate::run::{run_captured, run_checked};
 use crate::workspace::Workspace;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use hulse_test_servers::{Broker, Metadata, MetadataKind, Server, free_port};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -41,6 +42,9 @@ pub struct Options {
     /// Only these parts.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
+    /// Only the scenarios whose names contain this text.
+    #[arg(long)]
+    name: Option<String>,
     /// Use this binary instead of a release build.
     #[arg(long)]
     hulse: Option<PathBuf>,
@@ -48,80 +52,105 @@ pub struct Options {
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
-    /// Hulse's broker and bookies on etcd. Needs no Java.
+    /// Lost disks, a rebuild and decommissioning. Needs no Java.
     Hulse,
     /// Full bookies and a full etcd. Needs no Java.
     FullStores,
+    /// Moved bookies, restored backups and bit rot. Needs no Java.
+    Operators,
     /// Apache's broker and shell on ZooKeeper, with a mixed ensemble and Hulse's auto-recovery.
     ApacheBroker,
     /// Apache's auditor and worker repair ledgers from and onto Hulse's bookies.
     ApacheRecovery,
     /// Freeing space on Apache's read-only bookies.
     ApacheReadOnly,
+    /// Moved bookies and restored backups with Apache's broker, and with Apache's bookies.
+    ApacheOperators,
 }
+
+impl Part {
+    const WITHOUT_JAVA: [Part; 3] = [Part::Hulse, Part::FullStores, Part::Operators];
+}
+
+type Scenario = fn(&mut Cluster, &Workspace) -> Result<()>;
+
+/// Each runs on a new cluster: on etcd if it needs no Java, and otherwise on ZooKeeper.
+#[rustfmt::skip]
+const SCENARIOS: [(Part, &str, Scenario); 14] = [
+    (Part::Hulse, "lost disks, a rebuild and decommissioning, without a JVM", |it, _| without_a_jvm(it)),
+    (Part::FullStores, "full bookies and a full etcd", |it, _| full_stores::run(it)),
+    (Part::Operators, "bookies at each other's address", |it, _| moved_bookies(it, Mix::Hulse)),
+    (Part::Operators, "a restored bookie", |it, _| restored_bookie(it, Mix::Hulse)),
+    (Part::Operators, "a restored etcd", |it, _| restored_store(it, Mix::Hulse)),
+    (Part::Operators, "bit rot", |it, _| bit_rot(it)),
+    (Part::ApacheReadOnly, "Apache's read-only bookies", |it, _| full_stores::run_on_apache_bookies(it)),
+    (Part::ApacheBroker, "Apache's broker and shell on Hulse's bookies", |it, workspace| apache_broker(it, &java::build(workspace)?)),
+    (Part::ApacheRecovery, "Apache's auto-recovery on Hulse's bookies", |it, _| apache_recovery(it)),
+    (Part::ApacheOperators, "moved bookies under Apache's broker", |it, _| moved_bookies(it, Mix::ApacheBroker)),
+    (Part::ApacheOperators, "a restored bookie under Apache's broker", |it, _| restored_bookie(it, Mix::ApacheBroker)),
+    (Part::ApacheOperators, "a restored ZooKeeper under Apache's broker", |it, _| restored_store(it, Mix::ApacheBroker)),
+    (Part::ApacheOperators, "Apache's bookies at each other's address", |it, _| moved_bookies(it, Mix::ApacheBookies)),
+    (Part::ApacheOperators, "a restored ZooKeeper over Apache's bookies", |it, _| restored_store(it, Mix::ApacheBookies)),
+];
 
 impl Options {
     /// The options of `cargo xtask test`.
     pub fn of_tier(with_apache: bool) -> Options {
         Options {
-            only: if with_apache {
-                Vec::new()
-            } else {
-                vec![Part::Hulse, Part::FullStores]
+            only: match with_apache {
+                true => Vec::new(),
+                false => Part::WITHOUT_JAVA.into(),
             },
+            name: None,
             hulse: None,
         }
     }
 }
 
-/// Runs the selected parts.
+/// Runs the selected scenarios. They mostly wait, so those without a JVM run at the same time.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
     let hulse = &workspace.hulse(options.hulse.as_deref())?;
-    for (part, name) in [
-        (
-            Part::Hulse,
-            "lost disks, a rebuild and decommissioning, without a JVM",
-        ),
-        (Part::FullStores, "full bookies and a full etcd"),
-        (Part::ApacheReadOnly, "Apache's read-only bookies"),
-        (
-            Part::ApacheBroker,
-            "Apache's broker and shell on Hulse's bookies",
-        ),
-        (
-            Part::ApacheRecovery,
-            "Apache's auto-recovery on Hulse's bookies",
-        ),
-    ] {
-        if !options.only.is_empty() && !options.only.contains(&part) {
-            continue;
-        }
-        let name = format!("recovery: {name}");
-        let programs = match part {
-            Part::Hulse | Part::FullStores => prepare::etcd(),
-            _ => Store::Zookeeper.check_programs(),
-        };
-        match programs {
-            Err(reason) => report.skip(&name, &format!("{reason:#}")),
-            Ok(()) => report.step(&name, || {
-                let kind = match part {
-                    Part::Hulse | Part::FullStores => MetadataKind::Etcd,
-                    _ => MetadataKind::ZooKeeper,
-                };
-                let mut cluster = Cluster::start(hulse, kind)?;
-                let result = match part {
-                    Part::Hulse => without_a_jvm(&mut cluster),
-                    Part::FullStores => full_stores::run(&mut cluster),
-                    Part::ApacheReadOnly => full_stores::run_on_apache_bookies(&mut cluster),
-                    Part::ApacheBroker => apache_broker(&mut cluster, &java::build(workspace)?),
-                    Part::ApacheRecovery => apache_recovery(&mut cluster),
-                };
-                let logs = cluster.save_logs(workspace)?;
-                result.with_context(|| format!("the servers' logs are in {}", logs.display()))
-            }),
-        }
+    let selected = SCENARIOS.iter().filter(|(part, name, _)| {
+        (options.only.is_empty() || options.only.contains(part))
+            && options.name.as_ref().is_none_or(|it| name.contains(it))
+    });
+    let (light, heavy): (Vec<_>, Vec<_>) =
+        selected.partition(|it| Part::WITHOUT_JAVA.contains(&it.0));
+    let tools = &prepare::etcd().and_then(|()| prepare::etcdctl().map(drop));
+    for group in light.chunks(3).chain(heavy.chunks(1)) {
+        std::thread::scope(|scope| {
+            let start =
+                |scenario| scope.spawn(move || run_scenario(workspace, hulse, scenario, tools));
+            for thread in group.iter().copied().map(start).collect::<Vec<_>>() {
+                report.merge(thread.join().map_err(|_| anyhow!("a test panicked"))?);
+            }
+            anyhow::Ok(())
+        })?;
     }
     Ok(())
+}
+
+fn run_scenario(
+    workspace: &Workspace,
+    hulse: &Path,
+    (part, name, scenario): &(Part, &str, Scenario),
+    tools: &Result<()>,
+) -> Report {
+    let (mut report, name) = (Report::default(), format!("recovery: {name}"));
+    let (kind, java) = match Part::WITHOUT_JAVA.contains(part) {
+        true => (MetadataKind::Etcd, Ok(())),
+        false => (MetadataKind::ZooKeeper, Store::Zookeeper.check_programs()),
+    };
+    match tools.as_ref().and(java.as_ref()) {
+        Err(reason) => report.skip(&name, &format!("{reason:#}")),
+        Ok(()) => report.step(&name, || {
+            let mut cluster = Cluster::start(hulse, kind)?;
+            let result = scenario(&mut cluster, workspace);
+            let logs = cluster.save_logs(workspace, &name)?;
+            result.with_context(|| format!("the servers' logs are in {}", logs.display()))
+        }),
+    }
+    report
 }
 
 fn without_a_jvm(cluster: &mut Cluster) -> Result<()> {
@@ -282,10 +311,10 @@ fn apache_recovery(cluster: &mut Cluster) -> Result<()> {
 pub(super) struct Cluster {
     pub hulse: PathBuf,
     pub broker: Option<Broker>,
-    bookies: Vec<Server>,
+    pub bookies: Vec<Server>,
     pub metadata: Metadata,
     /// Counts the subscriptions.
-    reads: usize,
+    pub reads: usize,
 }
 
 impl Cluster {
@@ -327,8 +356,16 @@ impl Cluster {
         self.broker.as_ref().context("no broker runs")
     }
 
+    /// `hulse produce` or `hulse consume` on `tenant/namespace/topic`.
+    pub fn client(&self, verb: &str, topic: &str) -> Result<Command> {
+        let mut command = Command::new(&self.hulse);
+        command.args([verb, &format!("persistent://{topic}")]);
+        command.args(["--url", &self.broker()?.url]);
+        Ok(command)
+    }
+
     /// Runs a subcommand of `hulse cluster`.
-    fn command(&self, arguments: &[&str]) -> Command {
+    pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.hulse);
         let uri = format!("metadataServiceUri={}", self.metadata.ledgers_uri());
         command.arg("cluster").args(arguments).args(["--set", &uri]);
@@ -337,7 +374,7 @@ impl Cluster {
         command
     }
 
-    fn run(&self, arguments: &[&str]) -> Result<String> {
+    pub fn run(&self, arguments: &[&str]) -> Result<String> {
         run_checked(&mut self.command(arguments), COMMAND_TIMEOUT)
     }
 
@@ -406,9 +443,7 @@ impl Cluster {
         let policies = json!({"retention_policies": retention});
         admin::create_namespace(self.broker()?, "public/kept", 1, policies)?;
         for topic in TOPICS {
-            let mut command = Command::new(&self.hulse);
-            command.args(["produce", &format!("persistent://{topic}")]);
-            command.args(["--url", &self.broker()?.url]);
+            let mut command = self.client("produce", topic)?;
             command.args((0..MESSAGES).map(|number| format!("-m{number}")));
             run_checked(&mut command, COMMAND_TIMEOUT)?;
         }
@@ -435,9 +470,9 @@ impl Cluster {
     }
 
     /// Fails if one of the servers has panicked.
-    fn save_logs(&self, workspace: &Workspace) -> Result<PathBuf> {
-        let directory = workspace.target.join("xtask/recovery-logs");
-        std::fs::create_dir_all(&directory)?;
+    fn save_logs(&self, workspace: &Workspace, scenario: &str) -> Result<PathBuf> {
+        let name = scenario.replace(|c: char| !c.is_alphanumeric(), "-");
+        let directory = workspace.scratch(&format!("recovery-logs/{name}"))?;
         let brokers = self.broker.iter().map(|broker| ("broker", &broker.server));
         for (role, server) in brokers.chain(self.bookies.iter().map(|it| ("bookie", it))) {
             let (name, log) = (server.address().replace(':', "-"), server.log());

@@ -203,7 +203,16 @@ impl Suite<'_> {
             let name = step_name(store, &format!("{rounds} faults under load"));
             report.step(&name, || {
                 cluster.start_brokers(3, &faults::BROKER_SETTINGS)?;
-                let result = faults::run(&mut cluster, self.class_path, store.name(), rounds, seed);
+                let has_operator =
+                    (store, self.bookie_kind(store)) == (Store::Etcd, BookieKind::Hulse);
+                let (class_path, label) = (self.class_path, store.name());
+                let result = faults::run(
+                    &mut cluster,
+                    class_path,
+                    label,
+                    (rounds, seed),
+                    has_operator,
+                );
                 is_fit = result.is_ok();
                 result
             });
@@ -213,6 +222,13 @@ impl Suite<'_> {
             }
         }
         (is_fit.then_some(cluster), report)
+    }
+
+    fn bookie_kind(&self, store: Store) -> BookieKind {
+        self.options.bookie_kind.unwrap_or(match store {
+            Store::Zookeeper => BookieKind::Apache,
+            Store::Etcd => BookieKind::Hulse,
+        })
     }
 
     fn start(&self, store: Store) -> Result<Cluster> {
@@ -232,10 +248,7 @@ impl Suite<'_> {
             // Apache's bookies may never register again after their lease has expired.
             Store::Etcd => "zkTimeout=120000",
         };
-        let kind = self.options.bookie_kind.unwrap_or(match store {
-            Store::Zookeeper => BookieKind::Apache,
-            Store::Etcd => BookieKind::Hulse,
-        });
+        let kind = self.bookie_kind(store);
         // Hulse's bookies lose their sessions, collect garbage and repair ledgers during the faults.
         let of_hulse = ["zkTimeout=4000", "gcWaitTime=5000", "hulse.segmentSizeMb=1"];
         let bookies = kind.start(self.hulse, &metadata, 4, [&[session], &of_hulse])?;

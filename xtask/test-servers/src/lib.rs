@@ -10,6 +10,7 @@
 //! | `HULSE_TEST_ZOOKEEPER`, `HULSE_TEST_ETCD` | a metadata store URL |
 //! | `HULSE_TEST_ZOOKEEPER_BOOKIES`, `HULSE_TEST_ETCD_BOOKIES` | `HOST:PORT,...` of at least four bookies of cluster `c` in that store |
 
+mod backup;
 mod bookies;
 mod brokers;
 mod etcd;
@@ -22,6 +23,7 @@ mod script;
 mod server;
 mod tls;
 
+pub use backup::Backup;
 pub use bookies::Storage;
 pub use brokers::Broker;
 pub use metadata::{Metadata, MetadataKind, Options};

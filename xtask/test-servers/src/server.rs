@@ -98,6 +98,14 @@ impl Server {
         &self.command
     }
 
+    /// Gives one of Hulse's or Apache's servers a `key=value` setting from its next start on.
+    pub fn set(&mut self, setting: &str) {
+        if !crate::script::is_run_by(&self.command) {
+            self.command.arg("--set");
+        }
+        self.command.arg(setting);
+    }
+
     /// Like [`Server::restart`], without waiting until the server is ready.
     pub fn spawn_again(&mut self) -> Result<()> {
         self.kill()?;

@@ -2,8 +2,8 @@
 
 use crate::config::bookie::NetworkSettings;
 use hulse_auto_recovery::bookies::is_valid_id;
-use hulse_auto_recovery::text_format;
 use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::text_format;
 use hulse_os_io::host::Host;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;

@@ -37,8 +37,8 @@ impl Reference {
                 CursorNode::InLedger {
                     ledger, previous, ..
                 } => (vec![ledger], previous),
+                CursorNode::Inline { previous, .. } => (Vec::new(), previous),
                 CursorNode::Removed { ledgers } => (Vec::new(), ledgers),
-                CursorNode::Inline(_) => return None,
             },
             Kind::Schema => {
                 let locations = Locator::decode(value).ok()?.locations;

@@ -40,10 +40,11 @@ spec:
             failureThreshold: 900
           readinessProbe:
             {{- if eq (toString .Values.broker.settings.authenticationEnabled) "true" }}
-            # The health check would need a superuser's credentials.
+            # The readiness check would need credentials.
             tcpSocket: {port: pulsar}
             {{- else }}
-            httpGet: {path: /admin/v2/brokers/health, port: http}
+            # The health check also fails while the bookies are full, when consumers must get through.
+            httpGet: {path: /admin/v2/brokers/ready, port: http}
             {{- end }}
             periodSeconds: 5
             timeoutSeconds: 5

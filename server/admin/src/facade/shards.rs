@@ -37,6 +37,14 @@ impl BrokerFacade {
         self.check_joined()
     }
 
+    /// See [`hulse_broker::StorageHealth::problems`].
+    pub async fn storage_problems(&self, is_thorough: bool) -> Vec<serde_json::Value> {
+        match &self.0.storage_health {
+            Some(health) => health.problems(is_thorough).await,
+            None => Vec::new(),
+        }
+    }
+
     /// Fails while a broker of a cluster cannot own bundles.
     pub fn check_joined(&self) -> ApiResult<()> {
         if self.cluster().is_some_and(|cluster| !cluster.is_joined()) {

@@ -3,7 +3,7 @@
 
 use super::prelude::*;
 use crate::http::redirect;
-use axum::http::Uri;
+use axum::http::{StatusCode, Uri};
 use hulse_broker::dynamic_configuration;
 use hulse_broker::handle::Urls;
 use hulse_model::Bundle;
@@ -60,6 +60,9 @@ struct InternalConfigurationData {
 #[serde(rename_all = "camelCase")]
 struct HealthQuery {
     broker_id: Option<String>,
+    /// Hulse's addition: all problems, as JSON.
+    #[serde(default)]
+    details: bool,
 }
 
 #[derive(Deserialize)]
@@ -170,8 +173,24 @@ async fn health(
         let other = broker.find_broker(&id).await?.ok_or_else(|| unknown(&id))?;
         return redirect::to(&Urls::web_of(&other), over_tls, &uri, false);
     }
-    broker.check_health().await?;
-    Ok("ok".into_response())
+    let problems = broker.storage_problems(query.details).await;
+    let blocking = problems.iter().filter(|it| it["blocksWrites"] == true);
+    let reasons: Vec<&str> = blocking.filter_map(|it| it["message"].as_str()).collect();
+    if reasons.is_empty() {
+        broker.check_health().await?;
+    }
+    match (query.details, reasons.is_empty()) {
+        (false, true) => Ok("ok".into_response()),
+        (false, false) => Err(ApiError::new(503, reasons.join("; "))),
+        (true, is_ok) => {
+            let status = if is_ok {
+                StatusCode::OK
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            };
+            Ok((status, Json(serde_json::json!({"problems": problems}))).into_response())
+        }
+    }
 }
 
 async fn ready(broker: BrokerFacade) -> ApiResult<&'static str> {

@@ -1,6 +1,6 @@
 //! In-memory stores that several brokers share. They reply at once.
 
-use super::{BookieList, ClusterStores};
+use super::{BookieList, ClusterStores, StorageHealth};
 use hulse_ledger_store::memory::MemoryLedgerStore;
 use hulse_ledger_store::{LedgerClient, LedgerRequest, LedgerStore, ReplySink, Wakeup};
 use hulse_metadata_store::{
@@ -9,6 +9,7 @@ use hulse_metadata_store::{
 };
 use hulse_model::WallTime;
 use hulse_sim_io::SimRng;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Default)]
@@ -35,6 +36,7 @@ impl SharedStores {
         let metadata = Arc::new(MetadataSession(self.clone(), session));
         ClusterStores {
             bookies: BookieList::new(metadata.clone(), "/ledgers"),
+            health: Arc::new(self.clone()),
             metadata,
             ledgers: Arc::new(self.clone()),
             close: Box::new(move || stores.end_session(session)),
@@ -93,5 +95,11 @@ impl LedgerClient for LedgerConnection {
 
     fn is_saturated(&self) -> bool {
         false
+    }
+}
+
+impl StorageHealth for SharedStores {
+    fn problems(&self, _: bool) -> Pin<Box<dyn Future<Output = Vec<serde_json::Value>> + Send>> {
+        Box::pin(async { Vec::new() })
     }
 }

@@ -1,0 +1,149 @@
+//! `cargo xtask upgrade-test`: a rolling upgrade from the last release and back, under the load of
+//! the fault test.
+
+use super::{Cluster, Store, admin, eventually, faults, initialize, java};
+use crate::report::Report;
+use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, run_checked};
+use crate::workspace::{Workspace, cargo};
+use anyhow::{Context, Result, ensure};
+use hulse_test_servers::{Metadata, MetadataKind};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The commit of the last release with a cluster.
+const RELEASE: &str = "94fa7a3f";
+
+const BOOKIE_SETTINGS: [&str; 3] = ["zkTimeout=4000", "gcWaitTime=2000", "hulse.segmentSizeMb=1"];
+
+/// Options of `cargo xtask upgrade-test`.
+#[derive(Default, clap::Args)]
+pub struct Options {
+    /// Use this binary instead of building the release from the repository's history.
+    #[arg(long)]
+    released: Option<PathBuf>,
+    /// Use this binary instead of a release build.
+    #[arg(long)]
+    hulse: Option<PathBuf>,
+}
+
+/// Runs the test.
+pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    let (new, name) = (
+        workspace.hulse(options.hulse.as_deref())?,
+        "a rolling upgrade and back",
+    );
+    let old = Store::Etcd
+        .check_programs()
+        .and_then(|()| match &options.released {
+            Some(binary) => Ok(binary.clone()),
+            None => build_release(workspace),
+        });
+    match old {
+        Err(reason) => report.skip(name, &format!("{reason:#}")),
+        Ok(old) => report.step(name, || {
+            roll(
+                workspace,
+                &std::path::absolute(old)?,
+                &std::path::absolute(new)?,
+            )
+        }),
+    }
+    Ok(())
+}
+
+fn build_release(workspace: &Workspace) -> Result<PathBuf> {
+    let directory = workspace.target.join(format!("xtask/release-{RELEASE}"));
+    let binary = directory.join("target/debug/hulse");
+    if !binary.exists() {
+        std::fs::create_dir_all(&directory)?;
+        let mut unpack = Command::new("sh");
+        unpack.args([
+            "-ec",
+            &format!(r#"git archive -o "$0.tar" {RELEASE}; tar -xf "$0.tar" -C "$0""#),
+        ]);
+        run_checked(
+            unpack.arg(&directory).current_dir(&workspace.root),
+            LONG_TIMEOUT,
+        )
+        .with_context(|| format!("this clone lacks the commit {RELEASE}"))?;
+        let mut build = Command::new(cargo());
+        build.args(["build", "--locked", "--target-dir", "target"]);
+        run_checked(build.current_dir(&directory), BUILD_TIMEOUT)?;
+    }
+    Ok(binary)
+}
+
+fn roll(workspace: &Workspace, old: &Path, new: &Path) -> Result<()> {
+    let (class_path, directory) = (java::build(workspace)?, workspace.scratch("upgrade")?);
+    // Every process starts through this link, so a restart gives it the version of the moment.
+    let link = directory.join("hulse");
+    symlink(old, &link)?;
+    let metadata = Metadata::start(MetadataKind::Etcd, 1)?;
+    initialize(&link, &metadata)?;
+    let bookies = metadata.start_hulse_bookies(&link, 4, &BOOKIE_SETTINGS)?;
+    let mut cluster = Cluster::new(link.clone(), metadata, bookies);
+    cluster.start_brokers(3, &faults::BROKER_SETTINGS)?;
+    let mut client = faults::start_load(&cluster, &class_path)?;
+    let (bookies, brokers) = (0..4, 4..7);
+    let bookies_first: Vec<usize> = bookies.clone().chain(brokers.clone()).collect();
+    let brokers_first: Vec<usize> = brokers.chain(bookies).collect();
+    let mut roll_all = || {
+        for (binary, order) in [
+            (new, &bookies_first),
+            (old, &bookies_first),
+            (new, &brokers_first),
+        ] {
+            std::fs::remove_file(&link)?;
+            symlink(binary, &link)?;
+            for &index in order {
+                client.request("surge")?;
+                let brokers = cluster.brokers.iter_mut().map(|broker| &mut broker.server);
+                let server = cluster.bookies.iter_mut().chain(brokers).nth(index);
+                let server = server.context("no such server")?;
+                ensure!(
+                    server.terminate()?,
+                    "{} did not exit cleanly",
+                    server.address()
+                );
+                client.request("progress")?;
+                server.restart()?;
+                admin::wait_until_joined(&cluster.brokers)?;
+                println!(
+                    "{}: server {index}: {}",
+                    binary.display(),
+                    client.request("check")?
+                );
+            }
+        }
+        println!("{}", client.request("finish")?);
+        for arguments in [&["check", "--repair"][..], &["status"]] {
+            let mut command = Command::new(new);
+            command.arg("cluster").args(arguments);
+            command.args(["--metadata-store", cluster.metadata.url()]);
+            command.env_remove("PULSAR_BOOKKEEPER_CONF");
+            eventually(|| {
+                let output = run_checked(&mut command, LONG_TIMEOUT)?;
+                ensure!(
+                    output.contains("problems: 0") || arguments[0] == "check",
+                    "{output}"
+                );
+                Ok(())
+            })?;
+        }
+        anyhow::Ok(())
+    };
+    let result = roll_all();
+    for (name, server) in cluster.servers() {
+        let log = server.log();
+        std::fs::write(directory.join(format!("{name}.log")), &log)?;
+        // An upgrade must not pass for a restore.
+        ensure!(
+            !log.contains("a backup"),
+            "see {name}.log in {}",
+            directory.display()
+        );
+    }
+    result.with_context(|| format!("the servers' logs are in {}", directory.display()))?;
+    cluster.stop_brokers()
+}
