@@ -25,6 +25,8 @@ mod scrub;
 mod session;
 
 #[cfg(test)]
+mod fixture_tests;
+#[cfg(test)]
 mod power_cut_tests;
 #[cfg(test)]
 mod test_node;

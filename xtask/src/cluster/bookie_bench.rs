@@ -5,7 +5,7 @@
 //! caches (`oracle/cluster`). The first round warms up, and the medians of the others are reported.
 //!
 //! The ledgers have no metadata, so the adds have the recovery flag. Both bookies write them like
-//! any other add, but skip the fence, and Hulse's skips its one metadata read for each ledger.
+//! any other add, but skip the fence.
 
 use super::{Store, initialize};
 use crate::pulsar_bench::monitor::Monitor;

@@ -194,16 +194,13 @@ mod tests {
     }
 
     #[test]
-    fn the_file_keeps_its_layout_and_a_damaged_one_is_the_oldest() {
+    fn a_damaged_file_counts_as_the_oldest() {
         let (files, mut disk) = (SimDisk::new(), Generation::default());
         assert_eq!(Generation::load(&files).unwrap(), disk);
         raise(&mut disk, &mut StoredGeneration::default());
         disk.save(&files).unwrap();
         assert_eq!(Generation::load(&files).unwrap(), disk);
         let file = files.open(GENERATION_FILE, OpenMode::ReadWrite).unwrap();
-        let mut fields = vec![0, 0, 0, 1];
-        fields.extend([1_u64, 1, 0, 5, 7].map(u64::to_be_bytes).concat());
-        assert_eq!(file.read_bytes(0, FIELD_BYTES).unwrap(), fields);
         file.write_at(&[&[9]], 11).unwrap();
         assert_eq!(Generation::load(&files).unwrap(), Generation::default());
     }

@@ -1,5 +1,3 @@
-use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,11 +18,11 @@ use crate::Bookie;
 const UNKNOWN: Status = Status::UNKNOWN_LEDGER_STATE;
 
 /// The ids that the first of three bookies gets with a write quorum of two.
-fn stripe(end: i64) -> Vec<i64> {
+pub(super) fn stripe(end: i64) -> Vec<i64> {
     (0..end).filter(|id| id % 3 != 1).collect()
 }
 
-fn adds(ledger: i64, ids: &[i64]) -> Vec<WriteCall> {
+pub(super) fn adds(ledger: i64, ids: &[i64]) -> Vec<WriteCall> {
     ids.iter().map(|id| add(ledger, *id)).collect()
 }
 
@@ -426,61 +424,5 @@ fn no_read_overtakes_a_fence_of_its_connection() {
             result,
         };
         assert_eq!(Response::decode(&mut bytes, 100), Ok(Some(expected)));
-    }
-}
-
-const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/bookie-1");
-
-/// A compacted segment, sealed ones and an open one.
-#[test]
-#[ignore = "writes the fixture; run it once for a new format, with a new directory"]
-fn write_fixture() {
-    let mut test = TestNode::new();
-    for id in stripe(30) {
-        test.store([add(0, id), add(1, id), write_lac(1, id)]);
-        test.store((0..9).map(|at| add(9, id * 9 + at)));
-    }
-    test.node.bookie().close().unwrap();
-    test.node.delete_ledger(9);
-    test.node.bookie().compact_now();
-    test.store([fence(0), recovery_add(0, 4), recovery_add(0, 5)]);
-    test.store(adds(2, &[20, 3, 4]));
-    test.node.bookie().close().unwrap();
-    test.store([add(3, 0), fence(3), fence(4)]);
-    let others = ["log/MANIFEST", "log/INVENTORY"].map(str::to_owned);
-    fs::create_dir(FIXTURE).unwrap();
-    fs::create_dir_all(Path::new(FIXTURE).join("log/segments")).unwrap();
-    for path in test.segments().into_iter().chain(others) {
-        let bytes = test.disk.bytes_of(&path).unwrap();
-        fs::write(Path::new(FIXTURE).join(path), bytes).unwrap();
-    }
-}
-
-#[test]
-fn the_released_format_opens_whole() {
-    let disk = SimDisk::new();
-    for directory in ["log", "log/segments"] {
-        disk.create_dir(directory).unwrap();
-        for file in fs::read_dir(Path::new(FIXTURE).join(directory)).unwrap() {
-            let file = file.unwrap();
-            if let Ok(bytes) = fs::read(file.path()) {
-                let path = format!("{directory}/{}", file.file_name().display());
-                let copy = disk.open(&path, OpenMode::CreateNew).unwrap();
-                copy.write_at(&[&bytes], 0).unwrap();
-            }
-        }
-    }
-    let mut test = TestNode::open(&disk, settings()).unwrap();
-    for _ in 0..2 {
-        test.assert_holds(0, &[stripe(30), vec![4]].concat(), 32);
-        test.assert_holds(1, &stripe(30), 32);
-        test.assert_holds(2, &[3, 4, 20], 32);
-        test.assert_holds(3, &[0], 2);
-        assert_eq!(test.explicit_lac(1), Some(29));
-        let results = test.write([add(0, 40), add(3, 1), add(4, 0)]);
-        assert_eq!(results, [Err(Status::FENCED); 3]);
-        let results = test.write([add_with(OTHER_KEY, 1, 40, false)]);
-        assert_eq!(results, [Err(Status::UNAUTHORIZED)]);
-        test.restart();
     }
 }
