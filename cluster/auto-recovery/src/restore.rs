@@ -62,6 +62,10 @@ pub async fn accept(store: &Store, survey: &Survey) -> Result<i64, Error> {
         let path = ledger_path_under(store.root(), ledger);
         store.delete(&path, Expect::Anything).await?;
     }
+    // They may have moved since the backup. A mark also keeps the copies on their new bookies.
+    for (ledger, bookies) in &survey.incomplete {
+        marks::mark(store, *ledger, bookies).await?;
+    }
     // A new generator leaves behind every id that the lost history has used.
     let in_use = generator_number(&store.children(&long_ids(store.root())).await?);
     let number = in_use.max(survey.highest_ledger >> 32) + 1;

@@ -81,7 +81,7 @@ impl IdCheck {
     ) -> Option<Verdict> {
         self.waiting.retain(|it| *it != bookie);
         match result {
-            Ok(_) | Err(Failure::Unreadable) => {
+            Ok(_) => {
                 let (id, ledger) = (ctx.bookies[bookie].id(), self.ledger);
                 let text = format!("bookie {id} already has entries of the new ledger {ledger}");
                 return Some(Verdict::Used(text));

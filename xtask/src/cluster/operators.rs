@@ -147,8 +147,10 @@ pub(super) fn restored_store(cluster: &mut Cluster, mix: Mix) -> Result<()> {
     broker(cluster)?.restart()?;
     expect(cluster, "orders", 0..30)?;
     expect(cluster, "payroll", [1000, 2000])?;
-    if mix != Mix::ApacheBookies {
-        expect(cluster, "deleted", 20..30)?;
+    match mix {
+        // The test cannot see whether both have deleted their copies.
+        Mix::ApacheBookies => _ = cluster.run(&["check", "--repair"])?,
+        _ => expect(cluster, "deleted", 20..30)?,
     }
     expect_intact(cluster)
 }

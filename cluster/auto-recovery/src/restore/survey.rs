@@ -50,6 +50,8 @@ pub struct Survey {
     /// The bookies that cannot list their ledgers, whose newer ones are therefore not reported.
     pub unlisted_bookies: Vec<String>,
     pub(super) highest_ledger: i64,
+    /// The ledgers whose bookies lack entries that others have, with those bookies.
+    pub(super) incomplete: Vec<(i64, Vec<String>)>,
 }
 
 impl Survey {
@@ -82,7 +84,7 @@ pub async fn survey(
     let inventory = Inventory::read(&mut repairer.copier.connections, bookies).await;
     let closes = may_close(&inventory.failures).await?;
     let (listed, mut lost) = (ledger::ids(store).await?, Vec::new());
-    let mut newest_intact = -1;
+    let (mut newest_intact, mut incomplete) = (-1, Vec::new());
     for batch in listed.chunks(BATCH_LEDGERS) {
         let (mut open, mut reused) = (BTreeMap::new(), BTreeSet::new());
         for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
@@ -126,7 +128,14 @@ pub async fn survey(
             let (loss, entries) = match (failures.remove(&id), closed) {
                 (Some(reason), _) => (Loss::StillOpen(reason), None),
                 (None, Some((entries, ledger))) => {
-                    if is_deleted(&mut repairer.copier, bookies, &inventory, &ledger).await {
+                    let copier = &mut repairer.copier;
+                    let is_complete = seems_complete(copier, bookies, &inventory, &ledger).await;
+                    let is_deleted =
+                        !is_complete && is_deleted(copier, bookies, &inventory, &ledger).await;
+                    if !is_complete && !is_deleted {
+                        incomplete.push((id, stored.members().unwrap_or_default()));
+                    }
+                    if is_deleted {
                         (Loss::Deleted, Some(entries))
                     } else if open.contains_key(&id) && held.entries > entries {
                         (Loss::Shortened, Some(held.entries - entries))
@@ -156,6 +165,7 @@ pub async fn survey(
     let highest = inventory.ids().next_back().max(listed.last().copied());
     Ok(Survey {
         lost,
+        incomplete,
         highest_ledger: highest.unwrap_or(0),
         failures: inventory.failures,
         unlisted_bookies: inventory.unlisted,
@@ -170,9 +180,6 @@ async fn is_deleted(
     inventory: &Inventory,
     ledger: &Ledger,
 ) -> bool {
-    if seems_complete(copier, bookies, inventory, ledger).await {
-        return false;
-    }
     let holders = inventory.copies(ledger.id).iter().map(|(bookie, _)| bookie);
     let holders: Vec<&String> = holders.chain(&inventory.unlisted).collect();
     for fragment in ledger.fragments() {

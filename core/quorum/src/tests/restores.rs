@@ -66,8 +66,9 @@ fn no_ledger_is_created_unless_an_ack_quorum_denies_having_it() {
     cluster.create_as(0, quorum(3, 3, 2)).unwrap();
     assert_eq!(cluster.now.instant, started);
 
-    cluster.conditions[0] = Condition::Down;
-    for _ in 0..10 {
+    for round in 0..10 {
+        // An I/O error is no evidence of a restore.
+        cluster.conditions[0] = [Condition::Down, Condition::Faulty][round % 2];
         cluster.wait(40 * SECOND);
         let ledger = cluster.create_as(0, quorum(2, 2, 2)).unwrap();
         assert!(!cluster.ensemble(ledger).contains(&0));

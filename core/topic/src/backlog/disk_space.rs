@@ -7,9 +7,20 @@ use crate::context::Context;
 use hulse_events::LogRequest;
 
 impl BacklogManager<'_> {
-    /// Deletes the data that a topic without subscriptions keeps for future subscribers, and with
-    /// `include_open_ledger` a fully consumed open ledger.
-    pub(crate) fn trim_unneeded(&mut self, include_open_ledger: bool, ctx: &mut Context<'_>) {
+    /// Deletes the data that a topic without subscriptions keeps for future subscribers.
+    pub(crate) fn trim_unsubscribed(&mut self, ctx: &mut Context<'_>) {
+        self.trim_unneeded(false, ctx);
+    }
+
+    /// Deletes what the subscriptions have consumed. Without any, the data stays: bookies are also
+    /// read-only for other reasons than space.
+    pub(crate) fn trim_consumed(&mut self, include_open_ledger: bool, ctx: &mut Context<'_>) {
+        if self.view().has_durable_subscription() {
+            self.trim_unneeded(include_open_ledger, ctx);
+        }
+    }
+
+    fn trim_unneeded(&mut self, include_open_ledger: bool, ctx: &mut Context<'_>) {
         // Exclude later entries: a subscription may exist by the time they are stored.
         let up_to = self
             .view()

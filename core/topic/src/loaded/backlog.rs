@@ -74,10 +74,10 @@ impl LoadedTopic {
 
     /// Deletes the data that is kept for future subscribers.
     pub(crate) fn free_disk_space(&mut self, ctx: &mut Context<'_>) {
-        self.backlog_manager(ctx.config).trim_unneeded(false, ctx);
+        self.backlog_manager(ctx.config).trim_unsubscribed(ctx);
     }
 
-    /// Deletes what nobody needs. The open ledger stays while it takes writes, because there would
+    /// Deletes what is consumed. The open ledger stays while it takes writes, because there would
     /// be no other.
     pub(crate) fn free_bookie_space(&mut self, ctx: &mut Context<'_>) {
         let is_written = self.publisher.take_has_stored() || self.publisher.has_pending_appends();
@@ -85,7 +85,7 @@ impl LoadedTopic {
             // Entries after the last snapshot are kept for a replay.
             self.publisher.deduplication_mut().save_sequences(ctx);
             self.backlog_manager(ctx.config)
-                .trim_unneeded(!is_written, ctx);
+                .trim_consumed(!is_written, ctx);
         }
     }
 }

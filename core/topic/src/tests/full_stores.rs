@@ -116,6 +116,19 @@ fn full_bookies_get_the_open_ledger_only_if_it_is_not_written() {
 }
 
 #[test]
+fn full_bookies_take_nothing_that_no_subscription_has_consumed() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.auto_complete_log = false;
+    (0..2).for_each(|_| fixture.free_bookie_space());
+    assert!(
+        fixture.log.requests.is_empty(),
+        "{:?}",
+        fixture.log.requests
+    );
+}
+
+#[test]
 fn deduplication_keeps_no_entries_on_full_bookies() {
     let fixture = Fixture::with(|settings| settings.deduplication.is_enabled = true);
     let mut fixture = with_backlog(fixture, 1);

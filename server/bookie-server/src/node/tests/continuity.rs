@@ -191,6 +191,28 @@ async fn a_restore_reports_ledgers_deleted_since_and_lets_a_newer_bookie_join() 
 }
 
 #[tokio::test]
+async fn a_ledger_that_has_moved_since_the_backup_is_marked_and_not_given_up() {
+    let cluster = Cluster::new();
+    let (a, b) = (
+        cluster.start("a", "a").await.unwrap(),
+        cluster.start("b", "b").await.unwrap(),
+    );
+    cluster.name(1, &["a"], true);
+    let backup = cluster.keys.back_up();
+    cluster.name(1, &["b"], true);
+    let generation = cluster.keys.get("/ledgers/underreplication/generations/b");
+    b.copy(1, 0).await.unwrap();
+    wait_until(async || cluster.keys.get("/ledgers/underreplication/generations/b") != generation)
+        .await;
+    cluster.keys.restore(backup);
+    assert_eq!(cluster.accept_restore().await, []);
+    assert_eq!(marks::list(&cluster.store).await.unwrap(), [1]);
+    assert_eq!(b.ledgers(), [1]);
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
 async fn the_scrub_finds_a_flipped_bit_that_nobody_reads() {
     let mut cluster = Cluster::new();
     let a = cluster.start("a", "a").await.unwrap();
