@@ -40,7 +40,7 @@ impl BacklogView<'_> {
         }
     }
 
-    fn has_durable_subscription(&self) -> bool {
+    pub(super) fn has_durable_subscription(&self) -> bool {
         self.persisted_mark_deletes().next().is_some()
     }
 

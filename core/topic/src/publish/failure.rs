@@ -66,7 +66,10 @@ impl Publisher {
         match (result, &mut self.failure) {
             (Ok(()), Some(failure)) => failure.needs_check = false,
             (Ok(()), None) => {}
-            (Err(error), _) => {
+            (Err(error), failure) => {
+                if let Some(failure) = failure {
+                    (failure.error, failure.at) = (error.clone(), ctx.now.instant);
+                }
                 let text = format!("publishing resumes when a ledger can be created: {error}");
                 // As for a full disk, this is the error that all clients retry.
                 let code = ErrorCode::ProducerBlockedQuotaExceededError;

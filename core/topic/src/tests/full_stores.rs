@@ -146,6 +146,7 @@ fn after_a_failed_append_producers_get_the_stores_error_until_it_is_gone() {
     fixture.log.check_error = Some(LogError::Io(CAUSE.to_owned()));
     fixture.publish_many(1);
     for _ in 0..2 {
+        fixture.advance(10_000);
         fixture.producer(2, 1, None);
         let events = fixture.take_events_for(2);
         assert_eq!(
@@ -153,6 +154,7 @@ fn after_a_failed_append_producers_get_the_stores_error_until_it_is_gone() {
             Some(ErrorCode::ProducerBlockedQuotaExceededError)
         );
         assert!(text(&events[0]).contains(CAUSE), "{events:?}");
+        assert!(has_reason(&mut fixture, "write-failed", CAUSE));
     }
     fixture.log.check_error = None;
     fixture.producer(2, 1, None);

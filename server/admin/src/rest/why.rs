@@ -59,9 +59,12 @@ async fn why(
         subscription: query.subscription,
         message: message.map(|requested| (requested.position, requested.index)),
     };
+    // A trial ledger costs metadata writes, which a console that polls must not cause.
+    let problems = timeout(METADATA_TIMEOUT, broker.storage_problems(false)).await;
+    let doubts_stores = !problems.is_ok_and(|all| all.is_empty());
     let results = broker
         .each(&partitions, |partition| {
-            explain(&broker, partition, op.clone())
+            explain(&broker, partition, op.clone(), doubts_stores)
         })
         .await;
     for (partition, result) in partitions.iter().zip(results) {
@@ -85,12 +88,13 @@ async fn why(
         .map_or(Ok(Json(all)), Err)
 }
 
-/// Explains one partition. In a cluster it then asks the stores, whose faults a topic notices only
-/// when it writes.
+/// Explains one partition. With `doubts_stores` it then tries to create a ledger, because a topic
+/// notices a fault of the stores only when it writes.
 async fn explain(
     broker: &BrokerFacade,
     partition: &TopicName,
     op: AdminOp,
+    doubts_stores: bool,
 ) -> ApiResult<Vec<Explanation>> {
     let is_about_message = matches!(
         op,
@@ -103,7 +107,7 @@ async fn explain(
         return Ok(Vec::new());
     };
     let is_not_open = |it: &Explanation| it.about == "topic" || it.reason == "opening";
-    if broker.cluster().is_none() || is_about_message || all.iter().any(is_not_open) {
+    if !doubts_stores || is_about_message || all.iter().any(is_not_open) {
         return Ok(all);
     }
     match timeout(
