@@ -27,6 +27,8 @@ mod session;
 #[cfg(test)]
 mod fixture_tests;
 #[cfg(test)]
+mod gate_tests;
+#[cfg(test)]
 mod power_cut_tests;
 #[cfg(test)]
 mod test_node;
