@@ -77,6 +77,13 @@ impl SimDisk {
         SimDisk::default()
     }
 
+    /// Another disk with the same contents, including what is not synced.
+    #[must_use]
+    pub fn snapshot(&self) -> SimDisk {
+        let state = Arc::new(Mutex::new(self.state().snapshot()));
+        SimDisk { state }
+    }
+
     /// Number of mutating operations so far, across restarts.
     pub fn operations(&self) -> u64 {
         self.state().operations

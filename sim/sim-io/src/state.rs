@@ -56,6 +56,16 @@ pub(crate) enum OpOutcome {
 }
 
 impl State {
+    /// The files and names, without faults or counters.
+    pub(crate) fn snapshot(&self) -> State {
+        State {
+            inodes: self.inodes.clone(),
+            next_inode: self.next_inode,
+            names: self.names.clone(),
+            ..State::default()
+        }
+    }
+
     /// Counts a mutating operation and applies any power cut or injected fault.
     pub(crate) fn begin_operation(&mut self, kind: OpKind, path: &str) -> io::Result<OpOutcome> {
         self.check_power()?;

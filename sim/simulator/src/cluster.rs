@@ -1,20 +1,25 @@
 //! A cluster in one thread: brokers, bookies on simulated disks and a modelled metadata store, with
 //! the clients and checks of the single-broker [`Simulation`](crate::Simulation).
 //!
-//! Start with `workload`, then `broker` and `faults`.
+//! Start with `workload`, then `broker`, `faults` and `operator`.
 
 mod bookie_node;
+mod bookie_tasks;
 mod bookies;
 mod broker;
 mod broker_driver;
 mod client_driver;
 mod faults;
 mod metadata;
+mod operator;
+mod repair;
+mod restore;
 mod shard_driver;
 mod table_driver;
 mod workload;
 
 use crate::checks::deduplication::DeduplicationChecker;
+use crate::checks::ledger_ids::LedgerIds;
 use crate::checks::owners::TopicOwner;
 use crate::client::SimClient;
 use crate::counts::Counts;
@@ -34,7 +39,8 @@ use hulse_model::{Instant, SessionId};
 use hulse_quorum::ConnectionId;
 use hulse_sim_io::SimRng;
 use metadata::{MetadataConnection, MetadataServer};
-use std::collections::BTreeMap;
+use restore::Restore;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -61,7 +67,13 @@ pub struct ClusterSimulation {
     rng: SimRng,
     events: EventQueue<Event>,
     metadata: MetadataServer,
+    /// Until when the metadata store refuses all changes.
+    store_full_until: Instant,
+    restore: Restore,
     bookies: Vec<Bookie>,
+    /// The bookies are full while one of them has one of these ledgers.
+    filling: BTreeSet<i64>,
+    ledger_ids: LedgerIds,
     /// The running brokers by instance, which counts the starts of all brokers.
     processes: BTreeMap<u32, Process>,
     last_instance: u32,
@@ -99,6 +111,8 @@ struct Process {
     /// While the process is paused, the events that it has yet to handle.
     paused: Option<Vec<ProcessEvent>>,
     is_draining: bool,
+    /// Whether the restore key existed when the broker last looked.
+    has_seen_restore: bool,
     /// By topic index: the generation in which this broker last owned it.
     generations: Vec<u32>,
 }
@@ -128,6 +142,11 @@ enum Event {
     BookieRequest(Box<BookieRequest>),
     ExpireBookie(usize),
     StartBookie(usize),
+    /// Ignored unless the bookie has crashed this often.
+    BookieTasks(usize, u32),
+    RollBackDisk(usize),
+    Maintenance,
+    RestoreStep,
     ClientArrival(u64),
     ClientWake(usize),
     ClientConnect(usize),
@@ -148,6 +167,8 @@ enum ProcessEvent {
     SessionLost(u64),
     MetadataReachable,
     NewSession,
+    /// The restore key may have appeared or disappeared.
+    RestoreKeyChanged,
 }
 
 impl ClusterSimulation {
@@ -197,9 +218,11 @@ impl ClusterSimulation {
                 ..History::default()
             },
             owners: plan.topics.iter().map(|_| TopicOwner::new(&plan)).collect(),
-            bookies: (0..cluster.bookies as u64)
-                .map(|at| Bookie::new(seed << 8 | at, plan.segment_bytes))
-                .collect(),
+            bookies: (0..cluster.bookies).map(Bookie::new).collect(),
+            filling: BTreeSet::new(),
+            ledger_ids: LedgerIds::default(),
+            store_full_until: Instant(0),
+            restore: Restore::default(),
             plan,
             cluster,
             defect,
@@ -261,9 +284,13 @@ impl ClusterSimulation {
             Event::Resume(instance) => self.resume_broker(instance)?,
             Event::MetadataStep(instance) => self.step_metadata(instance),
             Event::ExpireSession(session) => self.expire_session(session),
-            Event::BookieRequest(request) => self.serve_bookie_request(*request),
+            Event::BookieRequest(request) => self.serve_bookie_request(*request)?,
             Event::ExpireBookie(bookie) => self.update_registration(bookie),
             Event::StartBookie(bookie) => self.start_bookie(bookie)?,
+            Event::BookieTasks(bookie, crashes) => self.run_bookie_tasks(bookie, crashes)?,
+            Event::RollBackDisk(bookie) => self.roll_back_disk(bookie),
+            Event::Maintenance => self.maintain(),
+            Event::RestoreStep => self.step_restore()?,
             Event::ClientArrival(link) => self.deliver_to_client(link)?,
             Event::ClientWake(client) => {
                 self.with_client(client, |client, ctx| client.handle_timeout(ctx))?

@@ -27,6 +27,8 @@ pub struct History {
     pub reassembled: BTreeSet<MessageName>,
     /// The wall clock has jumped, so early delivery can no longer be checked.
     pub clock_was_set: bool,
+    /// The metadata store was rolled back, which undoes acks and lets messages be stored again.
+    pub is_rolled_back: bool,
     /// Number of messages received by consumers.
     pub received: u64,
     /// Number of those that the subscription had already received.
@@ -74,6 +76,10 @@ impl History {
                 format!("{subscription} received {message} {early_ms} ms before its delivery time"),
             ));
         }
+        if self.is_rolled_back {
+            let (subscription, message) = (observation.subscription, observation.message);
+            return self.confirmed.on_receive(subscription, message).map(drop);
+        }
         self.on_entry(observation)?;
         // A send in flight during a topic deletion is also stored in the recreated topic.
         if observation.is_recreated {
@@ -108,7 +114,7 @@ impl History {
     /// # Errors
     /// The entry's ack was already confirmed.
     pub fn on_entry(&self, observation: &Observation<'_>) -> Result<(), Violation> {
-        if observation.is_recreated {
+        if observation.is_recreated || self.is_rolled_back {
             return Ok(());
         }
         self.receipts.on_receive(

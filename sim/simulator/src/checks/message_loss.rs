@@ -33,6 +33,10 @@ struct Sent {
     is_confirmed: bool,
     /// No receipt will arrive.
     is_abandoned: bool,
+    /// It was confirmed before the backup of the metadata store.
+    is_backed_up: bool,
+    /// An operator has accepted that it may be lost.
+    is_given_up: bool,
 }
 
 #[derive(Debug)]
@@ -47,7 +51,7 @@ struct Received {
 impl Received {
     /// Whether the subscription must receive this message once it is confirmed.
     fn expects(&self, message: MessageName, sent: &Sent) -> bool {
-        sent.at > self.since && self.filter.matches(message)
+        sent.at > self.since && !sent.is_given_up && self.filter.matches(message)
     }
 
     fn has(&self, message: MessageName) -> bool {
@@ -90,6 +94,8 @@ impl ConfirmedMessages {
             at: self.tick,
             is_confirmed: false,
             is_abandoned: false,
+            is_backed_up: false,
+            is_given_up: false,
         });
     }
 
@@ -237,6 +243,28 @@ impl ConfirmedMessages {
             received.add(message);
             self.missing -= 1;
         }
+    }
+
+    /// Records a backup of the metadata store.
+    pub fn on_backup(&mut self) {
+        for sent in self.producers.iter_mut().flatten() {
+            sent.is_backed_up = sent.is_confirmed;
+        }
+    }
+
+    /// Stops expecting the messages so far that were not confirmed before the backup.
+    pub fn on_restore_accepted(&mut self) {
+        for sent in self.producers.iter_mut().flatten() {
+            sent.is_given_up = !sent.is_backed_up;
+            sent.is_abandoned |= sent.is_given_up;
+        }
+        self.missing = self.missing().len() as u64;
+    }
+
+    /// How many subscriptions are known to exist.
+    #[must_use]
+    pub fn subscriptions(&self) -> usize {
+        self.subscriptions.len()
     }
 
     /// How many messages got a receipt.

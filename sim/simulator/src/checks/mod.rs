@@ -9,6 +9,7 @@
 
 pub mod deduplication;
 pub mod expiry;
+pub mod ledger_ids;
 pub mod message_loss;
 pub mod order;
 

@@ -4,26 +4,57 @@ use super::bookie_node::BookieNode;
 use super::broker::Input;
 use super::{ClusterSimulation, Defect, Event};
 use crate::violation::Violation;
-use bytes::Bytes;
+use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{Request, Response, Status};
+use hulse_io::Rng;
 use hulse_model::Instant;
-use hulse_model::paths::ledgers;
 use hulse_quorum::{ConnectionId, Effect};
+use hulse_sim_io::SimDisk;
+use std::collections::BTreeSet;
 
+#[derive(Default)]
 pub(super) struct Bookie {
-    node: BookieNode,
-    is_up: bool,
+    pub id: String,
+    pub port: u16,
+    /// The bookie that this one's address leads to instead, and until when.
+    pub stale_name: (usize, Instant),
+    pub disk: SimDisk,
+    /// Differs in each copy of the files.
+    pub origin: u64,
+    /// An earlier state of the disk, which will replace it.
+    pub backup: Option<SimDisk>,
+    /// Whether that has happened since the last start.
+    pub is_outdated: bool,
+    /// Stays after a crash, for a write that the power cut interrupts.
+    pub node: Option<BookieNode>,
+    pub is_up: bool,
     /// Counts its crashes, each of which ends its connections.
-    crashes: u32,
+    pub crashes: u32,
+    /// The ledgers in limbo, during a rebuild.
+    pub to_rebuild: Option<BTreeSet<i64>>,
+    /// The ledger and entry of each damaged record that awaits its repair.
+    pub flipped: BTreeSet<(i64, i64)>,
+    /// Whether the log may have a damaged record, even if its entry was repaired.
+    pub has_bit_rot: bool,
 }
 
 impl Bookie {
-    pub(super) fn new(seed: u64, segment_bytes: u32) -> Bookie {
+    pub fn new(number: usize) -> Bookie {
         Bookie {
-            node: BookieNode::new(seed, segment_bytes),
-            is_up: false,
-            crashes: 0,
+            id: format!("bookie-{number}"),
+            port: number as u16,
+            origin: 1,
+            ..Bookie::default()
         }
+    }
+
+    pub fn node(&mut self) -> &mut BookieNode {
+        self.node.as_mut().expect("the bookie runs")
+    }
+
+    /// Whether its disk lacks something, or may do so later.
+    pub fn is_impaired(&self) -> bool {
+        self.has_bit_rot || self.backup.is_some() || self.to_rebuild.is_some() || self.is_outdated
     }
 }
 
@@ -47,12 +78,14 @@ pub(super) struct BookieRequest {
 }
 
 impl ClusterSimulation {
-    pub(super) fn start_bookie(&mut self, bookie: usize) -> Result<(), Violation> {
-        self.log(format_args!("bookie {bookie} starts"));
-        self.bookies[bookie].node.start()?;
-        self.bookies[bookie].is_up = true;
-        self.update_registration(bookie);
-        Ok(())
+    /// The bookie that a connection to this address reaches.
+    pub(super) fn resolve(&self, address: &Address) -> usize {
+        let found = self.bookies.iter().position(|it| it.port == address.port);
+        let number = found.expect("bookies only swap their ports");
+        match self.bookies[number].stale_name {
+            (other, until) if self.now() < until => other,
+            _ => number,
+        }
     }
 
     /// Returns false if the bookie is already down.
@@ -75,25 +108,19 @@ impl ClusterSimulation {
         true
     }
 
-    /// Registers a running bookie, or removes the registration of one that is down.
-    pub(super) fn update_registration(&mut self, bookie: usize) {
-        // The port identifies the bookie.
-        let path = format!(
-            "{}/bookie:{bookie}",
-            ledgers::writable_bookies(ledgers::ROOT)
-        );
-        self.write_key(&path, self.bookies[bookie].is_up.then(Bytes::new));
-    }
-
     pub(super) fn apply_bookie_effect(&mut self, instance: u32, shard: usize, effect: Effect) {
         let earliest = self.arrival_time();
+        let peer = match &effect {
+            Effect::Connect(_, address) => self.resolve(address),
+            _ => 0,
+        };
         let Some(process) = self.processes.get_mut(&instance) else {
             return;
         };
         let connections = &mut process.bookie_connections;
         match effect {
-            Effect::Connect(id, address) => {
-                let bookie = usize::from(address.port);
+            Effect::Connect(id, _) => {
+                let bookie = peer;
                 let connection = BookieConnection {
                     bookie,
                     crashes: self.bookies[bookie].crashes,
@@ -130,27 +157,49 @@ impl ClusterSimulation {
         }
     }
 
-    pub(super) fn serve_bookie_request(&mut self, mut sent: BookieRequest) {
+    pub(super) fn serve_bookie_request(
+        &mut self,
+        mut sent: BookieRequest,
+    ) -> Result<(), Violation> {
         let bookie = &mut self.bookies[sent.bookie];
         if bookie.crashes != sent.crashes {
             let was_connected = bookie.crashes == sent.crashes + 1 && !bookie.is_up;
-            if was_connected && bookie.node.cut_power_during(&sent.request) {
-                self.counts.add("a bookie loses power during a write");
+            if was_connected
+                && matches!(sent.request, Request::Add { .. })
+                && let Some(mut node) = bookie.node.take()
+            {
+                (bookie.disk).cut_at(bookie.disk.operations() + 1 + self.rng.below(2));
+                node.handle(&sent.request, &self.metadata);
+                let is_cut = bookie.disk.is_off();
+                self.counts
+                    .add_many("a bookie loses power during a write", is_cut.into());
             }
-            return;
+            return Ok(());
         }
         if let Request::Read { fence, .. } = &mut sent.request
             && self.defect == Some(Defect::IgnoresFences)
         {
             *fence = None;
         }
-        let response = bookie.node.handle(&sent.request);
+        let response = bookie.node().handle(&sent.request, &self.metadata);
+        if let Request::Add {
+            recovery: false, ..
+        } = sent.request
+            && let Response::Add {
+                ledger,
+                result: Ok(()),
+                ..
+            } = response
+        {
+            (self.ledger_ids).on_stored(sent.bookie, sent.instance, ledger)?;
+        }
         if matches!(&response, Response::Add { result: Err(status), .. } if *status == Status::FENCED)
         {
             self.counts.add("adds refused by a fence");
         }
         let input = hulse_quorum::Input::Response(sent.connection.1, response);
         self.send_from_bookie(sent.instance, sent.connection, input);
+        Ok(())
     }
 
     fn reset_connection(&mut self, instance: u32, connection: (usize, ConnectionId)) {

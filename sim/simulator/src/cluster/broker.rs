@@ -42,6 +42,7 @@ pub(super) enum Input {
     /// An unload or a split.
     Admin(Request),
     Drain,
+    CheckBookieSpace,
 }
 
 /// An action for the simulation to perform.
@@ -54,6 +55,7 @@ pub(super) enum Output {
     Bookie(usize, hulse_quorum::Effect),
     /// The broker has begun to use a lease.
     Acquired,
+    LedgerCreated(i64),
     Count(&'static str),
     /// The broker has drained.
     Left,
@@ -85,6 +87,7 @@ pub(super) struct ClusterBroker {
     /// The bundles that the shards may write to, by lease.
     leases: BTreeMap<String, Bundle>,
     outputs: Vec<Output>,
+    ensemble_size: u64,
 }
 
 struct ClusterShard {
@@ -146,6 +149,7 @@ impl ClusterBroker {
             releases: BTreeMap::new(),
             leases: BTreeMap::new(),
             outputs: Vec::new(),
+            ensemble_size: cluster.quorum.ensemble.into(),
         };
         broker.run_ownership(now, hulse_ownership::Input::Timeout);
         for number in 0..plan.shards {
@@ -197,6 +201,15 @@ impl ClusterBroker {
                 self.request(now, Requester::Admin(counter), request);
             }
             Input::Drain => self.run_ownership(now, hulse_ownership::Input::Drain),
+            Input::CheckBookieSpace => {
+                for number in 0..self.shards.len() {
+                    let stats = self.shards[number].ledgers.stats(now.instant);
+                    let registered = stats.writable_bookies + stats.read_only_bookies;
+                    if (stats.writable_bookies + 1..=registered).contains(&self.ensemble_size) {
+                        self.send_to_shard(number, ShardInput::BookiesFull);
+                    }
+                }
+            }
         }
     }
 
@@ -348,9 +361,15 @@ impl ClusterBroker {
         for effect in effects {
             match effect {
                 hulse_quorum::Effect::Reply(reply) => {
-                    if matches!(reply, LedgerReply::Recovered { result: Ok(_), .. }) {
-                        self.outputs.push(Output::Count("ledgers recovered"));
-                    }
+                    self.outputs.extend(match reply {
+                        LedgerReply::Recovered { result: Ok(_), .. } => {
+                            Some(Output::Count("ledgers recovered"))
+                        }
+                        LedgerReply::Created { result: Ok(id), .. } => {
+                            Some(Output::LedgerCreated(id))
+                        }
+                        _ => None,
+                    });
                     self.shards[number].on_reply(now, is_ledger_error(&reply));
                     self.send_to_shard(number, ShardInput::Ledger(reply));
                 }

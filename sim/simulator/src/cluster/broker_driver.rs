@@ -6,6 +6,8 @@ use crate::broker::{BrokerEffect, Sessions};
 use crate::checks::owners::check_leases;
 use crate::link::Arrival;
 use crate::violation::Violation;
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
+use hulse_model::paths::ledgers::ROOT;
 use hulse_model::{Instant, SessionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +29,7 @@ impl ClusterSimulation {
             client_partition: Instant(0),
             paused: None,
             is_draining: false,
+            has_seen_restore: self.metadata.exists(&restore_path(ROOT)),
             generations: vec![0; self.plan.topics.len()],
         };
         self.processes.insert(instance, process);
@@ -110,6 +113,7 @@ impl ClusterSimulation {
             ProcessEvent::SessionLost(session) => self.report_lost_session(instance, session),
             ProcessEvent::MetadataReachable => self.end_metadata_partition(instance),
             ProcessEvent::NewSession => self.reconnect_metadata(instance),
+            ProcessEvent::RestoreKeyChanged => self.follow_restore_key(instance),
         }
         self.apply_outputs(instance)
     }
@@ -137,6 +141,9 @@ impl ClusterSimulation {
             Output::Metadata(caller, request) => self.submit_metadata(instance, caller, request),
             Output::Bookie(shard, effect) => self.apply_bookie_effect(instance, shard, effect),
             Output::Acquired => return self.check_exclusion(),
+            Output::LedgerCreated(ledger) => {
+                (self.ledger_ids).on_created(instance, ledger, self.restore.is_unaccepted());
+            }
             Output::Count(name) => self.counts.add(name),
             Output::Left => {
                 self.counts.add("brokers drained");

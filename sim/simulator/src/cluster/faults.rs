@@ -7,7 +7,7 @@ use hulse_ownership::Request;
 use std::time::Duration;
 
 /// The longest time between two faults.
-const INTERVAL_MAX: Duration = Duration::from_millis(400);
+const INTERVAL_MAX: Duration = Duration::from_millis(300);
 
 /// The longest fault. More than half of them outlast a session.
 const DURATION_MAX: Duration = Duration::from_millis(700);
@@ -30,10 +30,15 @@ enum Fault {
     Unload,
     Split,
     Drain,
+    SwapAddresses,
+    RollBackDisk,
+    FlipBit,
+    FillBookies,
+    FillStore,
 }
 
 /// All are equally likely.
-const FAULTS: [Fault; 12] = [
+const FAULTS: [Fault; 18] = [
     Fault::Kill,
     Fault::Pause,
     Fault::Pause,
@@ -46,6 +51,12 @@ const FAULTS: [Fault; 12] = [
     Fault::Unload,
     Fault::Split,
     Fault::Drain,
+    Fault::SwapAddresses,
+    Fault::RollBackDisk,
+    Fault::FlipBit,
+    Fault::FlipBit,
+    Fault::FillBookies,
+    Fault::FillStore,
 ];
 
 impl ClusterSimulation {
@@ -95,6 +106,19 @@ impl ClusterSimulation {
             Fault::Drain => {
                 self.process(instance).is_draining = true;
                 self.schedule_input(self.now(), instance, Input::Drain);
+            }
+            Fault::SwapAddresses => {
+                // The next owner must find the end of the open ledgers.
+                if self.swap_addresses(duration) && self.rng.chance(1, 2) {
+                    self.end_broker(instance, Duration::ZERO, duration);
+                }
+            }
+            Fault::RollBackDisk => self.back_up_disk(duration),
+            Fault::FlipBit => _ = self.flip_bit(),
+            Fault::FillBookies => self.fill_bookies(),
+            Fault::FillStore => {
+                self.counts.add("operator: the metadata store is full");
+                self.store_full_until = self.store_full_until.max(self.now().after(duration));
             }
         }
     }
@@ -191,13 +215,8 @@ impl ClusterSimulation {
 
     fn take_bookie_down(&mut self, duration: Duration) {
         let bookie = self.rng.below(self.bookies.len() as u64) as usize;
-        if self.crash_bookie(bookie) {
+        if self.restart_bookie(bookie, duration) {
             self.counts.add("fault: a bookie crashes");
-            self.log(format_args!("bookie {bookie} crashes"));
-            self.events
-                .schedule_after(SESSION_TIMEOUT, Event::ExpireBookie(bookie));
-            self.events
-                .schedule_after(duration, Event::StartBookie(bookie));
         }
     }
 

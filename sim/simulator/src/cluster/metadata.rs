@@ -4,19 +4,23 @@
 //! has expired can still write persistent keys, so only the lease condition stops it.
 
 use super::broker::{Caller, Input};
-use super::{CLUSTER, ClusterSimulation, Defect, Event, ProcessEvent};
+use super::{CLUSTER, ClusterSimulation, Defect, Event, ProcessEvent, SESSION_TIMEOUT};
 use bytes::Bytes;
+use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat};
+use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_io::Rng;
 use hulse_metadata_store::{
     Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Tree,
 };
+use hulse_model::paths::ledgers::{self, PathKind, ROOT};
 use hulse_model::paths::{self, cluster::LEASES};
 use hulse_model::{Bundles, Instant, NamespaceName};
+use hulse_quorum::{generator_number, generator_path};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct MetadataServer {
     tree: Tree,
     live_sessions: BTreeSet<u64>,
@@ -53,6 +57,43 @@ impl MetadataServer {
 
     pub fn exists(&self, path: &str) -> bool {
         matches!(self.tree.get(path), Ok(Some(_)))
+    }
+
+    pub fn get(&self, path: &str) -> Option<Bytes> {
+        Some(self.tree.get(path).ok()??.0)
+    }
+
+    pub fn has_ledger(&self, ledger: i64) -> bool {
+        self.exists(&ledgers::ledger_path(ledger))
+    }
+
+    pub fn ledger(&self, ledger: i64) -> Option<LedgerMetadataFormat> {
+        metadata::decode(&self.get(&ledgers::ledger_path(ledger))?).ok()
+    }
+
+    /// The id and the encoded metadata of every ledger.
+    pub fn ledgers(&self) -> Vec<(i64, Bytes)> {
+        let ledger = |(path, value, _): (&str, &Bytes, _)| match ledgers::path_kind(path) {
+            PathKind::Ledger(id) => Some((id, value.clone())),
+            _ => None,
+        };
+        self.tree.iter().filter_map(ledger).collect()
+    }
+
+    /// The ledgers that are marked for repair, with their marks.
+    pub fn marks(&self) -> Vec<(i64, Bytes)> {
+        let mark = |(path, value, _): (&str, &Bytes, _)| {
+            Some((path.rsplit_once("/urL")?.1.parse().ok()?, value.clone()))
+        };
+        self.tree.iter().filter_map(mark).collect()
+    }
+
+    /// The id that the generator gives out next.
+    pub fn next_ledger(&self) -> i64 {
+        let generators = self.tree.children(&ledgers::long_ids(ROOT));
+        let high = generator_number(&generators.unwrap_or_default());
+        let low = self.tree.next_numbers().get(&generator_path(ROOT, high));
+        high << 32 | low.map_or(0, |low| low.cast_signed())
     }
 
     /// The current bundles of a namespace.
@@ -115,6 +156,51 @@ impl ClusterSimulation {
         };
         result.expect("the path is valid");
         self.notify(path);
+    }
+
+    /// Applies a request of auto-recovery or of an operator's command.
+    pub(super) fn apply_for_tool(&mut self, request: &MetadataRequest) -> MetadataReply {
+        let (reply, changed) = self.apply_to_tree(request, 0);
+        changed.iter().for_each(|path| self.notify(path));
+        reply
+    }
+
+    /// Restarts the store on a backup. As in etcd, the sessions in the backup go on or expire, and
+    /// later ones are lost.
+    pub(super) fn replace_metadata(&mut self, backup: MetadataServer) {
+        let instances = Vec::from_iter(self.processes.keys().copied());
+        (instances.iter()).for_each(|instance| self.interrupt_metadata_changes(*instance));
+        for ended in backup
+            .live_sessions
+            .difference(&self.metadata.live_sessions)
+        {
+            self.events
+                .schedule_after(SESSION_TIMEOUT, Event::ExpireSession(*ended));
+        }
+        (self.metadata.tree, self.metadata.live_sessions) = (backup.tree, backup.live_sessions);
+        for instance in instances {
+            let session = self.processes[&instance].metadata.session;
+            let event = match self.metadata.live_sessions.contains(&session) {
+                true => ProcessEvent::NewSession,
+                false => ProcessEvent::SessionLost(session),
+            };
+            let at = self.arrival_time();
+            self.events.schedule_at(at, Event::Process(instance, event));
+        }
+    }
+
+    /// A broker restarts its session when the restore key appears, and when it disappears.
+    pub(super) fn follow_restore_key(&mut self, instance: u32) {
+        let exists = self.metadata.exists(&restore_path(ROOT));
+        if let Some(process) = self.processes.get_mut(&instance)
+            && !process.metadata.is_partitioned
+            && std::mem::replace(&mut process.has_seen_restore, exists) != exists
+        {
+            let session = process.metadata.session;
+            self.report_lost_session(instance, session);
+            let at = self.arrival_time();
+            self.events.schedule_at(at, Event::ExpireSession(session));
+        }
     }
 
     pub(super) fn submit_metadata(
@@ -202,6 +288,7 @@ impl ClusterSimulation {
             "broker {instance} reaches the metadata store again"
         ));
         self.reconnect_metadata(instance);
+        self.follow_restore_key(instance);
         self.schedule_metadata_step(instance);
     }
 
@@ -300,8 +387,7 @@ impl ClusterSimulation {
             return request.failed(MetadataError::Timeout(request.path().to_owned()));
         }
         let is_of_shard = matches!(pending.caller, Caller::Shard(_));
-        let wall = self.events.now().wall;
-        let (mut reply, changed) = self.metadata.tree.apply(request, session, wall);
+        let (mut reply, changed) = self.apply_to_tree(request, session);
         if self.defect == Some(Defect::HidesLeases) {
             hide_other_leases(&mut reply, instance);
         }
@@ -336,11 +422,25 @@ impl ClusterSimulation {
         reply
     }
 
+    /// Returns the reply and the changed path.
+    fn apply_to_tree(
+        &mut self,
+        request: &MetadataRequest,
+        session: u64,
+    ) -> (MetadataReply, Option<String>) {
+        if self.is_store_full() && request.is_change() {
+            let error =
+                MetadataError::Io(request.path().to_owned(), "the store is full".to_owned());
+            return (request.failed(error), None);
+        }
+        (self.metadata.tree).apply(request, session, self.events.now().wall)
+    }
+
     fn notify(&mut self, path: &str) {
-        let mut watchers = Vec::new();
+        let (mut watchers, is_restore_key) = (Vec::new(), path == restore_path(ROOT));
         if hulse_ownership::watched_paths().any(|prefix| path.starts_with(prefix)) {
             watchers.push(Caller::Ownership);
-        } else if path.starts_with(&paths::ledgers::writable_bookies(paths::ledgers::ROOT)) {
+        } else if is_restore_key || path.starts_with(&ledgers::writable_bookies(ROOT)) {
             watchers.extend((0..self.plan.shards).map(Caller::Ledgers));
         }
         let connected = self
@@ -351,6 +451,10 @@ impl ClusterSimulation {
             .map(|(instance, _)| *instance)
             .collect::<Vec<u32>>()
         {
+            if is_restore_key {
+                let (at, event) = (self.arrival_time(), ProcessEvent::RestoreKeyChanged);
+                self.events.schedule_at(at, Event::Process(instance, event));
+            }
             for watcher in &watchers {
                 let path = path.to_owned();
                 self.send_metadata_reply(instance, *watcher, MetadataReply::Changed { path });

@@ -22,15 +22,17 @@ impl ClusterSimulation {
             self.observe_input(instance, shard, &input);
             let process = self.processes.get_mut(&instance).expect("the broker runs");
             let outputs = process.broker.step_shard(shard, now, input);
-            for event in &outputs.events {
-                self.observe_event(instance, event)?;
+            if !self.restore.has_rolled_back() {
+                for event in &outputs.events {
+                    self.observe_event(instance, event)?;
+                }
+                let mut owners = self.owners.iter();
+                owners.try_for_each(|owner| owner.checker.after_step())?;
             }
-            let mut owners = self.owners.iter();
-            owners.try_for_each(|owner| owner.checker.after_step())?;
             let process = self.processes.get_mut(&instance).expect("the broker runs");
             process.broker.route_outputs(shard, now, outputs);
         }
-        match self.rng.chance(1, STEPS_PER_CHECK) {
+        match self.rng.chance(1, STEPS_PER_CHECK) && !self.restore.has_rolled_back() {
             true => self.inspect_shard(instance, shard),
             false => Ok(()),
         }
@@ -38,7 +40,9 @@ impl ClusterSimulation {
 
     fn observe_input(&mut self, instance: u32, shard: usize, input: &ShardInput) {
         match input {
-            ShardInput::Command(command) => self.observe_command(instance, command),
+            ShardInput::Command(command) if !self.restore.has_rolled_back() => {
+                self.observe_command(instance, command)
+            }
             // The broker may have been paused until after its lease expired.
             ShardInput::BundleAcquired { bundle, lease } if self.metadata.exists(lease) => {
                 for topic in self.topics_of(instance, shard, bundle) {

@@ -1,9 +1,11 @@
 //! The workload of a seed: publish and consume under faults, then deliver everything without them.
 
+use super::restore::Restore;
 use super::{ClusterSimulation, Event};
 use crate::broker::{check_topic_drained, is_deferring, stats_report};
 use crate::checks::stalls::CheckContext;
 use crate::violation::Violation;
+use hulse_io::Rng;
 use hulse_topic::Topic;
 use std::time::Duration;
 
@@ -11,6 +13,12 @@ use std::time::Duration;
 const FAULT_PERIOD: Duration = Duration::from_secs(3);
 
 const MESSAGES: u64 = 200;
+
+/// Of those, this many follow the acceptance of a restore.
+const MESSAGES_AFTER_RESTORE: u64 = 50;
+
+/// In half of the seeds, each server starts at a random time within this.
+const START_SPREAD: Duration = Duration::from_millis(200);
 
 /// Time limit for confirming `MESSAGES`, and for the drain.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,10 +34,10 @@ impl ClusterSimulation {
     /// # Errors
     /// An invariant is violated.
     pub fn run(&mut self) -> Result<(), Violation> {
-        self.start()?;
+        self.start();
         self.run_for(FAULT_PERIOD)?;
         let until = self.now().after(PHASE_TIMEOUT);
-        while self.history.confirmed.confirmed() < MESSAGES {
+        while self.history.confirmed.confirmed() < self.message_target() {
             if self.now() >= until {
                 let text = format!(
                     "only {} messages were confirmed",
@@ -53,14 +61,30 @@ impl ClusterSimulation {
         reports.collect::<Vec<String>>().join("\n")
     }
 
-    fn start(&mut self) -> Result<(), Violation> {
+    fn message_target(&self) -> u64 {
+        match self.restore {
+            Restore::Accepted(confirmed) => MESSAGES.max(confirmed + MESSAGES_AFTER_RESTORE),
+            _ if self.cluster.restores_metadata => u64::MAX,
+            _ => MESSAGES,
+        }
+    }
+
+    fn start(&mut self) {
         let plans = format_args!("{:?} {:?}", self.cluster, self.plan);
         self.trace.log(self.events.now(), plans);
         self.initialize_metadata();
-        (0..self.bookies.len()).try_for_each(|bookie| self.start_bookie(bookie))?;
-        for host in 0..self.cluster.brokers {
-            self.events
-                .schedule_after(Duration::ZERO, Event::StartBroker(host));
+        let is_shuffled = self.rng.chance(1, 2);
+        self.counts
+            .add_many("operator: servers start in any order", is_shuffled.into());
+        let bookies = (0..self.bookies.len()).map(Event::StartBookie);
+        for start in bookies.chain((0..self.cluster.brokers).map(Event::StartBroker)) {
+            let delay = self.random_delay(START_SPREAD * is_shuffled.into());
+            self.events.schedule_after(delay, start);
+        }
+        self.events.schedule_after(START_SPREAD, Event::Maintenance);
+        if self.cluster.restores_metadata {
+            let delay = self.random_delay(FAULT_PERIOD / 3);
+            self.events.schedule_after(delay, Event::RestoreStep);
         }
         let soon = Duration::from_millis(1);
         for client in 0..self.clients.len() {
@@ -76,7 +100,6 @@ impl ClusterSimulation {
             self.events.schedule_after(soon, Event::TableClientStep);
         }
         self.schedule_fault();
-        Ok(())
     }
 
     fn drain(&mut self) -> Result<(), Violation> {
@@ -104,7 +127,9 @@ impl ClusterSimulation {
             plan: &self.plan,
         };
         for (number, owner) in self.owners.iter().enumerate() {
-            if let Some(topic) = self.loaded_topic(number) {
+            if let Some(topic) = self.loaded_topic(number)
+                && !self.restore.has_rolled_back()
+            {
                 check_topic_drained(topic, &owner.checker.model, &check_ctx)?;
             }
         }
@@ -146,6 +171,8 @@ impl ClusterSimulation {
         if let Some(client) = self.table_client.as_ref().filter(|it| !it.is_done()) {
             return Some(format!("{client:?}"));
         }
-        (!self.history.confirmed.is_complete()).then(|| "undelivered messages".to_owned())
+        (!self.history.confirmed.is_complete())
+            .then(|| "undelivered messages".to_owned())
+            .or_else(|| self.unfinished_repair())
     }
 }

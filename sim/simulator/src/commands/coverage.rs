@@ -110,7 +110,7 @@ pub(super) fn uncovered(counts: &Counts) -> Vec<&'static str> {
 /// A run of this many cluster seeds must cover everything in `CLUSTER_COUNTERS`.
 pub(super) const CLUSTER_SEEDS_FOR_FULL_COVERAGE: u64 = 100;
 
-const CLUSTER_COUNTERS: [&str; 21] = [
+const CLUSTER_COUNTERS: [&str; 37] = [
     "tables read after a compaction",
     "fault: a broker is killed",
     "fault: a pause outlasts the session",
@@ -132,6 +132,22 @@ const CLUSTER_COUNTERS: [&str; 21] = [
     "ensemble changes",
     "exclusive access granted",
     "stall checks on idle shards",
+    "operator: servers start in any order",
+    "operator: bookies swap addresses",
+    "operator: host names are stale",
+    "operator: a copy of files is restored",
+    "operator: a disk snapshot is restored",
+    "operator: a stored bit flips",
+    "operator: the bookies are full",
+    "operator: the metadata store is full",
+    "operator: a stopped cluster is restored",
+    "operator: a running cluster is restored",
+    "operator: a restore is accepted",
+    "restores noticed by a bookie",
+    "rebuilds completed",
+    "marked ledgers repaired",
+    "full bookies emptied",
+    "ledger copies collected",
 ];
 
 /// The cluster counters that are still zero.

@@ -20,6 +20,10 @@ pub struct ClusterPlan {
     pub metadata_timeouts: u64,
     /// Whether a slow read is repeated at another bookie.
     pub has_speculative_reads: bool,
+    /// Whether the bookies are Hulse's. Otherwise they act as Apache's do.
+    pub has_identities: bool,
+    /// Whether the metadata store is rolled back to a backup.
+    pub restores_metadata: bool,
 }
 
 impl ClusterPlan {
@@ -39,6 +43,9 @@ impl ClusterPlan {
             bundles: 1 + rng.below(4) as u32,
             metadata_timeouts: [0, 5, 30][rng.below(3) as usize],
             has_speculative_reads: rng.chance(1, 2),
+            has_identities: rng.chance(4, 5),
+            // These seeds have no table client.
+            restores_metadata: seed % 4 == 1,
         }
     }
 }
@@ -53,7 +60,9 @@ impl Plan {
         if rng.chance(1, 4) {
             plan.enable_chunking(rng);
         }
-        plan.add_exclusive_producers(seed);
+        if !ClusterPlan::from_seed(seed).restores_metadata {
+            plan.add_exclusive_producers(seed);
+        }
         // The model cannot count the entries that a former owner adds towards these limits.
         plan.limits.look_ahead_per_consumer_max = 100_000;
         plan.limits.delayed_max = 500_000;
