@@ -18,6 +18,7 @@ mod shard_driver;
 mod table_driver;
 mod workload;
 
+use crate::checks::copies::Copies;
 use crate::checks::deduplication::DeduplicationChecker;
 use crate::checks::ledger_ids::LedgerIds;
 use crate::checks::owners::TopicOwner;
@@ -74,6 +75,7 @@ pub struct ClusterSimulation {
     /// The bookies are full while one of them has one of these ledgers.
     filling: BTreeSet<i64>,
     ledger_ids: LedgerIds,
+    copies: Copies,
     /// The running brokers by instance, which counts the starts of all brokers.
     processes: BTreeMap<u32, Process>,
     last_instance: u32,
@@ -221,6 +223,7 @@ impl ClusterSimulation {
             bookies: (0..cluster.bookies).map(Bookie::new).collect(),
             filling: BTreeSet::new(),
             ledger_ids: LedgerIds::default(),
+            copies: Copies::default(),
             store_full_until: Instant(0),
             restore: Restore::default(),
             plan,

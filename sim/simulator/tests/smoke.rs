@@ -5,6 +5,7 @@ use hulse_simulator::cluster::Defect;
 use hulse_simulator::commands::{
     CUTS_PER_SEED, Outcome, Scenario, run_scenario, run_scenario_with,
 };
+use hulse_simulator::counts::Counts;
 use hulse_simulator::trace::TraceMode;
 use std::sync::{Arc, Mutex};
 
@@ -120,13 +121,20 @@ fn skipping_the_metadata_sync_is_detected() {
 
 #[test]
 fn invariants_hold_in_a_cluster() {
-    let (mut takeovers, mut acks) = (0, 0);
+    let (mut counts, mut acks) = (Counts::default(), 0);
     for seed in 1..=4 {
         let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cluster(None), None));
-        takeovers += outcome.counts.get("topics taken from a running owner");
+        counts.merge(&outcome.counts);
         acks += outcome.confirmed.1;
     }
-    assert!(takeovers > 0);
+    for name in [
+        "topics taken from a running owner",
+        "operator: a restore is accepted",
+        "rebuilds completed",
+        "marked ledgers repaired",
+    ] {
+        assert!(counts.get(name) > 0, "no {name}");
+    }
     assert!(acks > 100, "{acks} acks confirmed");
 }
 

@@ -17,6 +17,7 @@ pub mod ack_receipts;
 pub mod acks;
 
 pub mod active_consumer;
+pub mod copies;
 pub mod dead_letters;
 pub mod deletions;
 pub mod exclusive;

@@ -47,10 +47,14 @@ impl ClusterSimulation {
         }
         node.is_full = !self.filling.is_empty();
         bookie.node = Some(node);
-        (bookie.is_up, bookie.is_outdated) = (true, false);
+        bookie.is_up = true;
         if has_identity {
             self.take_generation_over(number);
             self.compare_with_store(number);
+        }
+        let bookie = &mut self.bookies[number];
+        if std::mem::take(&mut bookie.is_outdated) && bookie.to_rebuild.is_none() {
+            return Err(Violation::new("older disk not noticed", bookie.id.clone()));
         }
         self.update_registration(number);
         let tasks = Event::BookieTasks(number, self.bookies[number].crashes);

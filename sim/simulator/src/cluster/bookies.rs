@@ -21,8 +21,8 @@ pub(super) struct Bookie {
     pub disk: SimDisk,
     /// Differs in each copy of the files.
     pub origin: u64,
-    /// An earlier state of the disk, which will replace it.
-    pub backup: Option<SimDisk>,
+    /// An earlier state of the disk, which will replace it, and the stored generation then.
+    pub backup: Option<(SimDisk, u64)>,
     /// Whether that has happened since the last start.
     pub is_outdated: bool,
     /// Stays after a crash, for a write that the power cut interrupts.
@@ -187,10 +187,11 @@ impl ClusterSimulation {
         } = sent.request
             && let Response::Add {
                 ledger,
+                entry,
                 result: Ok(()),
-                ..
             } = response
         {
+            self.copies.on_stored((ledger, entry), &bookie.id);
             (self.ledger_ids).on_stored(sent.bookie, sent.instance, ledger)?;
         }
         if matches!(&response, Response::Add { result: Err(status), .. } if *status == Status::FENCED)

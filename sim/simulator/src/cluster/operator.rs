@@ -7,7 +7,6 @@
 use super::bookies::Bookie;
 use super::broker::Input;
 use super::{ClusterSimulation, Event, SESSION_TIMEOUT};
-use hulse_bookie::node::{Continuity, Generation};
 use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_io::{Disk, Rng};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -30,7 +29,7 @@ impl ClusterSimulation {
             return false;
         }
         let is_stale = self.cluster.has_identities && self.rng.chance(1, 2);
-        self.log(format_args!("bookies {one} and {other} swap: {is_stale}"));
+        self.log(format_args!("bookies {one} and {other} swap places"));
         if is_stale {
             self.counts.add("operator: host names are stale");
             let until = self.now().after(duration);
@@ -53,9 +52,10 @@ impl ClusterSimulation {
         let Some(number) = self.choose_victim() else {
             return;
         };
+        let generation = self.stored_generation(number).number;
         let bookie = &mut self.bookies[number];
         if bookie.backup.is_none() {
-            bookie.backup = Some(bookie.disk.snapshot());
+            bookie.backup = Some((bookie.disk.snapshot(), generation));
             let age = age / if self.rng.chance(1, 3) { 10 } else { 1 };
             self.events.schedule_after(age, Event::RollBackDisk(number));
         }
@@ -64,10 +64,9 @@ impl ClusterSimulation {
     pub(super) fn roll_back_disk(&mut self, number: usize) {
         let stored = self.stored_generation(number);
         let bookie = &mut self.bookies[number];
-        let backup = bookie.backup.take().expect("the disk was copied");
-        let generation = Generation::load(&backup).expect("the disk works");
+        let (backup, generation) = bookie.backup.take().expect("the disk was copied");
         // A block snapshot that is newer than the last raise cannot be told from the disk itself.
-        if generation.compare(stored) == Continuity::DiskIsOlder && self.rng.chance(1, 2) {
+        if generation < stored.number && self.rng.chance(1, 2) {
             self.counts.add("operator: a disk snapshot is restored");
         } else {
             self.counts.add("operator: a copy of files is restored");
@@ -120,7 +119,12 @@ impl ClusterSimulation {
         if !self.cluster.has_identities || self.cluster.restores_metadata || self.is_full() {
             return;
         }
-        for topic in &self.plan.topics {
+        for (number, topic) in self.plan.topics.iter().enumerate() {
+            // A consumer cannot acknowledge the first chunks of a message that waits for space.
+            let mut producers = self.plan.clients.iter().flat_map(|it| &it.producers);
+            if producers.any(|it| it.topic == number && it.chunked_percent > 0) {
+                continue;
+            }
             let list = self.metadata.get(&paths::log(topic));
             let list = list.map(|it| LedgerList::decode(&it).expect("the list is valid"));
             let ledgers = list.unwrap_or_default().ledgers;

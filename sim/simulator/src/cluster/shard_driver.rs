@@ -4,6 +4,7 @@ use super::ClusterSimulation;
 use crate::broker::{check_topic_stalls, check_topic_state};
 use crate::checks::stalls::CheckContext;
 use crate::violation::Violation;
+use hulse_bookkeeper_wire::metadata;
 use hulse_events::{ToSession, ToTopic, TopicCommand};
 use hulse_io::Rng;
 use hulse_model::Bundle;
@@ -20,6 +21,7 @@ impl ClusterSimulation {
         // One input at a time, so that the checkers see which input caused which events.
         for input in process.broker.take_inbox(shard, now) {
             self.observe_input(instance, shard, &input);
+            self.check_copies(&input)?;
             let process = self.processes.get_mut(&instance).expect("the broker runs");
             let outputs = process.broker.step_shard(shard, now, input);
             if !self.restore.has_rolled_back() {
@@ -64,6 +66,18 @@ impl ClusterSimulation {
             ShardInput::Ledger(reply) => self.log(format_args!("broker {instance}: {reply:?}")),
             _ => {}
         }
+    }
+
+    fn check_copies(&self, input: &ShardInput) -> Result<(), Violation> {
+        if let ShardInput::Ledger(LedgerReply::Appended { ledger, entry, result: Ok(()) }) = input
+            && !self.restore.has_rolled_back()
+            && let Some(stored) = self.metadata.ledger(*ledger)
+            // A recovery may have changed the ensemble.
+            && metadata::sealed_end(&stored).is_none()
+        {
+            self.copies.check((*ledger, *entry), &stored)?;
+        }
+        Ok(())
     }
 
     fn observe_command(&mut self, instance: u32, command: &ToTopic) {

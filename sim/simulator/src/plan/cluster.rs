@@ -56,11 +56,15 @@ impl Plan {
     pub fn for_cluster(seed: u64, shards: Option<usize>) -> Plan {
         let rng = &mut SimRng::new(seed ^ 0x0070_6c61_6e00_0001);
         let mut plan = Plan::without_features(seed, shards, rng);
-        plan.add_filters(rng);
+        let restores_metadata = ClusterPlan::from_seed(seed).restores_metadata;
+        // A restore can cost a cursor that does not fit into its node all its properties.
+        if !restores_metadata || plan.node_snapshot_bytes_max >= 1024 {
+            plan.add_filters(rng);
+        }
         if rng.chance(1, 4) {
             plan.enable_chunking(rng);
         }
-        if !ClusterPlan::from_seed(seed).restores_metadata {
+        if !restores_metadata {
             plan.add_exclusive_producers(seed);
         }
         // The model cannot count the entries that a former owner adds towards these limits.
