@@ -149,7 +149,7 @@ fn same_seed_gives_an_identical_cluster_trace() {
 /// The check that fails first with a defective store.
 fn first_violation(defect: Defect) -> Option<&'static str> {
     let scenario = Scenario::Cluster(Some(defect));
-    (1..=30).find_map(|seed| {
+    (1..=100).find_map(|seed| {
         let failure = run_scenario_with(seed, None, &scenario, TraceMode::Off).failure?;
         println!("seed {seed}: {}", failure.violation);
         Some(failure.violation.check)

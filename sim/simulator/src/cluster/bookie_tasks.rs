@@ -104,8 +104,7 @@ impl ClusterSimulation {
     }
 
     pub(super) fn stored_generation(&self, number: usize) -> StoredGeneration {
-        let path = generation_path(ROOT, &self.bookies[number].id);
-        StoredGeneration::decode(&self.metadata.get(&path).unwrap_or_default())
+        self.metadata.generation(&self.bookies[number].id)
     }
 
     fn address_of(&self, number: usize) -> Address {

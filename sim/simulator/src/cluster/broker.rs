@@ -288,7 +288,11 @@ impl ClusterBroker {
     /// Looks a topic up, which gives it an owner if it has none.
     pub fn assign(&mut self, now: Now, topic: TopicName) {
         let lookup = Request::Lookup(Target::Topic(topic), Assign::Authoritative);
-        self.request(now, Requester::Admin("lookups of the table client"), lookup);
+        self.request(
+            now,
+            Requester::Admin("lookups without a connection"),
+            lookup,
+        );
     }
 
     /// The topic, if it is loaded.

@@ -139,7 +139,13 @@ impl ClusterSimulation {
         let pause = Duration::from_millis(1) + self.random_delay(Duration::from_millis(15));
         self.events
             .schedule_after(pause, Event::ExclusiveProducerStep(number));
-        let Some(instance) = self.owners.last().and_then(|owner| owner.instance()) else {
+        let topic = self.owners.len() - 1;
+        if !self.owners[topic].is_serving()
+            && let Some((&any, _)) = self.processes.iter().rfind(|(_, it)| it.paused.is_none())
+        {
+            self.assign_topic(any, self.plan.topics[topic].clone())?;
+        }
+        let Some(instance) = self.owners[topic].instance() else {
             return Ok(());
         };
         let Some(process) = self

@@ -7,7 +7,7 @@ use super::broker::{Caller, Input};
 use super::{CLUSTER, ClusterSimulation, Defect, Event, ProcessEvent, SESSION_TIMEOUT};
 use bytes::Bytes;
 use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat};
-use hulse_bookkeeper_wire::recovery_keys::restore_path;
+use hulse_bookkeeper_wire::recovery_keys::{StoredGeneration, generation_path, restore_path};
 use hulse_io::Rng;
 use hulse_metadata_store::{
     Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Tree,
@@ -61,6 +61,10 @@ impl MetadataServer {
 
     pub fn get(&self, path: &str) -> Option<Bytes> {
         Some(self.tree.get(path).ok()??.0)
+    }
+
+    pub fn generation(&self, bookie: &str) -> StoredGeneration {
+        StoredGeneration::decode(&self.get(&generation_path(ROOT, bookie)).unwrap_or_default())
     }
 
     pub fn has_ledger(&self, ledger: i64) -> bool {

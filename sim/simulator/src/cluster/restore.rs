@@ -6,6 +6,7 @@
 //! before the acceptance, and every message is delivered that was confirmed before the backup or
 //! sent after the acceptance.
 
+use super::bookie_node::BookieNode;
 use super::metadata::MetadataServer;
 use super::{ClusterSimulation, Event, SESSION_TIMEOUT};
 use crate::violation::Violation;
@@ -71,7 +72,9 @@ impl ClusterSimulation {
                 self.history.confirmed.on_backup();
                 Restore::BackedUp(Box::new(self.metadata.clone()))
             }
-            Restore::BackedUp(backup) => Restore::RolledBack(self.roll_back(*backup), false),
+            Restore::BackedUp(backup) if self.is_noticeable(&backup) => {
+                Restore::RolledBack(self.roll_back(*backup), false)
+            }
             Restore::RolledBack(newer, true) if is_ready => {
                 self.suspend(&newer)?;
                 Restore::Accepting(newer)
@@ -88,6 +91,20 @@ impl ClusterSimulation {
         let delay = NOTICE_TIME + self.random_delay(max);
         self.events.schedule_after(delay, Event::RestoreStep);
         Ok(())
+    }
+
+    /// A ledger that got its id before the backup and its key afterwards would look deleted. Only a
+    /// raise of the generation since the backup tells a bookie otherwise, so the rollback waits for it.
+    fn is_noticeable(&self, backup: &MetadataServer) -> bool {
+        let all = self.metadata.ledgers().into_iter().map(|(id, _)| id);
+        let late =
+            Vec::from_iter(all.filter(|id| *id < backup.next_ledger() && !backup.has_ledger(*id)));
+        !self.cluster.has_identities
+            || self.bookies.iter().all(|bookie| {
+                let lacks = |node: &BookieNode| !late.iter().any(|id| node.lookup.has(*id));
+                self.metadata.generation(&bookie.id) != backup.generation(&bookie.id)
+                    || bookie.node.as_ref().is_some_and(lacks)
+            })
     }
 
     /// Returns the ledgers that the backup lacks. Apache's bookies notice nothing, so with them the

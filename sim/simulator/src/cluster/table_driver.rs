@@ -4,6 +4,7 @@ use super::{ClusterSimulation, Event};
 use crate::table_client::{STEP_INTERVAL, table_topic};
 use crate::violation::Violation;
 use hulse_io::Rng;
+use hulse_model::TopicName;
 
 impl ClusterSimulation {
     pub(super) fn step_table_client(&mut self) -> Result<(), Violation> {
@@ -22,7 +23,7 @@ impl ClusterSimulation {
             });
             match (owner, any) {
                 (Some((instance, _)), _) => self.table_instance = *instance,
-                (None, Some((&instance, _))) => return self.assign_table_topic(instance),
+                (None, Some((&instance, _))) => return self.assign_topic(instance, name),
                 (None, None) => return Ok(()),
             }
         }
@@ -42,12 +43,16 @@ impl ClusterSimulation {
         self.apply_outputs(self.table_instance)
     }
 
-    /// Looks the topic up now and then, as a client would, so that it gets an owner.
-    fn assign_table_topic(&mut self, instance: u32) -> Result<(), Violation> {
+    /// Looks a topic up now and then, as a client would, so that it gets an owner.
+    pub(super) fn assign_topic(
+        &mut self,
+        instance: u32,
+        topic: TopicName,
+    ) -> Result<(), Violation> {
         if self.rng.chance(1, 8)
             && let Some(process) = self.processes.get_mut(&instance)
         {
-            process.broker.assign(self.events.now(), table_topic());
+            process.broker.assign(self.events.now(), topic);
         }
         self.apply_outputs(instance)
     }
