@@ -131,7 +131,7 @@ fn invariants_hold_in_a_cluster() {
         "topics taken from a running owner",
         "operator: a restore is accepted",
         "rebuilds completed",
-        "marked ledgers repaired",
+        "ledgers marked by a bookie",
     ] {
         assert!(counts.get(name) > 0, "no {name}");
     }

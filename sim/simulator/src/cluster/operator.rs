@@ -114,7 +114,7 @@ impl ClusterSimulation {
         Some(())
     }
 
-    /// All disks are full until the bookies have deleted every message that the topics have now.
+    /// All disks are full until the bookies have deleted every message that consumers can free now.
     pub(super) fn fill_bookies(&mut self) {
         if !self.cluster.has_identities || self.cluster.restores_metadata || self.is_full() {
             return;
@@ -122,7 +122,8 @@ impl ClusterSimulation {
         for (number, topic) in self.plan.topics.iter().enumerate() {
             // A consumer cannot acknowledge the first chunks of a message that waits for space.
             let mut producers = self.plan.clients.iter().flat_map(|it| &it.producers);
-            if producers.any(|it| it.topic == number && it.chunked_percent > 0) {
+            let has_chunks = producers.any(|it| it.topic == number && it.chunked_percent > 0);
+            if has_chunks || self.plan.subscriptions_of(topic).next().is_none() {
                 continue;
             }
             let list = self.metadata.get(&paths::log(topic));

@@ -29,11 +29,15 @@ impl ClusterSimulation {
         }
         for ledger in lookup.take_damaged() {
             self.counts.add("ledgers marked by a bookie");
-            let path = mark_path(ROOT, ledger);
-            let old = self.metadata.get(&path).unwrap_or_default();
-            let mark = extend_mark(&old, std::slice::from_ref(&id), self.events.now().wall.0);
-            self.write_key(&path, Some(mark));
+            self.mark(ledger, std::slice::from_ref(&id));
         }
+    }
+
+    pub(super) fn mark(&mut self, ledger: i64, bookies: &[String]) {
+        let path = mark_path(ROOT, ledger);
+        let old = self.metadata.get(&path).unwrap_or_default();
+        let mark = extend_mark(&old, bookies, self.events.now().wall.0);
+        self.write_key(&path, Some(mark));
     }
 
     pub(super) fn repair_marked_ledgers(&mut self) {

@@ -168,6 +168,10 @@ impl ClusterSimulation {
                 self.counts.add("ledgers given up in a restore");
                 self.log(format_args!("ledger {ledger} is given up"));
                 self.write_key(&ledgers::ledger_path(ledger), None);
+            } else {
+                // It may have moved to other bookies after the backup.
+                let all = Vec::from_iter(self.bookies.iter().map(|it| it.id.clone()));
+                self.mark(ledger, &all);
             }
         }
         for topic in self.plan.topics.clone() {

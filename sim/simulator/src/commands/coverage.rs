@@ -145,7 +145,7 @@ const CLUSTER_COUNTERS: [&str; 37] = [
     "operator: a restore is accepted",
     "restores noticed by a bookie",
     "rebuilds completed",
-    "marked ledgers repaired",
+    "ledgers marked by a bookie",
     "full bookies emptied",
     "ledger copies collected",
 ];
