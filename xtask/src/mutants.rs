@@ -179,15 +179,20 @@ fn first_failure(program: &TestProgram, mutant: &str) -> Result<Option<String>> 
     })
 }
 
-/// The first invariant violation that the simulator reports.
+/// The first invariant violation that the simulator reports, with one broker or else in a cluster.
 fn first_violation(simulator: &Path, mutant: &str) -> Result<Option<String>> {
-    let mut command = Command::new(simulator);
-    command.args(["run", "--seeds", SEEDS]);
-    run_until(&mut command, mutant, |line| {
-        let (seed, violation) = line.split_once(": INVARIANT VIOLATED: ")?;
-        let check = violation.split(": ").next()?;
-        Some(format!("simulator: {check} ({seed})"))
-    })
+    let simulate = |(mode, label)| {
+        let mut command = Command::new(simulator);
+        command.args([mode, "--seeds", SEEDS]);
+        let found = run_until(&mut command, mutant, |line| {
+            let (seed, violation) = line.split_once(": INVARIANT VIOLATED: ")?;
+            let check = violation.split(": ").next()?;
+            Some(format!("{label}: {check} ({seed})"))
+        });
+        found.transpose()
+    };
+    let modes = [("run", "simulator"), ("cluster", "cluster simulator")];
+    modes.into_iter().find_map(simulate).transpose()
 }
 
 /// Runs a command until an output line matches or the command exits.
