@@ -1,6 +1,7 @@
 //! `hulse cluster`: operations on a cluster's metadata store. They need no running broker.
 
 mod check;
+mod reconcile;
 mod references;
 mod restore;
 mod status;
@@ -211,7 +212,7 @@ async fn execute(
             return Ok(report.into_output(*json));
         }
         ClusterCommand::BeginRestore => {
-            hulse_auto_recovery::restore::suspend(store, restore::DECLARED, None).await?;
+            hulse_auto_recovery::restore::suspend(store, "an operator has said so", None).await?;
             "the cluster is suspended. Start all bookies, then run 'hulse cluster accept-restore'"
                 .to_owned()
         }

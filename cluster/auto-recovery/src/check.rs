@@ -88,6 +88,11 @@ pub async fn run(
     };
     // A ledger's key is written before its first entry, so the keys are listed afterwards.
     let inventory = Inventory::read(&mut checker.copier.connections, &checker.bookies).await;
+    if !inventory.failures.is_empty() && inventory.failures.len() == checker.bookies.iter().count()
+    {
+        let failures = inventory.failures.join("; ");
+        return Err(Error::Failed(format!("no bookie answers ({failures})")));
+    }
     let ledgers = ledger::ids(store).await?;
     checker.progress.total = ledgers.len();
     let mut damaged = Vec::new();

@@ -181,6 +181,15 @@ pub async fn naming(store: &Store, bookie: &str) -> Result<Vec<(i64, u32)>, Erro
     Ok(found)
 }
 
+/// Where a ledger ends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct End {
+    /// The number of its entries.
+    pub entries: i64,
+    /// Their bytes.
+    pub length: u64,
+}
+
 /// One position of one fragment's ensemble: the entries that one bookie must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replica {
@@ -224,7 +233,7 @@ impl Ledger {
 
     /// The last entry, if the ledger is closed.
     pub(crate) fn end(&self) -> Option<i64> {
-        metadata::sealed_end(&self.metadata).map(|(last, _)| last)
+        self.closed_end().map(|end| end.entries - 1)
     }
 
     pub(crate) fn ensemble(&self, fragment: usize) -> &[String] {
@@ -258,6 +267,11 @@ impl Ledger {
         is_stored(self.quorum, position, entry)
     }
 
+    /// The body of a bookie's copy, if that is intact.
+    pub(crate) fn body(&self, stored: Bytes) -> Option<Bytes> {
+        self.digester.verify(stored).map(|(_, body)| body)
+    }
+
     /// The header of a bookie's copy of an entry of this ledger, if the copy is intact.
     pub(crate) fn verify(&self, stored: &Bytes) -> Option<EntryHeader> {
         let (header, _) = self.digester.verify(stored.clone())?;
@@ -274,10 +288,59 @@ impl Ledger {
     ) -> Result<(), Error> {
         let mut changed = self.metadata.clone();
         changed.segment[replica.fragment].ensemble_member[replica.position] = bookie.to_owned();
+        self.update(store, changed).await
+    }
+
+    /// Closes the ledger at this end, even if it was closed at another.
+    pub(crate) async fn close_at(&mut self, store: &Store, end: End) -> Result<(), Error> {
+        let mut changed = metadata::closed(self.metadata.clone(), end.entries - 1, end.length);
+        (changed.segment).retain(|it| it.first_entry_id <= end.entries);
+        self.update(store, changed).await
+    }
+
+    /// Where the ledger ends, if it is closed.
+    pub(crate) fn closed_end(&self) -> Option<End> {
+        let (last, length) = metadata::sealed_end(&self.metadata)?;
+        let entries = last + 1;
+        Some(End { entries, length })
+    }
+
+    /// A ledger with this one's digest and password, and a full copy on each of `bookies`.
+    pub(crate) fn sibling(
+        &self,
+        id: i64,
+        bookies: Vec<String>,
+        created: Fingerprint,
+    ) -> StoredLedger {
+        let mut metadata = self.metadata.clone();
+        let copies = bookies.len() as i32;
+        (metadata.ensemble_size, metadata.quorum_size) = (copies, copies);
+        metadata.ack_quorum_size = Some(copies);
+        metadata.segment.truncate(1);
+        metadata.segment[0].ensemble_member = bookies;
+        metadata.custom_metadata.clear();
+        metadata.ctime = Some(created.0.max(1));
+        let value = metadata::encode(&metadata);
+        StoredLedger {
+            id,
+            version: -1,
+            value,
+        }
+    }
+
+    /// Stores a [sibling](Ledger::sibling), closed at this end.
+    pub(crate) async fn create(&self, store: &Store, end: End) -> Result<(), Error> {
+        let closed = metadata::closed(self.metadata.clone(), end.entries - 1, end.length);
+        let path = ledger_path_under(store.root(), self.id);
+        let written = store.write(&path, metadata::encode(&closed), Expect::Absent);
+        written.await.map(drop)
+    }
+
+    async fn update(&mut self, store: &Store, changed: LedgerMetadataFormat) -> Result<(), Error> {
         let path = ledger_path_under(store.root(), self.id);
         let (value, expect) = (metadata::encode(&changed), Expect::Version(self.version));
         let written = store.write(&path, value, expect).await?;
-        let conflict = || Error::Failed("its metadata changed during the copy".to_owned());
+        let conflict = || Error::Failed("its metadata has changed meanwhile".to_owned());
         self.version = written.ok_or_else(conflict)?;
         self.metadata = changed;
         Ok(())

@@ -3,6 +3,7 @@
 //! Whoever notices it writes the restore key, which suspends brokers, bookies, garbage collection
 //! and auto-recovery. An operator then has the losses surveyed (`survey`) and accepts them.
 
+mod search;
 mod survey;
 
 use bytes::Bytes;
@@ -12,9 +13,10 @@ use hulse_model::paths::ledgers::{ledger_path_under, long_ids};
 use hulse_quorum::{generator_number, generator_path};
 
 use crate::bookies::Bookies;
+use crate::ledger::StoredLedger;
 use crate::{Error, Store, marks};
 
-pub use survey::{Loss, Lost, Survey, survey};
+pub use survey::{Loss, Lost, Salvage, Survey, survey};
 
 /// Why the cluster is suspended, if it is.
 pub async fn evidence(store: &Store) -> Result<Option<String>, Error> {
@@ -53,7 +55,7 @@ pub async fn take_ledger_id(store: &Store) -> Result<i64, Error> {
 }
 
 /// Gives up what the survey has found lost, and resumes the cluster. Nothing may refer to the
-/// ledgers of [`Survey::unusable`] any more. Returns the next ledger id.
+/// ledgers of [`Survey::unusable`], or beyond [`Survey::ends`], any more. Returns the next ledger id.
 ///
 /// # Errors
 /// The metadata store has failed. The survey and this call can be repeated.
@@ -61,6 +63,11 @@ pub async fn accept(store: &Store, survey: &Survey) -> Result<i64, Error> {
     for ledger in survey.unusable() {
         let path = ledger_path_under(store.root(), ledger);
         store.delete(&path, Expect::Anything).await?;
+    }
+    for (&id, &end) in &survey.ends {
+        if let Some(stored) = StoredLedger::read(store, id).await? {
+            stored.decode()?.close_at(store, end).await?;
+        }
     }
     // They may have moved since the backup. A mark also keeps the copies on their new bookies.
     for (ledger, bookies) in &survey.incomplete {

@@ -226,10 +226,12 @@ impl Probe {
         self.answered == self.asked
     }
 
-    /// Whether the entry cannot have been confirmed, or its loss is accepted.
-    fn is_past_end(&self, quorum: Quorum) -> bool {
+    /// Whether the entry cannot have been confirmed, or its loss is accepted. A bookie that was restored
+    /// together with the metadata store does not know that it has forgotten, so all are heard then.
+    fn is_past_end(&self, ctx: &Context, quorum: Quorum) -> bool {
         let may_have_it = self.asked.without(self.absent).without(self.forgotten);
-        prevents_ack(quorum, self.asked, self.absent) || may_have_it.is_empty()
+        let waits = ctx.settings.accepts_restore && !self.is_exhausted();
+        !waits && prevents_ack(quorum, self.asked, self.absent) || may_have_it.is_empty()
     }
 
     fn error(&self, ctx: &Context, ledger: &Ledger, text: &str) -> LedgerError {
@@ -306,7 +308,7 @@ impl Tail {
                 self.window = WINDOW_MAX.min(self.window + 1);
                 self.length = Some(copy.header().length);
                 self.replication.push(ctx, connections, copy);
-            } else if probe.is_past_end(self.ledger.quorum) {
+            } else if probe.is_past_end(ctx, self.ledger.quorum) {
                 self.has_ended = true;
                 self.probes.clear();
             } else if probe.is_exhausted() {

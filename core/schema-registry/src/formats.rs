@@ -176,6 +176,18 @@ impl Locator {
         stored.encode_to_vec().into()
     }
 
+    /// The locator that ends with the version in `ledger`, whose entry is `value`.
+    pub fn up_to(ledger: i64, value: &Bytes) -> Result<Locator, FormatError> {
+        let schema = StoredSchema::decode(value)?.schema.unwrap_or_default();
+        let index = SchemaEntry::decode(value.clone()).map_or(Vec::new(), |entry| entry.index);
+        let before = index.iter().filter_map(VersionLocation::from_index_entry);
+        let locations = before.filter(|it| it.ledger >= 0).collect();
+        let mut locator = Locator { locations };
+        let location = VersionLocation::new(locator.next_version(), ledger, &schema);
+        locator.locations.push(location);
+        Ok(locator)
+    }
+
     /// The number a new version gets.
     #[must_use]
     pub fn next_version(&self) -> i64 {

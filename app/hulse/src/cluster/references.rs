@@ -5,13 +5,13 @@ use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::{Error, Store};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
-use hulse_metadata_store::Expect;
 use hulse_model::paths::MANAGED_LEDGERS;
 use hulse_schema_registry::formats::Locator;
 use std::collections::BTreeSet;
 
+/// What a key describes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub enum Kind {
     Topic,
     Cursor,
     Schema,
@@ -120,32 +120,11 @@ impl References {
         Ok(missing)
     }
 
-    /// Makes the topics go on without these ledgers. A cursor falls back by itself. Schemas lose
-    /// ledgers only when all their versions are deleted.
-    pub async fn remove(&self, pulsar: &Store, lost: &BTreeSet<i64>) -> Result<(), Error> {
-        let is_affected = |it: &&Reference| it.all.iter().any(|ledger| lost.contains(ledger));
-        for Reference { kind, path, .. } in self.0.iter().filter(is_affected) {
-            match kind {
-                Kind::Cursor => {}
-                Kind::Schema => _ = pulsar.delete(path, Expect::Anything).await?,
-                Kind::Topic => remove_from_topic(pulsar, path, lost).await?,
-            }
-        }
-        Ok(())
+    /// The keys of one kind, each with the ledgers that it refers to.
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&str, &[i64])> {
+        let all = self.0.iter().filter(move |it| it.kind == kind);
+        all.map(|it| (&it.path[..], &it.all[..]))
     }
-}
-
-async fn remove_from_topic(pulsar: &Store, path: &str, lost: &BTreeSet<i64>) -> Result<(), Error> {
-    while let Some((value, stat)) = pulsar.get(path).await? {
-        let invalid = |error| Error::Failed(format!("{path}: {error}"));
-        let mut list = LedgerList::decode(&value).map_err(invalid)?;
-        list.remove_lost(lost);
-        let written = pulsar.write(path, list.encode(), Expect::Version(stat.version));
-        if written.await?.is_some() {
-            break;
-        }
-    }
-    Ok(())
 }
 
 /// The paths that are `depth` levels below those of `level`.

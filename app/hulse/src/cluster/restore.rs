@@ -1,14 +1,12 @@
 //! `hulse cluster accept-restore`: says what a restore has lost, and resumes the cluster.
 
+use super::reconcile;
 use super::references::References;
 use super::{Report, ledger_name};
 use clap::Args;
 use hulse_auto_recovery::restore::{self, Loss, Lost};
 use hulse_auto_recovery::{Error, Settings, Store, ledger};
 use serde_json::json;
-
-/// The evidence in a restore key that an operator has written.
-pub const DECLARED: &str = "an operator has said so";
 
 /// Arguments of `hulse cluster accept-restore`.
 #[derive(Args)]
@@ -31,23 +29,32 @@ pub async fn run(
     arguments: &Arguments,
 ) -> Result<Report, Error> {
     let evidence = restore::evidence(store).await?;
-    let may_close = async |failures: &[String]| {
+    if evidence.is_none() && !arguments.dry_run {
+        let text = "the cluster is not suspended. If a backup was restored, run \
+                    'hulse cluster begin-restore' first";
+        return Err(Error::Failed(text.to_owned()));
+    }
+    let may_close = |failures: &[String]| {
         if arguments.dry_run {
             return Ok(false);
         }
         if !failures.is_empty() && !arguments.force {
             return Err(Error::Failed(format!(
-                "not all bookies answer ({}). Start them, or go on without them with --force",
+                "not all bookies answer ({}). Start them. If they are lost, or were \
+                 decommissioned after the backup, use --force",
                 failures.join("; ")
             )));
         }
-        restore::suspend(store, DECLARED, None).await?;
         Ok(true)
     };
-    let mut survey = restore::survey(store, settings, may_close).await?;
-    // BookKeeper's metadata may be in another store, which was not restored or from a later backup.
+    let mut survey = restore::survey(store, settings, reconcile::SCHEMA_LABEL, may_close).await?;
     let (listed, references) = (ledger::ids(store).await?, References::read(pulsar).await?);
-    let missing = references.missing([store, pulsar], &listed).await?;
+    let (stores, is_dry_run) = ([store, pulsar], arguments.dry_run);
+    let kept =
+        reconcile::keep_newer_schemas(stores, &survey, &references, &listed, is_dry_run).await?;
+    survey.lost.retain(|it| !kept.contains(&it.ledger));
+    // BookKeeper's metadata may be in another store, which was not restored or from a later backup.
+    let missing = references.missing(stores, &listed).await?;
     survey
         .lost
         .extend(missing.into_iter().map(|(ledger, label)| Lost {
@@ -58,7 +65,7 @@ pub async fn run(
         }));
     let mut next_ledger = None;
     if !arguments.dry_run {
-        references.remove(pulsar, &survey.unusable()).await?;
+        reconcile::remove_lost(pulsar, &survey, &references).await?;
         next_ledger = Some(restore::accept(store, &survey).await?);
     }
 
@@ -75,14 +82,15 @@ pub async fn run(
         let (name, (_, text)) = (ledger_name(lost.ledger, &lost.label), describe(&lost.loss));
         lines.push(format!("  {name}: {entries}{text}"));
     }
-    let unknown = survey.unlisted_bookies.iter().chain(&survey.failures);
-    lines.extend(unknown.map(|bookie| format!("newer ledgers are not known on {bookie}")));
+    let unlisted = survey.unlisted_bookies.iter();
+    lines.extend(unlisted.map(|bookie| format!("{bookie} cannot list its newer ledgers")));
+    lines.extend((survey.failures.iter()).map(|reason| format!("not examined: {reason}")));
     lines.push(match next_ledger {
         Some(next) => format!(
             "the restore is accepted: the cluster resumes with ledger {next}, and the bookies \
              delete the ledgers that the metadata lacks"
         ),
-        None => "nothing was changed".to_owned(),
+        None => "nothing was changed, and open ledgers were not examined".to_owned(),
     });
     let lost = survey.lost.iter().map(|it| {
         let (kind, message) = describe(&it.loss);
@@ -111,11 +119,11 @@ fn describe(loss: &Loss) -> (&'static str, String) {
         Loss::Reused => ("reused", "lost: created after the restore with a used id"),
         Loss::Shortened => (
             "shortened",
-            "lost: written to other bookies after the backup",
+            "lost from its end: no bookie has the first of them",
         ),
         Loss::EndUnknown => (
             "endUnknown",
-            "its last entries may be lost: all its bookies have an older or a new disk",
+            "its last entries may be lost: its bookies are down or have an older or a new disk",
         ),
         Loss::StillOpen(reason) => return ("stillOpen", format!("stays open for now: {reason}")),
     };

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use super::search::Search;
 use crate::bookies::Bookies;
-use crate::copy::{Copier, Pace};
+use crate::copy::Copier;
 use crate::inventory::Inventory;
-use crate::ledger::{self, BATCH_LEDGERS, Ledger, StoredLedger};
+use crate::ledger::{self, BATCH_LEDGERS, End, Ledger, StoredLedger};
 use crate::repair::Repairer;
 use crate::{Error, Settings, Store};
 
@@ -19,9 +22,9 @@ pub enum Loss {
     Deleted,
     /// It was created after the restore, with an id that an older ledger has on a bookie.
     Reused,
-    /// It went on on other bookies after the backup, and now ends earlier.
+    /// It ends earlier, before an entry that no bookie has.
     Shortened,
-    /// It was open, and all bookies that could tell where it ended were restored or rebuilt.
+    /// It was open, and the bookies that could tell where it ended are restored, rebuilt or down.
     EndUnknown,
     /// It cannot be closed, for this reason. Its topic tries that again.
     StillOpen(String),
@@ -40,11 +43,33 @@ pub struct Lost {
     pub entries: Option<i64>,
 }
 
+/// A newer ledger of one entry, which can be put back into the metadata store.
+#[derive(Debug)]
+pub struct Salvage {
+    /// What Pulsar used it for.
+    pub label: String,
+    /// Its entry.
+    pub body: Bytes,
+    ledger: Ledger,
+}
+
+impl Salvage {
+    /// Gives it metadata.
+    pub async fn keep(&self, store: &Store) -> Result<(), Error> {
+        let length = self.body.len() as u64;
+        self.ledger.create(store, End { entries: 1, length }).await
+    }
+}
+
 /// What a restore has lost.
 #[derive(Debug, Default)]
 pub struct Survey {
     /// By ledger id.
     pub lost: Vec<Lost>,
+    /// Where the ledgers end that have, or may have, lost their last entries.
+    pub ends: BTreeMap<i64, End>,
+    /// The newer ledgers that were asked for.
+    pub salvage: BTreeMap<i64, Salvage>,
     /// Why bookies have not answered.
     pub failures: Vec<String>,
     /// The bookies that cannot list their ledgers, whose newer ones are therefore not reported.
@@ -60,19 +85,72 @@ impl Survey {
     pub fn unusable(&self) -> BTreeSet<i64> {
         let lost = self.lost.iter();
         let unusable = lost.filter(|it| matches!(it.loss, Loss::Deleted | Loss::Reused));
-        unusable.map(|it| it.ledger).collect()
+        let emptied = self.ends.iter().filter(|(_, end)| end.entries == 0);
+        (unusable.map(|it| it.ledger))
+            .chain(emptied.map(|(ledger, _)| *ledger))
+            .collect()
+    }
+
+    fn report(&mut self, ledger: i64, label: String, loss: Loss, entries: Option<i64>) {
+        self.lost.push(Lost {
+            ledger,
+            label,
+            loss,
+            entries,
+        });
+    }
+
+    /// Compares a closed ledger with the bookies. `was_open` tells whether its end was certain.
+    async fn compare(
+        &mut self,
+        search: &mut Search<'_>,
+        stored: &StoredLedger,
+        was_open: Option<bool>,
+    ) {
+        let closed = stored
+            .decode()
+            .ok()
+            .and_then(|it| Some((it.closed_end()?, it)));
+        let Some((mut end, ledger)) = closed else {
+            return;
+        };
+        let (id, mut expected) = (stored.id, end.entries);
+        if was_open.is_some() {
+            expected = expected.max(search.inventory.summary(id).entries);
+        }
+        if !search.seems_complete(&ledger).await {
+            match search.gap(&ledger).await {
+                Some(gap) if gap.is_denied && gap.end.entries == 0 => {
+                    return self.report(id, stored.label(), Loss::Deleted, Some(expected));
+                }
+                Some(gap) => end = gap.end,
+                None => {}
+            }
+            if end.entries > 0 {
+                (self.incomplete).push((id, stored.members().unwrap_or_default()));
+            }
+        }
+        let (loss, entries) = match expected - end.entries {
+            0 if was_open == Some(false) => (Loss::EndUnknown, None),
+            0 => return,
+            count => (Loss::Shortened, Some(count)),
+        };
+        self.ends.insert(id, end);
+        self.report(id, stored.label(), loss, entries);
     }
 }
 
 /// Surveys all ledgers. `may_close` is asked, given why bookies have not answered, whether open
 /// ledgers may be closed, which needs a suspended cluster. Otherwise their losses are not found.
+/// Newer ledgers of one entry are read if their label starts with `salvaged`.
 ///
 /// # Errors
 /// The metadata store has failed, or `may_close` has.
 pub async fn survey(
     store: &Store,
     settings: &Settings,
-    may_close: impl AsyncFnOnce(&[String]) -> Result<bool, Error>,
+    salvaged: &str,
+    may_close: impl FnOnce(&[String]) -> Result<bool, Error>,
 ) -> Result<Survey, Error> {
     let settings = &Settings {
         accepts_restore: true,
@@ -80,154 +158,98 @@ pub async fn survey(
         ..settings.clone()
     };
     let mut repairer = Repairer::new(store, settings, Arc::default()).await?;
+    let copier = &mut Copier::new(store, settings, Arc::default())?;
     let bookies = &Bookies::read(store).await?;
-    let inventory = Inventory::read(&mut repairer.copier.connections, bookies).await;
-    let closes = may_close(&inventory.failures).await?;
-    let (listed, mut lost) = (ledger::ids(store).await?, Vec::new());
-    let (mut newest_intact, mut incomplete) = (-1, Vec::new());
+    let inventory = &Inventory::read(&mut copier.connections, bookies).await;
+    let closes = may_close(&inventory.failures)?;
+    let search = &mut Search {
+        copier,
+        bookies,
+        inventory,
+    };
+    let (listed, mut survey) = (ledger::ids(store).await?, Survey::default());
+    let (mut newest_intact, mut template) = (-1, None);
     for batch in listed.chunks(BATCH_LEDGERS) {
-        let (mut open, mut reused) = (BTreeMap::new(), BTreeSet::new());
+        let (mut open, mut reused, mut unmoved) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
-            let mut copies = inventory.copies(stored.id).iter();
+            let (id, mut copies) = (stored.id, inventory.copies(stored.id).iter());
             if copies.any(|(_, held)| held.fingerprint.conflicts_with(stored.fingerprint())) {
-                reused.insert(stored.id);
-            } else if let Ok(ledger) = stored.decode()
-                && !ledger.is_closed()
-                && closes
-            {
-                let last = ledger.ensemble(ledger.fragments().end - 1);
-                let is_rebuilding =
-                    |id: &String| bookies.get(id).is_some_and(|it| it.is_rebuilding);
-                open.insert(stored.id, last.iter().all(is_rebuilding));
-            }
-        }
-        let failures = repairer
-            .close_all(&Vec::from_iter(open.keys().copied()))
-            .await?;
-        let mut failures = BTreeMap::from_iter(failures);
-        for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
-            let (id, held) = (stored.id, inventory.summary(stored.id));
-            let closed = stored
-                .decode()
-                .ok()
-                .and_then(|it| Some((it.end()? + 1, it)));
-            let mut report = |label, loss, entries| {
-                lost.push(Lost {
-                    ledger: id,
-                    label,
-                    loss,
-                    entries,
-                });
-            };
-            if reused.contains(&id) {
-                report(held.label, Loss::Newer, Some(held.entries));
-                report(stored.label(), Loss::Reused, None);
+                let held = inventory.summary(id);
+                survey.report(id, held.label, Loss::Newer, Some(held.entries));
+                survey.report(id, stored.label(), Loss::Reused, None);
+                reused.insert(id);
                 continue;
             }
             newest_intact = id;
-            let (loss, entries) = match (failures.remove(&id), closed) {
-                (Some(reason), _) => (Loss::StillOpen(reason), None),
-                (None, Some((entries, ledger))) => {
-                    let copier = &mut repairer.copier;
-                    let is_complete = seems_complete(copier, bookies, &inventory, &ledger).await;
-                    let is_deleted =
-                        !is_complete && is_deleted(copier, bookies, &inventory, &ledger).await;
-                    if !is_complete && !is_deleted {
-                        incomplete.push((id, stored.members().unwrap_or_default()));
-                    }
-                    if is_deleted {
-                        (Loss::Deleted, Some(entries))
-                    } else if open.contains_key(&id) && held.entries > entries {
-                        (Loss::Shortened, Some(held.entries - entries))
-                    } else if open.get(&id) == Some(&true) {
-                        (Loss::EndUnknown, None)
-                    } else {
-                        continue;
-                    }
-                }
-                (None, None) => continue,
+            let Ok(ledger) = stored.decode() else {
+                continue;
             };
-            report(stored.label(), loss, entries);
+            let ledger = template.insert(ledger);
+            if ledger.is_closed() || !closes {
+                continue;
+            }
+            let last = ledger.ensemble(ledger.fragments().end - 1);
+            let is_rebuilding = |id: &String| bookies.get(id).is_some_and(|it| it.is_rebuilding);
+            let mut is_certain = !last.iter().all(is_rebuilding);
+            if !search.has_moved(ledger) {
+                unmoved.push(id);
+            } else {
+                // Recovery would ask only the bookies that the metadata names.
+                search.fence(ledger).await;
+                if let Some(gap) = search.gap(ledger).await {
+                    is_certain &= gap.is_absent;
+                    let last_first = ledger.first_entry(ledger.fragments().end - 1);
+                    let entries = gap.end.entries.max(last_first);
+                    ledger.close_at(store, End { entries, ..gap.end }).await?;
+                }
+            }
+            open.insert(id, is_certain);
+        }
+        let mut failures = BTreeMap::from_iter(repairer.close_all(&unmoved).await?);
+        for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
+            let id = stored.id;
+            if let Some(reason) = failures.remove(&id) {
+                survey.report(id, stored.label(), Loss::StillOpen(reason), None);
+            } else if !reused.contains(&id) {
+                survey.compare(search, stored, open.get(&id).copied()).await;
+            }
         }
     }
     // Unlisted ledgers with lower ids were deleted before the backup.
-    let newer = inventory
+    let is_newer = |id: &i64| *id > newest_intact && listed.binary_search(id).is_err();
+    for held in inventory
         .ids()
-        .filter(|id| *id > newest_intact && listed.binary_search(id).is_err());
-    let newer = newer.map(|id| inventory.summary(id));
-    lost.extend(newer.filter(|held| held.entries > 0).map(|held| Lost {
-        ledger: held.id,
-        label: held.label,
-        loss: Loss::Newer,
-        entries: Some(held.entries),
-    }));
-    lost.sort_by_key(|it| it.ledger);
+        .filter(is_newer)
+        .map(|id| inventory.summary(id))
+    {
+        if let Some(template) = template
+            .as_ref()
+            .filter(|_| held.entries == 1 && held.label.starts_with(salvaged))
+        {
+            let created = inventory.copies(held.id)[0].1.fingerprint;
+            let ledger = template.sibling(held.id, held.bookies, created).decode()?;
+            if let Some(body) = search.first_body(&ledger).await {
+                let label = held.label.clone();
+                survey.salvage.insert(
+                    held.id,
+                    Salvage {
+                        label,
+                        body,
+                        ledger,
+                    },
+                );
+            }
+        }
+        if held.entries > 0 {
+            survey.report(held.id, held.label, Loss::Newer, Some(held.entries));
+        }
+    }
+    survey.lost.sort_by_key(|it| it.ledger);
     let highest = inventory.ids().next_back().max(listed.last().copied());
     Ok(Survey {
-        lost,
-        incomplete,
         highest_ledger: highest.unwrap_or(0),
-        failures: inventory.failures,
-        unlisted_bookies: inventory.unlisted,
-    })
-}
-
-/// Whether a closed ledger has an entry that its bookies, and all others with the ledger, are certain
-/// not to have. Only garbage collection causes that.
-async fn is_deleted(
-    copier: &mut Copier,
-    bookies: &Bookies,
-    inventory: &Inventory,
-    ledger: &Ledger,
-) -> bool {
-    let holders = inventory.copies(ledger.id).iter().map(|(bookie, _)| bookie);
-    let holders: Vec<&String> = holders.chain(&inventory.unlisted).collect();
-    for fragment in ledger.fragments() {
-        let sources = BTreeSet::from_iter(ledger.ensemble(fragment).iter().chain(holders.clone()));
-        let last = ledger.last_entry(fragment).unwrap_or(-1);
-        let (mut remaining, mut pace) = (ledger.first_entry(fragment)..=last, Pace::new());
-        while !remaining.is_empty() {
-            let mut denied: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
-            let mut sizes = Vec::new();
-            for bookie in &sources {
-                let copies = copier.read_or_skip(bookies, bookie, ledger, &denied).await;
-                sizes.extend(copies.iter().flatten().map(|stored| stored.len()));
-                let mut copies = copies.iter();
-                denied.retain(|_| matches!(copies.next(), Some(Err(it)) if it.is_denied()));
-            }
-            if !denied.is_empty() {
-                return true;
-            }
-            copier.end_batch(&mut pace, &sizes).await;
-        }
-    }
-    false
-}
-
-/// Whether each bookie has as many entries as it should, or else its first and last ones. One that
-/// is down cannot deny any.
-async fn seems_complete(
-    copier: &mut Copier,
-    bookies: &Bookies,
-    inventory: &Inventory,
-    ledger: &Ledger,
-) -> bool {
-    let mut expected = BTreeMap::<&str, u64>::new();
-    for replica in ledger.replicas() {
-        let bookie = ledger.bookie(replica);
-        let last = ledger.last_entry(replica.fragment).unwrap_or(-1);
-        if !inventory.unlisted.iter().any(|it| it == bookie) {
-            *expected.entry(bookie).or_default() += ledger.entries(replica, last).count() as u64;
-        } else if !copier.has_ends(bookies, ledger, replica, last).await {
-            return false;
-        }
-    }
-    expected.into_iter().all(|(bookie, count)| {
-        let held = inventory
-            .copies(ledger.id)
-            .iter()
-            .find(|(id, _)| id == bookie);
-        bookies.get(bookie).is_none_or(|it| it.address.is_none())
-            || held.map_or(0, |(_, held)| held.entries) >= count
+        failures: inventory.failures.clone(),
+        unlisted_bookies: inventory.unlisted.clone(),
+        ..survey
     })
 }

@@ -98,7 +98,7 @@ async fn a_copy_does_not_count_if_the_ledger_was_written_meanwhile() {
         None
     }));
     let error = cluster.attempt(1).await.unwrap_err().to_string();
-    assert!(error.contains("changed during the copy"), "{error}");
+    assert!(error.contains("has changed meanwhile"), "{error}");
     assert_eq!(cluster.ensembles(1), "b0 b1");
 }
 

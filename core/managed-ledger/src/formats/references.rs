@@ -49,6 +49,18 @@ impl LedgerList {
             compacted::set(self, COMPACTED, None);
         }
     }
+
+    /// Lets the topic go on with only the first entries of a ledger, which have `size` bytes.
+    pub fn shorten(&mut self, ledger: i64, entries: i64, size: i64) {
+        match self.ledgers.iter_mut().find(|it| it.ledger == ledger) {
+            Some(listed) if listed.entries <= entries => {}
+            Some(listed) if listed.copy.as_ref().is_none_or(|copy| !copy.is_complete) => {
+                (listed.entries, listed.size, listed.messages) = (entries, size, None);
+            }
+            // An offloaded copy has all entries, and a part of a compacted view is of no use.
+            _ => self.remove_lost(&[ledger].into()),
+        }
+    }
 }
 
 #[cfg(test)]

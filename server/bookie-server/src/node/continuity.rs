@@ -88,7 +88,8 @@ impl Witness {
         }
         generation.attempt(self.read().await?.stored, self.origin);
         self.save(*generation).await?;
-        if self.cookie.compare().await? != Continuity::StoreIsOlder {
+        // The cookie's version has no checksum, so it counts only until there is a generation.
+        if generation.is_confirmed() || self.cookie.compare().await? != Continuity::StoreIsOlder {
             self.cookie.adopt_version().await?;
         }
         drop(generation);

@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     async fn accept_restore(&self) -> Vec<(i64, Loss)> {
-        let survey = restore::survey(&self.store, &self.recovery, async |_| Ok(true));
+        let survey = restore::survey(&self.store, &self.recovery, "schemaId ", |_| Ok(true));
         let survey = survey.await.unwrap();
         restore::accept(&self.store, &survey).await.unwrap();
         (survey.lost.into_iter().map(|it| (it.ledger, it.loss))).collect()

@@ -18,8 +18,9 @@ use crc_fast::CrcAlgorithm;
 use hulse_bookkeeper_wire::recovery_keys::StoredGeneration;
 use hulse_io::{Disk, OpenMode};
 
-/// The file's name. Versions that do not know it allow any name with this prefix.
-pub const GENERATION_FILE: &str = "COOKIE.generation";
+/// The file is in the log's directory, so that the two are not restored apart.
+pub const GENERATION_FILE: &str = "log/GENERATION";
+const DIRECTORY: &str = "log";
 
 const VERSION: u32 = 1;
 const FIELD_BYTES: usize = 44;
@@ -60,7 +61,7 @@ impl Generation {
     /// The file cannot be read, or a later version has written it.
     pub fn load(disk: &dyn Disk) -> io::Result<Generation> {
         let file = disk.open(GENERATION_FILE, OpenMode::CreateOrOpen)?;
-        disk.sync_dir("")?;
+        disk.sync_dir(DIRECTORY)?;
         let bytes = file.read_bytes(0, FILE_BYTES)?;
         let intact = (bytes.split_at_checked(FIELD_BYTES))
             .filter(|(fields, rest)| rest.starts_with(&checksum(fields)));
@@ -118,6 +119,12 @@ impl Generation {
     #[must_use]
     pub fn is_live_copy(&self, origin: u64) -> bool {
         ![0, origin].contains(&self.origin)
+    }
+
+    /// Whether it was ever raised.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.confirmed > 0
     }
 
     /// Whether a store with this generation has given out this ledger id.
@@ -196,6 +203,7 @@ mod tests {
     #[test]
     fn a_damaged_file_counts_as_the_oldest() {
         let (files, mut disk) = (SimDisk::new(), Generation::default());
+        files.create_dir(DIRECTORY).unwrap();
         assert_eq!(Generation::load(&files).unwrap(), disk);
         raise(&mut disk, &mut StoredGeneration::default());
         disk.save(&files).unwrap();

@@ -70,7 +70,7 @@ async fn a_restored_disk_denies_nothing_until_it_has_its_entries_back() {
         wait_until(async || !is_snapshot || cluster.generation() > generation).await;
         a.kill(&cluster.keys).await;
         b.node.stop().await;
-        std::fs::remove_dir_all(cluster.directory.path().join("a/log")).unwrap();
+        std::fs::remove_dir_all(cluster.directory.path().join("a/log/segments")).unwrap();
         cluster.copy("backup", "a");
 
         let a = cluster

@@ -1,0 +1,137 @@
+//! Looks for a ledger's entries wherever they are: restored metadata may name other bookies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::bookies::Bookies;
+use crate::copy::{Copier, Pace};
+use crate::inventory::Inventory;
+use crate::ledger::{End, Ledger};
+
+/// The first entry that no bookie returns.
+pub(super) struct Gap {
+    /// The ledger before it.
+    pub(super) end: End,
+    /// All bookies have answered that they lack it.
+    pub(super) is_absent: bool,
+    /// They are also certain that they have not lost it.
+    pub(super) is_denied: bool,
+}
+
+pub(super) struct Search<'a> {
+    pub(super) copier: &'a mut Copier,
+    pub(super) bookies: &'a Bookies,
+    pub(super) inventory: &'a Inventory,
+}
+
+impl Search<'_> {
+    /// The first gap of a closed ledger that is not due to a failure, or the end of an open one.
+    pub(super) async fn gap(&mut self, ledger: &Ledger) -> Option<Gap> {
+        let mut length = 0;
+        for fragment in ledger.fragments() {
+            let sources = self.sources(ledger, fragment);
+            let last = ledger.last_entry(fragment);
+            let mut remaining = ledger.first_entry(fragment)..=last.unwrap_or(i64::MAX);
+            let mut pace = Pace::new();
+            while !remaining.is_empty() {
+                let batch: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
+                let (mut answers, mut sizes) = (Vec::new(), Vec::new());
+                for bookie in &sources {
+                    let copies = (self.copier).read_or_skip(self.bookies, bookie, ledger, &batch);
+                    answers.push(copies.await);
+                }
+                for (at, &entries) in batch.iter().enumerate() {
+                    let copies = || answers.iter().map(|copies| &copies[at]);
+                    if let Some(stored) = copies().flatten().next() {
+                        sizes.push(stored.len() * sources.len());
+                        length = ledger.verify(stored).map_or(length, |it| it.length);
+                        continue;
+                    }
+                    let faults = || copies().filter_map(|copy| copy.as_ref().err());
+                    let is_absent = faults().all(|it| it.is_absent());
+                    if is_absent || last.is_none() {
+                        return Some(Gap {
+                            end: End { entries, length },
+                            is_absent,
+                            is_denied: faults().all(|it| it.is_denied()),
+                        });
+                    }
+                }
+                self.copier.end_batch(&mut pace, &sizes).await;
+            }
+        }
+        None
+    }
+
+    /// The body of a ledger's first entry.
+    pub(super) async fn first_body(&mut self, ledger: &Ledger) -> Option<Bytes> {
+        for bookie in ledger.ensemble(0) {
+            let mut copies = (self.copier)
+                .read_or_skip(self.bookies, bookie, ledger, &[0])
+                .await;
+            if let Ok(stored) = copies.remove(0) {
+                return ledger.body(stored);
+            }
+        }
+        None
+    }
+
+    /// Whether an open ledger has gone on, or was copied, outside its last ensemble.
+    pub(super) fn has_moved(&self, ledger: &Ledger) -> bool {
+        let last = ledger.fragments().end - 1;
+        self.inventory
+            .copies(ledger.id)
+            .iter()
+            .any(|(bookie, held)| {
+                !ledger.ensemble(last).contains(bookie)
+                    && held.last_entry >= ledger.first_entry(last)
+            })
+    }
+
+    /// Fences an open ledger on the bookies that answer.
+    pub(super) async fn fence(&mut self, ledger: &Ledger) {
+        for bookie in self.sources(ledger, ledger.fragments().end - 1) {
+            if self.copier.connections.recent_failure(&bookie).is_none() {
+                _ = self.copier.fence(self.bookies, &bookie, ledger, None).await;
+            }
+        }
+    }
+
+    /// Whether each bookie has as many entries as it should, or else its first and last ones. One
+    /// that is down cannot deny any.
+    pub(super) async fn seems_complete(&mut self, ledger: &Ledger) -> bool {
+        let mut expected = BTreeMap::<&str, u64>::new();
+        for replica in ledger.replicas() {
+            let bookie = ledger.bookie(replica);
+            let last = ledger.last_entry(replica.fragment).unwrap_or(-1);
+            if !self.inventory.unlisted.iter().any(|it| it == bookie) {
+                *expected.entry(bookie).or_default() +=
+                    ledger.entries(replica, last).count() as u64;
+            } else if !(self.copier)
+                .has_ends(self.bookies, ledger, replica, last)
+                .await
+            {
+                return false;
+            }
+        }
+        expected.into_iter().all(|(bookie, count)| {
+            let mut copies = self.inventory.copies(ledger.id).iter();
+            let held = copies.find(|(id, _)| id == bookie);
+            (self.bookies.get(bookie)).is_none_or(|it| it.address.is_none())
+                || held.map_or(0, |(_, held)| held.entries) >= count
+        })
+    }
+
+    fn sources(&self, ledger: &Ledger, fragment: usize) -> BTreeSet<String> {
+        let holders = self
+            .inventory
+            .copies(ledger.id)
+            .iter()
+            .map(|(bookie, _)| bookie);
+        let all = holders
+            .chain(&self.inventory.unlisted)
+            .chain(ledger.ensemble(fragment));
+        all.cloned().collect()
+    }
+}
