@@ -4,6 +4,8 @@
 mod etcd;
 #[path = "servers/racks.rs"]
 mod racks;
+#[path = "servers/restore.rs"]
+mod restore;
 #[path = "servers/sharing.rs"]
 mod sharing;
 #[path = "servers/start_order.rs"]

@@ -134,6 +134,8 @@ fn free_topics(cluster: &mut Cluster) -> Result<()> {
         let body = if topic == "quota" { quota } else { Value::Null };
         call_with(cluster, method, topic, path, body)?;
     }
+    // Without subscriptions, a topic keeps its data for the next one.
+    call(cluster, "DELETE", "unsubscribed", "/truncate")?;
     // Loading checks the TTL at once.
     call(cluster, "PUT", "ttl", "/unload")?;
     let freed = WAYS_TO_FREE.map(|(topic, ..)| topic);

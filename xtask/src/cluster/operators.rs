@@ -155,6 +155,32 @@ pub(super) fn restored_store(cluster: &mut Cluster, mix: Mix) -> Result<()> {
     expect_intact(cluster)
 }
 
+/// All copies are rolled back. The topic waits for the operator, and then goes on with what is left.
+pub(super) fn restored_bookies(cluster: &mut Cluster) -> Result<()> {
+    (0..2).try_for_each(|_| add_bookie(cluster, Mix::Hulse, &[]))?;
+    start_broker(cluster, Mix::Hulse, &["cut"])?;
+    produce(cluster, "cut", 0..10)?;
+    cluster.bookies.iter().try_for_each(disks::back_up)?;
+    for numbers in [10..15, 15..18] {
+        produce(cluster, "cut", numbers)?;
+        call(cluster, "PUT", "cut", "/unload")?;
+    }
+    cluster.bookies.iter_mut().try_for_each(disks::roll_back)?;
+    cluster.bookies.iter_mut().try_for_each(|it| it.restart())?;
+    ensure!(
+        cluster.run(&["accept-restore"]).is_err(),
+        "nothing was suspended"
+    );
+    cluster.run(&["begin-restore"])?;
+    let report = eventually(|| cluster.run(&["accept-restore"]))?;
+    let is_reported = |count| report.contains(&format!("cut): {count} entries, lost"));
+    ensure!(is_reported(5) && is_reported(3), "{report}");
+    wait_for_problem(cluster, "bookieRebuilding", false)?;
+    eventually(|| produce(cluster, "cut", 100..101))?;
+    expect(cluster, "cut", (0..10).chain([100]))?;
+    expect_intact(cluster)
+}
+
 /// Damage is found by a check, a read and the scrub, and repaired before the other copy is lost.
 pub(super) fn bit_rot(cluster: &mut Cluster) -> Result<()> {
     add_bookie(cluster, Mix::Hulse, &[])?;

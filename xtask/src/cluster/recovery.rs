@@ -5,7 +5,9 @@
 //! only if they were copied.
 
 use super::java::{self, FAST_START, Program};
-use super::operators::{Mix, bit_rot, moved_bookies, restored_bookie, restored_store};
+use super::operators::{
+    Mix, bit_rot, moved_bookies, restored_bookie, restored_bookies, restored_store,
+};
 use super::{Store, admin, eventually, full_stores, initialize};
 use crate::prepare;
 use crate::report::Report;
@@ -76,12 +78,13 @@ type Scenario = fn(&mut Cluster, &Workspace) -> Result<()>;
 
 /// Each runs on a new cluster: on etcd if it needs no Java, and otherwise on ZooKeeper.
 #[rustfmt::skip]
-const SCENARIOS: [(Part, &str, Scenario); 14] = [
+const SCENARIOS: [(Part, &str, Scenario); 15] = [
     (Part::Hulse, "lost disks, a rebuild and decommissioning, without a JVM", |it, _| without_a_jvm(it)),
     (Part::FullStores, "full bookies and a full etcd", |it, _| full_stores::run(it)),
     (Part::Operators, "bookies at each other's address", |it, _| moved_bookies(it, Mix::Hulse)),
     (Part::Operators, "a restored bookie", |it, _| restored_bookie(it, Mix::Hulse)),
     (Part::Operators, "a restored etcd", |it, _| restored_store(it, Mix::Hulse)),
+    (Part::Operators, "all bookies restored", |it, _| restored_bookies(it)),
     (Part::Operators, "bit rot", |it, _| bit_rot(it)),
     (Part::ApacheReadOnly, "Apache's read-only bookies", |it, _| full_stores::run_on_apache_bookies(it)),
     (Part::ApacheBroker, "Apache's broker and shell on Hulse's bookies", |it, workspace| apache_broker(it, &java::build(workspace)?)),

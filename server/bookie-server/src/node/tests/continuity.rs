@@ -22,6 +22,11 @@ impl Cluster {
         );
     }
 
+    fn last_entry(&self, ledger: i64) -> i64 {
+        let stored = metadata::decode(&self.keys.get(&ledger_path(ledger)).unwrap());
+        metadata::sealed_end(&stored.unwrap()).unwrap().0
+    }
+
     fn generation(&self) -> u64 {
         let value = self.keys.get("/ledgers/underreplication/generations/a");
         StoredGeneration::decode(&value.unwrap_or_default()).number
@@ -210,6 +215,67 @@ async fn a_ledger_that_has_moved_since_the_backup_is_marked_and_not_given_up() {
     assert_eq!(b.ledgers(), [1]);
     a.node.stop().await;
     b.node.stop().await;
+}
+
+#[tokio::test]
+async fn an_open_ledger_is_followed_to_bookies_that_the_backup_does_not_name() {
+    let mut cluster = Cluster::new();
+    let (a, b) = (
+        cluster.start("a", "a").await.unwrap(),
+        cluster.start("b", "b").await.unwrap(),
+    );
+    let ledger = cluster.fill(&[("a", &a)], 2).await;
+    let backup = cluster.keys.back_up();
+    cluster.name(ledger, &["b"], false);
+    for entry in [2, 3, 5] {
+        b.add(ledger, entry).await.unwrap();
+    }
+    cluster.keys.restore(backup);
+    assert_eq!(cluster.accept_restore().await, [(ledger, Loss::Shortened)]);
+    assert_eq!(cluster.last_entry(ledger), 3);
+    assert_eq!(marks::list(&cluster.store).await.unwrap(), [ledger]);
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
+async fn an_accepted_restore_keeps_what_only_one_bookie_has() {
+    // The other was restored together with the store, and so denies the entries.
+    let mut cluster = Cluster::new();
+    let (a, b) = (
+        cluster.start("a", "a").await.unwrap(),
+        cluster.start("b", "b").await.unwrap(),
+    );
+    let mut ledgers = Vec::new();
+    for bookie in [&a, &b, &a, &b] {
+        let ledger = cluster.fill(&[("a", &a), ("b", &b)], 1).await;
+        for entry in 1..5 {
+            bookie.add(ledger, entry).await.unwrap();
+        }
+        ledgers.push(ledger);
+    }
+    assert_eq!(cluster.accept_restore().await, []);
+    assert!(ledgers.iter().all(|it| cluster.last_entry(*it) == 4));
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_restored_log_is_noticed_and_a_damaged_cookie_version_is_not_believed() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 1).await;
+    a.node.stop().await;
+    cluster.copy("a/log", "backup");
+    std::fs::write(cluster.directory.path().join("a/COOKIE.version"), "4\n").unwrap();
+    let a = cluster.start("a", "a").await.unwrap();
+    assert_eq!(a.add(ledger, 1).await, Ok(()));
+    a.node.stop().await;
+    std::fs::remove_dir_all(cluster.directory.path().join("a/log")).unwrap();
+    cluster.copy("backup", "a/log");
+    let a = cluster.start("a", "a").await.unwrap();
+    assert_eq!(a.read(ledger, 1).await, Err(Status::UNKNOWN_LEDGER_STATE));
+    a.node.stop().await;
 }
 
 #[tokio::test]
