@@ -158,11 +158,20 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
         long: tier.rebuilds,
         ..Default::default()
     };
-    nats::run(workspace, &options, report)?;
-    offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
-    let options = cluster::recovery::Options::of_tier(tier.rebuilds);
-    cluster::recovery::run(workspace, &options, report)?;
-    deploy::run(workspace, &deploy::Options::default(), report)?;
+    // The recovery tests mostly wait for sessions to expire.
+    std::thread::scope(|scope| {
+        let recovery = scope.spawn(|| {
+            let options = cluster::recovery::Options::of_tier(tier.rebuilds);
+            let mut report = Report::default();
+            cluster::recovery::run(workspace, &options, &mut report).map(|()| report)
+        });
+        nats::run(workspace, &options, report)?;
+        offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
+        deploy::run(workspace, &deploy::Options::default(), report)?;
+        let recovered = recovery.join();
+        report.merge(recovered.map_err(|_| anyhow!("the recovery tests panicked"))??);
+        anyhow::Ok(())
+    })?;
     if tier.rebuilds {
         cluster::newer_etcd::run(workspace, report);
         cluster::upgrade::run(workspace, &cluster::upgrade::Options::default(), report)?;

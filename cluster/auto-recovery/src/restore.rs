@@ -1,6 +1,6 @@
 //! A metadata store that was restored from a backup.
 //!
-//! Whoever notices it writes the restore key, which suspends brokers, bookies, garbage collection
+//! The process that notices it writes the restore key, which suspends brokers, bookies, garbage collection
 //! and auto-recovery. An operator then has the losses surveyed (`survey`) and accepts them.
 
 mod search;

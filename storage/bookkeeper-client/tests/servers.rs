@@ -265,8 +265,8 @@ fn tls_is_used_only_if_both_sides_verify_each_other() {
         (&SHARED.metadata, ca.client_settings(Some("broker"))),
     ] {
         let mut session = Session::with_tls(metadata, settings(1, 1, 1), Some(&tls));
-        let mut ledger = session.create().unwrap();
-        session.send(&mut ledger, vec![body(0, 1)]);
-        wait_until("a failed add", || session.stats().add_errors > 0);
+        // A creation already asks the bookies.
+        let error = session.create().err().unwrap().to_string();
+        assert!(error.contains("not enough bookies"), "{error}");
     }
 }

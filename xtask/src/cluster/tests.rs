@@ -200,11 +200,11 @@ impl Suite<'_> {
         let mut is_fit = true;
         if includes(Part::Faults) {
             let Options { rounds, seed, .. } = *self.options;
-            let name = step_name(store, &format!("{rounds} faults under load"));
+            let has_operator = (store, self.bookie_kind(store)) == (Store::Etcd, BookieKind::Hulse);
+            let more = if has_operator { " and an operator" } else { "" };
+            let name = step_name(store, &format!("{rounds} faults{more} under load"));
             report.step(&name, || {
                 cluster.start_brokers(3, &faults::BROKER_SETTINGS)?;
-                let has_operator =
-                    (store, self.bookie_kind(store)) == (Store::Etcd, BookieKind::Hulse);
                 let (class_path, label) = (self.class_path, store.name());
                 let result = faults::run(
                     &mut cluster,
