@@ -188,6 +188,21 @@ impl Locator {
         Ok(locator)
     }
 
+    /// Removes the versions whose ledgers are lost. Messages and clients may have their numbers, so
+    /// the newest remaining version is listed once more after them.
+    pub fn remove_lost(&mut self, is_lost: impl Fn(i64) -> bool) {
+        let version = self.next_version();
+        self.locations.retain(|it| !is_lost(it.ledger));
+        if let Some(newest) = self.locations.last()
+            && self.next_version() < version
+        {
+            self.locations.push(VersionLocation {
+                version,
+                ..newest.clone()
+            });
+        }
+    }
+
     /// The number a new version gets.
     #[must_use]
     pub fn next_version(&self) -> i64 {

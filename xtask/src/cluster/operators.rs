@@ -160,7 +160,16 @@ pub(super) fn restored_bookies(cluster: &mut Cluster) -> Result<()> {
     (0..2).try_for_each(|_| add_bookie(cluster, Mix::Hulse, &[]))?;
     start_broker(cluster, Mix::Hulse, &["cut"])?;
     produce(cluster, "cut", 0..10)?;
+    let schemas = format!("/admin/v2/schemas/{NAMESPACE}/cut/schema");
+    let add_schema = |cluster: &Cluster, field: &str| {
+        let field = json!({"name": field, "type": "int", "default": 0});
+        let record = json!({"type": "record", "name": "R", "fields": [field]});
+        let body = json!({"type": "AVRO", "schema": record.to_string(), "properties": {}});
+        admin::call(cluster.broker()?, "POST", &schemas, &body.to_string())
+    };
+    add_schema(cluster, "kept")?;
     cluster.bookies.iter().try_for_each(disks::back_up)?;
+    add_schema(cluster, "lost")?;
     for numbers in [10..15, 15..18] {
         produce(cluster, "cut", numbers)?;
         call(cluster, "PUT", "cut", "/unload")?;
@@ -178,6 +187,19 @@ pub(super) fn restored_bookies(cluster: &mut Cluster) -> Result<()> {
     wait_for_problem(cluster, "bookieRebuilding", false)?;
     eventually(|| produce(cluster, "cut", 100..101))?;
     expect(cluster, "cut", (0..10).chain([100]))?;
+    add_schema(cluster, "new")?;
+    let version =
+        |number| admin::call(cluster.broker()?, "GET", &format!("{schemas}/{number}"), "");
+    ensure!(
+        version(1).is_err(),
+        "the lost version's number is used again"
+    );
+    for (number, field) in [(0, "kept"), (3, "new")] {
+        ensure!(
+            version(number)?["data"].to_string().contains(field),
+            "version {number}"
+        );
+    }
     expect_intact(cluster)
 }
 

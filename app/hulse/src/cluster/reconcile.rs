@@ -106,8 +106,12 @@ pub async fn remove_lost(
         if ledgers.iter().any(is_affected) {
             let change = |value: Bytes| {
                 let mut locator = Locator::decode(&value).ok()?;
-                locator.locations.retain(|it| !lost.contains(&it.ledger));
-                (!locator.locations.is_empty()).then(|| locator.encode())
+                locator.remove_lost(|ledger| lost.contains(&ledger));
+                match locator.locations.is_empty() {
+                    false => Some(locator.encode()),
+                    // Unless a user has deleted them, the versions must not start again unnoticed.
+                    true => ledgers.iter().any(is_shortened).then_some(value),
+                }
             };
             update(pulsar, path, change).await?;
         }

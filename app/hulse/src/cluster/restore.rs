@@ -79,7 +79,7 @@ pub async fn run(
         let entries = lost
             .entries
             .map_or(String::new(), |count| format!("{count} entries, "));
-        let (name, (_, text)) = (ledger_name(lost.ledger, &lost.label), describe(&lost.loss));
+        let (name, (_, text)) = (ledger_name(lost.ledger, &lost.label), describe(lost));
         lines.push(format!("  {name}: {entries}{text}"));
     }
     let unlisted = survey.unlisted_bookies.iter();
@@ -93,7 +93,7 @@ pub async fn run(
         None => "nothing was changed, and open ledgers were not examined".to_owned(),
     });
     let lost = survey.lost.iter().map(|it| {
-        let (kind, message) = describe(&it.loss);
+        let (kind, message) = describe(it);
         json!({"id": it.ledger, "label": it.label, "kind": kind, "entries": it.entries, "message": message})
     });
     let json = json!({
@@ -112,11 +112,15 @@ pub async fn run(
 }
 
 /// A name for programs, and a text.
-fn describe(loss: &Loss) -> (&'static str, String) {
-    let (kind, text) = match loss {
+fn describe(lost: &Lost) -> (&'static str, String) {
+    let (kind, text) = match &lost.loss {
         Loss::Newer => ("newer", "lost: written after the backup"),
         Loss::Deleted => ("deleted", "skipped: deleted after the backup"),
         Loss::Reused => ("reused", "lost: created after the restore with a used id"),
+        Loss::Shortened if lost.label.starts_with("compactedTopic ") => (
+            "shortened",
+            "lost, and with them the whole compacted view and the keys that only it had",
+        ),
         Loss::Shortened => (
             "shortened",
             "lost from its end: no bookie has the first of them",
