@@ -36,6 +36,8 @@ func (k *keyed) join(name string) {
 	// Acknowledgements are not answered: this client would wait for each answer before it sends the next one.
 	consumer := subscribe(k.client, k.topic, pulsar.KeyShared, func(options *pulsar.ConsumerOptions) {
 		options.Name, options.ReceiverQueueSize = name, 20
+		// Close can overtake the acknowledgements that the grouping timer is sending, and their messages come again.
+		options.AckGroupingOptions = &pulsar.AckGroupingOptions{MaxSize: 1}
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan bool)

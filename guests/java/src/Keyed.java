@@ -52,7 +52,9 @@ final class Keyed {
         }
 
         void join(String name, KeySharedPolicy policy) throws Exception {
+            // close() can overtake the acknowledgements that the grouping timer is sending, and their messages come again.
             Consumer<byte[]> consumer = Guest.consumer(client, topic, SubscriptionType.Key_Shared).consumerName(name)
+                    .acknowledgmentGroupTime(0, TimeUnit.MILLISECONDS)
                     .receiverQueueSize(20).keySharedPolicy(policy).subscribe();
             Thread thread = new Thread(() -> receive(consumer, name));
             threads.put(name, thread);
