@@ -26,7 +26,6 @@ mod clusters;
 mod dynamic_configuration;
 mod intents;
 mod leases;
-pub mod pattern;
 mod topic_index;
 pub mod watchers;
 
@@ -40,6 +39,7 @@ mod tenants;
 mod topic_policies;
 mod topics;
 
+pub use hulse_topic_pattern as pattern;
 pub use operation::{ResourceOp, Step};
 pub use permissions::TopicGrant;
 pub use placement::PlacementRequest;

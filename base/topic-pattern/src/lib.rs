@@ -84,7 +84,8 @@ impl TopicPattern {
     }
 
     /// The pattern without its domain, which is the same for equal patterns.
-    pub(crate) fn text(&self) -> &str {
+    #[must_use]
+    pub fn text(&self) -> &str {
         &self.0.text
     }
 
@@ -127,7 +128,7 @@ impl TopicPattern {
 
     /// `None` if the result is unknown.
     fn evaluate(&self, topic: &TopicName) -> Option<bool> {
-        #[cfg(test)]
+        #[cfg(feature = "count-matches")]
         MATCHES.set(MATCHES.get() + 1);
         let base = topic.base();
         self.evaluate_text(base.split_once("://").map_or(base, |(_, rest)| rest))
@@ -168,10 +169,10 @@ fn automaton(root: &Node) -> Option<Regex> {
     builder.build_from_hir(&Hir::concat(whole)).ok()
 }
 
-#[cfg(test)]
+#[cfg(feature = "count-matches")]
 thread_local! {
     /// Counts match attempts.
-    pub(crate) static MATCHES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub static MATCHES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 #[cfg(test)]
