@@ -81,5 +81,5 @@ impl From<Cmd> for BaseCommand {
     }
 }
 
-include!(concat!(env!("OUT_DIR"), "/commands.rs"));
-include!(concat!(env!("OUT_DIR"), "/validators.rs"));
+include!("generated/commands.rs");
+include!("generated/validators.rs");

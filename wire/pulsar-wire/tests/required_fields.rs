@@ -16,9 +16,8 @@ use reflected::{
 
 type DecodeAndValidate = fn(&[u8]) -> Result<(), MissingField>;
 
-/// Written by the build script: every message but BaseCommand.
-const MESSAGES: &[(&str, DecodeAndValidate)] =
-    include!(concat!(env!("OUT_DIR"), "/validator_table.rs"));
+/// Written by `tests/generated`: every message but BaseCommand.
+const MESSAGES: &[(&str, DecodeAndValidate)] = include!("../src/generated/validator_table.rs");
 
 fn assert_names(incomplete: &IncompleteMessage, missing: MissingField) {
     assert_eq!(
