@@ -1,14 +1,28 @@
 //! Protocol versions and cipher suites under their Java names.
 
 use crate::Error;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
+
+/// The process's default provider, or else that of the enabled feature. The first one found stays.
+fn find_provider() -> Option<&'static CryptoProvider> {
+    static PROVIDER: OnceLock<CryptoProvider> = OnceLock::new();
+    const BUILT_IN: &[fn() -> CryptoProvider] = &[
+        #[cfg(feature = "aws-lc-rs")]
+        rustls::crypto::aws_lc_rs::default_provider,
+        #[cfg(feature = "ring")]
+        rustls::crypto::ring::default_provider,
+    ];
+    match CryptoProvider::get_default() {
+        Some(installed) => Some(PROVIDER.get_or_init(|| CryptoProvider::clone(installed))),
+        None => Some(PROVIDER.get_or_init(BUILT_IN.first()?)),
+    }
+}
 
 pub(crate) fn provider() -> &'static CryptoProvider {
-    static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(aws_lc_rs::default_provider);
-    &PROVIDER
+    find_provider().expect("Invariant: every configuration starts with `select`")
 }
 
 pub(crate) fn signatures() -> &'static WebPkiSupportedAlgorithms {
@@ -33,6 +47,11 @@ pub(crate) fn select(
     protocols: &[String],
     ciphers: &[String],
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), Error> {
+    if find_provider().is_none() {
+        let text = "TLS has no cryptography provider: enable the Cargo feature `tls-aws-lc-rs` or \
+                    `tls-ring`, or call rustls's CryptoProvider::install_default first";
+        return Err(Error::Settings(text.to_owned()));
+    }
     let mut versions = match protocols.is_empty() {
         true => vec![&TLS13, &TLS12],
         false => Vec::new(),

@@ -13,8 +13,8 @@ use aws_lc_rs::rsa::{
 };
 use bytes::Bytes;
 use hulse_pulsar_wire::proto::{EncryptionKeys, MessageMetadata};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,19 +2,23 @@
 //!
 //! No error or `Debug` output of this crate contains a token, password or client secret.
 
+#[cfg(feature = "oauth2")]
 pub mod issuer;
 pub mod url;
 
+#[cfg(feature = "oauth2")]
 mod oauth2;
 mod plugin;
 mod secret;
 
+#[cfg(feature = "oauth2")]
 pub use oauth2::OAuth2Settings;
 pub use secret::Secret;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+#[cfg(feature = "oauth2")]
 use oauth2::OAuth2;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -45,6 +49,7 @@ enum Source {
     Token(Secret),
     TokenFile(PathBuf),
     TokenSupplier(Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>),
+    #[cfg(feature = "oauth2")]
     OAuth2(Box<OAuth2>),
     /// `user:password`.
     Basic(Secret),
@@ -95,6 +100,7 @@ impl Credentials {
 
     /// Tokens from an OAuth 2.0 issuer, by the client credentials grant. The first is requested
     /// when it is needed.
+    #[cfg(feature = "oauth2")]
     pub fn oauth2(settings: OAuth2Settings) -> Result<Credentials, CredentialsError> {
         let flow = Box::new(OAuth2::new(settings)?);
         Ok(Credentials::new(Source::OAuth2(flow)))
@@ -170,6 +176,7 @@ impl Source {
             Source::TokenSupplier(supplier) => {
                 Secret::new(supplier().map_err(|error| unavailable(error.to_string()))?)
             }
+            #[cfg(feature = "oauth2")]
             Source::OAuth2(flow) => flow.token().await?,
         };
         let token = token.expose().trim();

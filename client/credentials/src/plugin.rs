@@ -1,9 +1,8 @@
 //! Pulsar's authentication plugin names and their parameters.
 
-use crate::{Credentials, CredentialsError, OAuth2Settings, url};
+use crate::{Credentials, CredentialsError, url};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 const PACKAGE: &str = "org.apache.pulsar.client.impl.auth.";
 
@@ -22,6 +21,11 @@ pub(crate) fn parse(plugin: &str, text: &str) -> Result<Credentials, Credentials
             let key = parameters.require("tlsKeyFile")?;
             Ok(Credentials::tls(certificate, key))
         }
+        #[cfg(not(feature = "oauth2"))]
+        "oauth2.AuthenticationOAuth2" | "oauth2" => Err(invalid(
+            "OAuth 2.0 needs the Cargo feature `oauth2`".to_owned(),
+        )),
+        #[cfg(feature = "oauth2")]
         "oauth2.AuthenticationOAuth2" | "oauth2" => oauth2(Parameters::parse(text)?),
         "AuthenticationKeyStoreTls" => Err(invalid(format!(
             "Java key stores are not supported; convert the store with `openssl pkcs12 -nodes` \
@@ -53,6 +57,7 @@ fn token(text: &str) -> Result<Credentials, CredentialsError> {
     }
 }
 
+#[cfg(feature = "oauth2")]
 fn oauth2(mut parameters: Parameters) -> Result<Credentials, CredentialsError> {
     for (name, supported) in [
         ("type", "client_credentials"),
@@ -63,10 +68,10 @@ fn oauth2(mut parameters: Parameters) -> Result<Credentials, CredentialsError> {
         }
     }
     let issuer = parameters.require("issuerUrl")?;
-    let defaults = OAuth2Settings::new(issuer, parameters.require("privateKey")?);
+    let defaults = crate::OAuth2Settings::new(issuer, parameters.require("privateKey")?);
     let connect_timeout = parameters.duration("connectTimeout")?;
     let read_timeout = parameters.duration("readTimeout")?;
-    let settings = OAuth2Settings {
+    let settings = crate::OAuth2Settings {
         audience: parameters.take("audience"),
         scope: parameters.take("scope"),
         trust_certificates: parameters.take("trustCertsFilePath").map(Into::into),
@@ -120,11 +125,12 @@ impl Parameters {
             .ok_or_else(|| invalid(format!("the parameter {name} is missing")))
     }
 
-    fn duration(&mut self, name: &str) -> Result<Option<Duration>, CredentialsError> {
+    #[cfg(feature = "oauth2")]
+    fn duration(&mut self, name: &str) -> Result<Option<std::time::Duration>, CredentialsError> {
         let parse = |text: String| {
             let duration = text.parse::<jiff::SignedDuration>().ok();
             duration
-                .and_then(|it| Duration::try_from(it).ok())
+                .and_then(|it| it.try_into().ok())
                 .ok_or_else(|| invalid(format!("{name} must be a duration such as PT10S")))
         };
         self.take(name).map(parse).transpose()

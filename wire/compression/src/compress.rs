@@ -4,6 +4,7 @@ use hulse_pulsar_wire::proto::CompressionType;
 use std::io::{self, Write};
 
 /// The level that Pulsar's clients use.
+#[cfg(feature = "zstd")]
 const ZSTD_LEVEL: i32 = 3;
 
 /// Compresses a payload.
@@ -20,6 +21,9 @@ pub fn compress(codec: CompressionType, payload: &[u8]) -> io::Result<Vec<u8>> {
             encoder.write_all(payload)?;
             encoder.finish()
         }
+        #[cfg(not(feature = "zstd"))]
+        CompressionType::Zstd => Err(io::Error::other(crate::NO_ZSTD)),
+        #[cfg(feature = "zstd")]
         CompressionType::Zstd => zstd::bulk::compress(payload, ZSTD_LEVEL),
         CompressionType::Snappy => Ok(snap::raw::Encoder::new().compress_vec(payload)?),
     }

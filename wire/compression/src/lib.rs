@@ -16,12 +16,19 @@ const PAYLOAD_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// block. No valid raw block starts this way, since it would copy from nonexistent data.
 const SNAPPY_FRAME_MAGIC: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 
+#[cfg(not(feature = "zstd"))]
+const NO_ZSTD: &str = "Zstandard needs the Cargo feature `zstd`";
+
 /// The reason a payload cannot be decompressed.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum DecompressError {
     /// The declared uncompressed size exceeds the limit.
     #[error("declared uncompressed size of {0} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")]
     TooLarge(usize),
+    /// The payload needs the `zstd` feature.
+    #[cfg(not(feature = "zstd"))]
+    #[error("{NO_ZSTD}")]
+    NoZstd,
     /// The payload is not valid for the codec.
     #[error("the payload is not valid {codec}: {reason}")]
     Corrupt {
@@ -63,6 +70,9 @@ pub fn decompress(
         CompressionType::Zlib => {
             inflate(payload, size).map_err(|error| corrupt(error.to_string()))?
         }
+        #[cfg(not(feature = "zstd"))]
+        CompressionType::Zstd => return Err(DecompressError::NoZstd),
+        #[cfg(feature = "zstd")]
         CompressionType::Zstd => zstd::stream::read::Decoder::new(payload)
             .and_then(|decoder| read_limited(decoder, size))
             .map_err(|error| corrupt(error.to_string()))?,
