@@ -134,7 +134,9 @@ impl TopicPattern {
         self.evaluate_text(base.split_once("://").map_or(base, |(_, rest)| rest))
     }
 
-    fn evaluate_text(&self, name: &str) -> Option<bool> {
+    /// Whether a name matches; `None` if that cannot be decided within the limits.
+    #[must_use]
+    pub fn evaluate_text(&self, name: &str) -> Option<bool> {
         let ends_line = |it: char| !it.is_ascii_graphic() && LINE_TERMINATORS.contains(it);
         if self.0.has_line_anchor && name.contains(ends_line) {
             return None;
