@@ -1,11 +1,10 @@
 //! The client and its options.
 
-use crate::driver::{self, DriverHandle};
+use crate::driver::{self, Connector, DriverHandle};
 use crate::service_url::ServiceUrl;
 use crate::util::random;
 use crate::{
     ConsumerBuilder, Credentials, Error, ProducerBuilder, ReaderBuilder, Result, TableViewBuilder,
-    Tls,
 };
 use hulse_client_core::ClientSettings;
 use hulse_model::TopicName;
@@ -48,7 +47,8 @@ impl Drop for Shared {
 pub struct ClientBuilder {
     url: String,
     credentials: Credentials,
-    tls: Tls,
+    #[cfg(feature = "tls")]
+    tls: crate::Tls,
     operation_timeout: Duration,
     reconnect_timeout: Option<Duration>,
     discovery_interval: Duration,
@@ -67,7 +67,8 @@ impl Client {
         ClientBuilder {
             url: url.into(),
             credentials: Credentials::default(),
-            tls: Tls::default(),
+            #[cfg(feature = "tls")]
+            tls: crate::Tls::default(),
             operation_timeout: Duration::from_secs(30),
             reconnect_timeout: None,
             discovery_interval: Duration::from_secs(60),
@@ -158,7 +159,8 @@ impl ClientBuilder {
     }
 
     /// The options of `pulsar+ssl://` connections. With a plain URL they are an error.
-    pub fn tls(mut self, tls: Tls) -> Self {
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, tls: crate::Tls) -> Self {
         self.tls = tls;
         self
     }
@@ -201,10 +203,7 @@ impl ClientBuilder {
             let text = "operation_timeout and discovery_interval must be above zero";
             return Err(Error::invalid(text));
         }
-        if !url.is_tls && self.tls != Tls::default() {
-            return Err(Error::invalid("TLS options need a pulsar+ssl:// URL"));
-        }
-        let tls = url.is_tls.then(|| self.tls.connector(&self.credentials));
+        let tls = self.connector(&url)?;
         let (driver, connected) = driver::start(driver::Settings {
             protocol: ClientSettings {
                 operation_timeout: self.operation_timeout,
@@ -218,7 +217,7 @@ impl ClientBuilder {
                 ..ClientSettings::default()
             },
             addresses: url.addresses,
-            tls: tls.transpose()?,
+            tls,
             credentials: self.credentials,
             reconnect_timeout: self.reconnect_timeout,
             prefer_service_url: self.prefer_service_url,
@@ -233,6 +232,26 @@ impl ClientBuilder {
         }));
         connected.await?;
         Ok(client)
+    }
+
+    #[cfg(feature = "tls")]
+    fn connector(&self, url: &ServiceUrl) -> Result<Option<Connector>> {
+        if !url.is_tls && self.tls != crate::Tls::default() {
+            return Err(Error::invalid(
+                "TLS options need a pulsar+ssl:// or https:// URL",
+            ));
+        }
+        let tls = url.is_tls.then(|| self.tls.clone());
+        tls.map(|tls| tls.connector(&self.credentials)).transpose()
+    }
+
+    #[cfg(not(feature = "tls"))]
+    fn connector(&self, url: &ServiceUrl) -> Result<Option<Connector>> {
+        let text = "TLS needs the Cargo feature `tls-aws-lc-rs`, `tls-ring` or `tls`";
+        match url.is_tls {
+            true => Err(Error::invalid(text)),
+            false => Ok(None),
+        }
     }
 }
 

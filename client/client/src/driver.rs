@@ -11,10 +11,12 @@ mod outbound;
 mod permits_tests;
 mod producers;
 mod state;
+mod transport;
 
 pub(crate) use consumers::{SeekTarget, reader_subscription};
 pub(crate) use producers::OpenedProducer;
 pub(crate) use state::State;
+pub(crate) use transport::Connector;
 
 use crate::producer::PendingSend;
 use crate::util::unix_millis;
@@ -23,7 +25,6 @@ use hulse_client_core::{
     ClientEffect, ClientEvent, ClientInput, ClientSettings, ConnectionId, EncodedEntry, Pool,
 };
 use hulse_model::{Now, ProducerId, WallTime};
-use hulse_tls::Connector;
 use link::{Link, LinkEvent};
 use std::collections::BTreeMap;
 use std::future::poll_fn;

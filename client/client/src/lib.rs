@@ -38,7 +38,19 @@
 //!
 //! # Features
 //!
-//! `avro` and `protobuf` add those [`schema`]s.
+//! | Feature | Default | Adds |
+//! | --- | --- | --- |
+//! | `tls-aws-lc-rs` | Yes | TLS with aws-lc-rs |
+//! | `tls-ring` | | TLS with ring |
+//! | `tls` | | TLS with only the provider that the application installs in rustls |
+//! | `oauth2` | Yes | OAuth 2.0 credentials; implies `tls` |
+//! | `encryption` | Yes | End-to-end encryption, with aws-lc-rs |
+//! | `zstd` | Yes | Zstandard compression |
+//! | `avro`, `protobuf` | | Those [`schema`]s |
+//! | `schemars` | | A JSON schema derived from the type |
+//!
+//! A provider installed with rustls's `CryptoProvider::install_default` before the first TLS
+//! connection takes precedence. Without default features the crate needs no C compiler.
 
 mod client;
 mod consumer;
@@ -73,7 +85,11 @@ pub use producer::{
 };
 pub use reader::{Reader, ReaderBuilder};
 pub use schema::Schema;
-pub use security::{Credentials, OAuth2, Tls};
+pub use security::Credentials;
+#[cfg(feature = "oauth2")]
+pub use security::OAuth2;
+#[cfg(feature = "tls")]
+pub use security::Tls;
 pub use staging::{Coverage, CoverageState, Staging};
 pub use table_view::{TableView, TableViewBuilder};
 

@@ -41,12 +41,6 @@ fn address(text: &str, default_port: u16) -> Option<String> {
     is_valid.then(|| format!("{host}:{port}"))
 }
 
-/// The host of a `host:port`, as a certificate names it.
-pub(crate) fn host(address: &str) -> &str {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,7 +50,6 @@ mod tests {
         let url = ServiceUrl::parse("pulsar+ssl://a,b:1,[::1]/").unwrap();
         assert_eq!(url.addresses, ["a:6651", "b:1", "[::1]:6651"]);
         assert!(url.is_tls);
-        assert_eq!(host(&url.addresses[2]), "::1");
         assert_eq!(
             ServiceUrl::parse("pulsar://a").unwrap().addresses,
             ["a:6650"]

@@ -2,26 +2,20 @@
 
 use super::Settings;
 use super::outbound::Outbound;
+use super::transport::{Stream, open};
 use crate::producer::Reservation;
-use crate::service_url::host;
 use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use hulse_client_core::{AuthData, ClientFrame, ClientInput};
 use hulse_pulsar_wire::frame::{decode_frame, missing_bytes};
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_tls::{Connector, Stream};
-use std::fmt::Display;
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
-
-/// Timeout of one connection attempt, including the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+use tokio::time::sleep;
 
 /// The size of a read buffer. Large entries keep the one that they were read into.
 const READ_BYTES: usize = 256 * 1024;
@@ -64,9 +58,7 @@ impl Link {
                 sleep(delay).await;
             }
             let auth_data = credentials.auth_data().await?;
-            let stream = timeout(CONNECT_TIMEOUT, open(&target, tls)).await;
-            let too_slow = |_| unreachable(&target, format!("timed out after {CONNECT_TIMEOUT:?}"));
-            Ok((stream.map_err(too_slow)??, auth_data))
+            Ok((open(&target, tls.as_ref()).await?, auth_data))
         };
         Link {
             address: address.to_owned(),
@@ -195,25 +187,4 @@ impl Link {
             _ => closed,
         }
     }
-}
-
-async fn open(address: &str, tls: Option<Connector>) -> Result<Stream> {
-    let socket = TcpStream::connect(address).await;
-    let socket = socket.and_then(|socket| socket.set_nodelay(true).map(|()| socket));
-    let socket = socket.map_err(|error| unreachable(address, error))?;
-    let Some(tls) = tls else {
-        return Ok(Stream::from(socket));
-    };
-    tls.connect(host(address), socket).await.map_err(|error| {
-        let kind = match error.kind() {
-            io::ErrorKind::InvalidData => ErrorKind::Authentication,
-            _ => ErrorKind::Unavailable,
-        };
-        Error::new(kind, format!("cannot use the broker at {address}: {error}"))
-    })
-}
-
-fn unreachable(address: &str, reason: impl Display) -> Error {
-    let text = format!("cannot reach the broker at {address}: {reason}");
-    Error::new(ErrorKind::Unreachable, text)
 }

@@ -16,9 +16,12 @@ const CHUNK_OVERHEAD: usize = 64;
 /// The largest payload before compression. Consumers refuse to decompress more.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+const NO_ZSTD: &str = "Compression::Zstd needs the Cargo feature `zstd`";
+
 pub(super) struct Encoder {
     compression: Compression,
     /// Kept because it is expensive to create.
+    #[cfg(feature = "zstd")]
     zstd: Option<zstd::bulk::Compressor<'static>>,
     encryptor: Option<Encryptor>,
     /// Set if chunking is enabled.
@@ -27,11 +30,15 @@ pub(super) struct Encoder {
 
 impl Encoder {
     pub fn new(options: &Options) -> Result<Encoder> {
+        if options.compression == Compression::Zstd && !cfg!(feature = "zstd") {
+            return Err(Error::invalid(NO_ZSTD));
+        }
         let encryption = options.encryption.clone();
         let encryptor = encryption.map(|(keys, names)| Encryptor::new(keys, names));
         let max_chunk_bytes = options.max_chunk_bytes.unwrap_or(usize::MAX);
         Ok(Encoder {
             compression: options.compression,
+            #[cfg(feature = "zstd")]
             zstd: None,
             encryptor: encryptor.transpose().map_err(encryption_error)?,
             max_chunk_bytes: options.chunking.then_some(max_chunk_bytes),
@@ -115,6 +122,9 @@ impl Encoder {
                 encoder.write_all(&payload)?;
                 (CompressionType::Zlib, encoder.finish()?)
             }
+            #[cfg(not(feature = "zstd"))]
+            Compression::Zstd => return Err(io::Error::other(NO_ZSTD)),
+            #[cfg(feature = "zstd")]
             Compression::Zstd => {
                 let compressor = match &mut self.zstd {
                     Some(compressor) => compressor,

@@ -34,7 +34,7 @@ pub enum Compression {
     Lz4,
     /// zlib.
     Zlib,
-    /// Zstandard.
+    /// Zstandard. It needs the feature `zstd`.
     Zstd,
     /// Snappy.
     Snappy,
@@ -211,7 +211,7 @@ impl<S: Schema> ProducerBuilder<S> {
     }
 
     /// Encrypts the payloads, so that only a consumer with the private key for one of these names
-    /// can read them.
+    /// can read them. It needs the feature `encryption`.
     pub fn encryption(
         mut self,
         keys: impl KeyReader + 'static,

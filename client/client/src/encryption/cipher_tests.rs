@@ -1,6 +1,7 @@
 //! `cargo xtask client-test` checks the format against the Java client.
 
 use super::*;
+use crate::Keys;
 use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use base64::Engine;
