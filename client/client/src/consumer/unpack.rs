@@ -245,7 +245,7 @@ impl Unpacker {
             return Ok(payload);
         }
         let Some(decryptor) = &mut self.decryptor else {
-            let text = "the message is encrypted, and the consumer has no keys";
+            let text = crate::encryption::NO_KEYS;
             return Err(Error::new(ErrorKind::Encryption, text));
         };
         let plain = decryptor.decrypt(metadata, &payload);
