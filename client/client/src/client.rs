@@ -50,6 +50,7 @@ pub struct ClientBuilder {
     #[cfg(feature = "tls")]
     tls: crate::Tls,
     operation_timeout: Duration,
+    keepalive_interval: Duration,
     reconnect_timeout: Option<Duration>,
     discovery_interval: Duration,
     prefer_service_url: bool,
@@ -70,6 +71,7 @@ impl Client {
             #[cfg(feature = "tls")]
             tls: crate::Tls::default(),
             operation_timeout: Duration::from_secs(30),
+            keepalive_interval: Duration::from_secs(30),
             reconnect_timeout: None,
             discovery_interval: Duration::from_secs(60),
             prefer_service_url: false,
@@ -165,10 +167,17 @@ impl ClientBuilder {
         self
     }
 
-    /// How long to wait for a response, and how long to retry a request, or the creation of a
-    /// producer or consumer, that the broker cannot serve yet. Default: 30 s.
+    /// How long to wait for a connection or a response, and how long to retry a request, or the
+    /// creation of a producer or consumer, that the broker cannot serve yet. Default: 30 s.
     pub fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.operation_timeout = timeout;
+        self
+    }
+
+    /// The time between pings. A connection is replaced when the broker sends nothing for this long
+    /// after a ping or the start of the handshake. Default: 30 s.
+    pub fn keepalive_interval(mut self, interval: Duration) -> Self {
+        self.keepalive_interval = interval;
         self
     }
 
@@ -193,20 +202,28 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects. Each host of the URL is tried once; if none accepts, the last error is returned.
+    /// Connects. Each host of the URL is tried once, for at most the operation timeout; if none
+    /// accepts, the last error is returned.
     ///
     /// # Panics
     /// If it is not called on a tokio runtime with I/O and time enabled.
     pub async fn connect(self) -> Result<Client> {
         let url = ServiceUrl::parse(&self.url)?;
-        if self.operation_timeout.is_zero() || self.discovery_interval.is_zero() {
-            let text = "operation_timeout and discovery_interval must be above zero";
+        let times = [
+            self.operation_timeout,
+            self.keepalive_interval,
+            self.discovery_interval,
+        ];
+        if times.contains(&Duration::ZERO) {
+            let text =
+                "operation_timeout, keepalive_interval and discovery_interval must be above zero";
             return Err(Error::invalid(text));
         }
         let tls = self.connector(&url)?;
         let (driver, connected) = driver::start(driver::Settings {
             protocol: ClientSettings {
                 operation_timeout: self.operation_timeout,
+                keepalive_interval: self.keepalive_interval,
                 open_retry_timeout: Some(self.operation_timeout),
                 // Clients that lose a broker together do not return together.
                 backoff_initial: Duration::from_millis(100 + random() % 50),

@@ -317,7 +317,9 @@ impl Driver {
                 let hosts = &self.settings.addresses;
                 let service = &hosts[self.failed_attempts % hosts.len()];
                 let address = self.state.pool.address(id).unwrap_or(service);
-                let link = Link::connect(address, after, &self.settings);
+                // The first round over the hosts needs no backoff.
+                let delay = self.connected.as_ref().map_or(after, |_| Duration::ZERO);
+                let link = Link::connect(address, delay, &self.settings);
                 self.links.insert(id, link);
                 return true;
             }

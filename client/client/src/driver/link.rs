@@ -2,7 +2,7 @@
 
 use super::Settings;
 use super::outbound::Outbound;
-use super::transport::{Stream, open};
+use super::transport::{Stream, open, unreachable};
 use crate::producer::Reservation;
 use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
@@ -11,11 +11,11 @@ use hulse_client_core::{AuthData, ClientFrame, ClientInput};
 use hulse_pulsar_wire::frame::{decode_frame, missing_bytes};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::time::sleep;
+use tokio::time::{Sleep, sleep};
 
 /// The size of a read buffer. Large entries keep the one that they were read into.
 const READ_BYTES: usize = 256 * 1024;
@@ -31,7 +31,8 @@ pub(super) struct Link {
     /// The rest of the frame that `inbound` starts with.
     missing_bytes: usize,
     credentials: Option<BoxFuture<'static, Result<Option<AuthData>>>>,
-    is_ready: bool,
+    /// Limits the time from the first attempt to the end of the handshake, and is `None` after it.
+    handshake: Option<(Duration, Pin<Box<Sleep>>)>,
     /// Why the handshake failed.
     rejection: Option<Error>,
 }
@@ -60,6 +61,7 @@ impl Link {
             let auth_data = credentials.auth_data().await?;
             Ok((open(&target, tls.as_ref()).await?, auth_data))
         };
+        let limit = settings.protocol.operation_timeout;
         Link {
             address: address.to_owned(),
             socket: Socket::Connecting(Box::pin(connecting)),
@@ -67,7 +69,7 @@ impl Link {
             outbound: Outbound::default(),
             missing_bytes: 0,
             credentials: None,
-            is_ready: false,
+            handshake: Some((limit, Box::pin(sleep(delay.saturating_add(limit))))),
             rejection: None,
         }
     }
@@ -78,11 +80,11 @@ impl Link {
 
     /// Whether the Pulsar handshake has completed.
     pub fn is_ready(&self) -> bool {
-        self.is_ready
+        self.handshake.is_none()
     }
 
     pub fn set_ready(&mut self) {
-        self.is_ready = true;
+        self.handshake = None;
     }
 
     pub fn refresh_credentials(&mut self, credentials: Credentials) {
@@ -91,6 +93,12 @@ impl Link {
 
     /// After an error the link must be dropped.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<LinkEvent>> {
+        if let Some((limit, timer)) = &mut self.handshake
+            && timer.as_mut().poll(cx).is_ready()
+        {
+            let reason = format!("timed out after {limit:?}");
+            return Poll::Ready(Err(unreachable(&self.address, reason)));
+        }
         if let Some(credentials) = &mut self.credentials
             && let Poll::Ready(data) = credentials.as_mut().poll(cx)
         {
@@ -123,7 +131,7 @@ impl Link {
     pub fn next_input(&mut self, max_frame_size: u32) -> Option<ClientInput> {
         match decode_frame(&mut self.inbound, max_frame_size) {
             Ok(Some(frame)) => {
-                if let (false, Some(Cmd::Error(error))) = (self.is_ready, &frame.command.cmd) {
+                if let (false, Some(Cmd::Error(error))) = (self.is_ready(), &frame.command.cmd) {
                     let reason = format!("the broker rejected the connection: {}", error.message());
                     let text = self.close_error(&reason).to_string();
                     self.rejection = Some(Error::from_broker(error.error, &text));
@@ -136,7 +144,7 @@ impl Link {
             }
             Err(error) => {
                 self.inbound.clear();
-                if !self.is_ready {
+                if !self.is_ready() {
                     let text = format!(
                         "the server at {} does not speak the Pulsar protocol; is this the web \
                          port? pulsar:// needs the brokerServicePort",
@@ -169,7 +177,7 @@ impl Link {
 
     /// The error for a connection that ends for this reason.
     pub fn close_error(&self, reason: &str) -> Error {
-        let text = match self.is_ready {
+        let text = match self.is_ready() {
             true => format!("disconnected from the broker at {}: {reason}", self.address),
             false => format!("cannot use the broker at {}: {reason}", self.address),
         };
@@ -181,7 +189,7 @@ impl Link {
         let closed = self.close_error(&format!("connection error: {error}"));
         // With TLS 1.3, the refusal of a client certificate arrives after the handshake.
         match error.kind() {
-            io::ErrorKind::InvalidData if !self.is_ready => {
+            io::ErrorKind::InvalidData if !self.is_ready() => {
                 Error::new(ErrorKind::Authentication, closed)
             }
             _ => closed,
