@@ -82,6 +82,7 @@ pub use message::Message;
 pub use message_id::{MessageId, Position};
 pub use producer::{
     AccessMode, Batching, Compression, KeyHash, MessageBuilder, Producer, ProducerBuilder, Receipt,
+    RoutedMessage,
 };
 pub use reader::{Reader, ReaderBuilder};
 pub use schema::Schema;

@@ -5,10 +5,12 @@ mod batcher;
 mod encoder;
 mod options;
 mod receipt;
+mod router;
 mod supervisor;
 
 pub use options::{AccessMode, Batching, Compression, KeyHash, ProducerBuilder};
 pub use receipt::Receipt;
+pub use router::RoutedMessage;
 
 pub(crate) use receipt::{PendingSend, Reservation};
 
@@ -241,7 +243,7 @@ impl MessageBuilder<'_> {
         self
     }
 
-    /// The partition to send it to, below [`Producer::partitions`], whatever its key.
+    /// The partition to send it to, below [`Producer::partitions`], whatever its key and router.
     pub fn partition(mut self, index: u32) -> Self {
         self.draft.partition = Some(index);
         self

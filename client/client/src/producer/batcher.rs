@@ -6,6 +6,7 @@
 use super::encoder::Encoder;
 use super::options::Options;
 use super::receipt::{Outcome, Pending, PendingSend};
+use super::router::{RoutedMessage, Router};
 use super::{Draft, Registration};
 use crate::driver::{DriverHandle, OpenedProducer};
 use crate::util::{lock, random, unix_millis};
@@ -22,6 +23,7 @@ use std::time::SystemTime;
 pub(super) struct Batcher {
     batching: Option<Batching>,
     key_hash: KeyHash,
+    router: Option<Router>,
     sink: Sink,
     partitions: Vec<Partition>,
     /// Selects the partition of messages without a key. It advances with each entry sent there.
@@ -73,6 +75,7 @@ impl Batcher {
         Ok(Batcher {
             batching: options.batching,
             key_hash: options.key_hash,
+            router: options.router.clone(),
             sink: Sink {
                 encoder: Encoder::new(options)?,
                 driver,
@@ -157,7 +160,12 @@ impl Batcher {
     /// Returns the partition's place, and whether `turn` selected it.
     fn route(&self, draft: &Draft) -> Result<(usize, bool)> {
         let count = self.partitions.len();
-        Ok(match (draft.partition, &draft.metadata.partition_key) {
+        let chosen = draft.partition.or_else(|| {
+            let is_partitioned = |_: &_| self.partitions[0].index.is_some();
+            let router = self.router.as_ref().filter(is_partitioned)?;
+            Some(router(&RoutedMessage(draft), count as u32))
+        });
+        Ok(match (chosen, &draft.metadata.partition_key) {
             (Some(index), _) if (index as usize) < count => (index as usize, false),
             (Some(index), _) => {
                 let text = format!("there is no partition {index}: the producer has {count}");

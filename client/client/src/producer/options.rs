@@ -1,5 +1,6 @@
 //! The options of a producer, and its builder.
 
+use super::router::{RoutedMessage, Router};
 use super::{Producer, supervisor};
 use crate::schema::{Raw, Schema};
 use crate::{Client, Error, KeyReader, Result};
@@ -114,6 +115,7 @@ pub(crate) struct Options {
     pub max_chunk_bytes: Option<usize>,
     pub encryption: Option<(Arc<dyn KeyReader>, Vec<String>)>,
     pub key_hash: KeyHash,
+    pub(super) router: Option<Router>,
     pub send_timeout: Option<Duration>,
     pub max_pending_bytes: usize,
     pub wire_schema: Option<proto::Schema>,
@@ -141,6 +143,7 @@ impl ProducerBuilder {
             max_chunk_bytes: None,
             encryption: None,
             key_hash: KeyHash::default(),
+            router: None,
             send_timeout: Some(Duration::from_secs(30)),
             max_pending_bytes: 16 * 1024 * 1024,
             wire_schema: None,
@@ -225,6 +228,30 @@ impl<S: Schema> ProducerBuilder<S> {
     /// Default: [`KeyHash::JavaString`]. Messages without a key go to the partitions in turn.
     pub fn key_hash(mut self, hash: KeyHash) -> Self {
         self.options.key_hash = hash;
+        self
+    }
+
+    /// Chooses the partition of each message instead of the key hash. `router` gets the message and
+    /// the current number of partitions, and returns an index below it; with any other, that
+    /// message fails. It is not called for a topic without partitions. It runs under the producer's
+    /// lock, so it must not block or use the producer.
+    ///
+    /// ```no_run
+    /// # async fn example(client: hulse_client::Client) -> hulse_client::Result<()> {
+    /// let producer = client.producer("orders").router(|message, partitions| {
+    ///     match message.property("priority") {
+    ///         Some("high") => 0,
+    ///         _ => partitions - 1,
+    ///     }
+    /// });
+    /// let producer = producer.create().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn router(
+        mut self,
+        router: impl Fn(&RoutedMessage<'_>, u32) -> u32 + Send + Sync + 'static,
+    ) -> Self {
+        self.options.router = Some(Arc::new(router));
         self
     }
 
