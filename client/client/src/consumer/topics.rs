@@ -4,6 +4,7 @@ use crate::client::parse_topic;
 use crate::{Client, Error, Result};
 use futures_util::future::try_join_all;
 use hulse_model::{Domain, TopicName};
+use hulse_topic_pattern::TopicPattern;
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use std::collections::BTreeSet;
 
@@ -16,8 +17,14 @@ pub(super) struct Topics {
 struct Pattern {
     domain: Domain,
     namespace: String,
-    /// Matches a whole local name.
-    regex: PikeVM,
+    matcher: Matcher,
+}
+
+/// Matches a whole local name.
+enum Matcher {
+    Java(TopicPattern),
+    /// For what only the `regex` crate's syntax allows.
+    Rust(PikeVM),
 }
 
 impl Topics {
@@ -56,33 +63,71 @@ impl Topics {
 
 impl Pattern {
     fn parse(text: &str) -> Result<Pattern> {
-        let (prefix, local) = text.split_at(text.rfind('/').map_or(0, |slash| slash + 1));
+        let (prefix, local) = text.split_at(local_start(text));
         let invalid = |problem: &dyn std::fmt::Display| {
             Error::invalid(format!("invalid topic pattern {text:?}: {problem}"))
         };
         let example = TopicName::parse(&format!("{prefix}topic")).map_err(|it| invalid(&it))?;
-        // Alone first, so that a stray parenthesis cannot pair with those added here.
-        let regex = PikeVM::new(local).ok();
-        let regex = regex.and_then(|_| PikeVM::new(&format!("^(?:{local})$")).ok());
+        // With a domain in front, the parser takes none from the pattern itself.
+        let matcher = match TopicPattern::parse(&format!("persistent://{local}")) {
+            Ok(pattern) => Matcher::Java(pattern),
+            Err(error) => Matcher::Rust(rust_regex(local).ok_or_else(|| invalid(&error))?),
+        };
         Ok(Pattern {
             domain: example.domain(),
             namespace: example.namespace().as_str().to_owned(),
-            regex: regex.ok_or_else(|| invalid(&"it is not a regular expression"))?,
+            matcher,
         })
     }
 
     fn filter(&self, names: &[String]) -> BTreeSet<TopicName> {
-        let mut cache = self.regex.create_cache();
         let names = names.iter().filter_map(|name| TopicName::parse(name).ok());
         let matching = names.filter(|name| {
             let local = name.base().rsplit('/').next().unwrap_or_default();
             // System topics start with two underscores.
-            name.domain() == self.domain
-                && !local.starts_with("__")
-                && self.regex.is_match(&mut cache, local)
+            name.domain() == self.domain && !local.starts_with("__") && self.matches(local)
         });
         matching.collect()
     }
+
+    fn matches(&self, local: &str) -> bool {
+        match &self.matcher {
+            Matcher::Java(pattern) => pattern.evaluate_text(local).unwrap_or_else(|| {
+                let (namespace, pattern) = (&self.namespace, pattern.text());
+                tracing::warn!(
+                    "leaving out {namespace}/{local}: the pattern {pattern} cannot be evaluated \
+                     for it within the limits"
+                );
+                false
+            }),
+            Matcher::Rust(regex) => regex.is_match(&mut regex.create_cache(), local),
+        }
+    }
+}
+
+/// The position after the last slash that is not escaped or in a class or group.
+fn local_start(pattern: &str) -> usize {
+    let (mut start, mut classes, mut groups) = (0, 0, 0);
+    let mut bytes = pattern.bytes().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'\\' => drop(bytes.next()),
+            b'[' => classes += 1,
+            b']' if classes > 0 => classes -= 1,
+            _ if classes > 0 => {}
+            b'(' => groups += 1,
+            b')' => groups -= 1,
+            b'/' if groups == 0 => start = at + 1,
+            _ => {}
+        }
+    }
+    start
+}
+
+fn rust_regex(pattern: &str) -> Option<PikeVM> {
+    // Alone first, so that a stray parenthesis cannot pair with those added here.
+    PikeVM::new(pattern).ok()?;
+    PikeVM::new(&format!("^(?:{pattern})$")).ok()
 }
 
 #[cfg(test)]
@@ -100,8 +145,38 @@ mod tests {
         assert_eq!(matching(r"t/n/a\d|b"), ["a1", "a2-partition-0", "b"]);
         assert_eq!(matching("persistent://t/n/.*").len(), 5);
         assert_eq!(Pattern::parse("a.*").unwrap().namespace, "public/default");
-        for pattern in ["t/n/a(", "t/n/a)(b", "n/a"] {
+        for pattern in ["t/n/a(", "t/n/a)(b", "n/a", "t/(n|m)/a", "(t|u)/n/a"] {
             assert!(Pattern::parse(pattern).is_err(), "{pattern}");
+        }
+    }
+
+    /// The matches are those of `java.util.regex`, which refuses the last pattern.
+    #[test]
+    fn a_pattern_has_javas_syntax() {
+        let names = ["a1", "a.b", "axb", "a-DLQ", "a\u{663}", "aa"];
+        let names = names.map(|name| format!("persistent://t/n/{name}"));
+        for (pattern, expected) in [
+            (r"a\d", "a1"),
+            (r"\w\w", "a1 aa"),
+            (r"\Qa.b\E", "a.b"),
+            (r"\Qa.b", "a.b"),
+            (r"a[^/]b", "a.b axb"),
+            (r"a(/|x)b", "axb"),
+            (r"a\/?1", "a1"),
+            (r"a*+a", ""),
+            (r"a.{2,}(?<!-DLQ)", "a.b axb"),
+            (r"(?!a\.).*b", "axb"),
+            (r"\p{Lower}+", "aa axb"),
+            (r"(.)\1", "aa"),
+            (r"a\u{663}", "a\u{663}"),
+        ] {
+            for prefix in ["t/n/", "persistent://t/n/"] {
+                let parsed = Pattern::parse(&format!("{prefix}{pattern}")).unwrap();
+                let matching = parsed.filter(&names);
+                let matching = Vec::from_iter(matching.iter().map(TopicName::local));
+                assert_eq!(matching.join(" "), expected, "{pattern}");
+            }
+            assert_eq!(Pattern::parse(pattern).unwrap().namespace, "public/default");
         }
     }
 }
