@@ -1,8 +1,10 @@
 //! Received messages.
 
 use crate::consumer::Envelope;
-use crate::schema::{Raw, Schema};
+use crate::schema::{Parts, Raw, Schema, SchemaError};
 use crate::{Error, ErrorKind, MessageId, Result};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
@@ -27,10 +29,27 @@ impl<S: Schema> Message<S> {
         let writer = self.envelope.delivery.writer_schema.as_ref();
         let writer = writer.map(Result::as_deref).transpose();
         let value = writer.map_err(Error::clone).and_then(|writer| {
-            let value = self.schema.decode(payload, writer);
+            let value = match self.schema.uses_key() {
+                true => (self.parts(payload)).and_then(|it| self.schema.decode_parts(&it, writer)),
+                false => self.schema.decode(payload, writer),
+            };
             value.map_err(|error| Error::new(ErrorKind::Schema, error))
         });
         value.map_err(|error| error.for_message(self.id()))
+    }
+
+    fn parts(&self, payload: &Bytes) -> Result<Parts, SchemaError> {
+        let metadata = &self.envelope.metadata;
+        let key = self.key().filter(|_| !metadata.null_partition_key());
+        let key = key.map(|key| match metadata.partition_key_b64_encoded() {
+            true => STANDARD.decode(key).map(Bytes::from),
+            false => Ok(Bytes::copy_from_slice(key.as_bytes())),
+        });
+        let invalid = |_| SchemaError::new("the message's key is not valid base64");
+        Ok(Parts {
+            key: key.transpose().map_err(invalid)?,
+            payload: (!metadata.null_value()).then(|| payload.clone()),
+        })
     }
 }
 

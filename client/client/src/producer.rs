@@ -15,9 +15,11 @@ pub use router::RoutedMessage;
 pub(crate) use receipt::{PendingSend, Reservation};
 
 use crate::driver::Reply;
-use crate::schema::{Raw, Schema};
+use crate::schema::{Parts, Raw, Schema};
 use crate::util::{lock, set_property, unix_millis};
 use crate::{Error, ErrorKind, MessageId, Result};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use encoder::PAYLOAD_BYTES_MAX;
 use hulse_pulsar_wire::Message as _;
@@ -57,6 +59,20 @@ impl Draft {
             partition: None,
         }
     }
+
+    fn from_parts(Parts { key, payload }: Parts) -> Draft {
+        let metadata = SingleMessageMetadata {
+            null_value: payload.is_none().then_some(true),
+            null_partition_key: key.is_none().then_some(true),
+            partition_key_b64_encoded: key.is_some().then_some(true),
+            partition_key: key.map(|key| STANDARD.encode(key)),
+            ..SingleMessageMetadata::default()
+        };
+        Draft {
+            metadata,
+            ..Draft::new(payload.unwrap_or_default())
+        }
+    }
 }
 
 /// Publishes to a topic and all partitions that it has or gets; see
@@ -94,14 +110,23 @@ impl<S: Schema> Producer<S> {
 
     /// Starts a message with this value.
     pub fn message(&self, value: impl Into<S::Value>) -> MessageBuilder<'_> {
-        let (payload, error) = match self.schema.encode(&value.into()) {
-            Ok(payload) => (payload, None),
-            Err(error) => (Bytes::new(), Some(Error::new(ErrorKind::Schema, error))),
+        let (value, uses_key) = (value.into(), self.schema.uses_key());
+        let draft = match uses_key {
+            true => self.schema.encode_parts(&value).map(Draft::from_parts),
+            false => self.schema.encode(&value).map(Draft::new),
+        };
+        let (draft, error) = match draft {
+            Ok(draft) => (draft, None),
+            Err(error) => (
+                Draft::new(Bytes::new()),
+                Some(Error::new(ErrorKind::Schema, error)),
+            ),
         };
         MessageBuilder {
             producer: &self.handle.shared,
-            draft: Draft::new(payload),
+            draft,
             error,
+            is_key_in_value: uses_key,
         }
     }
 }
@@ -116,6 +141,7 @@ impl<S> Producer<S> {
             producer: &self.handle.shared,
             draft,
             error: None,
+            is_key_in_value: false,
         };
         builder.key(key)
     }
@@ -191,11 +217,17 @@ pub struct MessageBuilder<'a> {
     producer: &'a supervisor::Shared,
     draft: Draft,
     error: Option<Error>,
+    is_key_in_value: bool,
 }
 
 impl MessageBuilder<'_> {
     /// The partition key. It selects the partition, and identifies the message for compaction.
+    /// With a schema that [takes it from the value](Schema::uses_key), it is an error.
     pub fn key(mut self, key: impl Into<String>) -> Self {
+        if self.is_key_in_value {
+            let text = "the schema takes the message's key from its value";
+            self.error = Some(Error::invalid(text));
+        }
         self.draft.metadata.partition_key = Some(key.into());
         self
     }

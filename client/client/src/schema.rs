@@ -4,28 +4,63 @@
 //! | --- | --- | --- | --- |
 //! | [`Raw`] | `Bytes` | `Schema.BYTES` | |
 //! | [`Utf8`] | `String` | `Schema.STRING` | |
-//! | [`Json`] | serde types | `Schema.JSON` | |
+//! | [`Bool`] | `bool` | `Schema.BOOL` | |
+//! | [`Int8`], [`Int16`], [`Int32`], [`Int64`] | `i8` to `i64` | `Schema.INT8` to `INT64` | |
+//! | [`Float`], [`Double`] | `f32`, `f64` | `Schema.FLOAT`, `DOUBLE` | |
+//! | [`KeyValue`] | Pairs | `Schema.KeyValue` | |
+//! | [`Json`] | serde types | `Schema.JSON` | `schemars` for `Json::derive` |
 //! | `Avro` | serde types | `Schema.AVRO` | `avro` |
 //! | `Protobuf` | prost messages | `Schema.PROTOBUF_NATIVE` | `protobuf` |
 
 #[cfg(feature = "avro")]
 mod avro;
+#[cfg(feature = "schemars")]
+mod derive;
+mod info;
+mod key_value;
+mod primitive;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 
 #[cfg(feature = "avro")]
 pub use avro::Avro;
+pub use info::{SchemaInfo, SchemaType};
+pub use key_value::KeyValue;
+pub use primitive::{Bool, Double, Float, Int8, Int16, Int32, Int64};
 #[cfg(feature = "protobuf")]
 pub use protobuf::Protobuf;
 
 use bytes::Bytes;
-use hulse_pulsar_wire::proto::{self, schema::Type};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Converts between values and payloads.
+/// Converts between values and payloads. Implement it for another format or encoder:
+///
+/// ```
+/// use hulse_client::Bytes;
+/// use hulse_client::schema::{Int64, Schema, SchemaError, SchemaInfo, SchemaType};
+///
+/// /// Java's `Schema.TIMESTAMP`, as milliseconds since 1970.
+/// struct Timestamp;
+///
+/// impl Schema for Timestamp {
+///     type Value = i64;
+///
+///     fn info(&self) -> Option<SchemaInfo> {
+///         Some(SchemaInfo::new(SchemaType::Timestamp, "").with_property("owner", "billing"))
+///     }
+///
+///     fn encode(&self, millis: &i64) -> Result<Bytes, SchemaError> {
+///         Int64.encode(millis)
+///     }
+///
+///     fn decode(&self, payload: &Bytes, _: Option<&SchemaInfo>) -> Result<i64, SchemaError> {
+///         Int64.decode(payload, None)
+///     }
+/// }
+/// ```
 pub trait Schema: Send + Sync + 'static {
     /// The type of the messages' values.
     type Value;
@@ -48,45 +83,36 @@ pub trait Schema: Send + Sync + 'static {
     fn needs_writer_schema(&self) -> bool {
         false
     }
+
+    /// Whether a value also occupies the message's key. The client then calls
+    /// [`Schema::encode_parts`] and [`Schema::decode_parts`] instead of `encode` and `decode`.
+    fn uses_key(&self) -> bool {
+        false
+    }
+
+    /// Converts a value to a key and a payload. By default the key is null.
+    fn encode_parts(&self, value: &Self::Value) -> Result<Parts, SchemaError> {
+        let payload = Some(self.encode(value)?);
+        Ok(Parts { key: None, payload })
+    }
+
+    /// Converts a key and a payload to a value. By default it decodes the payload.
+    fn decode_parts(
+        &self,
+        parts: &Parts,
+        writer: Option<&SchemaInfo>,
+    ) -> Result<Self::Value, SchemaError> {
+        self.decode(&parts.payload.clone().unwrap_or_default(), writer)
+    }
 }
 
-/// A schema as the broker stores it. To implement [`Schema`] for another encoder of a known format,
-/// take this from the built-in schema of that format.
+/// A value as a message's key and payload; see [`Schema::uses_key`]. `None` is null.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SchemaInfo {
-    kind: i32,
-    definition: Bytes,
-}
-
-impl SchemaInfo {
-    /// The definition: Avro's JSON notation for JSON and Avro schemas.
-    pub fn definition(&self) -> &[u8] {
-        &self.definition
-    }
-
-    fn new(kind: Type, definition: impl Into<Bytes>) -> SchemaInfo {
-        SchemaInfo {
-            kind: kind as i32,
-            definition: definition.into(),
-        }
-    }
-
-    pub(crate) fn to_wire(&self) -> proto::Schema {
-        proto::Schema {
-            name: Some(String::new()),
-            schema_data: Some(self.definition.clone()),
-            r#type: Some(self.kind),
-            properties: Vec::new(),
-        }
-    }
-
-    pub(crate) fn from_wire(schema: proto::Schema) -> SchemaInfo {
-        SchemaInfo {
-            kind: schema.r#type.unwrap_or_default(),
-            // A copy, because a slice would keep the connection's read buffer alive.
-            definition: Bytes::copy_from_slice(schema.schema_data()),
-        }
-    }
+pub struct Parts {
+    /// The key. The message carries it in base64.
+    pub key: Option<Bytes>,
+    /// The payload.
+    pub payload: Option<Bytes>,
 }
 
 /// A definition is invalid, or a value or payload does not fit its schema.
@@ -133,7 +159,7 @@ impl Schema for Utf8 {
     type Value = String;
 
     fn info(&self) -> Option<SchemaInfo> {
-        Some(SchemaInfo::new(Type::String, Bytes::new()))
+        Some(SchemaInfo::new(SchemaType::String, Bytes::new()))
     }
 
     fn encode(&self, value: &String) -> Result<Bytes, SchemaError> {
@@ -173,7 +199,7 @@ impl<T> Json<T> {
         serde_json::from_str::<serde::de::IgnoredAny>(avro_definition)
             .map_err(because("the schema definition is not JSON"))?;
         Ok(Json {
-            info: SchemaInfo::new(Type::Json, avro_definition.to_owned()),
+            info: SchemaInfo::new(SchemaType::Json, avro_definition.to_owned()),
             value: PhantomData,
         })
     }

@@ -67,6 +67,7 @@ struct Batch {
 #[derive(Default)]
 struct Keys {
     partition_key: Option<String>,
+    is_base64: Option<bool>,
     ordering_key: Option<Bytes>,
 }
 
@@ -225,6 +226,7 @@ impl Partition {
             ordering_key: single.ordering_key,
             event_time: single.event_time,
             null_value: single.null_value,
+            null_partition_key: single.null_partition_key,
             deliver_at_time: (draft.deliver_at).map(|it| it.try_into().unwrap_or(i64::MAX)),
             ..MessageMetadata::default()
         };
@@ -286,6 +288,7 @@ impl Partition {
                 highest_sequence_id: Some(batch.last_sequence_id),
                 num_messages_in_batch: Some(batch.payload.count().cast_signed()),
                 partition_key: batch.keys.partition_key,
+                partition_key_b64_encoded: batch.keys.is_base64,
                 ordering_key: batch.keys.ordering_key,
                 ..MessageMetadata::default()
             };
@@ -331,13 +334,14 @@ impl Keys {
     fn of(metadata: &SingleMessageMetadata) -> Keys {
         Keys {
             partition_key: metadata.partition_key.clone(),
+            is_base64: metadata.partition_key_b64_encoded,
             ordering_key: metadata.ordering_key.clone(),
         }
     }
 
     fn keep_shared_with(&mut self, metadata: &SingleMessageMetadata) {
         if self.partition_key != metadata.partition_key {
-            self.partition_key = None;
+            (self.partition_key, self.is_base64) = (None, None);
         }
         if self.ordering_key != metadata.ordering_key {
             self.ordering_key = None;

@@ -1,6 +1,6 @@
 //! Values in Avro's binary encoding.
 
-use super::{Schema, SchemaError, SchemaInfo, Type, because};
+use super::{Schema, SchemaError, SchemaInfo, SchemaType, because};
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::writer::datum::GenericDatumWriter;
 use bytes::Bytes;
@@ -47,7 +47,7 @@ impl<T> Avro<T> {
     /// Parses a definition in Avro's JSON notation.
     pub fn new(definition: &str) -> Result<Avro<T>, SchemaError> {
         let shared = Shared {
-            info: SchemaInfo::new(Type::Avro, definition.to_owned()),
+            info: SchemaInfo::new(SchemaType::Avro, definition.to_owned()),
             schema: parse(definition.as_bytes())?,
             writers: Mutex::default(),
         };
@@ -58,7 +58,7 @@ impl<T> Avro<T> {
     }
 
     fn writer_schema(&self, writer: &SchemaInfo) -> Result<Arc<apache_avro::Schema>, SchemaError> {
-        if writer.kind != Type::Avro as i32 {
+        if writer.kind != SchemaType::Avro {
             return Err(SchemaError::new("the message's schema is not Avro"));
         }
         let writers = self.shared.writers.lock();
@@ -123,7 +123,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Schema for Avro<T> {
             let writer = GenericDatumWriter::builder(own).build()?;
             writer.write_value_to_vec(value)
         };
-        let value = match writer.filter(|writer| **writer != self.shared.info) {
+        let info = &self.shared.info;
+        let differs = |it: &&SchemaInfo| it.kind != info.kind || it.definition != info.definition;
+        let value = match writer.filter(differs) {
             Some(writer) => convert(&*self.writer_schema(writer)?).and_then(|bytes| read(&bytes)),
             None => read(payload),
         };
@@ -166,7 +168,7 @@ mod tests {
     #[test]
     fn another_version_is_resolved() {
         let fields = r#"{"name":"removed","type":"boolean"},{"name":"a","type":"int"}"#;
-        let writer = SchemaInfo::new(Type::Avro, record(fields));
+        let writer = SchemaInfo::new(SchemaType::Avro, record(fields));
         let value = schema().decode(&Bytes::from_static(b"\x01\x36"), Some(&writer));
         let (a, b) = (27, "none".to_owned());
         assert_eq!(value.unwrap(), Test { a, b });
@@ -174,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_message_of_another_format_is_an_error() {
-        let writer = SchemaInfo::new(Type::Json, record(""));
+        let writer = SchemaInfo::new(SchemaType::Json, record(""));
         let error = schema().decode(&Bytes::from("{}"), Some(&writer));
         assert!(error.unwrap_err().to_string().contains("not Avro"));
     }

@@ -1,6 +1,6 @@
 //! Protobuf messages under Pulsar's `PROTOBUF_NATIVE` schema type.
 
-use super::{Schema, SchemaError, SchemaInfo, Type, because};
+use super::{Schema, SchemaError, SchemaInfo, SchemaType, because};
 use base64::Engine;
 use bytes::Bytes;
 use prost::Message;
@@ -39,7 +39,7 @@ impl<T> Protobuf<T> {
             "rootFileDescriptorName": file.name(),
         });
         Ok(Protobuf {
-            info: SchemaInfo::new(Type::ProtobufNative, definition.to_string()),
+            info: SchemaInfo::new(SchemaType::ProtobufNative, definition.to_string()),
             value: PhantomData,
         })
     }
