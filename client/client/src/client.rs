@@ -63,7 +63,8 @@ impl Client {
     }
 
     /// Starts a client for a broker or proxy at `pulsar://host:port` or `pulsar+ssl://host:port`.
-    /// Several hosts, separated by commas, are tried in turn.
+    /// With `http://` or `https://`, topics are looked up through the REST API. Several hosts,
+    /// separated by commas or semicolons, are tried in turn. As in Java, a path has no meaning.
     pub fn builder(url: impl Into<String>) -> ClientBuilder {
         ClientBuilder {
             url: url.into(),
@@ -160,7 +161,7 @@ impl ClientBuilder {
         self
     }
 
-    /// The options of `pulsar+ssl://` connections. With a plain URL they are an error.
+    /// The options of `pulsar+ssl://` and `https://` URLs. With a plain URL they are an error.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, tls: crate::Tls) -> Self {
         self.tls = tls;
@@ -196,7 +197,8 @@ impl ClientBuilder {
     }
 
     /// Whether to try each topic at the service URL before the address that its broker advertises.
-    /// This reaches a single broker behind a forwarded port. Default: false.
+    /// This reaches a single broker behind a forwarded port. With an HTTP URL it is an error.
+    /// Default: false.
     pub fn prefer_service_url(mut self, prefer: bool) -> Self {
         self.prefer_service_url = prefer;
         self
@@ -219,6 +221,10 @@ impl ClientBuilder {
                 "operation_timeout, keepalive_interval and discovery_interval must be above zero";
             return Err(Error::invalid(text));
         }
+        if url.is_http && self.prefer_service_url {
+            let text = "prefer_service_url needs a pulsar:// or pulsar+ssl:// URL";
+            return Err(Error::invalid(text));
+        }
         let tls = self.connector(&url)?;
         let (driver, connected) = driver::start(driver::Settings {
             protocol: ClientSettings {
@@ -234,6 +240,7 @@ impl ClientBuilder {
                 ..ClientSettings::default()
             },
             addresses: url.addresses,
+            is_http: url.is_http,
             tls,
             credentials: self.credentials,
             reconnect_timeout: self.reconnect_timeout,

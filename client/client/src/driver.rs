@@ -5,6 +5,8 @@
 //! producer's pending bytes, and everything else by permits or by callers that wait for a reply.
 
 mod consumers;
+mod http;
+mod http_lookup;
 mod link;
 mod outbound;
 #[cfg(test)]
@@ -48,6 +50,8 @@ pub(crate) struct Settings {
     pub protocol: ClientSettings,
     /// The hosts of the service URL.
     pub addresses: Vec<String>,
+    /// Whether they are web services.
+    pub is_http: bool,
     pub tls: Option<Connector>,
     pub credentials: Credentials,
     pub reconnect_timeout: Option<Duration>,
@@ -266,6 +270,7 @@ impl Driver {
             Ok(LinkEvent::Credentials(data)) => {
                 pool.handle(now, id, ClientInput::AuthResponse(data));
             }
+            Ok(LinkEvent::Input(input)) => pool.handle(now, id, *input),
             Ok(LinkEvent::Read) => {
                 while let Some(input) = link.next_input(pool.max_frame_size(id)) {
                     pool.handle(now, id, input);
@@ -275,7 +280,7 @@ impl Driver {
         }
     }
 
-    /// Returns whether a connection was started or a challenge received, which must be polled.
+    /// Returns whether a link has started something that must be polled.
     fn apply_effects(&mut self) -> bool {
         let mut must_poll = false;
         let mut effects = std::mem::take(&mut self.effects);
@@ -297,7 +302,7 @@ impl Driver {
         match effect {
             ClientEffect::SendFrame(frame) => {
                 if let Some(link) = self.links.get_mut(&id) {
-                    link.send(frame);
+                    return link.send(frame);
                 }
             }
             ClientEffect::Event(ClientEvent::Ready { .. }) => self.handle_ready(id),
@@ -317,9 +322,10 @@ impl Driver {
                 let hosts = &self.settings.addresses;
                 let service = &hosts[self.failed_attempts % hosts.len()];
                 let address = self.state.pool.address(id).unwrap_or(service);
+                let is_http = self.settings.is_http && id == Pool::SERVICE;
                 // The first round over the hosts needs no backoff.
                 let delay = self.connected.as_ref().map_or(after, |_| Duration::ZERO);
-                let link = Link::connect(address, delay, &self.settings);
+                let link = Link::connect(address, is_http, delay, &self.settings);
                 self.links.insert(id, link);
                 return true;
             }

@@ -30,6 +30,8 @@ pub use primitive::{Bool, Double, Float, Int8, Int16, Int32, Int64};
 #[cfg(feature = "protobuf")]
 pub use protobuf::Protobuf;
 
+pub(crate) use key_value::join as join_pair;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

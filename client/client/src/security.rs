@@ -54,11 +54,19 @@ impl Credentials {
     }
 
     pub(crate) async fn auth_data(&self) -> Result<Option<AuthData>> {
-        let data = self.0.auth_data().await.map_err(|error| match error {
-            CredentialsError::Unavailable(_) => Error::new(ErrorKind::Unavailable, error),
-            error => Error::new(ErrorKind::Authentication, error),
-        })?;
+        let data = self.0.auth_data().await.map_err(to_error)?;
         let method = self.0.method_name().to_owned();
         Ok(data.map(|data| AuthData { method, data }))
+    }
+
+    pub(crate) async fn http_headers(&self) -> Result<Vec<(&'static str, String)>> {
+        self.0.http_headers().await.map_err(to_error)
+    }
+}
+
+fn to_error(error: CredentialsError) -> Error {
+    match error {
+        CredentialsError::Unavailable(_) => Error::new(ErrorKind::Unavailable, error),
+        error => Error::new(ErrorKind::Authentication, error),
     }
 }

@@ -1,4 +1,4 @@
-//! Service URLs: `pulsar://host:port` or `pulsar+ssl://host:port`, with one or more hosts.
+//! Service URLs, in the forms that the Java client accepts.
 
 use crate::{Error, Result};
 
@@ -7,25 +7,40 @@ pub(crate) struct ServiceUrl {
     /// Each is `host:port`. There is at least one.
     pub addresses: Vec<String>,
     pub is_tls: bool,
+    /// Whether topics are looked up over HTTP.
+    pub is_http: bool,
 }
 
 impl ServiceUrl {
+    /// As in Java, a user name, path, query or fragment has no meaning.
     pub fn parse(url: &str) -> Result<ServiceUrl> {
         let invalid = || {
+            // What precedes an `@` may be a password.
+            let shown = url.rsplit('@').next().unwrap_or_default();
             Error::invalid(format_args!(
-                "{url}: expected pulsar://host:port, as in pulsar://localhost:6650"
+                "{shown}: expected pulsar://host:port, as in pulsar://localhost:6650, or the same \
+                 with pulsar+ssl, http or https"
             ))
         };
-        let (is_tls, default_port, hosts) = match url.split_once("://") {
-            Some(("pulsar", hosts)) => (false, 6650, hosts),
-            Some(("pulsar+ssl", hosts)) => (true, 6651, hosts),
+        let (scheme, rest) = url.split_once("://").ok_or_else(invalid)?;
+        let (is_http, is_tls, default_port) = match scheme.to_ascii_lowercase().as_str() {
+            "pulsar" => (false, false, 6650),
+            "pulsar+ssl" => (false, true, 6651),
+            "http" => (true, false, 80),
+            "https" => (true, true, 443),
             _ => return Err(invalid()),
         };
-        let hosts = hosts.trim_end_matches('/').split(',');
-        let addresses = hosts.map(|host| address(host, default_port).ok_or_else(invalid));
+        // Each host may repeat the scheme.
+        let rest = rest.replace(&format!("{scheme}://"), "");
+        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+        let hosts = authority.split_once('@').map_or(authority, |(_, it)| it);
+        let addresses = hosts
+            .split([',', ';'])
+            .map(|host| address(host, default_port));
         Ok(ServiceUrl {
-            addresses: addresses.collect::<Result<_>>()?,
+            addresses: addresses.collect::<Option<_>>().ok_or_else(invalid)?,
             is_tls,
+            is_http,
         })
     }
 }
@@ -37,7 +52,7 @@ fn address(text: &str, default_port: u16) -> Option<String> {
     };
     let is_bracketed = host.starts_with('[') && host.ends_with(']');
     let is_valid =
-        !host.is_empty() && !host.contains(['/', '@']) && (is_bracketed || !host.contains(':'));
+        !host.is_empty() && !host.contains([' ', '@']) && (is_bracketed || !host.contains(':'));
     is_valid.then(|| format!("{host}:{port}"))
 }
 
@@ -47,23 +62,48 @@ mod tests {
 
     #[test]
     fn a_url_names_hosts_and_ports() {
-        let url = ServiceUrl::parse("pulsar+ssl://a,b:1,[::1]/").unwrap();
-        assert_eq!(url.addresses, ["a:6651", "b:1", "[::1]:6651"]);
-        assert!(url.is_tls);
-        assert_eq!(
-            ServiceUrl::parse("pulsar://a").unwrap().addresses,
-            ["a:6650"]
-        );
+        for (url, addresses, is_tls, is_http) in [
+            ("pulsar://a", "a:6650", false, false),
+            (
+                "pulsar+ssl://a,b:1,[::1]/",
+                "a:6651 b:1 [::1]:6651",
+                true,
+                false,
+            ),
+            ("PULSAR+SSL://a;b:1/some/path", "a:6651 b:1", true, false),
+            (
+                "pulsar://user@a:1,b?query#fragment",
+                "a:1 b:6650",
+                false,
+                false,
+            ),
+            ("pulsar://a:1,pulsar://b:2", "a:1 b:2", false, false),
+            (
+                "http://[::1];[::2]:8080/path",
+                "[::1]:80 [::2]:8080",
+                false,
+                true,
+            ),
+            ("https://a", "a:443", true, true),
+        ] {
+            let parsed = ServiceUrl::parse(url).unwrap();
+            assert_eq!(parsed.addresses.join(" "), addresses);
+            assert_eq!((parsed.is_tls, parsed.is_http), (is_tls, is_http), "{url}");
+        }
         for url in [
             "a:6650",
-            "http://a",
+            "ftp://a",
             "pulsar://",
+            "pulsar:///path",
             "pulsar://a:b",
             "pulsar://a,",
+            "pulsar://a, b",
+            "pulsar://a,http://b",
             "pulsar://::1:5",
-            "pulsar://user@a",
+            "pulsar://user:secret@a:65536",
         ] {
-            assert!(ServiceUrl::parse(url).is_err(), "{url}");
+            let error = ServiceUrl::parse(url).unwrap_err().to_string();
+            assert!(!error.contains("secret"), "{error}");
         }
     }
 }

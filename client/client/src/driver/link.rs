@@ -1,6 +1,8 @@
 //! One socket: connecting, TLS, credentials, and its buffers.
 
 use super::Settings;
+use super::http::Http;
+use super::http_lookup::HttpLookup;
 use super::outbound::Outbound;
 use super::transport::{Stream, open, unreachable};
 use crate::producer::Reservation;
@@ -8,7 +10,7 @@ use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use hulse_client_core::{AuthData, ClientFrame, ClientInput};
-use hulse_pulsar_wire::frame::{decode_frame, missing_bytes};
+use hulse_pulsar_wire::frame::{Frame, decode_frame, missing_bytes};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::io;
 use std::pin::{Pin, pin};
@@ -38,30 +40,37 @@ pub(super) struct Link {
 }
 
 enum Socket {
-    Connecting(BoxFuture<'static, Result<(Stream, Option<AuthData>)>>),
+    Connecting(BoxFuture<'static, Result<(Socket, Option<AuthData>)>>),
     Open(Box<Stream>),
+    Http(HttpLookup),
 }
 
 pub(super) enum LinkEvent {
     Connected(Option<AuthData>),
     /// The credentials that the broker asked for.
     Credentials(AuthData),
+    /// A response from the REST API.
+    Input(Box<ClientInput>),
     /// Bytes arrived; see `Link::next_input`.
     Read,
 }
 
 impl Link {
-    pub fn connect(address: &str, delay: Duration, settings: &Settings) -> Link {
+    pub fn connect(address: &str, is_http: bool, delay: Duration, settings: &Settings) -> Link {
         let (tls, credentials) = (settings.tls.clone(), settings.credentials.clone());
-        let target = address.to_owned();
+        let (target, limit) = (address.to_owned(), settings.protocol.operation_timeout);
         let connecting = async move {
             if !delay.is_zero() {
                 sleep(delay).await;
             }
+            if is_http {
+                let lookup = HttpLookup::connect(Http { tls, credentials }, target, limit).await?;
+                return Ok((Socket::Http(lookup), None));
+            }
             let auth_data = credentials.auth_data().await?;
-            Ok((open(&target, tls.as_ref()).await?, auth_data))
+            let stream = open(&target, tls.as_ref()).await?;
+            Ok((Socket::Open(Box::new(stream)), auth_data))
         };
-        let limit = settings.protocol.operation_timeout;
         Link {
             address: address.to_owned(),
             socket: Socket::Connecting(Box::pin(connecting)),
@@ -110,9 +119,14 @@ impl Link {
         let stream = match &mut self.socket {
             Socket::Open(stream) => stream,
             Socket::Connecting(connecting) => {
-                let (stream, auth_data) = ready!(connecting.as_mut().poll(cx))?;
-                self.socket = Socket::Open(Box::new(stream));
+                let (socket, auth_data) = ready!(connecting.as_mut().poll(cx))?;
+                self.socket = socket;
                 return Poll::Ready(Ok(LinkEvent::Connected(auth_data)));
+            }
+            Socket::Http(lookup) => {
+                let (command, payload) = (ready!(lookup.poll_response(cx))?.into(), None);
+                let input = ClientInput::Frame(Frame { command, payload });
+                return Poll::Ready(Ok(LinkEvent::Input(Box::new(input))));
             }
         };
         let room = self.inbound.capacity() - self.inbound.len();
@@ -157,8 +171,14 @@ impl Link {
         }
     }
 
-    pub fn send(&mut self, frame: ClientFrame) {
-        self.outbound.push(frame);
+    /// Returns whether `poll_event` must be called to send it, rather than `write`.
+    pub fn send(&mut self, frame: ClientFrame) -> bool {
+        let Socket::Http(lookup) = &mut self.socket else {
+            self.outbound.push(frame);
+            return false;
+        };
+        frame.command.cmd.into_iter().for_each(|it| lookup.send(it));
+        true
     }
 
     pub fn hold_until_written(&mut self, memory: Reservation) {
