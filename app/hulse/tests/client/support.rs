@@ -26,7 +26,7 @@ pub struct Fixture {
     pub client: Client,
     pub url: String,
     pub namespace: String,
-    web: String,
+    pub web: String,
 }
 
 pub fn block_on(test: impl Future<Output = ()>) {
