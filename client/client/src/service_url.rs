@@ -30,8 +30,11 @@ impl ServiceUrl {
             "https" => (true, true, 443),
             _ => return Err(invalid()),
         };
-        // Each host may repeat the scheme.
+        // Each host may repeat the scheme, but not name another.
         let rest = rest.replace(&format!("{scheme}://"), "");
+        if rest.contains("://") && rest.contains([',', ';']) {
+            return Err(invalid());
+        }
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let hosts = authority.split_once('@').map_or(authority, |(_, it)| it);
         let addresses = hosts
@@ -47,6 +50,7 @@ impl ServiceUrl {
 
 fn address(text: &str, default_port: u16) -> Option<String> {
     let (host, port) = match text.rsplit_once(':') {
+        Some((host, "")) => (host, default_port),
         Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
         _ => (text, default_port),
     };
@@ -84,7 +88,7 @@ mod tests {
                 false,
                 true,
             ),
-            ("https://a", "a:443", true, true),
+            ("https://a:", "a:443", true, true),
         ] {
             let parsed = ServiceUrl::parse(url).unwrap();
             assert_eq!(parsed.addresses.join(" "), addresses);

@@ -49,7 +49,7 @@ impl Http {
                 let data = frame.map_err(failed)?.into_data().unwrap_or_default();
                 if body.len() + data.len() > BODY_BYTES_MAX {
                     let text = format!("the response of {address} exceeds {BODY_BYTES_MAX} bytes");
-                    return Err(unavailable(text));
+                    return Err(Error::new(ErrorKind::NotAllowed, text));
                 }
                 body.extend_from_slice(&data);
             }

@@ -108,10 +108,14 @@ impl Service {
         };
         let (http, address, limit) = (&self.http, &self.address, self.timeout);
         let first = timeout(limit, http.get(address, &path)).await;
-        let first =
-            first.map_err(|_| unreachable(address, format!("timed out after {limit:?}")))??;
-        // The failure of another broker concerns only this request.
-        let response = match timeout(limit, http.follow(address, first)).await {
+        let too_slow = |_| unreachable(address, format!("timed out after {limit:?}"));
+        // A host that fails is replaced. Any other error concerns only this request.
+        let last = match first.map_err(too_slow)? {
+            Ok(first) => timeout(limit, http.follow(address, first)).await,
+            Err(it) if it.kind() == ErrorKind::NotAllowed => Ok(Err(it)),
+            Err(it) => return Err(it),
+        };
+        let response = match last {
             Ok(Ok(response)) if response.status().is_success() => response,
             Ok(Ok(response)) => return error(refusal(&response)),
             Ok(Err(it)) if it.kind() == ErrorKind::NotAllowed => {
