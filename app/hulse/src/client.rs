@@ -29,7 +29,7 @@ pub async fn connect(url: &str, options: &ConnectionOptions) -> Result<Client, C
         .tls(tls(options, url).map_err(ConnectError::Usage)?)
         .operation_timeout(RETRY_TIMEOUT)
         .reconnect_timeout(RETRY_TIMEOUT)
-        .prefer_service_url(true);
+        .prefer_service_url(url.starts_with("pulsar"));
     client.connect().await.map_err(|error| match error.kind() {
         ErrorKind::InvalidInput if error.to_string().starts_with(url) => {
             ConnectError::Usage(format!("--url {error}"))

@@ -56,7 +56,7 @@ fn client_commands_need_a_valid_reachable_url() {
         "-m",
         "x",
         "--url",
-        "http://localhost",
+        "localhost:6650",
     ])));
     assert_eq!(code, Some(2));
     assert!(output.contains("expected pulsar://host:port"), "{output}");
