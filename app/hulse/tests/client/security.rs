@@ -28,6 +28,17 @@ async fn round_trip(client: ClientBuilder) -> Result<(), ErrorKind> {
 }
 
 #[test]
+fn each_kind_of_credentials_works_over_https() {
+    try_each_kind_of_credentials(|data, settings| {
+        let port = free_port().unwrap();
+        let web = format!("webServicePortTls={port}");
+        let ports = ["brokerServicePortTls=0", "brokerServicePort=", &web];
+        let broker = Broker::start(data, &[settings, &ports].concat());
+        (format!("https://127.0.0.1:{port}"), broker)
+    });
+}
+
+#[test]
 fn each_kind_of_credentials_works_over_tls() {
     try_each_kind_of_credentials(|data, settings| {
         let ports = ["brokerServicePortTls=0", "brokerServicePort="];
