@@ -5,10 +5,12 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiFunction;
 import java.util.function.Function;
+import java.util.function.LongFunction;
 import java.util.stream.Collectors;
 import org.apache.pulsar.client.api.BatcherBuilder;
 import org.apache.pulsar.client.api.CompressionType;
@@ -24,6 +26,9 @@ import org.apache.pulsar.client.api.PulsarClient;
 import org.apache.pulsar.client.api.Schema;
 import org.apache.pulsar.client.api.SubscriptionInitialPosition;
 import org.apache.pulsar.client.api.SubscriptionType;
+import org.apache.pulsar.client.api.TypedMessageBuilder;
+import org.apache.pulsar.common.schema.KeyValue;
+import org.apache.pulsar.common.schema.KeyValueEncodingType;
 
 /**
  * The Java client as the peer of hulse-client: {@code Peer SERVICE_URL}. It takes the commands of
@@ -36,6 +41,23 @@ public final class Peer {
     public static final class Order {
         public long id;
         public String name;
+    }
+
+    /** The counterpart of a Rust type whose schema is derived. */
+    public static final class Invoice {
+        public long invoiceId;
+        public String customer;
+        public Integer discount;
+        public Status status;
+        public List<Line> lines;
+        public Map<String, Double> totals;
+    }
+
+    public enum Status { OPEN, PAID }
+
+    public static final class Line {
+        public short count;
+        public boolean taxed;
     }
 
     /** A schema, with a way to make a value from a number and a size, and to describe one. */
@@ -101,8 +123,58 @@ public final class Peer {
             case "protobuf" -> new Values<>(Schema.PROTOBUF_NATIVE(Duration.class),
                     (number, size) -> Duration.newBuilder().setSeconds(number).setNanos(7).build(),
                     duration -> duration.getSeconds() + "/" + duration.getNanos());
+            case "json-derived" -> new Values<>(Schema.JSON(Invoice.class), (number, size) -> invoice(number),
+                    Peer::describeInvoice);
+            case "bool" -> new Values<>(Schema.BOOL, (number, size) -> number % 2 == 0, String::valueOf);
+            case "int8" -> numbers(Schema.INT8, number -> (byte) number, String::valueOf);
+            case "int16" -> numbers(Schema.INT16, number -> (short) number, String::valueOf);
+            case "int32" -> numbers(Schema.INT32, number -> (int) number, String::valueOf);
+            case "int64" -> numbers(Schema.INT64, number -> number, String::valueOf);
+            case "float" -> numbers(Schema.FLOAT, number -> (float) number,
+                    number -> Integer.toUnsignedString(Float.floatToIntBits(number)));
+            case "double" -> numbers(Schema.DOUBLE, number -> (double) number,
+                    number -> Long.toUnsignedString(Double.doubleToLongBits(number)));
+            case "inline" -> pairs(values("avro"), values("string"), KeyValueEncodingType.INLINE);
+            case "inline-bytes" -> pairs(values("plain"), values("plain"), KeyValueEncodingType.INLINE);
+            case "separated" -> pairs(values("int32"), values("avro"), KeyValueEncodingType.SEPARATED);
             default -> new Values<>(Schema.BYTES, Peer::bytes, Peer::describeBytes);
         };
+    }
+
+    private static <T> Values<T> numbers(Schema<T> schema, LongFunction<T> convert, Function<T, String> describe) {
+        return new Values<>(schema, (number, size) -> convert.apply((number - 2) * 0x0102_0304_0506_0708L), describe);
+    }
+
+    private static <K, V> Values<KeyValue<K, V>> pairs(Values<K> keys, Values<V> values,
+            KeyValueEncodingType encoding) {
+        return new Values<>(Schema.KeyValue(keys.schema(), values.schema(), encoding),
+                (number, size) -> new KeyValue<>(number == 3 ? null : keys.make().apply(number, size),
+                        number % 4 == 1 ? null : values.make().apply(number, size)),
+                pair -> orNull(keys, pair.getKey()) + ":" + orNull(values, pair.getValue()));
+    }
+
+    private static <T> String orNull(Values<T> values, T value) {
+        return value == null ? "null" : values.describe().apply(value);
+    }
+
+    private static Invoice invoice(int number) {
+        Line line = new Line();
+        line.count = 3;
+        line.taxed = number % 2 == 0;
+        Invoice invoice = new Invoice();
+        invoice.invoiceId = number;
+        invoice.customer = "Ada";
+        invoice.discount = line.taxed ? 5 : null;
+        invoice.status = line.taxed ? Status.OPEN : Status.PAID;
+        invoice.lines = List.of(line);
+        invoice.totals = Map.of("net", 1.5);
+        return invoice;
+    }
+
+    private static String describeInvoice(Invoice invoice) {
+        Line line = invoice.lines.get(0);
+        return invoice.invoiceId + "/" + invoice.customer + "/" + invoice.discount + "/" + invoice.status + "/"
+                + line.count + "/" + line.taxed + "/" + invoice.totals.get("net");
     }
 
     private static byte[] bytes(int number, int size) {
@@ -152,15 +224,22 @@ public final class Peer {
                 case "chunks" -> builder.enableChunking(true);
                 case "encrypted" -> builder.addEncryptionKey("key").defaultCryptoKeyReader(keyFile("public.pem"));
                 case "murmur3" -> builder.hashingScheme(HashingScheme.Murmur3_32Hash);
-                case "plain", "string", "json", "avro", "protobuf" -> { }
-                default -> throw new IllegalArgumentException("unknown option " + option);
+                case "plain" -> { }
+                default -> {
+                    if (values(option).schema() == Schema.BYTES) {
+                        throw new IllegalArgumentException("unknown option " + option);
+                    }
+                }
             }
         }
         try (Producer<T> producer = builder.create()) {
             List<CompletableFuture<MessageId>> receipts = new ArrayList<>();
             for (int number = 0; number < count; number++) {
-                receipts.add(producer.newMessage().value(values.make().apply(number, size)).key(text(number / 2))
-                        .orderingKey(("order-" + number / 2).getBytes(StandardCharsets.UTF_8))
+                TypedMessageBuilder<T> message = producer.newMessage().value(values.make().apply(number, size));
+                if (!options[0].equals("separated")) {
+                    message.key(text(number / 2));
+                }
+                receipts.add(message.orderingKey(("order-" + number / 2).getBytes(StandardCharsets.UTF_8))
                         .property("number", Integer.toString(number)).eventTime(1000L + number).sendAsync());
             }
             producer.flush();

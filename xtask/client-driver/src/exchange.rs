@@ -2,7 +2,9 @@
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
-use hulse_client::schema::{Avro, Json, Protobuf, Raw, Utf8};
+use hulse_client::schema::{
+    Avro, Bool, Double, Float, Int8, Int16, Int32, Int64, Json, KeyValue, Protobuf, Raw, Utf8,
+};
 use hulse_client::{
     Batching, Client, Compression, Consumer, DeadLetter, InitialPosition, KeyHash, Keys, Message,
     Schema, SubscriptionType,
@@ -10,6 +12,7 @@ use hulse_client::{
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +30,32 @@ struct Order {
     #[serde(default)]
     note: String,
     id: i64,
+}
+
+/// Its schema is derived, and must be compatible with that of Java's class.
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Peer.Invoice")]
+struct Invoice {
+    invoice_id: i64,
+    customer: String,
+    discount: Option<i32>,
+    status: Status,
+    lines: Vec<Line>,
+    totals: BTreeMap<String, f64>,
+}
+
+#[derive(Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+enum Status {
+    Open,
+    Paid,
+}
+
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+struct Line {
+    count: i16,
+    taxed: bool,
 }
 
 /// A value that both sides can make from a number and describe.
@@ -76,6 +105,74 @@ impl Sample for Order {
     }
 }
 
+impl Sample for Invoice {
+    fn make(number: u32, _: usize) -> Invoice {
+        let is_even = number.is_multiple_of(2);
+        Invoice {
+            invoice_id: number.into(),
+            customer: "Ada".to_owned(),
+            discount: is_even.then_some(5),
+            status: if is_even { Status::Open } else { Status::Paid },
+            lines: vec![Line {
+                count: 3,
+                taxed: is_even,
+            }],
+            totals: [("net".to_owned(), 1.5)].into(),
+        }
+    }
+
+    fn describe(&self) -> String {
+        let (Line { count, taxed }, net) = (&self.lines[0], self.totals["net"]);
+        let (id, customer, discount) = (self.invoice_id, &self.customer, or_null(&self.discount));
+        let status = format!("{:?}", self.status).to_uppercase();
+        format!("{id}/{customer}/{discount}/{status}/{count}/{taxed}/{net}")
+    }
+}
+
+impl Sample for bool {
+    fn make(number: u32, _: usize) -> bool {
+        number.is_multiple_of(2)
+    }
+
+    fn describe(&self) -> String {
+        self.to_string()
+    }
+}
+
+/// The numbers have both signs, and bytes that differ, so that the byte order matters.
+macro_rules! numbers {
+    ($($number:ty: $describe:expr),*) => {$(
+        impl Sample for $number {
+            fn make(number: u32, _: usize) -> $number {
+                ((i64::from(number) - 2) * 0x0102_0304_0506_0708) as $number
+            }
+
+            fn describe(&self) -> String {
+                $describe(*self).to_string()
+            }
+        }
+    )*};
+}
+
+numbers!(i8: i64::from, i16: i64::from, i32: i64::from, i64: i64::from);
+numbers!(f32: f32::to_bits, f64: f64::to_bits);
+
+/// One pair has no key, and every fourth has no value.
+impl<K: Sample, V: Sample> Sample for (Option<K>, Option<V>) {
+    fn make(number: u32, size: usize) -> Self {
+        let key = (number != 3).then(|| K::make(number, size));
+        (key, (number % 4 != 1).then(|| V::make(number, size)))
+    }
+
+    fn describe(&self) -> String {
+        format!("{}:{}", or_null(&self.0), or_null(&self.1))
+    }
+}
+
+fn or_null(value: &Option<impl Sample>) -> String {
+    value.as_ref().map_or("null".to_owned(), Sample::describe)
+}
+
 impl Sample for prost_types::Duration {
     fn make(number: u32, _: usize) -> prost_types::Duration {
         let (seconds, nanos) = (number.into(), 7);
@@ -121,6 +218,23 @@ macro_rules! with_schema {
             Some("json") => $function(Json::<Order>::new(ORDER)?, $($argument),*).await,
             Some("avro") => $function(Avro::<Order>::new(ORDER)?, $($argument),*).await,
             Some("protobuf") => $function(duration_schema()?, $($argument),*).await,
+            Some("json-derived") => $function(Json::<Invoice>::derive()?, $($argument),*).await,
+            Some("bool") => $function(Bool, $($argument),*).await,
+            Some("int8") => $function(Int8, $($argument),*).await,
+            Some("int16") => $function(Int16, $($argument),*).await,
+            Some("int32") => $function(Int32, $($argument),*).await,
+            Some("int64") => $function(Int64, $($argument),*).await,
+            Some("float") => $function(Float, $($argument),*).await,
+            Some("double") => $function(Double, $($argument),*).await,
+            Some("inline") => {
+                let order = Avro::<Order>::new(ORDER)?;
+                $function(KeyValue::inline(order, Utf8), $($argument),*).await
+            }
+            Some("inline-bytes") => $function(KeyValue::inline(Raw, Raw), $($argument),*).await,
+            Some("separated") => {
+                let order = Avro::<Order>::new(ORDER)?;
+                $function(KeyValue::separated(Int32, order), $($argument),*).await
+            }
             _ => $function(Raw, $($argument),*).await,
         }
     };
@@ -150,6 +264,7 @@ async fn send_values<S: Schema<Value: Sample>>(
     size: usize,
     options: &[&str],
 ) -> Result<String> {
+    let (is_typed, uses_key) = (schema.info().is_some(), schema.uses_key());
     let mut producer = client.producer(topic).schema(schema).batching(None);
     // Only the flush ends a batch, so that both sides form the same ones.
     let batching = || Batching::new().max_delay(Duration::from_secs(20));
@@ -164,15 +279,18 @@ async fn send_values<S: Schema<Value: Sample>>(
             "chunks" => producer.chunking(true),
             "encrypted" => producer.encryption(keys()?, ["key"]),
             "murmur3" => producer.key_hash(KeyHash::Murmur3),
-            "plain" | "string" | "json" | "avro" | "protobuf" => producer,
+            "plain" => producer,
+            _ if is_typed && *option == options[0] => producer,
             _ => bail!("unknown option {option}"),
         };
     }
     let producer = producer.create().await?;
     for number in 0..count {
-        let message = producer
-            .message(S::Value::make(number, size))
-            .key(String::make(number / 2, 0))
+        let mut message = producer.message(S::Value::make(number, size));
+        if !uses_key {
+            message = message.key(String::make(number / 2, 0));
+        }
+        let message = message
             .ordering_key(format!("order-{}", number / 2).into_bytes())
             .property("number", number.to_string())
             .event_time(UNIX_EPOCH + Duration::from_millis(1000 + u64::from(number)));

@@ -15,7 +15,7 @@ use std::time::UNIX_EPOCH;
 type Case = (u32, u32, u32, &'static str);
 
 /// Java does not compress less than 4 KiB, and the broker's limit for one message is 5 MiB.
-const CASES: [Case; 23] = [
+const CASES: [Case; 35] = [
     (0, 4, 5000, "plain"),
     (0, 2, 0, "plain"),
     (0, 4, 5000, "lz4"),
@@ -39,6 +39,18 @@ const CASES: [Case; 23] = [
     (0, 4, 0, "json"),
     (0, 4, 0, "avro batch"),
     (0, 4, 0, "protobuf"),
+    (0, 4, 0, "json-derived"),
+    (0, 4, 0, "bool"),
+    (0, 4, 0, "int8"),
+    (0, 4, 0, "int16"),
+    (0, 4, 0, "int32"),
+    (0, 4, 0, "int64"),
+    (0, 4, 0, "float"),
+    (0, 4, 0, "double"),
+    (0, 4, 0, "inline"),
+    (3, 3, 0, "separated"),
+    (0, 4, 0, "inline-bytes batch"),
+    (0, 8, 0, "separated batch"),
 ];
 
 struct Pair<'a> {
