@@ -20,6 +20,9 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         package(workspace, &["--no-verify"])
     });
     report.step("layers", || check_layers(workspace));
+    report.step("hulse-client's dependencies", || {
+        crate::client_dependencies::check(workspace)
+    });
     report.step("every mutant pattern matches", || {
         crate::mutants::check_patterns(workspace)
     });

@@ -8,6 +8,7 @@ mod broker;
 mod check;
 mod check_client;
 mod client_compat;
+mod client_dependencies;
 mod client_lints;
 mod client_setup;
 mod client_test;

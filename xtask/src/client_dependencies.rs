@@ -1,0 +1,49 @@
+//! Checks which packages `hulse-client` builds, without building them.
+
+use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::workspace::{Workspace, cargo};
+use anyhow::{Result, ensure};
+use std::collections::BTreeSet;
+use std::process::Command;
+
+/// The most packages without default features.
+const PACKAGES_MAX: usize = 80;
+
+/// Without default features there are few packages, and none compiles C. Only the features that
+/// need aws-lc bring it in.
+pub fn check(workspace: &Workspace) -> Result<()> {
+    let minimal = packages(workspace, "")?;
+    let count = minimal.len();
+    ensure!(
+        count <= PACKAGES_MAX,
+        "{count} packages, above {PACKAGES_MAX}: {minimal:?}"
+    );
+    for (features, forbidden) in [
+        ("", &["cc", "-sys"][..]),
+        ("tls,oauth2", &["cc", "-sys"]),
+        (
+            "tls-ring,oauth2,zstd,avro,protobuf,schemars",
+            &["aws-lc-sys"],
+        ),
+    ] {
+        for package in packages(workspace, features)? {
+            let name = package.split(' ').next().unwrap_or_default();
+            let is_forbidden = forbidden.iter().any(|it| name.ends_with(it));
+            ensure!(!is_forbidden, "the features [{features}] build {package}");
+        }
+    }
+    Ok(())
+}
+
+/// The names and versions of the packages for Linux. Other systems have `-sys` packages that only
+/// declare the system's functions.
+fn packages(workspace: &Workspace, features: &str) -> Result<BTreeSet<String>> {
+    let mut command = Command::new(cargo());
+    command.args(["tree", "--locked", "--quiet", "--package", "hulse-client"]);
+    command.args(["--no-default-features", "--features", features]);
+    command.args(["--edges", "normal,build", "--prefix", "none"]);
+    command.args(["--target", "x86_64-unknown-linux-gnu"]);
+    let tree = run_checked(command.current_dir(&workspace.root), LONG_TIMEOUT)?;
+    let package = |line: &str| line.split(" (").next().unwrap_or(line).to_owned();
+    Ok(tree.lines().map(package).collect())
+}
