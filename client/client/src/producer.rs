@@ -133,7 +133,7 @@ impl<S: Schema> Producer<S> {
 
 impl<S> Producer<S> {
     /// Starts a message without a value, which deletes its key from a compacted topic or a table
-    /// view.
+    /// view. With a separated key-value schema, send a pair without a value instead.
     pub fn tombstone(&self, key: impl Into<String>) -> MessageBuilder<'_> {
         let mut draft = Draft::new(Bytes::new());
         draft.metadata.null_value = Some(true);

@@ -31,7 +31,8 @@ impl<T: JsonSchema> Json<T> {
     /// outermost type.
     ///
     /// Avro cannot describe enums with data, tuples, `serde_json::Value`, 128-bit integers or field
-    /// names such as `order-id`. They are an error that names the field.
+    /// names such as `order-id`. They are an error that names the field. schemars cannot see what a
+    /// `serialize_with` function writes; state it with `#[schemars(with = "Type")]`.
     ///
     /// ```
     /// use hulse_client::schema::Json;
