@@ -71,18 +71,21 @@ fn http_lookups_follow_redirects_with_credentials_and_move_to_the_next_host() {
             false => Some("401 Unauthorized\r\n\r\n".to_owned()),
         });
         let owner = owner.await;
-        let is_down = Arc::new(AtomicBool::new(false));
-        let (next, is_failing) = (owner.clone(), is_down.clone());
-        let first = web_server(move |path, _| {
-            redirect(&format!("http://{next}{path}")).filter(|_| !is_failing.load(SeqCst))
-        });
-        let client = builder(&format!("http://{};{owner}", first.await));
-        let client = client.credentials(Credentials::token("secret"));
-        let client = client.connect().await.unwrap();
-        for name in ["before", "after"] {
-            let producer = client.producer(it.topic(name)).create().await.unwrap();
-            producer.send("x").await.unwrap();
-            is_down.store(true, SeqCst);
+        for failure in [None, Some("502 Bad Gateway\r\n\r\n")] {
+            let is_down = Arc::new(AtomicBool::new(false));
+            let (next, is_failing) = (owner.clone(), is_down.clone());
+            let first = web_server(move |path, _| match is_failing.load(SeqCst) {
+                true => failure.map(str::to_owned),
+                false => redirect(&format!("http://{next}{path}")),
+            });
+            let client = builder(&format!("http://{};{owner}", first.await));
+            let client = client.credentials(Credentials::token("secret"));
+            let client = client.connect().await.unwrap();
+            for name in ["before", "after"] {
+                let producer = client.producer(it.topic(name)).create().await.unwrap();
+                producer.send("x").await.unwrap();
+                is_down.store(true, SeqCst);
+            }
         }
         let anonymous = Client::connect(format!("http://{owner}")).await;
         assert_eq!(anonymous.unwrap_err().kind(), ErrorKind::Authentication);

@@ -111,6 +111,10 @@ impl Service {
         let too_slow = |_| unreachable(address, format!("timed out after {limit:?}"));
         // A host that fails is replaced. Any other error concerns only this request.
         let last = match first.map_err(too_slow)? {
+            // Without a reason, the error comes from a load balancer that has no broker.
+            Ok(first) if first.status().is_server_error() && reason(&first).is_none() => {
+                return Err(unreachable(address, refusal(&first).1));
+            }
             Ok(first) => timeout(limit, http.follow(address, first)).await,
             Err(it) if it.kind() == ErrorKind::NotAllowed => Ok(Err(it)),
             Err(it) => return Err(it),
@@ -252,10 +256,14 @@ fn refusal(response: &Response<Vec<u8>>) -> (ServerError, String) {
         408 | 409 | 500.. => ServerError::ServiceNotReady,
         _ => ServerError::NotAllowedError,
     };
-    let document: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-    let mut text = format!("HTTP {status}");
-    if let Some(reason) = document["reason"].as_str() {
-        text.extend(": ".chars().chain(reason.chars().take(REASON_CHARS_MAX)));
+    match reason(response) {
+        Some(reason) => (code, format!("HTTP {status}: {reason}")),
+        None => (code, format!("HTTP {status}")),
     }
-    (code, text)
+}
+
+fn reason(response: &Response<Vec<u8>>) -> Option<String> {
+    let document: Value = serde_json::from_slice(response.body()).ok()?;
+    let reason = document["reason"].as_str()?;
+    Some(reason.chars().take(REASON_CHARS_MAX).collect())
 }
