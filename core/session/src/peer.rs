@@ -69,6 +69,9 @@ impl Peer {
     /// REACHED_END_OF_TOPIC and reconnect in a loop. Without it they just wait.
     pub fn supports_end_of_topic(&self) -> bool {
         let is_known = |name| self.client_version.starts_with(name);
-        self.protocol_version >= 9 && ["Pulsar-Java", "pulsar-rs"].into_iter().any(is_known)
+        self.protocol_version >= 9
+            && ["Pulsar-Java", "pulsar-rs", "Hulse-client"]
+                .into_iter()
+                .any(is_known)
     }
 }
