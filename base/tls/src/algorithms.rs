@@ -9,6 +9,10 @@ use std::sync::{Arc, OnceLock};
 /// The process's default provider, or else that of the enabled feature. The first one found stays.
 fn find_provider() -> Option<&'static CryptoProvider> {
     static PROVIDER: OnceLock<CryptoProvider> = OnceLock::new();
+    #[cfg_attr(
+        feature = "ring",
+        allow(deprecated, reason = "applications ask for ring")
+    )]
     const BUILT_IN: &[fn() -> CryptoProvider] = &[
         #[cfg(feature = "aws-lc-rs")]
         rustls::crypto::aws_lc_rs::default_provider,
