@@ -4,13 +4,20 @@ use crate::interface::{Ack, MessageId};
 use hulse_model::{AckSet, Position};
 use hulse_pulsar_wire::proto::MessageIdData;
 use hulse_pulsar_wire::proto::command_ack::AckType;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Partly acked batches that are remembered after a request for their redelivery.
+const REQUESTED_MAX: usize = 10_000;
 
 /// Translates a consumer's acks to the ids that ACK carries.
 #[derive(Debug, Default)]
 pub(crate) struct AckTracker {
     /// The unacked indexes of partially acked batches.
     partly_acked: BTreeMap<Position, AckSet>,
+    /// Those of them that the broker is to redeliver, possibly to another consumer.
+    requested: BTreeSet<Position>,
+    /// Those of them that are acked only as a whole.
+    withheld: BTreeSet<Position>,
 }
 
 impl AckTracker {
@@ -29,20 +36,40 @@ impl AckTracker {
         }
     }
 
-    /// Notes the indexes of a redelivered batch that are still unacked.
-    pub fn record_delivery(&mut self, position: Position, mut unacked: AckSet, size: u32) {
+    /// Notes the indexes of a delivered batch that the broker has as unacked, and returns those that
+    /// are, unless all are. A broker without batch index acks redelivers whole batches.
+    pub fn record_delivery(
+        &mut self,
+        position: Position,
+        unacked: Option<AckSet>,
+        size: u32,
+    ) -> Option<AckSet> {
+        self.requested.remove(&position);
+        let known = self.partly_acked.remove(&position);
+        let mut unacked = unacked.or_else(|| known.clone())?;
         unacked.truncate(size);
-        if let Some(known) = self.partly_acked.remove(&position) {
-            unacked.intersect(&known);
-        }
+        known.iter().for_each(|known| unacked.intersect(known));
         if !unacked.is_empty() {
-            self.partly_acked.insert(position, unacked);
+            self.partly_acked.insert(position, unacked.clone());
         }
+        Some(unacked)
     }
 
-    /// Forgets a batch whose next delivery tells what is unacked, possibly to another consumer.
-    pub fn forget(&mut self, position: Position) {
-        self.partly_acked.remove(&position);
+    /// Sends no ack for a batch until all its messages are acked.
+    pub fn withhold(&mut self, position: Position) {
+        self.withheld.insert(position);
+    }
+
+    /// Notes a request to redeliver an entry.
+    pub fn record_request(&mut self, position: Position) {
+        self.withheld.remove(&position);
+        if self.partly_acked.contains_key(&position)
+            && self.requested.insert(position)
+            && self.requested.len() > REQUESTED_MAX
+            && let Some(oldest) = self.requested.pop_first()
+        {
+            self.partly_acked.remove(&oldest);
+        }
     }
 
     /// Returns the id that acks these messages of one entry, if any. Without batch index acks, a batch
@@ -63,16 +90,16 @@ impl AckTracker {
             let remaining = self.partly_acked.entry(position);
             let remaining = remaining.or_insert_with(|| AckSet::full(size));
             remaining.clear(index);
-            if remaining.is_empty() {
-                self.partly_acked.remove(&position);
-                is_done = true;
-            }
+            is_done |= remaining.is_empty();
         }
         if is_done {
+            self.partly_acked.remove(&position);
+            self.withheld.remove(&position);
             return Some(to_wire_id(position));
         }
         let remaining = self.partly_acked.get(&position);
-        let remaining = remaining.filter(|_| batch_index_acks)?;
+        let remaining =
+            remaining.filter(|_| batch_index_acks && !self.withheld.contains(&position))?;
         Some(MessageIdData {
             ack_set: remaining.to_wire(),
             ..to_wire_id(position)

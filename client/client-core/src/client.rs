@@ -276,10 +276,11 @@ impl Client {
                 let handle = Handle::Consumer(close.consumer_id());
                 self.advance(ctx, handle, LifecycleInput::ClosedByBroker);
             }
-            Cmd::ActiveConsumerChange(change) => ctx.emit(ClientEvent::ActiveConsumerChanged {
-                consumer_id: change.consumer_id(),
-                is_active: change.is_active(),
-            }),
+            Cmd::ActiveConsumerChange(change) => {
+                if let Some(consumer) = self.consumers.get_mut(&change.consumer_id()) {
+                    consumer.handle_active_change(ctx, change.is_active());
+                }
+            }
             Cmd::ReachedEndOfTopic(end) => ctx.emit(ClientEvent::ReachedEndOfTopic {
                 consumer_id: end.consumer_id(),
             }),
@@ -354,13 +355,13 @@ impl Client {
                     self.disconnect(ctx, CloseReason(text.to_owned()));
                 }
                 Request::Ack { consumer_id, token } => {
-                    let error = ClientError::local("The broker did not confirm the ack in time");
+                    let error = ClientError::timeout("The broker did not confirm the ack in time");
                     ctx.finish_ack(consumer_id, token, Some(error));
                 }
                 Request::Call(token) => {
                     ctx.fail_call(
                         token,
-                        ClientError::local("The broker did not respond in time"),
+                        ClientError::timeout("The broker did not respond in time"),
                     );
                 }
             }

@@ -25,6 +25,7 @@ pub struct Connection {
     state: State,
     backoff: Backoff,
     max_message_size: u32,
+    is_hulse: bool,
     requests: PendingRequests,
     auth_data: Option<AuthData>,
 }
@@ -70,6 +71,7 @@ impl Connection {
             state: State::Down,
             backoff: Backoff::default(),
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
+            is_hulse: false,
             requests: PendingRequests::default(),
             auth_data: None,
         }
@@ -83,6 +85,11 @@ impl Connection {
     /// The maximum message size that the broker last advertised.
     pub fn max_message_size(&self) -> u32 {
         self.max_message_size
+    }
+
+    /// Whether the broker is Hulse, and so needs no workaround for a fault of Apache Pulsar.
+    pub fn is_hulse(&self) -> bool {
+        self.is_hulse
     }
 
     /// When to call `keepalive` and `take_expired_requests`.
@@ -184,6 +191,7 @@ impl Connection {
             ping_pending: false,
         };
         self.backoff.reset();
+        self.is_hulse = connected.server_version().starts_with("Hulse/");
         if let Some(size) = connected
             .max_message_size
             .and_then(|size| u32::try_from(size).ok())

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::interface::{Ack, ClientError, ClientEvent, Subscribe};
 use crate::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
 use crate::outgoing::properties;
-use crate::received::{DecodeFailure, InvalidPermits, decode_entry, decode_whole};
+use crate::received::{DecodeFailure, InvalidPermits, Received, decode_entry, decode_whole};
 use crate::requests::{Handle, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
@@ -36,6 +36,7 @@ pub struct Consumer {
     /// everything. Messages with an older epoch are stale.
     epoch: u64,
     acks: AckTracker,
+    early_active_change: Option<bool>,
 }
 
 impl Consumer {
@@ -51,6 +52,7 @@ impl Consumer {
             outstanding: 0,
             epoch: 0,
             acks: AckTracker::default(),
+            early_active_change: None,
         }
     }
 
@@ -68,6 +70,13 @@ impl Consumer {
         input: LifecycleInput,
     ) {
         let consumer_id = self.options.consumer_id;
+        let is_lost = matches!(
+            input,
+            LifecycleInput::ClosedByBroker | LifecycleInput::Disconnected
+        );
+        if is_lost && self.lifecycle.is_open() && self.options.whole_entries {
+            ctx.emit(ClientEvent::ConsumerDetached { consumer_id });
+        }
         match self.lifecycle.handle(ctx, connection, input) {
             Some(Transition::Opening(request_id)) => self.send_subscribe(ctx, request_id),
             Some(Transition::Accepted) => self.handle_subscribed(ctx),
@@ -79,7 +88,8 @@ impl Consumer {
         }
     }
 
-    fn send_subscribe(&self, ctx: &mut Context<'_>, request_id: RequestId) {
+    fn send_subscribe(&mut self, ctx: &mut Context<'_>, request_id: RequestId) {
+        self.early_active_change = None;
         let options = &self.options;
         ctx.send(Cmd::Subscribe(CommandSubscribe {
             topic: Some(options.topic.clone()),
@@ -118,6 +128,9 @@ impl Consumer {
             consumer_id,
             incarnation,
         });
+        if let Some(is_active) = self.early_active_change.take() {
+            self.handle_active_change(ctx, is_active);
+        }
         self.return_permits(ctx, 0);
     }
 
@@ -137,14 +150,17 @@ impl Consumer {
                 "the broker sent a MESSAGE with an invalid permit count: {permits}"
             ))
         };
-        let is_wanted = self.accept(command);
+        let is_outdated =
+            self.has_epochs() && command.consumer_epoch.is_some_and(|it| it < self.epoch);
+        if is_outdated && self.options.whole_entries {
+            let consumer_id = self.options.consumer_id;
+            ctx.emit(ClientEvent::OutdatedEntry { consumer_id });
+        }
+        let is_wanted = !is_outdated && self.accept(command);
         let decoded = if self.options.whole_entries {
             match decode_whole(command, entry, self.incarnation).map_err(invalid)? {
-                Ok(whole) if is_wanted => {
-                    if let Some(unacked) = whole.ack_set.clone() {
-                        let size = whole.metadata.num_messages_in_batch().unsigned_abs();
-                        self.acks.record_delivery(whole.id.position, unacked, size);
-                    }
+                Ok(mut whole) if is_wanted => {
+                    self.record_batch(connection, &mut whole);
                     ctx.emit(ClientEvent::Message(Box::new(whole)));
                     return Ok(());
                 }
@@ -178,13 +194,38 @@ impl Consumer {
         Ok(())
     }
 
-    /// Whether an entry is neither from an earlier epoch nor before a reader's start, which it then
-    /// advances.
-    fn accept(&mut self, command: &CommandMessage) -> bool {
-        let is_outdated = command.consumer_epoch.is_some_and(|it| it < self.epoch);
-        if self.has_epochs() && is_outdated {
-            return false;
+    /// Leaves out the messages of a batch that this incarnation has acked.
+    fn record_batch(&mut self, connection: &Connection, whole: &mut Received) {
+        let Some(size) = whole.metadata.num_messages_in_batch.map(i32::unsigned_abs) else {
+            return;
+        };
+        // Apache Pulsar resets the redelivery count with any ack for the entry, also one that it then
+        // drops.
+        if self.options.needs_redelivery_count
+            && whole.redelivery_count > 0
+            && whole.ack_set.is_none()
+            && !connection.is_hulse()
+        {
+            self.acks.withhold(whole.id.position);
         }
+        whole.ack_set = (self.acks).record_delivery(whole.id.position, whole.ack_set.take(), size);
+    }
+
+    /// Handles ACTIVE_CONSUMER_CHANGE. Apache Pulsar may send it before its response to SUBSCRIBE;
+    /// the event follows `Subscribed` nevertheless.
+    pub fn handle_active_change(&mut self, ctx: &mut Context<'_>, is_active: bool) {
+        match self.stage() {
+            Stage::Opening(_) => self.early_active_change = Some(is_active),
+            _ => ctx.emit(ClientEvent::ActiveConsumerChanged {
+                consumer_id: self.options.consumer_id,
+                is_active,
+            }),
+        }
+    }
+
+    /// Whether an entry is not before a reader's start, which it then advances unless the
+    /// application decides which entries to keep.
+    fn accept(&mut self, command: &CommandMessage) -> bool {
         // The entries of a non-persistent topic have no positions.
         if let Some(start) = &mut self.options.start
             && let Some(id) = &command.message_id
@@ -194,7 +235,9 @@ impl Consumer {
             if position < *start && *start != Position::LATEST {
                 return false;
             }
-            *start = position.after();
+            if !self.options.whole_entries {
+                *start = position.after();
+            }
         }
         true
     }
@@ -311,7 +354,9 @@ impl Consumer {
             return;
         }
         if self.options.whole_entries {
-            positions.iter().for_each(|it| self.acks.forget(*it));
+            positions
+                .iter()
+                .for_each(|it| self.acks.record_request(*it));
         }
         let starts_new_epoch = positions.is_empty() && self.has_epochs();
         if starts_new_epoch {

@@ -187,6 +187,9 @@ pub struct Subscribe {
     /// [`Consumer::update_permits`](crate::Consumer::update_permits). `queue_size` and
     /// `manual_permits` are not used.
     pub whole_entries: bool,
+    /// Whether to hold back the batch index acks that would reset an entry's redelivery count. Only
+    /// with `whole_entries`.
+    pub needs_redelivery_count: bool,
     /// Whether to read the compacted view of the topic.
     pub read_compacted: bool,
     /// Whether to mark the subscription as replicated to the topic's other clusters.
@@ -194,7 +197,8 @@ pub struct Subscribe {
     /// The schema to check against the topic's.
     pub schema: Option<Schema>,
     /// Makes the subscription non-durable, starting at this entry. After a reconnect it continues
-    /// after the last entry received.
+    /// after the last entry received, or with `whole_entries` at the position last given to
+    /// [`Consumer::set_start`](crate::Consumer::set_start).
     pub start: Option<Position>,
     /// Whether to fail rather than create the topic.
     pub must_exist: bool,
@@ -361,6 +365,12 @@ pub enum ClientEvent {
         /// Starts at 1.
         incarnation: u64,
     },
+    /// The broker closed a consumer with `whole_entries`, or its connection was lost. It subscribes
+    /// again.
+    ConsumerDetached {
+        /// The consumer.
+        consumer_id: ConsumerId,
+    },
     /// The broker rejected a consumer with a retryable error. Emitted on each attempt.
     ConsumerRetrying {
         /// The consumer.
@@ -382,6 +392,12 @@ pub enum ClientEvent {
     },
     /// A message was received.
     Message(Box<Received>),
+    /// A consumer with `whole_entries` has dropped an entry that the broker read before the last
+    /// request to redeliver everything. Its permits were returned.
+    OutdatedEntry {
+        /// The consumer.
+        consumer_id: ConsumerId,
+    },
     /// An entry, or the remainder of a batch, could not be decoded. Its permits were returned.
     Unreadable {
         /// The consumer.
@@ -432,6 +448,8 @@ pub struct ClientError {
     /// The partition count if the operation failed because the topic is partitioned, otherwise 0.
     /// This client treats each partition as a separate topic.
     pub partitions: u32,
+    /// Whether the broker did not respond in time.
+    pub is_timeout: bool,
 }
 
 impl ClientError {
@@ -440,6 +458,14 @@ impl ClientError {
             code: None,
             message: message.into(),
             partitions: 0,
+            is_timeout: false,
+        }
+    }
+
+    pub(crate) fn timeout(message: &str) -> ClientError {
+        ClientError {
+            is_timeout: true,
+            ..ClientError::local(message)
         }
     }
 
@@ -450,6 +476,7 @@ impl ClientError {
             code: Some(code),
             message: message.to_owned(),
             partitions: 0,
+            is_timeout: false,
         }
     }
 }

@@ -267,13 +267,14 @@ impl Lifecycle {
 /// The backlog quota is exceeded and the policy is to hold producers.
 const BLOCKED: ServerError = ServerError::ProducerBlockedQuotaExceededError;
 
-/// Follows the Java client's list of non-retryable errors. "Busy" is final only on the first open:
-/// after a reconnect, a producer or consumer conflicts with its own stale registration until the
-/// broker detects the dead connection.
+/// Follows the Java client's list of non-retryable errors. A conflict is final only on the first
+/// open: after a reconnect, a producer or consumer conflicts with its own stale registration until
+/// the broker detects the dead connection.
 fn is_retryable(code: Option<ServerError>, was_open: bool) -> bool {
     match code {
         Some(
             ServerError::ConsumerBusy
+            | ServerError::ConsumerAssignError
             | ServerError::ProducerBusy
             | ServerError::ProducerBlockedQuotaExceededException,
         ) => was_open,
@@ -283,7 +284,6 @@ fn is_retryable(code: Option<ServerError>, was_open: bool) -> bool {
             | ServerError::SubscriptionNotFound
             | ServerError::InvalidTopicName
             | ServerError::IncompatibleSchema
-            | ServerError::ConsumerAssignError
             | ServerError::NotAllowedError
             | ServerError::TransactionConflict
             | ServerError::TopicTerminatedError

@@ -39,6 +39,8 @@ pub struct Producer {
     access_mode: ProducerAccessMode,
     /// The epoch of its exclusive access, which tells the broker whether another has had it since.
     topic_epoch: Option<u64>,
+    /// The PRODUCER request that waits for exclusive access.
+    queued_request: Option<RequestId>,
     is_encrypted: bool,
     /// Incremented with each PRODUCER command, starting at 0.
     epoch: u64,
@@ -95,6 +97,7 @@ impl Producer {
             schema_version: None,
             access_mode: options.access_mode,
             topic_epoch: None,
+            queued_request: None,
             is_encrypted: options.is_encrypted,
             epoch: 0,
             next_sequence_id: 0,
@@ -107,6 +110,11 @@ impl Producer {
     /// The current stage.
     pub fn stage(&self) -> Stage {
         self.lifecycle.stage()
+    }
+
+    /// Whether the broker has queued it for exclusive access.
+    pub fn is_queued(&self) -> bool {
+        self.queued_request.map(Stage::Opening) == Some(self.stage())
     }
 
     /// Number of unconfirmed sends.
@@ -159,6 +167,7 @@ impl Producer {
     }
 
     fn send_producer(&mut self, ctx: &mut Context<'_>, request_id: RequestId) {
+        self.queued_request = None;
         ctx.send(Cmd::Producer(CommandProducer {
             topic: Some(self.topic.clone()),
             producer_id: Some(self.id),
@@ -190,6 +199,7 @@ impl Producer {
             return;
         }
         if !success.producer_ready() {
+            self.queued_request = Some(request_id);
             let request = Request::Open(Handle::Producer(producer_id));
             return connection.keep_request(request_id, request);
         }

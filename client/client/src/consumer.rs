@@ -7,30 +7,40 @@
 //! ```
 //!
 //! The driver queues whole entries, and the receiving task unpacks them. `permits` and `window`
-//! control the prefetch, and `supervisor` opens and closes the partitions.
+//! keep the prefetch within the `budget`, and `supervisor` opens and closes the partitions.
 
+mod acks;
+mod assembly;
+mod budget;
 mod chunks;
 mod coverage;
 mod dead_letter;
 mod envelope;
+mod events;
 mod options;
 mod partition;
 mod permits;
 mod queue;
 mod subscription;
 mod supervisor;
+mod timers;
 mod topics;
+mod unacked;
 mod unpack;
 mod window;
 mod writer_schemas;
 
 pub use dead_letter::DeadLetter;
+pub use events::ConsumerEvent;
 pub use options::{ConsumerBuilder, InitialPosition, OnUnreadable, SubscriptionType};
 
-pub(crate) use envelope::Envelope;
+pub(crate) use budget::{Budget, Charge, Use};
+pub(crate) use coverage::DRAIN_TIMEOUT;
+pub(crate) use dead_letter::Mailbox;
+pub(crate) use envelope::{Delivery, Envelope};
 pub(crate) use options::Options;
-pub(crate) use partition::Partition;
-pub(crate) use permits::Credit;
+pub(crate) use partition::{Nack, Partition};
+pub(crate) use permits::{Credit, Lease};
 pub(crate) use queue::{Entry, Queue};
 pub(crate) use subscription::Subscription;
 pub(crate) use unpack::Unpacker;
@@ -38,9 +48,8 @@ pub(crate) use window::Window;
 
 use crate::schema::Raw;
 use crate::util::lock;
-use crate::{Coverage, Error, ErrorKind, Message, Position, Result};
+use crate::{Coverage, Error, ErrorKind, Message, MessageId, Position, Result};
 use futures_util::Stream;
-use futures_util::future::join_all;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -104,7 +113,8 @@ impl<S> Consumer<S> {
     }
 
     /// Waits until there are `max_messages` messages or `max_wait` has passed, and returns those
-    /// that there are, possibly none. Cancel safe: a dropped call leaves them for the next.
+    /// that there are, possibly none. It returns earlier if they fill half of the
+    /// [budget](ConsumerBuilder::prefetch_bytes). Cancel safe: a dropped call leaves them for the next.
     pub async fn receive_batch(
         &self,
         max_messages: usize,
@@ -130,11 +140,16 @@ impl<S> Consumer<S> {
         message.envelope.ack()
     }
 
-    /// Acknowledges a message and all before it in its partition. Only for Exclusive and Failover
+    /// Acknowledges a message that is no longer at hand, by its [`topic`](Message::topic) and
+    /// [`id`](Message::id); otherwise like [`Consumer::ack`]. The id of a batched message must come
+    /// from a consumer, not from a producer.
+    pub fn ack_id(&self, topic: &str, id: MessageId) -> Result<()> {
+        self.subscription().ack_id(topic, id)
+    }
+
+    /// Acknowledges a message and all that were delivered before it from its partition. That leaves
+    /// out an unreadable message and the chunks of an incomplete one. Only for Exclusive and Failover
     /// subscriptions.
-    ///
-    /// That includes the first chunks of another producer's message that is not complete yet, which
-    /// then cannot be redelivered. Use [`Consumer::ack`] if several producers send chunks.
     pub fn ack_cumulative(&self, message: &Message<S>) -> Result<()> {
         if message.envelope.delivery.partition.options.is_shared() {
             let text = "a cumulative ack needs an Exclusive or Failover subscription";
@@ -143,10 +158,17 @@ impl<S> Consumer<S> {
         message.envelope.ack_cumulative()
     }
 
-    /// Has a message redelivered after the [backoff](ConsumerBuilder::nack_backoff). On an
-    /// Exclusive or Failover subscription, all unacknowledged messages of its partition are.
+    /// Has a message redelivered after the [backoff](ConsumerBuilder::nack_backoff), or makes it a
+    /// [dead letter](DeadLetter). On an Exclusive or Failover subscription, all unacknowledged
+    /// messages of its partition are redelivered.
     pub fn nack(&self, message: &Message<S>) {
-        message.envelope.delivery.nack();
+        let message = &message.envelope;
+        match message.delivery.is_last_attempt() {
+            // It is on its way back already.
+            true if message.is_stale() || message.is_exhausted() => {}
+            true => self.subscription().mailbox.send(message),
+            false => message.nack(),
+        }
     }
 
     /// Publishes a copy of a message to the [retry topic](DeadLetter::with_retry_topic), to be
@@ -158,17 +180,30 @@ impl<S> Consumer<S> {
         dead_letters.retry_later(&message.envelope, delay).await
     }
 
-    /// Sends the queued acknowledgements and waits until the broker has confirmed all so far.
-    /// After an error, some of their messages may be redelivered.
+    /// Moves the waiting dead letters, sends the queued acknowledgements and waits until the broker has
+    /// confirmed all so far. After an error, some of their messages may be redelivered.
     pub async fn flush(&self) -> Result<()> {
         let subscription = self.subscription();
-        let partitions = subscription.partitions();
-        let confirmed = (partitions.iter()).map(|it| subscription.confirm_acks(it.id, true));
-        join_all(confirmed)
-            .await
-            .into_iter()
-            .collect::<Result<()>>()?;
-        subscription.queue.end_error().cloned().map_or(Ok(()), Err)
+        (subscription
+            .client
+            .in_time("confirm the ack", subscription.flush()))
+        .await
+    }
+
+    /// The activations of a Failover consumer and the ends of terminated topics, from their present
+    /// state on. Changes that undo each other before they are read may be left out. The stream ends
+    /// when the consumer is closed.
+    pub fn events(&self) -> impl Stream<Item = ConsumerEvent> + Send + Unpin + use<S> {
+        events::stream(self.handle.subscription.clone())
+    }
+
+    /// Whether all its topics are terminated and the subscription has acknowledged all their
+    /// messages. With staging, each partition must have had its turn.
+    pub fn has_reached_end_of_topic(&self) -> bool {
+        let partitions = self.subscription().partitions();
+        !partitions.is_empty()
+            && partitions.iter().all(|it| it.status().has_ended)
+            && lock(&self.subscription().unpacker).is_between_entries()
     }
 
     /// Stops asking the broker for messages, and for partitions with staging. Those already asked
@@ -200,24 +235,22 @@ impl<S> Consumer<S> {
     }
 
     /// Moves the subscription, for all its consumers. A message id moves only its own partition.
-    /// No message from before the seek is received after it. If the call is dropped, the seek
-    /// still happens.
+    /// No message from before the seek is received after it. If the call is dropped or times out,
+    /// the seek may still happen.
     pub async fn seek(&self, position: Position) -> Result<()> {
-        let result = self.handle.run(Operation::Seek(position)).await;
-        result.unwrap_or_else(|| Err(Error::closed("consumer")))
+        self.handle.run(Operation::Seek(position)).await
     }
 
     /// Deletes the subscription and closes the consumer. It fails while the subscription has other
     /// consumers. If the call is dropped, it goes on in the background.
     pub async fn unsubscribe(&self) -> Result<()> {
-        let result = self.handle.run(Operation::Unsubscribe).await;
-        result.unwrap_or_else(|| Err(Error::closed("consumer")))
+        self.handle.run(Operation::Unsubscribe).await
     }
 
-    /// Confirms the queued acknowledgements and closes the consumer with all its clones. If the
-    /// call is dropped, it goes on in the background.
+    /// Flushes, and closes the consumer with all its clones. If the call is dropped or times out, it
+    /// goes on in the background.
     pub async fn close(&self) -> Result<()> {
-        self.handle.run(Operation::Close).await.unwrap_or(Ok(()))
+        self.handle.run(Operation::Close).await
     }
 
     pub(crate) fn subscription(&self) -> &Subscription {
@@ -225,6 +258,7 @@ impl<S> Consumer<S> {
     }
 
     pub(crate) fn message(&self, envelope: Envelope) -> Message<S> {
+        envelope.track();
         let schema = self.schema.clone();
         Message { envelope, schema }
     }

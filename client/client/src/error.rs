@@ -91,7 +91,11 @@ impl Error {
     }
 
     pub(crate) fn from_core(error: ClientError) -> Error {
-        Error::new(error.code.map_or(ErrorKind::Unavailable, kind_of), error)
+        let kind = match error.is_timeout {
+            true => ErrorKind::Timeout,
+            false => error.code.map_or(ErrorKind::Unavailable, kind_of),
+        };
+        Error::new(kind, error)
     }
 
     pub(crate) fn from_broker(code: Option<i32>, text: &str) -> Error {

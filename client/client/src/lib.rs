@@ -73,7 +73,8 @@ mod util;
 pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
-    Consumer, ConsumerBuilder, DeadLetter, InitialPosition, OnUnreadable, SubscriptionType,
+    Consumer, ConsumerBuilder, ConsumerEvent, DeadLetter, InitialPosition, OnUnreadable,
+    SubscriptionType,
 };
 pub use encryption::{EncryptionError, KeyReader, Keys};
 pub use error::{Error, ErrorKind, Result};

@@ -4,6 +4,10 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The staged consumers that watch the memory of this process.
+static CONSUMERS: AtomicU64 = AtomicU64::new(0);
 
 /// A memory limit and the part of it that is in use, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +45,8 @@ impl Memory {
         Memory(Source::Auto)
     }
 
-    /// The limit and working set of the cgroup (v1 or v2) in `directory`.
+    /// The limit of the cgroup (v1 or v2) in `directory`, and the memory in it that the kernel cannot
+    /// reclaim.
     pub fn cgroup(directory: impl Into<PathBuf>) -> Memory {
         Memory(Source::Cgroup(directory.into()))
     }
@@ -67,7 +72,7 @@ impl Memory {
                     let directory = directory.display();
                     io::Error::other(format!("{directory} is not a cgroup with a memory limit"))
                 })?;
-                let used = working_set(directory)?;
+                let used = unreclaimable(directory)?;
                 MemoryUsage { used, limit }
             }
             &Source::Limit(limit) if cfg!(target_os = "linux") => MemoryUsage {
@@ -81,6 +86,47 @@ impl Memory {
             0 => Err(io::Error::other("the memory limit is 0")),
             _ => Ok(usage),
         }
+    }
+
+    /// Registers a consumer that watches this memory.
+    pub(crate) fn share(&self) -> MemoryShare {
+        let is_counted = !matches!(self.0, Source::Custom(_));
+        CONSUMERS.fetch_add(is_counted.into(), Relaxed);
+        MemoryShare { is_counted }
+    }
+
+    /// Asks glibc's allocator to return freed memory to the kernel. Others do that by themselves.
+    pub(crate) fn trim(&self) {
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        {
+            #[allow(unsafe_code, reason = "the standard library has no such call")]
+            unsafe extern "C" {
+                // It is thread-safe and has no preconditions.
+                safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+            }
+            malloc_trim(0);
+        }
+    }
+}
+
+/// One consumer's claim to the free memory.
+pub(crate) struct MemoryShare {
+    is_counted: bool,
+}
+
+impl MemoryShare {
+    /// The consumers that see the same free memory.
+    pub fn consumers(&self) -> u64 {
+        match self.is_counted {
+            true => CONSUMERS.load(Relaxed),
+            false => 1,
+        }
+    }
+}
+
+impl Drop for MemoryShare {
+    fn drop(&mut self) {
+        CONSUMERS.fetch_sub(self.is_counted.into(), Relaxed);
     }
 }
 
@@ -99,7 +145,7 @@ impl fmt::Debug for Memory {
 /// time, because a pod can be resized while it runs.
 fn smallest_limit(root: &Path) -> io::Result<MemoryUsage> {
     let mut limit = kibibytes(&root.join("proc/meminfo"), "MemTotal:")?;
-    let mut counter = "VmRSS:";
+    let mut counter = "RssAnon:";
     let rlimits = read(&root.join("proc/self/limits")).unwrap_or_default();
     for (name, limited) in [
         ("Max data size", "VmData:"),
@@ -114,7 +160,7 @@ fn smallest_limit(root: &Path) -> io::Result<MemoryUsage> {
         .filter_map(|directory| Some((cgroup_limit(&directory)?, directory)))
         .min_by_key(|(limit, _)| *limit);
     let (limit, used) = match cgroup {
-        Some((smaller, directory)) if smaller <= limit => (smaller, working_set(&directory)?),
+        Some((smaller, directory)) if smaller <= limit => (smaller, unreclaimable(&directory)?),
         _ => (limit, kibibytes(&root.join("proc/self/status"), counter)?),
     };
     Ok(MemoryUsage { used, limit })
@@ -142,25 +188,35 @@ fn cgroups(root: &Path) -> Vec<PathBuf> {
 }
 
 fn cgroup_limit(directory: &Path) -> Option<u64> {
+    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"].iter();
+    let mut limits = Vec::from_iter(files.filter_map(|file| number(&directory.join(file)).ok()));
+    // Only v1 tells the limit of the ancestors that a container cannot see.
+    if directory.join("memory.limit_in_bytes").exists() {
+        let statistics = read(&directory.join("memory.stat")).unwrap_or_default();
+        limits.extend(field(&statistics, "hierarchical_memory_limit "));
+    }
     // Without a limit, v2 says `max` and v1 a number just below 2^63.
-    ["memory.max", "memory.high", "memory.limit_in_bytes"]
-        .iter()
-        .filter_map(|file| number(&directory.join(file)).ok())
-        .filter(|limit| *limit < 1 << 62)
-        .min()
+    limits.into_iter().filter(|limit| *limit < 1 << 62).min()
 }
 
-/// Usage without the page cache that the kernel reclaims first, as Kubernetes counts it.
-fn working_set(directory: &Path) -> io::Result<u64> {
-    let (usage, reclaimable) = match number(&directory.join("memory.current")) {
-        Ok(usage) => (usage, "inactive_file "),
-        Err(_) => (
-            number(&directory.join("memory.usage_in_bytes"))?,
-            "total_inactive_file ",
-        ),
-    };
-    let statistics = read(&directory.join("memory.stat")).unwrap_or_default();
-    Ok(usage.saturating_sub(field(&statistics, reclaimable).unwrap_or(0)))
+/// The usage without what the kernel reclaims before it kills: the page cache on both file lists,
+/// and cached inodes and directory entries. Shared memory and tmpfs are on neither list.
+fn unreclaimable(directory: &Path) -> io::Result<u64> {
+    let current = number(&directory.join("memory.current"));
+    let statistics = read(&directory.join("memory.stat"))?;
+    let sum =
+        |names: &[&str]| -> u64 { names.iter().filter_map(|it| field(&statistics, it)).sum() };
+    Ok(match current {
+        Ok(current) => current.saturating_sub(sum(&[
+            "active_file ",
+            "inactive_file ",
+            "slab_reclaimable ",
+        ])),
+        // v1's `memory.usage_in_bytes` is approximate, and includes reclaimable kernel memory that
+        // no statistic tells apart.
+        Err(_) => sum(&["total_rss ", "total_cache "])
+            .saturating_sub(sum(&["total_active_file ", "total_inactive_file "])),
+    })
 }
 
 fn read(file: &Path) -> io::Result<String> {

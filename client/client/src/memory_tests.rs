@@ -10,7 +10,7 @@ fn machine(files: &[(&str, &str)]) -> TempDir {
         ("proc/meminfo", "MemTotal:  8192 kB\nMemFree:  1 kB\n"),
         (
             "proc/self/status",
-            "VmSize:\t 300 kB\nVmRSS:\t 100 kB\nVmData:\t 200 kB\n",
+            "VmSize:\t 300 kB\nVmRSS:\t 150 kB\nRssAnon:\t 100 kB\nVmData:\t 200 kB\n",
         ),
         (
             "proc/self/limits",
@@ -41,7 +41,7 @@ fn without_a_limit_the_machine_is_the_limit() {
 }
 
 #[test]
-fn cgroup_v2_takes_the_ancestor_with_the_smallest_limit_and_omits_inactive_files() {
+fn cgroup_v2_takes_the_ancestor_with_the_smallest_limit_and_omits_what_is_reclaimable() {
     let files = [
         ("proc/self/cgroup", "0::/pod/container\n"),
         ("sys/fs/cgroup/pod/container/memory.max", "9000\n"),
@@ -51,10 +51,10 @@ fn cgroup_v2_takes_the_ancestor_with_the_smallest_limit_and_omits_inactive_files
         ("sys/fs/cgroup/pod/memory.current", "5000\n"),
         (
             "sys/fs/cgroup/pod/memory.stat",
-            "active_file 7\ninactive_file 1000\n",
+            "file 2500\nshmem 800\nactive_file 700\ninactive_file 1000\nslab_reclaimable 300\n",
         ),
     ];
-    assert_eq!(used_and_limit(&files), (4000, 8000));
+    assert_eq!(used_and_limit(&files), (3000, 8000));
 }
 
 #[test]
@@ -65,10 +65,11 @@ fn cgroup_v1_is_found_when_the_container_sees_the_hosts_path() {
         ("sys/fs/cgroup/memory/memory.usage_in_bytes", "5000\n"),
         (
             "sys/fs/cgroup/memory/memory.stat",
-            "inactive_file 1\ntotal_inactive_file 2000\n",
+            "inactive_file 1\nhierarchical_memory_limit 8000\ntotal_cache 2500\ntotal_rss 2200\n\
+             total_rss_huge 9\ntotal_inactive_file 1000\ntotal_active_file 700\n",
         ),
     ];
-    assert_eq!(used_and_limit(&files), (3000, 9000));
+    assert_eq!(used_and_limit(&files), (3000, 8000));
 }
 
 #[test]
@@ -82,7 +83,11 @@ fn a_resource_limit_is_compared_with_the_figure_that_it_limits() {
 
 #[test]
 fn a_given_cgroup_must_have_a_limit() {
-    let root = machine(&[("a/memory.max", "900\n"), ("a/memory.current", "500\n")]);
+    let root = machine(&[
+        ("a/memory.max", "900\n"),
+        ("a/memory.current", "500\n"),
+        ("a/memory.stat", ""),
+    ]);
     let usage = Memory::cgroup(root.path().join("a")).sample().unwrap();
     assert_eq!((usage.used, usage.limit), (500, 900));
     let error = Memory::cgroup(root.path()).sample().unwrap_err();

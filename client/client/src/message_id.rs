@@ -4,7 +4,9 @@ use crate::{Error, Result};
 use hulse_model::Position as EntryPosition;
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::MessageIdData;
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::time::SystemTime;
 
 /// Identifies a message within a topic. The ids of one partition are ordered as its messages are.
@@ -18,6 +20,34 @@ pub struct MessageId {
     pub(crate) partition: Option<u32>,
     /// Set for a chunked message, whose `position` is that of its last chunk.
     pub(crate) first_chunk: Option<EntryPosition>,
+    pub(crate) batch_size: BatchSize,
+}
+
+/// The size of a message's batch, or 0. It takes no part in comparisons, because a producer's id
+/// lacks it and must equal the consumer's.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub(crate) struct BatchSize(pub u32);
+
+impl PartialEq for BatchSize {
+    fn eq(&self, _: &BatchSize) -> bool {
+        true
+    }
+}
+
+impl Ord for BatchSize {
+    fn cmp(&self, _: &BatchSize) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl PartialOrd for BatchSize {
+    fn partial_cmp(&self, other: &BatchSize) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for BatchSize {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl MessageId {
@@ -51,6 +81,7 @@ impl MessageId {
         let data = MessageIdData {
             partition,
             batch_index: self.batch_index.map(u32::cast_signed),
+            batch_size: Some(self.batch_size.0.cast_signed()).filter(|size| *size > 0),
             first_chunk_message_id: first_chunk.map(Box::new),
             ..to_wire(self.position)
         };
@@ -68,6 +99,7 @@ impl MessageId {
             batch_index: data.batch_index().try_into().ok(),
             partition: data.partition().try_into().ok(),
             first_chunk: data.first_chunk_message_id.as_deref().map(from_wire),
+            batch_size: BatchSize(data.batch_size().try_into().unwrap_or(0)),
         })
     }
 }
@@ -117,6 +149,7 @@ mod tests {
     fn ids_survive_serialization() {
         let batched = MessageId::from_bytes(&[8, 7, 16, 9, 24, 2, 32, 3, 48, 5]).unwrap();
         assert_eq!(batched.to_string(), "7:9:2:3");
+        assert_eq!(batched.to_bytes(), [8, 7, 16, 9, 24, 2, 32, 3, 48, 5]);
         let chunked = MessageId {
             batch_index: None,
             partition: None,

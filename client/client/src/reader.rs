@@ -101,6 +101,11 @@ impl<S> Reader<S> {
         }
     }
 
+    /// Whether the topic is terminated and all its messages have been read.
+    pub fn has_reached_end_of_topic(&self) -> bool {
+        self.0.has_reached_end_of_topic()
+    }
+
     /// Continues at another position; see [`Consumer::seek`].
     pub async fn seek(&self, position: Position) -> Result<()> {
         self.0.seek(position).await

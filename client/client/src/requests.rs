@@ -14,7 +14,7 @@ use hulse_pulsar_wire::proto::{
 };
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The most partitions that a producer or consumer opens for one topic.
 const PARTITIONS_MAX: u32 = 100_000;
@@ -26,24 +26,45 @@ pub(crate) struct LastPositions {
 }
 
 impl Client {
+    /// Limits an operation to the operation timeout. `what` is what the broker is to do.
+    pub(crate) async fn in_time<T>(
+        &self,
+        what: &str,
+        operation: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let result = timeout(self.operation_timeout(), operation).await;
+        result.unwrap_or_else(|_| Err(self.timed_out(what)))
+    }
+
+    pub(crate) fn timed_out(&self, what: &str) -> Error {
+        let text = format!(
+            "the broker did not {what} within {:?}",
+            self.operation_timeout()
+        );
+        Error::new(ErrorKind::Timeout, text)
+    }
+
     /// Repeats an attempt after retryable errors, until the operation timeout.
     pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(
         &self,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T> {
         let started = Instant::now();
-        let mut delay = Duration::from_millis(50);
-        loop {
-            match attempt().await {
-                Err(error)
-                    if error.is_retryable()
-                        && !self.driver().has_stopped()
-                        && started.elapsed() + delay < self.operation_timeout() => {}
-                result => return result,
+        let attempts = async {
+            let mut delay = Duration::from_millis(50);
+            loop {
+                match attempt().await {
+                    Err(error)
+                        if error.is_retryable()
+                            && !self.driver().has_stopped()
+                            && started.elapsed() + delay < self.operation_timeout() => {}
+                    result => return result,
+                }
+                sleep(delay).await;
+                delay = (delay * 2).min(BACKOFF_MAX);
             }
-            sleep(delay).await;
-            delay = (delay * 2).min(BACKOFF_MAX);
-        }
+        };
+        self.in_time("respond", attempts).await
     }
 
     /// Sends a request on the connection of a consumer, or else to the service URL.

@@ -17,6 +17,7 @@ pub(crate) use planner::{Action, Planner};
 pub(crate) use prefetch::Observation;
 
 use crate::memory::Memory;
+use crate::util::random;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +78,7 @@ impl Staging {
             interval: Duration::from_secs(2),
             cooldown: Duration::from_secs(30),
             floor: 1,
-            pod_index: 0,
+            pod_index: default_pod_index(|name| std::env::var(name).ok()),
             pod_count: None,
             lag_aware: false,
             max_parked: Duration::from_secs(300),
@@ -113,7 +114,8 @@ impl Staging {
 
     /// This process's number among those that share the subscription, such as its StatefulSet
     /// ordinal. Different numbers prefer different partitions and shed at different times.
-    /// Default: 0.
+    /// Default: the ordinal in the host name of a StatefulSet's pod, or else a random number, with
+    /// which the partitions of several processes overlap more.
     pub fn pod_index(self, pod_index: u32) -> Staging {
         Staging { pod_index, ..self }
     }
@@ -167,4 +169,16 @@ impl Staging {
     fn critical(&self) -> f64 {
         self.high + 0.6 * (1.0 - self.high)
     }
+}
+
+fn default_pod_index(variable: impl Fn(&str) -> Option<String>) -> u32 {
+    let host = variable("KUBERNETES_SERVICE_HOST").and_then(|_| variable("HOSTNAME"));
+    // The names of other pods end in five random characters.
+    let ordinal = host.as_deref().and_then(|host| host.rsplit_once('-'));
+    let ordinal = ordinal.filter(|(_, digits)| digits.len() < 5);
+    // A number above any pod count keeps two processes from claiming the same equal part.
+    let random = || random() as u32 | 1 << 31;
+    ordinal
+        .and_then(|(_, it)| it.parse().ok())
+        .unwrap_or_else(random)
 }

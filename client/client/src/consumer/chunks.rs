@@ -1,179 +1,346 @@
-//! Assembles chunked messages.
+//! The chunked messages that a consumer is assembling, over all its partitions.
 //!
-//! A chunk is acknowledged only with its message, as a known duplicate, or by a cumulative ack. The
-//! chunks of a message that never completes stay unacknowledged, because its producer may still
-//! finish it.
+//! | Problem | Response |
+//! | --- | --- |
+//! | Many partitions start a message at once | They wait unless the whole message fits |
+//! | Interleaved messages exceed the budget | One loses its payload, and is redelivered |
+//! | The broker sends no further chunk | A shared subscription asks for the chunks again |
+//! | A chunk was never stored, or is gone | The others are acknowledged when they expire |
 
+use super::acks::whole_entry;
+use super::assembly::{Assembled, Assembly, MESSAGE_BYTES_MAX, declared_size};
+use super::budget::Use;
+use super::{Nack, Partition, Queue};
+use crate::{Error, ErrorKind, Result, SubscriptionType};
 use bytes::Bytes;
-use hulse_model::Position;
+use hulse_model::{ConsumerId, Position};
 use hulse_pulsar_wire::proto::MessageMetadata;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
 
-/// Incomplete messages, and completed ones that are remembered. Beyond it the oldest is forgotten.
-const MESSAGES_MAX: usize = 100;
+/// A consumer with more incomplete messages fails, since it could neither deliver nor forget them.
+const INCOMPLETE_MAX: usize = 10_000;
 
-/// The bytes of all incomplete messages together, and so the size of the largest message.
-const BYTES_MAX: usize = 256 * 1024 * 1024;
+/// No further partition starts a message while this many make progress.
+const PROGRESSING_MAX: usize = 1000;
 
-/// A partition and its generation.
-pub(super) type Source = (u64, u64);
+/// The completed and the redelivered messages that are remembered.
+const REMEMBERED_MAX: usize = 1000;
 
-#[derive(Default)]
+/// Nothing is evicted below this total, however small the budget.
+const EVICTION_BYTES_MIN: u64 = 16 * 1024 * 1024;
+
+/// A message has stalled if the broker could have sent a chunk for this long.
+const STALL_TIME: Duration = Duration::from_secs(1);
+
+/// The same for a Shared subscription on Apache Pulsar, which stalls often when windows are small.
+const PULSAR_STALL_TIME: Duration = Duration::from_millis(200);
+
+/// The wait before a stalled message is asked for again doubles up to this.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
+
 pub(super) struct Chunks {
-    incomplete: VecDeque<Assembly>,
-    /// The source, uuid and last position of recent messages.
-    completed: VecDeque<(Source, String, Position)>,
+    queue: Arc<Queue>,
+    /// The one that has waited longest for a chunk is first.
+    incomplete: Vec<Incomplete>,
+    /// The partition, uuid, publish time and last position of recent messages.
+    completed: VecDeque<(ConsumerId, String, u64, Position)>,
+    /// Messages that were asked for again, by their first entry.
+    requested: BTreeMap<(ConsumerId, Position), Requested>,
+    /// Notified when there is an incomplete message.
+    started: Arc<Notify>,
 }
 
-struct Assembly {
-    source: Source,
-    uuid: String,
-    next_index: i32,
-    payload: Vec<u8>,
-    /// Those of the chunks in `payload`, and of their duplicates.
-    positions: Vec<Position>,
+struct Incomplete {
+    partition: Arc<Partition>,
+    generation: u64,
+    assembly: Assembly,
+    /// Since its last chunk: the time in which the broker could have sent one, and the entries that
+    /// it sent instead.
+    idle: Duration,
+    other_entries: u64,
+    /// The publish time from which a message of its partition shows it to be abandoned. A
+    /// replicated message has none, because replication may lag by any time.
+    expires_at: Option<u64>,
+    is_overtaken: bool,
 }
 
-#[derive(Debug, PartialEq)]
-pub(super) enum Chunk {
-    Stored,
-    /// The message's payload, and its other entries, starting with the first chunk.
-    Completed(Bytes, Vec<Position>),
-    /// The producer resent it after the message was complete.
-    Duplicate,
-    /// An earlier chunk is missing.
-    Orphan,
+#[derive(Clone, Copy, Default)]
+struct Requested {
+    /// How long it has stalled in earlier deliveries.
+    idle: Duration,
+    /// It is not evicted again while it makes progress.
+    was_evicted: bool,
+}
+
+/// An entry of a chunked message.
+pub(super) struct Chunk<'a> {
+    pub partition: &'a Arc<Partition>,
+    pub generation: u64,
+    pub position: Position,
+    pub metadata: &'a MessageMetadata,
+    pub redelivery_count: u32,
+}
+
+impl Incomplete {
+    fn is_stale(&self) -> bool {
+        self.generation != self.partition.generation()
+    }
+
+    fn is_progressing(&self) -> bool {
+        self.idle < STALL_TIME && !self.is_stale()
+    }
+
+    fn key(&self) -> (ConsumerId, Position) {
+        (self.partition.id, self.assembly.first())
+    }
 }
 
 impl Chunks {
-    pub fn add(
-        &mut self,
-        source: Source,
-        position: Position,
-        metadata: &MessageMetadata,
-        payload: &[u8],
-    ) -> Chunk {
-        let (uuid, index) = (metadata.uuid(), metadata.chunk_id());
-        (self.incomplete).retain(|it| it.source.0 != source.0 || it.source == source);
-        let mut incomplete = self.incomplete.iter();
-        let found = incomplete.position(|it| it.source == source && it.uuid == uuid);
-        let mut assembly = match found.and_then(|at| self.incomplete.remove(at)) {
-            Some(assembly) => assembly,
-            None if index == 0 => Assembly {
-                source,
-                uuid: uuid.to_owned(),
-                next_index: 0,
-                payload: Vec::new(),
-                positions: Vec::new(),
-            },
-            None => {
-                let mut completed = self.completed.iter();
-                let is_resent = completed
-                    .any(|(from, name, last)| *from == source && name == uuid && *last < position);
-                return match is_resent {
-                    true => Chunk::Duplicate,
-                    false => Chunk::Orphan,
-                };
+    pub fn new(queue: Arc<Queue>) -> Chunks {
+        Chunks {
+            queue,
+            incomplete: Vec::new(),
+            completed: VecDeque::new(),
+            requested: BTreeMap::new(),
+            started: Arc::default(),
+        }
+    }
+
+    /// Notified when `maintain` must be called again.
+    pub fn started(&self) -> Arc<Notify> {
+        self.started.clone()
+    }
+
+    /// Whether to open this entry of a partition now. A partition that is within a message never
+    /// waits.
+    pub fn admits(&self, id: ConsumerId, metadata: &MessageMetadata) -> bool {
+        if metadata.num_chunks_from_msg() <= 1 || metadata.chunk_id() > 0 {
+            return true;
+        }
+        let progressing = || self.incomplete.iter().filter(|it| it.is_progressing());
+        let (count, budget) = (progressing().count(), &self.queue.budget);
+        count == 0
+            || count < PROGRESSING_MAX && declared_size(metadata) <= budget.free()
+            || progressing().any(|it| it.partition.id == id)
+    }
+
+    /// Notes an entry that a partition delivers, and returns the first entry of the incomplete
+    /// messages that it overtakes.
+    pub fn overtake(&mut self, id: ConsumerId, publish_time: u64) -> Option<Position> {
+        let incomplete = self.incomplete.iter_mut();
+        let overtaken = incomplete.filter(|it| it.partition.id == id && !it.is_stale());
+        let firsts = overtaken.map(|it| {
+            it.other_entries += 1;
+            it.is_overtaken |= it.expires_at.is_some_and(|at| at <= publish_time);
+            it.assembly.first()
+        });
+        firsts.min()
+    }
+
+    /// Returns the message that a chunk completes.
+    pub fn add(&mut self, chunk: &Chunk<'_>, payload: Result<Bytes>) -> Option<Assembled> {
+        let Chunk {
+            partition,
+            position,
+            metadata,
+            ..
+        } = *chunk;
+        let index = metadata.chunk_id();
+        if !(0..metadata.num_chunks_from_msg()).contains(&index) {
+            let error = Error::new(ErrorKind::Corrupt, format!("invalid chunk index {index}"));
+            return Some(Assembled {
+                payload: Some(Err(error)),
+                positions: vec![position],
+                redelivery_count: chunk.redelivery_count,
+            });
+        }
+        // This fails only if the entry has just become stale.
+        let ack = |at| drop(partition.ack(chunk.generation, [whole_entry(at)].into_iter()));
+        let mut message = match self.take(chunk) {
+            Some(message) => message,
+            None if index > 0 && self.is_resent(chunk) => {
+                ack(position);
+                return None;
+            }
+            None => self.start(chunk),
+        };
+        let assembly = &mut message.assembly;
+        // An ordered subscription has passed the first chunk.
+        if index > 0 && assembly.first() == Position::LATEST && !partition.options.is_shared() {
+            assembly.evict();
+        }
+        (assembly.add((index, position), chunk.redelivery_count, payload)).map(ack);
+        (message.idle, message.other_entries) = (Duration::ZERO, 0);
+        let assembled = match message.assembly.is_complete() {
+            true => Some(self.complete(message)),
+            false => {
+                self.incomplete.push(message);
+                self.evict();
+                None
             }
         };
-        assembly.positions.retain(|known| *known != position);
-        if index == 0 {
-            // The message starts again. It replaces the earlier chunks.
-            assembly.payload.clear();
-            assembly.next_index = 0;
+        self.update_flag(partition);
+        assembled
+    }
+
+    fn take(&mut self, chunk: &Chunk<'_>) -> Option<Incomplete> {
+        self.incomplete.retain(|it| !it.is_stale());
+        let find = |is_found: fn(&Assembly, &MessageMetadata) -> bool| {
+            self.incomplete.iter().rposition(|it| {
+                it.partition.id == chunk.partition.id && is_found(&it.assembly, chunk.metadata)
+            })
+        };
+        let at = find(Assembly::matches).or_else(|| find(Assembly::is_continued_by))?;
+        Some(self.incomplete.remove(at))
+    }
+
+    /// Whether the producer sent a chunk again after its message was complete.
+    fn is_resent(&self, chunk: &Chunk<'_>) -> bool {
+        self.completed.iter().any(|(id, uuid, publish_time, last)| {
+            (*id, *publish_time) == (chunk.partition.id, chunk.metadata.publish_time())
+                && uuid == chunk.metadata.uuid()
+                && *last < chunk.position
+        })
+    }
+
+    fn start(&mut self, chunk: &Chunk<'_>) -> Incomplete {
+        let (partition, metadata) = (chunk.partition, chunk.metadata);
+        if self.incomplete.len() >= INCOMPLETE_MAX {
+            let text = format!("over {INCOMPLETE_MAX} chunked messages are incomplete");
+            self.queue.end(Error::new(ErrorKind::Corrupt, text));
         }
-        if index > assembly.next_index {
-            self.keep(assembly);
-            return Chunk::Orphan;
+        self.started.notify_one();
+        let expiry = partition.options.chunk_expiry;
+        let expiry = expiry.filter(|_| metadata.replicated_from.is_none());
+        let millis = expiry.and_then(|it| u64::try_from(it.as_millis()).ok());
+        let charge = (self.queue.budget).charge(Use::Unpacked, declared_size(metadata));
+        Incomplete {
+            partition: partition.clone(),
+            generation: chunk.generation,
+            assembly: Assembly::new(metadata, charge),
+            idle: Duration::ZERO,
+            other_entries: 0,
+            expires_at: millis.and_then(|it| it.checked_add(metadata.publish_time())),
+            is_overtaken: false,
         }
-        if index == assembly.next_index {
-            assembly.payload.extend_from_slice(payload);
-            assembly.next_index += 1;
-        }
-        if assembly.next_index < metadata.num_chunks_from_msg() {
-            let at = if index == 0 {
-                0
-            } else {
-                assembly.positions.len()
-            };
-            assembly.positions.insert(at, position);
-            self.keep(assembly);
-            return Chunk::Stored;
-        }
-        if self.completed.len() == MESSAGES_MAX {
+    }
+
+    fn complete(&mut self, message: Incomplete) -> Assembled {
+        let (key, id, assembly) = (message.key(), message.partition.id, message.assembly);
+        let (uuid, publish_time) = (assembly.uuid().to_owned(), assembly.publish_time());
+        let assembled = assembly.finish();
+        if self.completed.len() == REMEMBERED_MAX {
             self.completed.pop_front();
         }
-        self.completed.push_back((source, assembly.uuid, position));
-        Chunk::Completed(assembly.payload.into(), assembly.positions)
+        let last = assembled.positions.iter().max();
+        (self.completed).extend(last.map(|last| (id, uuid, publish_time, *last)));
+        match assembled.payload {
+            Some(_) => drop(self.requested.remove(&key)),
+            None => self.request(key).was_evicted = true,
+        }
+        self.queue.resume_deferred();
+        assembled
     }
 
-    fn keep(&mut self, assembly: Assembly) {
-        self.incomplete.push_back(assembly);
-        let mut bytes: usize = self.incomplete.iter().map(|it| it.payload.len()).sum();
-        while (self.incomplete.len() > MESSAGES_MAX || bytes > BYTES_MAX)
-            && let Some(oldest) = self.incomplete.pop_front()
-        {
-            bytes -= oldest.payload.len();
-            tracing::warn!(
-                "the incomplete chunked message {:?} stays unacknowledged: a consumer assembles at \
-                 most {MESSAGES_MAX} messages or {BYTES_MAX} bytes at a time",
-                oldest.uuid
-            );
+    fn request(&mut self, key: (ConsumerId, Position)) -> &mut Requested {
+        if self.requested.len() >= REMEMBERED_MAX && !self.requested.contains_key(&key) {
+            self.requested.pop_first();
+        }
+        self.requested.entry(key).or_default()
+    }
+
+    /// Drops payloads until the rest fit, but never the only one.
+    fn evict(&mut self) {
+        let sizes = self.incomplete.iter().map(|it| it.assembly.bytes());
+        let mut total: u64 = sizes.sum();
+        for message in &mut self.incomplete {
+            let limit = match message.partition.is_redelivered() {
+                true => self.queue.budget.limit().max(EVICTION_BYTES_MIN),
+                false => self.queue.budget.limit().max(MESSAGE_BYTES_MAX),
+            };
+            let requested = self.requested.get(&message.key());
+            let is_spared = requested.is_some_and(|it| it.was_evicted) && message.is_progressing();
+            let bytes = message.assembly.bytes();
+            if total > limit && (1..total).contains(&bytes) && !is_spared {
+                total -= bytes;
+                message.assembly.evict();
+            }
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(entry: i64) -> Position {
-        Position::new(1, entry)
+    fn update_flag(&self, partition: &Partition) {
+        let mut incomplete = self.incomplete.iter();
+        let is_assembling =
+            incomplete.any(|it| it.partition.id == partition.id && it.is_progressing());
+        partition.is_assembling.store(is_assembling, Relaxed);
     }
 
-    /// Adds chunk `index` of three.
-    fn add(chunks: &mut Chunks, entry: i64, uuid: &str, index: i32, text: &str) -> Chunk {
-        let metadata = MessageMetadata {
-            uuid: Some(uuid.to_owned()),
-            chunk_id: Some(index),
-            num_chunks_from_msg: Some(3),
-            ..MessageMetadata::default()
+    /// Handles the messages that have stalled, `elapsed` after the last call. Returns whether any
+    /// is still incomplete.
+    pub fn maintain(&mut self, elapsed: Duration) -> bool {
+        let mut stalled = Vec::new();
+        for mut message in std::mem::take(&mut self.incomplete) {
+            let (partition, was_progressing) =
+                (message.partition.clone(), message.is_progressing());
+            let is_drained = partition.queued_bytes() == 0
+                && !partition.is_waiting.load(Relaxed)
+                && !partition.is_paused();
+            let prefetch = u64::from(partition.options.prefetch_messages);
+            if is_drained || message.other_entries > 2 * prefetch {
+                message.idle += elapsed;
+            }
+            let is_kept = !message.is_stale() && !self.give_up(&message);
+            if was_progressing && !(is_kept && message.is_progressing()) {
+                stalled.push(partition);
+            }
+            self.incomplete.extend(is_kept.then_some(message));
+        }
+        for partition in stalled {
+            self.update_flag(&partition);
+            partition.replenish();
+        }
+        self.queue.resume_deferred();
+        !self.incomplete.is_empty()
+    }
+
+    /// Acknowledges a message that has expired, or asks again for one that has stalled. Apache
+    /// Pulsar can lose track of a Shared message's consumer and then holds back its other chunks, and
+    /// a Key_Shared key does not move to another consumer while this one has a chunk.
+    fn give_up(&mut self, message: &Incomplete) -> bool {
+        let (partition, generation) = (&message.partition, message.generation);
+        let earlier = self.requested.get(&message.key()).map(|it| it.idle);
+        let (earlier, is_shared) = (earlier.unwrap_or_default(), partition.options.is_shared());
+        let first_delay = match partition.options.subscription_type {
+            SubscriptionType::Shared if !partition.is_on_hulse.load(Relaxed) => PULSAR_STALL_TIME,
+            _ => STALL_TIME,
         };
-        chunks.add((0, 0), at(entry), &metadata, text.as_bytes())
-    }
-
-    #[test]
-    fn resent_chunks_are_acknowledged_with_their_message_or_as_duplicates() {
-        let chunks = &mut Chunks::default();
-        assert_eq!(add(chunks, 0, "m", 0, "a"), Chunk::Stored);
-        assert_eq!(add(chunks, 1, "other", 0, "x"), Chunk::Stored);
-        assert_eq!(add(chunks, 2, "m", 1, "b"), Chunk::Stored);
-        assert_eq!(add(chunks, 3, "m", 1, "b"), Chunk::Stored);
-        let whole = Chunk::Completed("abc".into(), vec![at(0), at(2), at(3)]);
-        assert_eq!(add(chunks, 4, "m", 2, "c"), whole);
-        assert_eq!(add(chunks, 5, "m", 2, "c"), Chunk::Duplicate);
-        // A redelivered chunk is part of the message, not a duplicate.
-        assert_eq!(add(chunks, 4, "m", 2, "c"), Chunk::Orphan);
-    }
-
-    #[test]
-    fn a_restarted_message_does_not_mix_with_the_abandoned_one() {
-        let chunks = &mut Chunks::default();
-        for (entry, index, text) in [(0, 0, "x"), (1, 1, "y"), (2, 0, "a"), (3, 1, "b")] {
-            assert_eq!(add(chunks, entry, "m", index, text), Chunk::Stored);
+        if message.idle < earlier.clamp(first_delay, RETRY_DELAY_MAX) {
+            return false;
         }
-        let whole = Chunk::Completed("abc".into(), vec![at(2), at(0), at(1), at(3)]);
-        assert_eq!(add(chunks, 4, "m", 2, "c"), whole);
-    }
-
-    #[test]
-    fn a_gap_or_an_eviction_completes_nothing() {
-        let chunks = &mut Chunks::default();
-        add(chunks, 0, "m", 0, "a");
-        assert_eq!(add(chunks, 1, "m", 2, "c"), Chunk::Orphan);
-        for number in 0..MESSAGES_MAX {
-            add(chunks, 2, &number.to_string(), 0, "x");
+        let expiry = partition.options.chunk_expiry;
+        if message.is_overtaken && expiry.is_some_and(|it| it <= earlier + message.idle) {
+            let (uuid, topic) = (message.assembly.uuid(), &partition.name);
+            tracing::warn!("acknowledged the incomplete chunked message {uuid:?} of {topic}");
+            let positions = message.assembly.positions().into_iter();
+            // If they are revoked, they expire again after their redelivery.
+            let _ = partition.ack(generation, positions.map(whole_entry));
+            return true;
         }
-        assert_eq!(add(chunks, 3, "m", 1, "b"), Chunk::Orphan);
+        if is_shared {
+            let (uuid, topic) = (message.assembly.uuid(), &partition.name);
+            tracing::debug!("asking again for the chunks of message {uuid:?} of {topic}");
+            self.request(message.key()).idle += message.idle;
+            partition.nack(Nack {
+                generation,
+                positions: message.assembly.positions(),
+                delay: Duration::ZERO,
+                batch: Weak::new(),
+            });
+        }
+        is_shared
     }
 }

@@ -1,6 +1,7 @@
 //! Runs a consumer's staging planner and carries out its decisions.
 
 use super::{Partition, Subscription};
+use crate::memory::MemoryShare;
 use crate::staging::{Action, LAG_PERIOD, Planner, TICK};
 use crate::util::lock;
 use crate::{ErrorKind, Position, Staging};
@@ -12,8 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-/// How long a shed partition waits for the application to finish its messages.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a partition waits for the application to answer its messages before it is closed.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Never returns if the consumer has staging.
 pub(super) async fn run(subscription: &Subscription) {
@@ -25,6 +26,7 @@ pub(super) async fn run(subscription: &Subscription) {
         subscription,
         staging,
         planner,
+        share: staging.memory().share(),
         origin: Instant::now(),
     };
     tokio::join!(runner.plan(), runner.observe_lag());
@@ -34,6 +36,7 @@ struct Runner<'a> {
     subscription: &'a Subscription,
     staging: &'a Staging,
     planner: &'a Mutex<Planner>,
+    share: MemoryShare,
     origin: Instant,
 }
 
@@ -63,10 +66,13 @@ impl Runner<'_> {
                 };
                 match action {
                     Action::Subscribe { window, .. } => {
-                        running.push(self.subscribe(partition, window).boxed());
+                        partition.window_limit.store(window, Relaxed);
+                        running.push(self.subscribe(partition).boxed());
                     }
-                    Action::Window { window, .. } => (self.subscription.client.driver())
-                        .run(move |state| state.set_window_limit(id, window)),
+                    Action::Window { window, .. } => {
+                        partition.window_limit.store(window, Relaxed);
+                        partition.replenish();
+                    }
                     Action::Release { .. } => running.push(self.release(partition).boxed()),
                 }
             }
@@ -80,42 +86,54 @@ impl Runner<'_> {
         for partition in partitions.iter().filter(|it| it.is_open()) {
             planner.observe(partition.id, partition.observe());
         }
-        Ok(planner.tick(self.origin.elapsed(), usage))
+        let budget = &self.subscription.queue.budget;
+        planner.observe_process(budget.unpacked(), self.share.consumers());
+        let actions = planner.tick(self.origin.elapsed(), usage);
+        let (limit, hard_limit) = planner.limits();
+        budget.set_staged_limits(limit, hard_limit);
+        let should_trim = planner.should_trim();
+        drop(planner);
+        if should_trim {
+            self.staging.memory().trim();
+        }
+        Ok(actions)
     }
 
-    /// Starts at once, so that later actions find the consumer.
-    fn subscribe(&self, partition: Arc<Partition>, window: u32) -> impl Future<Output = ()> {
-        tracing::debug!("staging takes {}", partition.name);
+    async fn subscribe(&self, partition: Arc<Partition>) {
         let subscription = self.subscription;
+        let _transition = partition.transition.lock().await;
+        if !lock(&subscription.partitions).contains_key(&partition.id) {
+            return;
+        }
+        tracing::debug!("staging takes {}", partition.name);
         let command = subscription.subscribe_command(&partition, Position::Earliest);
-        let opened = subscription.open(&partition, command, window, 0);
-        async move {
-            // If it was closed meanwhile, `release` reports it.
-            if let Err(error) = opened.await
-                && error.kind() != ErrorKind::Closed
-            {
-                if error.kind() != ErrorKind::Busy {
-                    tracing::warn!("cannot subscribe to {} now: {error}", partition.name);
-                }
-                lock(self.planner).released(self.origin.elapsed(), partition.id);
+        let opened = subscription.open(&partition, command);
+        if let Err(error) = (subscription.client.in_time("accept the consumer", opened)).await {
+            if !matches!(error.kind(), ErrorKind::Busy | ErrorKind::Closed) {
+                tracing::warn!("cannot subscribe to {} now: {error}", partition.name);
             }
+            let _ = subscription.close_partition(&partition).await;
+            lock(self.planner).refused(self.origin.elapsed(), partition.id);
         }
     }
 
     async fn release(&self, partition: Arc<Partition>) {
         tracing::debug!("staging releases {}", partition.name);
-        let id = partition.id;
-        let driver = self.subscription.client.driver();
+        let (id, driver) = (partition.id, self.subscription.client.driver());
+        let transition = partition.transition.lock().await;
         driver.run(move |state| state.drain(id));
+        // The application may seek while it holds a message.
+        drop(transition);
         let started = Instant::now();
         loop {
             sleep(TICK).await;
-            // The rest of an open batch counts as a delivery until it is looked at.
+            // The rest of an open batch counts as unanswered until it is looked at.
             lock(&self.subscription.unpacker).remove_stale();
-            if partition.deliveries.load(Relaxed) == 0 || started.elapsed() >= DRAIN_TIMEOUT {
+            if partition.is_settled() || started.elapsed() >= DRAIN_TIMEOUT {
                 break;
             }
         }
+        let _transition = partition.transition.lock().await;
         if let Err(error) = self.subscription.close_partition(&partition).await {
             tracing::warn!("messages of {} may be redelivered: {error}", partition.name);
         }

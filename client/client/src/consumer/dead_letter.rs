@@ -1,21 +1,26 @@
-//! Dead-letter and retry topics. The topic names and properties are those of the Java client.
+//! Dead-letter and retry topics. The properties are those of the Java client.
 
-use super::{Envelope, Options};
+use super::budget::{Charge, Use};
+use super::{Envelope, Options, Queue};
 use crate::client::parse_topic;
 use crate::producer::Draft;
 use crate::util::{set_property, unix_millis};
 use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
 use bytes::Bytes;
+use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::SingleMessageMetadata;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::sync::Mutex;
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{Mutex, oneshot};
 
 /// Dead letters that are published together.
 const GROUP_MAX: usize = 1000;
+
+/// The memory that a waiting dead letter takes besides its payload and metadata.
+const LETTER_OVERHEAD: usize = 1024;
 
 /// Open producers, one for each topic and schema version. Beyond it all are closed.
 const PRODUCERS_MAX: usize = 256;
@@ -34,6 +39,7 @@ const RETRIES: &str = "RECONSUMETIMES";
 pub struct DeadLetter {
     pub(super) max_redeliveries: u32,
     topic: Option<String>,
+    is_per_partition: bool,
     has_retry_topic: bool,
     retry_topic: Option<String>,
     initial_subscription: Option<String>,
@@ -41,12 +47,14 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// The application receives a message once, and again after each of this many nacks or calls
-    /// of [`retry_later`](crate::Consumer::retry_later). The next one makes it a dead letter.
+    /// The application receives a message once, and again after each of this many nacks, ack
+    /// timeouts or calls of [`retry_later`](crate::Consumer::retry_later). The next one makes it a
+    /// dead letter. A message that the application has not failed never becomes one.
     pub fn after(max_redeliveries: u32) -> DeadLetter {
         DeadLetter {
             max_redeliveries,
             topic: None,
+            is_per_partition: false,
             has_retry_topic: false,
             retry_topic: None,
             initial_subscription: None,
@@ -54,9 +62,16 @@ impl DeadLetter {
         }
     }
 
-    /// The dead-letter topic. Default: `TOPIC-SUBSCRIPTION-DLQ`.
+    /// The dead-letter topic. Default: `TOPIC-SUBSCRIPTION-DLQ`, for all partitions of the topic.
     pub fn topic(mut self, topic: impl Into<String>) -> DeadLetter {
         self.topic = Some(topic.into());
+        self
+    }
+
+    /// Gives each partition a dead-letter topic, `TOPIC-partition-0-SUBSCRIPTION-DLQ`, as the Java
+    /// client does without a retry topic. It excludes [`DeadLetter::topic`] and a retry topic.
+    pub fn per_partition(mut self) -> DeadLetter {
+        self.is_per_partition = true;
         self
     }
 
@@ -101,6 +116,49 @@ impl fmt::Debug for DeadLetter {
     }
 }
 
+/// Takes the messages that become dead letters. They count against the budget until they are
+/// stored, and receiving waits while they hold too much of it.
+#[derive(Clone)]
+pub(crate) struct Mailbox {
+    queue: Arc<Queue>,
+    letters: UnboundedSender<Letter>,
+}
+
+pub(crate) enum Letter {
+    Message(
+        Envelope,
+        #[expect(dead_code, reason = "held for its drop")] Charge,
+    ),
+    /// Dropped after the messages before it.
+    Flush(#[expect(dead_code, reason = "held for its drop")] oneshot::Sender<()>),
+}
+
+impl Mailbox {
+    pub fn new(queue: Arc<Queue>) -> (Mailbox, UnboundedReceiver<Letter>) {
+        let (letters, receiver) = unbounded_channel();
+        (Mailbox { queue, letters }, receiver)
+    }
+
+    /// Does nothing if the message has been answered.
+    pub(super) fn send(&self, message: &Envelope) {
+        if let Some(message) = message.detach() {
+            // The producer makes a copy.
+            let bytes = 2 * (message.payload.len() + message.metadata.encoded_len());
+            let charge =
+                (self.queue.budget).charge(Use::DeadLetters, (bytes + LETTER_OVERHEAD) as u64);
+            // The receiver is gone only once the consumer is closed.
+            let _ = self.letters.send(Letter::Message(message, charge));
+        }
+    }
+
+    /// Waits until each dead letter so far has been stored and acknowledged, or has failed.
+    pub(super) async fn flush(&self) {
+        let (flushed, result) = oneshot::channel();
+        let _ = self.letters.send(Letter::Flush(flushed));
+        let _ = result.await;
+    }
+}
+
 /// Publishes a consumer's dead letters and retries.
 pub(super) struct DeadLetters {
     client: Client,
@@ -121,6 +179,10 @@ impl DeadLetters {
         if options.keys.is_some() && policy.encryption.is_none() {
             let text = "a consumer that decrypts needs DeadLetter::encryption, or it would \
                         publish the plain text";
+            return Err(Error::invalid(text));
+        }
+        if policy.is_per_partition && (policy.has_retry_topic || policy.topic.is_some()) {
+            let text = "DeadLetter::per_partition excludes a named topic and a retry topic";
             return Err(Error::invalid(text));
         }
         if policy.has_retry_topic {
@@ -157,25 +219,31 @@ impl DeadLetters {
         }
     }
 
-    /// Moves the messages that the unpacker finds. One that cannot be moved is redelivered.
-    pub async fn run(&self, messages: &mut UnboundedReceiver<Envelope>) {
+    /// Moves the messages of a `Mailbox`. One that cannot be moved is redelivered.
+    pub async fn run(&self, queue: &Queue, letters: &mut UnboundedReceiver<Letter>) {
         let mut group = Vec::new();
-        while messages.recv_many(&mut group, GROUP_MAX).await > 0 {
-            let mut receipts = Vec::new();
-            for message in &group {
-                receipts.push(match receipts.last() {
+        while letters.recv_many(&mut group, GROUP_MAX).await > 0 {
+            let mut receipts: Vec<(&Envelope, Result<Receipt>)> = Vec::new();
+            for letter in &group {
+                let Letter::Message(message, _) = letter else {
+                    continue;
+                };
+                let receipt = match receipts.last() {
                     // Each attempt could take the whole operation timeout.
-                    Some(Err(error)) if Error::is_retryable(error) => Err(error.clone()),
+                    Some((_, Err(error))) if error.is_retryable() => Err(error.clone()),
                     _ => self.publish(message, self.draft(message), None).await,
-                });
+                };
+                receipts.push((message, receipt));
             }
-            for (message, receipt) in group.drain(..).zip(receipts) {
+            for (message, receipt) in receipts {
                 if let Err(error) = async { receipt?.await.and_then(|_| message.ack()) }.await {
                     let (id, topic) = (message.id(), &message.delivery.partition.name);
                     tracing::warn!("the dead letter {id} of {topic} will be redelivered: {error}");
-                    message.delivery.nack();
+                    message.nack();
                 }
             }
+            group.clear();
+            queue.changed.notify_waiters();
         }
     }
 
@@ -228,9 +296,13 @@ impl DeadLetters {
         draft: Draft,
         retry_topic: Option<&str>,
     ) -> Result<Receipt> {
-        let source = message.delivery.partition.name.base();
+        let partition = &message.delivery.partition.name;
+        let source = partition.base();
         let topic = retry_topic.or(self.policy.topic.as_deref());
-        let default = || format!("{source}-{}-DLQ", self.subscription);
+        let default = || match self.policy.is_per_partition {
+            true => format!("{partition}-{}-DLQ", self.subscription),
+            false => format!("{source}-{}-DLQ", self.subscription),
+        };
         let topic = topic.map_or_else(default, str::to_owned);
         let version = message.delivery.metadata.schema_version.clone();
         let key = (

@@ -1,15 +1,20 @@
 //! A received message without its schema, and what it shares with the others of its entry.
 
-use super::Partition;
-use super::permits::Lease;
+use super::acks::whole_entry;
+use super::{Nack, Partition};
+use crate::message_id::BatchSize;
 use crate::schema::SchemaInfo;
+use crate::util::lock;
 use crate::{MessageId, Result};
 use bytes::Bytes;
 use hulse_client_core::MessageId as AckId;
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// An opened entry, or a message assembled from chunks.
 pub(crate) struct Delivery {
@@ -18,55 +23,132 @@ pub(crate) struct Delivery {
     pub(super) position: Position,
     /// The other entries of a chunked message, starting with its first chunk.
     pub(super) chunks: Vec<Position>,
+    /// The first earlier entry that had not been delivered when this one was opened.
+    pub(super) gap: Option<Position>,
     pub metadata: Arc<MessageMetadata>,
     pub redelivery_count: u32,
     /// Set if the consumer's schema needs it and the entry has one.
     pub writer_schema: Option<Result<Arc<SchemaInfo>>>,
-    /// A dead letter keeps its permits until it has been moved, which bounds how many wait.
-    pub(super) _lease: Option<Lease>,
+    pub(super) answers: Answers,
+}
+
+/// What the application has done with the messages of an entry.
+pub(super) struct Answers {
+    /// The messages without an ack or nack.
+    missing: AtomicU32,
+    /// Whether some have not been received yet.
+    is_unpacking: AtomicBool,
+    has_nack: AtomicBool,
+}
+
+impl Answers {
+    pub fn new(batch_size: Option<u32>) -> Answers {
+        Answers {
+            missing: AtomicU32::new(batch_size.unwrap_or(1)),
+            is_unpacking: AtomicBool::new(batch_size.is_some()),
+            has_nack: AtomicBool::new(false),
+        }
+    }
 }
 
 impl Delivery {
     pub(super) fn share(self) -> Arc<Delivery> {
         self.partition.deliveries.fetch_add(1, Relaxed);
+        if self.gap.is_some() {
+            self.partition.record_beyond_gap(&self);
+        }
         Arc::new(self)
     }
 
-    pub(super) fn id(&self, batch_index: Option<u32>) -> MessageId {
+    pub(super) fn id(&self, batch: Option<(u32, u32)>) -> MessageId {
         MessageId {
             position: self.position,
-            batch_index,
+            batch_index: batch.map(|(index, _)| index),
+            batch_size: BatchSize(batch.map_or(0, |(_, size)| size)),
             partition: self.partition.name.partition(),
             first_chunk: self.chunks.first().copied(),
         }
     }
 
+    pub(super) fn entries(&self) -> impl Iterator<Item = Position> {
+        self.chunks.iter().copied().chain([self.position])
+    }
+
     /// Acknowledges the message with this index and batch size, or else all.
     pub(super) fn ack(&self, batch: Option<(u32, u32)>) -> Result<()> {
-        let id = |position, batch| AckId { position, batch };
-        let chunks = self.chunks.iter().map(|position| id(*position, None));
-        let ids = chunks.chain([id(self.position, batch)]);
+        let position = self.position;
+        let chunks = self.chunks.iter().copied().map(whole_entry);
+        let ids = chunks.chain([AckId { position, batch }]);
         self.partition.ack(self.generation, ids)
+    }
+
+    /// Has the entry redelivered, once however many of its messages ask for it.
+    pub(super) fn redeliver(self: &Arc<Delivery>, delay: Duration) {
+        if self.answers.has_nack.swap(true, Relaxed) {
+            return;
+        }
+        let options = &self.partition.options;
+        let waits = options.is_shared() && self.metadata.num_messages_in_batch() > 1;
+        self.partition.nack(Nack {
+            generation: self.generation,
+            positions: self.entries().collect(),
+            delay,
+            batch: match waits {
+                true => Arc::downgrade(self),
+                false => Weak::new(),
+            },
+        });
+    }
+
+    pub(super) fn nack(self: &Arc<Delivery>) {
+        self.redeliver(self.partition.options.nack_delay(self.redelivery_count));
+    }
+
+    /// Records that this many messages need no further answer.
+    pub(super) fn settle(&self, count: u32) {
+        let subtract = |missing: u32| Some(missing.saturating_sub(count));
+        let before = self.answers.missing.fetch_update(SeqCst, SeqCst, subtract);
+        if before.is_ok_and(|before| (1..=count).contains(&before)) {
+            self.partition.deliveries.fetch_sub(1, SeqCst);
+        }
+    }
+
+    /// Records that no further message of the batch is received, and how many were left.
+    pub(super) fn end_unpacking(&self, left: u32) {
+        self.settle(left);
+        self.answers.is_unpacking.store(false, SeqCst);
+    }
+
+    pub fn is_unpacking(&self) -> bool {
+        self.answers.is_unpacking.load(SeqCst)
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.answers.missing.load(SeqCst) == 0
     }
 
     pub(super) fn is_stale(&self) -> bool {
         self.generation != self.partition.generation()
     }
 
-    pub fn nack(&self) {
-        // A non-persistent topic has nothing to redeliver.
-        if !self.partition.is_persistent {
-            return;
-        }
-        let positions = self.chunks.iter().copied().chain([self.position]);
-        let delay = self.partition.options.nack_delay(self.redelivery_count);
-        (self.partition).nack(self.generation, positions.collect(), delay);
+    /// Whether a message that fails now becomes a dead letter.
+    pub(super) fn is_last_attempt(&self) -> bool {
+        let policy = self.partition.options.dead_letter.as_ref();
+        policy.is_some_and(|policy| self.redelivery_count >= policy.max_redeliveries)
+    }
+
+    /// Whether its messages are in `Partition::unacked`.
+    fn is_tracked(&self) -> bool {
+        let options = &self.partition.options;
+        options.ack_timeout.is_some() || !self.chunks.is_empty() && !options.is_reader
     }
 }
 
 impl Drop for Delivery {
     fn drop(&mut self) {
-        self.partition.deliveries.fetch_sub(1, Relaxed);
+        if *self.answers.missing.get_mut() > 0 {
+            self.partition.deliveries.fetch_sub(1, SeqCst);
+        }
     }
 }
 
@@ -77,11 +159,27 @@ pub(crate) struct Envelope {
     /// For a message that was not batched, it is taken from the entry's metadata.
     pub metadata: SingleMessageMetadata,
     pub payload: Bytes,
+    is_answered: AtomicBool,
 }
 
 impl Envelope {
+    pub(super) fn new(
+        delivery: Arc<Delivery>,
+        batch: Option<(u32, u32)>,
+        metadata: SingleMessageMetadata,
+        payload: Bytes,
+    ) -> Envelope {
+        Envelope {
+            delivery,
+            batch,
+            metadata,
+            payload,
+            is_answered: AtomicBool::new(false),
+        }
+    }
+
     pub fn id(&self) -> MessageId {
-        self.delivery.id(self.batch.map(|(index, _)| index))
+        self.delivery.id(self.batch)
     }
 
     pub fn property(&self, key: &str) -> Option<&str> {
@@ -89,20 +187,77 @@ impl Envelope {
         Some(properties.rfind(|pair| pair.key() == key)?.value())
     }
 
+    /// Records that the application receives it now, which starts its ack timeout.
+    pub(super) fn track(&self) {
+        let delivery = &self.delivery;
+        if delivery.is_tracked() {
+            let timeout = delivery.partition.options.ack_timeout;
+            let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+            let mut unacked = lock(&delivery.partition.unacked);
+            if !delivery.is_stale() {
+                unacked.add(self.ack_id(), deadline, delivery.clone());
+            }
+        }
+    }
+
+    /// Whether its last attempt has timed out.
+    pub(super) fn is_exhausted(&self) -> bool {
+        let partition = &self.delivery.partition;
+        partition.options.ack_timeout.is_some()
+            && lock(&partition.unacked).is_exhausted(self.ack_id())
+    }
+
     pub fn ack(&self) -> Result<()> {
-        self.delivery.ack(self.batch)
+        self.delivery.ack(self.batch)?;
+        self.delivery.settle(self.answer().into());
+        Ok(())
     }
 
     pub fn ack_cumulative(&self) -> Result<()> {
-        let Delivery { position, .. } = *self.delivery;
-        let id = AckId {
-            position,
-            batch: self.batch,
-        };
-        (self.delivery.partition).ack_cumulative(self.delivery.generation, id)
+        let (delivery, id) = (&self.delivery, self.ack_id());
+        let partition = &delivery.partition;
+        partition.ack_cumulative(delivery.generation, id, delivery.gap)?;
+        lock(&partition.unacked).remove_up_to(id);
+        if self.batch.is_none_or(|(index, size)| index + 1 == size) {
+            delivery.settle(u32::MAX);
+        }
+        Ok(())
+    }
+
+    pub fn nack(&self) {
+        self.delivery.nack();
+        self.delivery.settle(self.answer().into());
+    }
+
+    /// Hands its answer over to a copy that shares no memory with its batch. `None` if it has one.
+    pub(super) fn detach(&self) -> Option<Envelope> {
+        self.answer().then(|| {
+            let mut metadata = self.metadata.clone();
+            let payload = match self.batch {
+                Some(_) => Bytes::copy_from_slice(&self.payload),
+                None => self.payload.clone(),
+            };
+            metadata.ordering_key = (metadata.ordering_key.as_deref()).map(Bytes::copy_from_slice);
+            Envelope::new(self.delivery.clone(), self.batch, metadata, payload)
+        })
     }
 
     pub(super) fn is_stale(&self) -> bool {
         self.delivery.is_stale()
+    }
+
+    /// Returns whether this is its first answer.
+    fn answer(&self) -> bool {
+        if self.delivery.is_tracked() {
+            lock(&self.delivery.partition.unacked).remove(self.ack_id());
+        }
+        !self.is_answered.swap(true, Relaxed)
+    }
+
+    fn ack_id(&self) -> AckId {
+        AckId {
+            position: self.delivery.position,
+            batch: self.batch,
+        }
     }
 }

@@ -1,11 +1,12 @@
 //! The options of a consumer, and its builder.
 
-use super::{Consumer, supervisor};
+use super::{Budget, Consumer, supervisor};
 use crate::client::parse_topic;
 use crate::schema::{Raw, Schema};
 use crate::{Client, DeadLetter, Error, KeyReader, Position, Result, Staging};
 use hulse_model::Domain;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,7 +71,10 @@ pub(crate) struct Options {
     pub prefetch_messages: u32,
     pub prefetch_bytes: Option<usize>,
     pub staging: Option<Staging>,
+    pub key_ranges: Option<Vec<RangeInclusive<u16>>>,
     pub ack_delay: Duration,
+    pub ack_timeout: Option<Duration>,
+    pub chunk_expiry: Option<Duration>,
     pub nack_backoff: (Duration, Duration),
     pub dead_letter: Option<DeadLetter>,
     pub keys: Option<Arc<dyn KeyReader>>,
@@ -94,7 +98,10 @@ impl Options {
             prefetch_messages: 1000,
             prefetch_bytes: None,
             staging: None,
+            key_ranges: None,
             ack_delay: Duration::from_millis(100),
+            ack_timeout: None,
+            chunk_expiry: Some(Duration::from_secs(3600)),
             nack_backoff: (Duration::from_secs(60), Duration::from_secs(60)),
             dead_letter: None,
             keys: None,
@@ -109,11 +116,13 @@ impl Options {
         )
     }
 
-    /// `None` if the prefetch is not limited in bytes here.
-    pub fn prefetch_budget(&self) -> Option<u64> {
+    pub fn budget(&self) -> Budget {
         let default = self.staging.is_none().then_some(PREFETCH_BYTES);
-        let bytes = self.prefetch_bytes.or(default);
-        bytes.filter(|it| *it != usize::MAX).map(|it| it as u64)
+        let bytes = self
+            .prefetch_bytes
+            .or(default)
+            .filter(|it| *it != usize::MAX);
+        Budget::new(bytes.map(|it| it as u64), self.staging.is_some())
     }
 
     pub fn nack_delay(&self, redelivery_count: u32) -> Duration {
@@ -136,6 +145,13 @@ impl Options {
             "prefetch_messages and prefetch_bytes must be at least 1"
         } else if self.nack_backoff.0 > self.nack_backoff.1 {
             "the first nack delay exceeds the longest"
+        } else if self.ack_timeout.is_some_and(|it| it.is_zero()) {
+            "the ack timeout must be above zero"
+        } else if self.key_ranges.is_some() && self.subscription_type != SubscriptionType::KeyShared
+        {
+            "key ranges need a Key_Shared subscription"
+        } else if !self.key_ranges.as_deref().is_none_or(are_disjoint) {
+            "there must be a key range, and none may be empty or overlap another"
         } else if self.read_compacted && self.is_shared() {
             "read_compacted needs an Exclusive or Failover subscription"
         } else if self.dead_letter.is_some() && !self.is_shared() {
@@ -148,6 +164,16 @@ impl Options {
         };
         Err(Error::invalid(problem))
     }
+}
+
+fn are_disjoint(ranges: &[RangeInclusive<u16>]) -> bool {
+    let mut ranges = ranges.to_vec();
+    ranges.sort_by_key(|range| *range.start());
+    !ranges.is_empty()
+        && ranges.iter().all(|range| !range.is_empty())
+        && ranges
+            .array_windows()
+            .all(|[one, next]| one.end() < next.start())
 }
 
 /// The options of a [`Consumer`]; see [`Client::consumer`].
@@ -191,8 +217,8 @@ impl<S: Schema> ConsumerBuilder<S> {
     }
 
     /// Adds the topics of one namespace whose names match a regular expression, as in
-    /// `persistent://public/default/orders-.*` or `orders-.*`. Only the last part is a pattern.
-    /// Topics and partitions that appear later are read from their first message.
+    /// `persistent://public/default/orders-.*` or `orders-.*`. Only the last part is a pattern, in
+    /// the syntax of `java.util.regex`. Topics and partitions that appear later are read from their first message.
     pub fn pattern(mut self, pattern: impl Into<String>) -> Self {
         self.options.pattern = Some(pattern.into());
         self
@@ -201,6 +227,14 @@ impl<S: Schema> ConsumerBuilder<S> {
     /// Default: [`SubscriptionType::Exclusive`].
     pub fn subscription_type(mut self, subscription_type: SubscriptionType) -> Self {
         self.options.subscription_type = subscription_type;
+        self
+    }
+
+    /// Makes a Key_Shared consumer take the keys whose hash is in these ranges, as Java's
+    /// `KeySharedPolicy.stickyHashRange` does. Every consumer of the subscription must name its own,
+    /// and the messages of the remaining hashes wait. By default the broker divides the hashes.
+    pub fn key_ranges(mut self, ranges: impl IntoIterator<Item = RangeInclusive<u16>>) -> Self {
+        self.options.key_ranges = Some(ranges.into_iter().collect());
         self
     }
 
@@ -251,12 +285,14 @@ impl<S: Schema> ConsumerBuilder<S> {
         self
     }
 
-    /// The memory for prefetched messages of all partitions together. Default: 64 MiB, or what
+    /// The memory for the messages that the consumer holds, of all partitions together: prefetched,
+    /// decompressed, in assembly or waiting to become dead letters. Default: 64 MiB, or what
     /// [`staging`](Self::staging) allows. `usize::MAX` always prefetches
     /// [`prefetch_messages`](Self::prefetch_messages).
     ///
     /// The broker counts messages, so the client converts the budget by the size of recent ones.
-    /// It is exceeded when messages suddenly grow, and each partition always gets one whole batch.
+    /// When they suddenly grow, it drops what exceeds the budget by a quarter and asks for it again
+    /// later. A single message or batch is accepted whatever its size.
     pub fn prefetch_bytes(mut self, bytes: usize) -> Self {
         self.options.prefetch_bytes = Some(bytes);
         self
@@ -273,6 +309,22 @@ impl<S: Schema> ConsumerBuilder<S> {
     /// The longest time that an acknowledgement waits to be sent with others. Default: 100 ms.
     pub fn ack_delay(mut self, delay: Duration) -> Self {
         self.options.ack_delay = delay;
+        self
+    }
+
+    /// Has a message redelivered that is not answered within this time after it was received. On an
+    /// Exclusive or Failover subscription, all unacknowledged messages of its partition are. By
+    /// default there is no timeout.
+    pub fn ack_timeout(mut self, timeout: Duration) -> Self {
+        self.options.ack_timeout = Some(timeout);
+        self
+    }
+
+    /// When to acknowledge the chunks of a message that its producer has abandoned: once the consumer
+    /// has waited this long for another, and has received a message of that partition that was
+    /// published this much later. `None` leaves them in the backlog. Default: 1 hour.
+    pub fn chunk_expiry(mut self, expiry: Option<Duration>) -> Self {
+        self.options.chunk_expiry = expiry;
         self
     }
 
@@ -301,7 +353,7 @@ impl<S: Schema> ConsumerBuilder<S> {
         self
     }
 
-    /// Subscribes. If the future is dropped, whatever it has opened is closed.
+    /// Subscribes, or fails within the operation timeout. If the future is dropped, whatever it has opened is closed.
     pub async fn subscribe(self) -> Result<Consumer<S>> {
         self.options.validate()?;
         let wire_schema = self.schema.info().map(|info| info.to_wire());

@@ -1,7 +1,11 @@
 //! What the driver, the receivers and the messages share of one partition of a consumer.
 
+use super::acks::Acks;
+use super::budget::{Budget, Use};
+use super::events::Status;
+use super::unacked::Unacked;
 use super::window::Load;
-use super::{Entry, Options, Queue};
+use super::{Delivery, Entry, Options, Queue};
 use crate::driver::DriverHandle;
 use crate::staging::Observation;
 use crate::util::lock;
@@ -9,8 +13,8 @@ use crate::{Error, ErrorKind, Result};
 use hulse_client_core::MessageId as AckId;
 use hulse_model::{ConsumerId, Domain, Position, TopicName};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// This many queued acks are sent without waiting for the delay.
@@ -23,33 +27,51 @@ pub(crate) struct Partition {
     pub name: TopicName,
     pub is_persistent: bool,
     pub options: Arc<Options>,
+    /// Held while staging, a seek or an unsubscribe opens, uses or closes its consumer.
+    pub(super) transition: tokio::sync::Mutex<()>,
+    /// The largest window.
+    pub window_limit: AtomicU32,
+    /// Whether it waits for room in the budget, so that the broker cannot send.
+    pub is_waiting: AtomicBool,
+    /// Whether an assembly waits for its next chunk.
+    pub is_assembling: AtomicBool,
+    /// Whether its broker is Hulse.
+    pub is_on_hulse: AtomicBool,
+    /// Whether an incarnation ended with acks that no receipt covers.
+    pub has_lost_acks: AtomicBool,
+    /// The entry that reading starts within, and how many of its messages to skip.
+    pub skip: Mutex<Option<(Position, u32)>>,
+    /// Opened entries of which the application may hold an unanswered message.
+    pub(super) deliveries: AtomicU64,
+    pub(super) unacked: Mutex<Unacked>,
     queue: Arc<Queue>,
     driver: DriverHandle,
     is_open: AtomicBool,
     generation: AtomicU64,
     held_permits: AtomicU64,
     held_bytes: AtomicU64,
-    /// Opened entries of which the application may hold a message.
-    pub(super) deliveries: AtomicU64,
     /// Arrivals since the planner last looked. Kept only with staging.
     arrivals: Mutex<Observation>,
-    acks: Mutex<Acks>,
+    status: Mutex<Status>,
+    progress: Mutex<Progress>,
 }
 
 #[derive(Default)]
-struct Acks {
-    individual: Vec<AckId>,
-    cumulative: Option<AckId>,
+struct Progress {
+    acks: Acks,
     /// Messages of earlier generations are revoked.
     first_generation: u64,
     /// A reader has opened all entries up to this one.
     passed: Option<Position>,
 }
 
-impl Acks {
-    fn is_empty(&self) -> bool {
-        self.individual.is_empty() && self.cumulative.is_none()
-    }
+/// A request to redeliver entries.
+pub(crate) struct Nack {
+    pub generation: u64,
+    pub positions: Vec<Position>,
+    pub delay: Duration,
+    /// The batch whose other messages it waits for, if any.
+    pub batch: Weak<Delivery>,
 }
 
 impl Partition {
@@ -65,15 +87,24 @@ impl Partition {
             is_persistent: name.domain() == Domain::Persistent,
             name,
             options,
+            transition: Default::default(),
+            window_limit: AtomicU32::new(0),
+            is_waiting: AtomicBool::new(false),
+            is_assembling: AtomicBool::new(false),
+            is_on_hulse: AtomicBool::new(false),
+            has_lost_acks: AtomicBool::new(false),
+            skip: Mutex::default(),
+            deliveries: AtomicU64::new(0),
+            unacked: Mutex::default(),
             queue,
             driver,
             is_open: AtomicBool::new(false),
             generation: AtomicU64::new(0),
             held_permits: AtomicU64::new(0),
             held_bytes: AtomicU64::new(0),
-            deliveries: AtomicU64::new(0),
             arrivals: Mutex::default(),
-            acks: Mutex::default(),
+            status: Mutex::default(),
+            progress: Mutex::default(),
         })
     }
 
@@ -84,12 +115,13 @@ impl Partition {
 
     pub fn set_open(&self) {
         self.is_open.store(true, SeqCst);
-        self.queue.open_partitions.fetch_add(1, Relaxed);
+        self.budget().add_partition();
     }
 
     pub fn set_closed(&self) {
         self.restart();
-        self.queue.open_partitions.fetch_sub(1, Relaxed);
+        self.set_active(false);
+        self.budget().remove_partition();
         self.is_open.store(false, SeqCst);
     }
 
@@ -99,6 +131,20 @@ impl Partition {
         if self.options.pattern.is_none() || error.kind() != ErrorKind::NotFound {
             self.queue.end(error);
         }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        *lock(&self.status)
+    }
+
+    pub fn set_active(&self, is_active: bool) {
+        lock(&self.status).set_active(is_active);
+        self.queue.status_changed.notify_waiters();
+    }
+
+    pub fn set_ended(&self, has_ended: bool) {
+        lock(&self.status).has_ended = has_ended;
+        self.queue.status_changed.notify_waiters();
     }
 
     /// Whether a new incarnation receives the unacknowledged entries again.
@@ -114,30 +160,34 @@ impl Partition {
     /// Discards the messages that the application has not received yet.
     pub fn discard_entries(&self) {
         self.generation.fetch_add(1, SeqCst);
-        if self.held_bytes.load(Relaxed) > 0 {
-            self.queue.remove_stale();
-        }
+        self.queue.remove(self.id);
+        self.is_assembling.store(false, Relaxed);
+        lock(&self.unacked).clear();
+        lock(&self.progress).acks.forget_gap();
     }
 
     /// Also refuses further acks for the messages that it has received.
     pub fn revoke(&self) {
         self.discard_entries();
-        lock(&self.acks).first_generation = self.generation();
+        lock(&self.progress).first_generation = self.generation();
     }
 
     /// Also forgets the queued acks.
     pub fn restart(&self) {
         self.revoke();
         self.take_acks();
-        lock(&self.acks).passed = None;
+        lock(&self.progress).passed = None;
     }
 
     pub fn is_revoked(&self, generation: u64) -> bool {
-        generation < lock(&self.acks).first_generation
+        generation < lock(&self.progress).first_generation
     }
 
     pub fn enqueue(&self, entries: &mut Vec<Entry>) {
         entries.retain(|entry| !entry.is_stale());
+        if entries.is_empty() {
+            return;
+        }
         if self.options.staging.is_some() {
             let mut arrivals = lock(&self.arrivals);
             for Entry { lease, .. } in entries.iter() {
@@ -146,33 +196,55 @@ impl Partition {
                 arrivals.largest_entry = arrivals.largest_entry.max(lease.bytes());
             }
         }
-        self.queue.append(entries);
+        // The subscription was moved back.
+        if self.status().has_ended {
+            self.set_ended(false);
+        }
+        self.queue.append(self.id, entries);
     }
 
     pub(super) fn observe(&self) -> Observation {
         Observation {
-            buffered_bytes: self.held_bytes.load(Relaxed),
+            buffered_bytes: self.queued_bytes(),
             ..std::mem::take(&mut *lock(&self.arrivals))
         }
     }
 
+    pub fn budget(&self) -> &Arc<Budget> {
+        &self.queue.budget
+    }
+
+    pub fn queued_bytes(&self) -> u64 {
+        self.held_bytes.load(Relaxed)
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.queue.is_paused.load(SeqCst)
+    }
+
     pub fn load(&self) -> Load {
         Load {
-            open_partitions: self.queue.open_partitions.load(Relaxed),
+            share: self.budget().share(),
+            room: self.budget().room(self.queued_bytes()),
             held_permits: self.held_permits.load(Relaxed),
-            held_bytes: self.held_bytes.load(Relaxed),
-            is_paused: self.queue.is_paused.load(SeqCst),
         }
+    }
+
+    /// Whether the application has answered or dropped every message that it has received.
+    pub fn is_settled(&self) -> bool {
+        self.deliveries.load(SeqCst) == 0
     }
 
     pub(super) fn hold(&self, permits: u64, bytes: u64) {
         self.held_permits.fetch_add(permits, Relaxed);
         self.held_bytes.fetch_add(bytes, Relaxed);
+        self.budget().hold(Use::Queued, bytes);
     }
 
     pub(super) fn release(&self, permits: u64, bytes: u64) {
         self.held_permits.fetch_sub(permits, Relaxed);
         self.held_bytes.fetch_sub(bytes, Relaxed);
+        self.budget().release(Use::Queued, bytes);
     }
 
     pub(super) fn replenish(&self) {
@@ -181,60 +253,76 @@ impl Partition {
     }
 
     pub(super) fn ack(&self, generation: u64, ids: impl Iterator<Item = AckId>) -> Result<()> {
-        self.queue_acks(generation, |acks| acks.individual.extend(ids))
+        self.queue_acks(generation, |acks| acks.add(ids))
     }
 
-    pub(super) fn ack_cumulative(&self, generation: u64, id: AckId) -> Result<()> {
-        self.queue_acks(generation, |acks| {
-            acks.cumulative = acks.cumulative.max(Some(id));
-        })
+    /// See [`Acks::add_cumulative`].
+    pub(super) fn ack_cumulative(
+        &self,
+        generation: u64,
+        id: AckId,
+        gap: Option<Position>,
+    ) -> Result<()> {
+        self.queue_acks(generation, |acks| acks.add_cumulative(id, gap))
+    }
+
+    pub(super) fn record_beyond_gap(&self, delivery: &Delivery) {
+        let acks = &mut lock(&self.progress).acks;
+        if !delivery.is_stale() {
+            acks.record_beyond_gap(delivery.position, delivery.entries());
+        }
     }
 
     /// Wakes the driver only for the first ack of a group, and when the group is full.
     fn queue_acks(&self, generation: u64, add: impl FnOnce(&mut Acks)) -> Result<()> {
-        let mut acks = lock(&self.acks);
-        if generation < acks.first_generation {
-            let revoked = || {
-                let text = format!("the consumer has given up this message of {}", self.name);
-                Error::new(ErrorKind::Revoked, text)
-            };
-            return Err(self.queue.end_error().cloned().unwrap_or_else(revoked));
+        let mut progress = lock(&self.progress);
+        if generation < progress.first_generation {
+            return Err(self.revoked());
         }
-        let (was_empty, was_full) = (acks.is_empty(), acks.individual.len() >= ACK_GROUP_MAX);
-        add(&mut acks);
-        let (id, delay) = (self.id, self.options.ack_delay);
-        if !was_full && acks.individual.len() >= ACK_GROUP_MAX {
+        let before = progress.acks.len();
+        add(&mut progress.acks);
+        let id = self.id;
+        if before < ACK_GROUP_MAX && progress.acks.len() >= ACK_GROUP_MAX {
             self.driver.run(move |state| state.send_acks(id, None));
-        } else if was_empty {
-            (self.driver).run(move |state| state.send_acks_after(id, delay));
+        } else if before == 0 {
+            self.driver.run(move |state| state.schedule_acks(id));
         }
         Ok(())
     }
 
+    /// The error for an ack that comes too late.
+    pub(super) fn revoked(&self) -> Error {
+        self.queue.end_error().cloned().unwrap_or_else(|| {
+            let text = format!("the consumer has given up this message of {}", self.name);
+            Error::new(ErrorKind::Revoked, text)
+        })
+    }
+
     /// Records that a reader has no further entries to open up to this one.
     pub(super) fn pass(&self, generation: u64, position: Position) {
-        let mut acks = lock(&self.acks);
-        if generation >= acks.first_generation {
-            acks.passed = acks.passed.max(Some(position));
+        let mut progress = lock(&self.progress);
+        if generation >= progress.first_generation {
+            progress.passed = progress.passed.max(Some(position));
         }
     }
 
     pub fn has_passed(&self, position: Position) -> bool {
-        lock(&self.acks).passed >= Some(position)
+        lock(&self.progress).passed >= Some(position)
     }
 
     pub fn has_acks(&self) -> bool {
-        !lock(&self.acks).is_empty()
+        lock(&self.progress).acks.len() > 0
     }
 
     /// The individual acks and the cumulative one.
     pub fn take_acks(&self) -> (Vec<AckId>, Option<AckId>) {
-        let mut acks = lock(&self.acks);
-        (std::mem::take(&mut acks.individual), acks.cumulative.take())
+        lock(&self.progress).acks.take()
     }
 
-    pub(super) fn nack(&self, generation: u64, positions: Vec<Position>, delay: Duration) {
-        let id = self.id;
-        (self.driver).run(move |state| state.nack(id, generation, positions, delay));
+    pub(super) fn nack(&self, nack: Nack) {
+        if self.is_redelivered() {
+            let id = self.id;
+            self.driver.run(move |state| state.nack(id, nack));
+        }
     }
 }

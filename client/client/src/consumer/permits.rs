@@ -57,7 +57,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    pub(super) fn new(credit: &Arc<Credit>, permits: u64, bytes: u64) -> Lease {
+    pub fn new(credit: &Arc<Credit>, permits: u64, bytes: u64) -> Lease {
         credit.partition.hold(permits, bytes);
         Lease {
             credit: credit.clone(),

@@ -1,16 +1,20 @@
-//! The prefetched entries of all partitions of a consumer, in the order of their arrival.
+//! The prefetched entries of all partitions of a consumer. They stay compressed and encrypted until
+//! the application asks for a message.
 //!
-//! They stay compressed and encrypted until the application asks for a message.
+//! Partitions take turns by self-clocked fair queueing: each gets the same number of messages, and
+//! one that has been idle is next.
 
-use super::permits::{Credit, Lease};
+use super::budget::Budget;
+use super::permits::Lease;
 use crate::Error;
 use crate::util::lock;
 use hulse_client_core::Received;
-use hulse_model::Position;
+use hulse_model::{ConsumerId, Position};
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::Notify;
 
@@ -30,18 +34,22 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub fn new(
-        credit: &Arc<Credit>,
-        position: Position,
-        received: Option<Box<Received>>,
-        skip: u32,
-    ) -> Entry {
-        let (permits, bytes) = received.as_ref().map_or((0, 0), |it| {
+    /// The permits and the memory of an entry.
+    pub fn cost(received: Option<&Received>) -> (u64, u64) {
+        let (permits, bytes) = received.map_or((0, 0), |it| {
             let properties = it.metadata.properties.len() * size_of::<KeyValue>();
             let metadata = it.metadata.encoded_len() + properties;
             (it.permits, it.payload.len() + metadata)
         });
-        let lease = Lease::new(credit, permits.into(), (bytes + ENTRY_OVERHEAD) as u64);
+        (permits.into(), (bytes + ENTRY_OVERHEAD) as u64)
+    }
+
+    pub fn new(
+        lease: Lease,
+        position: Position,
+        received: Option<Box<Received>>,
+        skip: u32,
+    ) -> Entry {
         Entry {
             generation: lease.partition().generation(),
             lease,
@@ -56,36 +64,110 @@ impl Entry {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct Queue {
-    entries: Mutex<VecDeque<Entry>>,
+    lanes: Mutex<Lanes>,
+    pub(super) budget: Arc<Budget>,
     /// Wakes all waiting receivers when there may be a message, or the consumer has ended.
     pub(super) changed: Arc<Notify>,
+    /// Wakes all streams of events.
+    pub(super) status_changed: Notify,
     /// Why the consumer has ended.
     end: OnceLock<Error>,
     ended: Notify,
-    pub(super) open_partitions: AtomicU64,
     pub(super) is_paused: AtomicBool,
 }
 
+#[derive(Default)]
+struct Lanes {
+    lanes: BTreeMap<ConsumerId, Lane>,
+    /// Each lane with entries is here, by its tag, or in `deferred`.
+    turns: BinaryHeap<Turn>,
+    deferred: Vec<Turn>,
+    /// The highest tag that has had its turn.
+    clock: u64,
+}
+
+type Turn = Reverse<(u64, ConsumerId)>;
+
+/// The entries of one partition.
+#[derive(Default)]
+struct Lane {
+    entries: VecDeque<Entry>,
+    /// The clock's value at which its first entry is due.
+    tag: u64,
+}
+
+impl Lane {
+    fn next_turn(&mut self, id: ConsumerId, clock: u64) -> Option<Turn> {
+        let messages = self.entries.front()?.lease.permits().max(1);
+        self.tag = (self.tag + messages).max(clock.saturating_sub(1));
+        Some(Reverse((self.tag, id)))
+    }
+}
+
 impl Queue {
-    pub(super) fn append(&self, entries: &mut Vec<Entry>) {
-        lock(&self.entries).extend(entries.drain(..));
+    pub fn new(budget: Budget) -> Queue {
+        Queue {
+            lanes: Mutex::default(),
+            budget: Arc::new(budget),
+            changed: Arc::default(),
+            status_changed: Notify::new(),
+            end: OnceLock::new(),
+            ended: Notify::new(),
+            is_paused: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn append(&self, id: ConsumerId, entries: &mut Vec<Entry>) {
+        let mut guard = lock(&self.lanes);
+        let lanes = &mut *guard;
+        let lane = lanes.lanes.entry(id).or_default();
+        let was_empty = lane.entries.is_empty();
+        lane.entries.extend(entries.drain(..));
+        if was_empty {
+            lanes.turns.extend(lane.next_turn(id, lanes.clock));
+        }
+        drop(guard);
         self.changed.notify_waiters();
     }
 
-    pub(super) fn pop(&self) -> Option<Entry> {
-        lock(&self.entries).pop_front()
+    /// The next entry. A partition whose first entry is refused waits for `resume_deferred`.
+    pub(super) fn pop(&self, mut accepts: impl FnMut(&Entry) -> bool) -> Option<Entry> {
+        let lanes = &mut *lock(&self.lanes);
+        loop {
+            let turn @ Reverse((tag, id)) = lanes.turns.pop()?;
+            let lane = lanes.lanes.get_mut(&id)?;
+            if let Some(entry) = lane.entries.pop_front_if(|entry| accepts(entry)) {
+                lanes.clock = lanes.clock.max(tag);
+                lanes.turns.extend(lane.next_turn(id, lanes.clock));
+                return Some(entry);
+            }
+            lanes.deferred.push(turn);
+        }
     }
 
-    pub(super) fn remove_stale(&self) {
-        lock(&self.entries).retain(|entry| !entry.is_stale());
+    pub(super) fn resume_deferred(&self) {
+        let lanes = &mut *lock(&self.lanes);
+        if !lanes.deferred.is_empty() {
+            lanes.turns.extend(lanes.deferred.drain(..));
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Drops the entries of a partition.
+    pub(super) fn remove(&self, id: ConsumerId) {
+        let lanes = &mut *lock(&self.lanes);
+        if (lanes.lanes.remove(&id)).is_some_and(|lane| !lane.entries.is_empty()) {
+            lanes.turns.retain(|Reverse((_, other))| *other != id);
+            lanes.deferred.retain(|Reverse((_, other))| *other != id);
+        }
     }
 
     /// Makes every receive fail from now on. The first error is kept.
     pub(super) fn end(&self, error: Error) {
         let _ = self.end.set(error);
         self.changed.notify_waiters();
+        self.status_changed.notify_waiters();
         self.ended.notify_one();
     }
 

@@ -1,18 +1,32 @@
 //! What the handles and the task of a consumer share, and the operations on its partitions.
 
+use super::acks::whole_entry;
 use super::dead_letter::DeadLetters;
-use super::{Options, Partition, Queue, SubscriptionType, Unpacker};
+use super::{Mailbox, Options, Partition, Queue, SubscriptionType, Unpacker};
+use crate::client::parse_topic;
 use crate::driver::SeekTarget;
 use crate::staging::Planner;
 use crate::util::{lock, unix_millis};
-use crate::{Client, Error, ErrorKind, Position, Result};
+use crate::{Client, Error, ErrorKind, MessageId, Position, Result};
 use futures_util::future::join_all;
-use hulse_client_core::{InitialPosition, SubType, Subscribe};
+use hulse_client_core::{
+    InitialPosition, IntRange, KeySharedMeta, KeySharedMode, MessageId as AckId, SubType, Subscribe,
+};
 use hulse_model::{Position as EntryPosition, TopicName};
 use hulse_pulsar_wire::proto;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
-use tokio::time::timeout;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The largest batch whose messages can be acknowledged by id.
+const BATCH_SIZE_MAX: u32 = 16 * 1024 * 1024;
+
+/// How long a partition that closes waits for the end of a chunked message, and how often it looks.
+const LAST_CHUNK_TIMEOUT: Duration = Duration::from_secs(2);
+const LAST_CHUNK_TICK: Duration = Duration::from_millis(20);
 
 pub(crate) struct Subscription {
     pub client: Client,
@@ -24,6 +38,7 @@ pub(crate) struct Subscription {
     pub(super) partitions: Mutex<BTreeMap<u64, Arc<Partition>>>,
     pub(super) planner: Option<Mutex<Planner>>,
     pub(super) dead_letters: Option<DeadLetters>,
+    pub(super) mailbox: Mailbox,
 }
 
 impl Subscription {
@@ -65,6 +80,8 @@ impl Subscription {
             name: self.consumer_name.clone(),
             priority_level: options.priority_level.try_into().unwrap_or(i32::MAX),
             properties: options.properties.clone(),
+            key_shared_meta: options.key_ranges.as_deref().map(sticky),
+            needs_redelivery_count: options.dead_letter.is_some(),
             read_compacted: options.read_compacted,
             is_replicated: options.is_replicated,
             schema: self.wire_schema.clone(),
@@ -78,71 +95,131 @@ impl Subscription {
         }
     }
 
-    /// Starts to subscribe at once. `limit` is the largest window.
-    pub(super) fn open(
-        &self,
-        partition: &Arc<Partition>,
-        command: Subscribe,
-        limit: u32,
-        skip: u32,
-    ) -> impl Future<Output = Result<()>> + use<> {
-        let partition = partition.clone();
-        (self.client.driver())
-            .ask(move |state, reply| state.open_consumer(partition, command, (limit, skip), reply))
+    pub(super) async fn open(&self, partition: &Arc<Partition>, command: Subscribe) -> Result<()> {
+        let (partition, driver) = (partition.clone(), self.client.driver());
+        (driver.ask(move |state, reply| state.open_consumer(partition, command, reply))).await
     }
 
     /// Subscribes with the whole window. With staging it only makes sure that the subscription
     /// exists, and leaves the partition to the planner.
     pub(super) async fn start(&self, partition: &Arc<Partition>, start: Position) -> Result<()> {
-        let mut command = self.subscribe_command(partition, start);
         let Some(planner) = &self.planner else {
-            let skip = match seek_target(start) {
-                SeekTarget::Entry { skip, .. } => skip,
-                SeekTarget::Time(_) => 0,
-            };
-            let limit = self.options.prefetch_messages;
-            self.open(partition, command, limit, skip).await?;
+            (partition.window_limit).store(self.options.prefetch_messages, Relaxed);
+            *lock(&partition.skip) = seek_target(start).skip();
+            (self.open(partition, self.subscribe_command(partition, start))).await?;
             return match start {
                 Position::Time(_) => self.seek_partition(partition, start).await,
                 _ => self.fix_reader_start(partition, start).await,
             };
         };
-        // The lowest priority keeps it from replacing an active Failover consumer.
-        command.priority_level = i32::MAX;
         let is_exclusive = self.options.subscription_type == SubscriptionType::Exclusive;
-        match self.open(partition, command, 0, 0).await {
+        match self.while_open(partition, start, async { Ok(()) }).await {
             Err(error) if is_exclusive && error.kind() == ErrorKind::Busy => {}
-            opened => opened?,
+            created => created?,
         }
-        self.close_partition(partition).await?;
         let index = partition.name.partition().unwrap_or(0);
         lock(planner).add(partition.id, partition.name.base(), index);
         Ok(())
     }
 
-    /// Waits until the broker has confirmed the acks so far.
-    pub(super) async fn confirm_acks(&self, id: u64, report_lost: bool) -> Result<()> {
-        let driver = self.client.driver();
-        let confirmed = driver.ask(move |state, reply| state.confirm_acks(id, report_lost, reply));
-        let confirmed = timeout(self.client.operation_timeout(), confirmed).await;
-        let text = "The broker did not confirm the ack in time";
-        confirmed.unwrap_or_else(|_| Err(Error::new(ErrorKind::Timeout, text)))
+    /// Runs an operation that needs the partition's consumer. If staging has not taken the
+    /// partition, it subscribes without permits for that time.
+    async fn while_open(
+        &self,
+        partition: &Arc<Partition>,
+        start: Position,
+        operation: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let _transition = partition.transition.lock().await;
+        if self.planner.is_none() || partition.is_open() {
+            return operation.await;
+        }
+        let mut command = self.subscribe_command(partition, start);
+        // The lowest priority keeps it from replacing an active Failover consumer.
+        command.priority_level = i32::MAX;
+        let (visited, driver) = (partition.clone(), self.client.driver());
+        let opened = driver.ask(move |state, reply| {
+            let id = visited.id;
+            state.open_consumer(visited, command, reply);
+            state.drain(id);
+        });
+        let result = async {
+            self.client.in_time("accept the consumer", opened).await?;
+            operation.await
+        };
+        result.await.and(self.close_partition(partition).await)
     }
 
-    /// Closes the partition's consumer, also if its acks cannot be confirmed.
-    pub(super) async fn close_partition(&self, partition: &Partition) -> Result<()> {
-        let (id, driver) = (partition.id, self.client.driver());
-        driver.run(move |state| state.drain(id));
-        let confirmed = match self.options.is_reader {
-            true => Ok(()),
-            false => self.confirm_acks(id, false).await,
+    pub(super) fn ack_id(&self, topic: &str, id: MessageId) -> Result<()> {
+        let name = parse_topic(topic)?;
+        let is_its = |it: &&Arc<Partition>| {
+            it.name.partition() == id.partition && it.name.base() == name.base()
         };
+        let partition = lock(&self.partitions).values().find(is_its).cloned();
+        let unknown = || Error::invalid(format!("the consumer does not receive {id} from {name}"));
+        let partition = partition.ok_or_else(unknown)?;
+        let generation = partition.generation();
+        let batch = id.batch_index.map(|index| (index, id.batch_size.0));
+        if batch.is_some_and(|(index, size)| index >= size || size > BATCH_SIZE_MAX) {
+            let text = format!("the id {id} does not tell the size of its batch");
+            return Err(Error::invalid(text));
+        }
+        let ack = AckId {
+            batch,
+            ..whole_entry(id.position)
+        };
+        let delivery = lock(&partition.unacked).remove(ack);
+        match delivery {
+            Some(delivery) => delivery.ack(batch).map(|()| delivery.settle(1)),
+            None if id.first_chunk.is_some() || !partition.is_open() => Err(partition.revoked()),
+            None => partition.ack(generation, [ack].into_iter()),
+        }
+    }
+
+    pub(super) async fn flush(&self) -> Result<()> {
+        self.mailbox.flush().await;
+        let partitions = self.partitions();
+        let confirmed = join_all(partitions.iter().map(|it| self.confirm_acks(it.id))).await;
+        let is_lost = |it: &&Arc<Partition>| it.has_lost_acks.swap(false, Relaxed);
+        if partitions.iter().filter(is_lost).count() > 0 {
+            let text = "The connection was lost before the ack was confirmed";
+            return Err(Error::new(ErrorKind::Unavailable, text));
+        }
+        confirmed.into_iter().collect::<Result<()>>()?;
+        self.queue.end_error().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Waits until the broker has confirmed the acks so far.
+    async fn confirm_acks(&self, id: u64) -> Result<()> {
+        let driver = self.client.driver();
+        (driver.ask(move |state, reply| state.confirm_acks(id, reply))).await
+    }
+
+    /// Closes the partition's consumer, also if its acks cannot be confirmed. It returns within the
+    /// operation timeout, when the broker may not have closed it yet.
+    pub(super) async fn close_partition(&self, partition: &Partition) -> Result<()> {
+        let (id, driver, started) = (partition.id, self.client.driver(), Instant::now());
+        let timeout = self.client.operation_timeout();
+        driver.run(move |state| state.drain(id));
+        let confirmed = async {
+            while started.elapsed() < LAST_CHUNK_TIMEOUT.min(timeout / 2)
+                && (driver.ask(move |state, reply| reply.send(Ok(state.expects_chunk(id))))).await?
+            {
+                sleep(LAST_CHUNK_TICK).await;
+            }
+            match self.options.is_reader {
+                true => Ok(()),
+                false => self.confirm_acks(id).await,
+            }
+        };
+        let confirmed = self.client.in_time("confirm the ack", confirmed).await;
         let closed = driver.ask(move |state, reply| state.close_consumer(id, reply));
-        closed.await.and(confirmed)
+        let closed = tokio::time::timeout(timeout.saturating_sub(started.elapsed()), closed).await;
+        confirmed.and(closed.unwrap_or_else(|_| Err(self.client.timed_out("close the consumer"))))
     }
 
     pub(super) async fn seek(&self, position: Position) -> Result<()> {
-        let mut partitions = self.all_partitions("seek")?;
+        let mut partitions = self.partitions();
         if let Position::At(id) | Position::After(id) = position
             && let [first, _, ..] = partitions.as_slice()
         {
@@ -154,10 +231,11 @@ impl Subscription {
                 return Err(Error::invalid(text));
             }
         }
-        let seeks = partitions
-            .iter()
-            .map(|it| self.seek_partition(it, position));
-        join_all(seeks).await.into_iter().collect()
+        let seek = |it| self.while_open(it, Position::Earliest, self.seek_partition(it, position));
+        join_all(partitions.iter().map(seek))
+            .await
+            .into_iter()
+            .collect()
     }
 
     async fn seek_partition(&self, partition: &Partition, position: Position) -> Result<()> {
@@ -199,25 +277,37 @@ impl Subscription {
     }
 
     pub(super) async fn unsubscribe(&self) -> Result<()> {
-        let partitions = self.all_partitions("unsubscribe")?;
-        let results = partitions.iter().map(|partition| async {
-            let id = partition.id;
-            self.client.unsubscribe(id).await?;
-            lock(&self.partitions).remove(&id);
-            (self.client.driver())
-                .ask(move |state, reply| state.close_consumer(id, reply))
-                .await
+        let partitions = self.partitions();
+        let results = partitions.iter().map(|partition| {
+            self.while_open(partition, Position::Earliest, async {
+                self.client.unsubscribe(partition.id).await?;
+                self.remove(partition).await;
+                Ok(())
+            })
         });
         join_all(results).await.into_iter().collect()
     }
 
-    fn all_partitions(&self, operation: &str) -> Result<Vec<Arc<Partition>>> {
-        let partitions = self.partitions();
-        if self.planner.is_some() && !partitions.iter().all(|it| it.is_open()) {
-            let text = format!("cannot {operation} while staging leaves a partition inactive");
-            return Err(Error::new(ErrorKind::Unavailable, text));
+    /// Forgets a partition that is gone, and whose acks therefore need no confirmation.
+    pub(super) async fn remove(&self, partition: &Partition) {
+        let (id, driver) = (partition.id, self.client.driver());
+        if let Some(planner) = &self.planner {
+            lock(planner).remove(id);
         }
-        Ok(partitions)
+        lock(&self.partitions).remove(&id);
+        let _ = (driver.ask(move |state, reply| state.close_consumer(id, reply))).await;
+    }
+}
+
+fn sticky(ranges: &[RangeInclusive<u16>]) -> KeySharedMeta {
+    let range = |range: &RangeInclusive<u16>| IntRange {
+        start: Some((*range.start()).into()),
+        end: Some((*range.end()).into()),
+    };
+    KeySharedMeta {
+        key_shared_mode: Some(KeySharedMode::Sticky as i32),
+        hash_ranges: ranges.iter().map(range).collect(),
+        ..KeySharedMeta::default()
     }
 }
 

@@ -1,20 +1,21 @@
 //! The task of a consumer. It opens and closes partitions, moves dead letters, and runs the
 //! operations that must finish even if their caller stops waiting. Messages do not pass through it.
 
-use super::dead_letter::DeadLetters;
+use super::dead_letter::{DeadLetters, Letter};
 use super::topics::Topics;
 use super::writer_schemas::WriterSchemas;
-use super::{Envelope, Options, Partition, Queue, Subscription, Unpacker, coverage};
+use super::{Mailbox, Options, Queue, Subscription, Unpacker, coverage, timers};
 use crate::client::{CloseSignal, DiscoveryTimer};
 use crate::driver::Reply;
 use crate::staging::Planner;
-use crate::util::{lock, random};
+use crate::util::random;
 use crate::{Client, Error, Position, Result};
 use futures_util::future::join_all;
 use hulse_pulsar_wire::proto;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::timeout;
 
 pub(super) enum Operation {
     Seek(Position),
@@ -30,11 +31,18 @@ pub(super) struct Handle {
 }
 
 impl Handle {
-    /// Returns `None` if the consumer closed without running it.
-    pub async fn run(&self, operation: Operation) -> Option<Result<()>> {
+    /// Waits for the result for the operation timeout.
+    pub async fn run(&self, operation: Operation) -> Result<()> {
+        let (what, if_closed) = match operation {
+            Operation::Seek(_) => ("confirm the seek", Err(Error::closed("consumer"))),
+            Operation::Unsubscribe => ("delete the subscription", Err(Error::closed("consumer"))),
+            Operation::Close => ("close the consumer", Ok(())),
+        };
         let (reply, result) = Reply::new();
-        self.operations.send((operation, reply)).ok()?;
-        result.await
+        // If the consumer is closed, the reply is dropped.
+        let _ = self.operations.send((operation, reply));
+        let result = async { result.await.unwrap_or(if_closed) };
+        self.subscription.client.in_time(what, result).await
     }
 }
 
@@ -45,14 +53,14 @@ pub(super) async fn start(
     wire_schema: Option<proto::Schema>,
     needs_writer_schema: bool,
 ) -> Result<Handle> {
-    let (options, queue) = (Arc::new(options), Arc::new(Queue::default()));
+    let (queue, options) = (Arc::new(Queue::new(options.budget())), Arc::new(options));
     let dead_letters = DeadLetters::new(&client, &options)?;
     let retry_topic = dead_letters.as_ref().and_then(DeadLetters::retry_topic);
     let names = options.topics.iter().map(String::as_str).chain(retry_topic);
     let topics = Topics::new(names, options.pattern.as_deref())?;
-    let (dead_letter_sender, dead_letter_receiver) = unbounded_channel();
+    let (mailbox, letters) = Mailbox::new(queue.clone());
     let schemas = needs_writer_schema.then(|| WriterSchemas::new(client.clone(), queue.clone()));
-    let unpacker = Unpacker::new(queue.clone(), options.clone(), schemas, dead_letter_sender);
+    let unpacker = Unpacker::new(queue.clone(), options.clone(), schemas, mailbox.clone());
     let planner = |staging| Planner::new(staging, &options.subscription, options.prefetch_messages);
     let subscription = Arc::new(Subscription {
         consumer_name: (options.name.clone()).unwrap_or_else(|| format!("{:05x}", random() >> 44)),
@@ -64,6 +72,7 @@ pub(super) async fn start(
         unpacker: Mutex::new(unpacker),
         partitions: Mutex::default(),
         dead_letters,
+        mailbox,
     });
     let (operations, receiver) = unbounded_channel();
     let (started, result) = Reply::new();
@@ -71,12 +80,10 @@ pub(super) async fn start(
         subscription: subscription.clone(),
         topics,
         discovery: client.discovery_timer(),
-        dead_letters: dead_letter_receiver,
     };
-    client.spawn(supervisor.run(started, receiver, client.close_signal()));
-    result
-        .await
-        .unwrap_or_else(|| Err(Error::closed("client")))?;
+    client.spawn(supervisor.run(started, receiver, letters, client.close_signal()));
+    let result = async { result.await.unwrap_or_else(|| Err(Error::closed("client"))) };
+    client.in_time("accept the consumer", result).await?;
     Ok(Handle {
         subscription,
         operations,
@@ -87,7 +94,6 @@ struct Supervisor {
     subscription: Arc<Subscription>,
     topics: Topics,
     discovery: DiscoveryTimer,
-    dead_letters: UnboundedReceiver<Envelope>,
 }
 
 impl Supervisor {
@@ -95,19 +101,36 @@ impl Supervisor {
         mut self,
         started: Reply<()>,
         mut operations: UnboundedReceiver<(Operation, Reply<()>)>,
+        mut letters: UnboundedReceiver<Letter>,
         mut client_close: CloseSignal,
     ) {
         let subscription = &*self.subscription.clone();
         let mut started = Some(started);
         let (mut error, mut closed) = (Error::closed("consumer"), None);
+        let move_dead_letters = async move {
+            match &subscription.dead_letters {
+                Some(dead_letters) => dead_letters.run(&subscription.queue, &mut letters).await,
+                None => drop(letters),
+            }
+            pending().await
+        };
+        let serve = async {
+            tokio::select! {
+                biased;
+                () = client_close.wait() => error = Error::closed("client"),
+                () = subscription.queue.ended() => {}
+                reply = run_operations(subscription, &mut operations) => closed = reply,
+                failure = self.serve(&mut started) => error = failure,
+            }
+            subscription.queue.end(error.clone());
+            // Those that are left are redelivered.
+            let patience = subscription.client.operation_timeout() / 2;
+            let _ = timeout(patience, subscription.mailbox.flush()).await;
+        };
         tokio::select! {
-            biased;
-            () = client_close.wait() => error = Error::closed("client"),
-            () = subscription.queue.ended() => {}
-            reply = run_operations(subscription, &mut operations) => closed = reply,
-            failure = self.serve(&mut started) => error = failure,
+            () = serve => {}
+            () = move_dead_letters => {}
         }
-        subscription.queue.end(error.clone());
         let partitions = subscription.partitions();
         let results = join_all(partitions.iter().map(|it| subscription.close_partition(it))).await;
         if let Some(dead_letters) = &subscription.dead_letters {
@@ -138,13 +161,11 @@ impl Supervisor {
                 }
             }
         };
-        let move_dead_letters = async {
-            if let Some(dead_letters) = &subscription.dead_letters {
-                dead_letters.run(&mut self.dead_letters).await;
-            }
-        };
-        let _: ((), (), ()) =
-            tokio::join!(discover, move_dead_letters, coverage::run(subscription));
+        let _: ((), (), ()) = tokio::join!(
+            discover,
+            timers::run(subscription),
+            coverage::run(subscription)
+        );
         pending().await
     }
 }
@@ -181,27 +202,16 @@ async fn update(subscription: &Subscription, topics: &mut Topics, start: Positio
     for partition in subscription.partitions() {
         let was_deleted = subscription.planner.is_none() && !partition.is_open();
         if was_deleted || !wanted.remove(&partition.name) {
-            remove(subscription, &partition).await;
+            subscription.remove(&partition).await;
         }
     }
     let added = wanted.into_iter().map(|name| async move {
         let partition = subscription.add_partition(name);
         let started = subscription.start(&partition, start).await;
         if started.is_err() {
-            remove(subscription, &partition).await;
+            subscription.remove(&partition).await;
         }
         started
     });
     join_all(added).await.into_iter().collect()
-}
-
-async fn remove(subscription: &Subscription, partition: &Partition) {
-    if let Some(planner) = &subscription.planner {
-        lock(planner).remove(partition.id);
-    }
-    // The acks of a topic that is gone need no confirmation.
-    let id = partition.id;
-    let driver = subscription.client.driver();
-    let _ = (driver.ask(move |state, reply| state.close_consumer(id, reply))).await;
-    lock(&subscription.partitions).remove(&id);
 }

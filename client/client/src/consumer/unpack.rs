@@ -1,36 +1,53 @@
 //! Turns queued entries into messages, on the task that receives them: decrypt, assemble chunks,
 //! decompress, and split the batch.
 
+use super::acks::whole_entry;
+use super::budget::{Charge, Use};
 use super::chunks::{Chunk, Chunks};
-use super::envelope::Delivery;
+use super::dead_letter::Mailbox;
+use super::envelope::{Answers, Delivery};
 use super::writer_schemas::WriterSchemas;
-use super::{Entry, Envelope, OnUnreadable, Options, Queue};
+use super::{Entry, Envelope, OnUnreadable, Options, Partition, Queue};
 use crate::encryption::Decryptor;
 use crate::schema::SchemaInfo;
 use crate::{Error, ErrorKind, Result};
 use bytes::Bytes;
-use hulse_client_core::{MessageId as AckId, Received};
+use hulse_client_core::Received;
 use hulse_compression::decompress;
-use hulse_model::AckSet;
+use hulse_model::{AckSet, ConsumerId, Position};
 use hulse_pulsar_wire::batch::BatchIter;
 use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata, SingleMessageMetadata};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::Poll;
-use tokio::sync::mpsc::UnboundedSender;
+use std::time::Duration;
+
+/// How long an evicted message waits for the acks of those before it, which would come again too.
+const EVICTED_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Unpacker {
     queue: Arc<Queue>,
     options: Arc<Options>,
     /// Unpacked by `take_batch`, and not yet returned.
     ready: VecDeque<Result<Envelope>>,
+    ready_charge: Charge,
     batch: Option<OpenBatch>,
     /// The next entry, while its writer schema is being fetched.
     waiting: Option<Entry>,
-    chunks: Chunks,
+    pub(super) chunks: Chunks,
+    /// Only of ordered subscriptions.
+    skipped: BTreeMap<ConsumerId, Skipped>,
     decryptor: Option<Decryptor>,
     writer_schemas: Option<WriterSchemas>,
-    dead_letters: UnboundedSender<Envelope>,
+    dead_letters: Mailbox,
+}
+
+/// The first message that a generation of a partition could not deliver.
+struct Skipped {
+    generation: u64,
+    position: Position,
+    /// Whether nothing more is delivered before the redelivery.
+    is_blocking: bool,
 }
 
 struct OpenBatch {
@@ -38,9 +55,12 @@ struct OpenBatch {
     messages: BatchIter,
     next_index: u32,
     size: u32,
+    /// How many were returned.
+    returned: u32,
     /// The indexes that are not yet acknowledged; `None` means all.
     ack_set: Option<AckSet>,
     skip: u32,
+    _charge: Charge,
 }
 
 impl Unpacker {
@@ -48,16 +68,18 @@ impl Unpacker {
         queue: Arc<Queue>,
         options: Arc<Options>,
         writer_schemas: Option<WriterSchemas>,
-        dead_letters: UnboundedSender<Envelope>,
+        dead_letters: Mailbox,
     ) -> Unpacker {
         Unpacker {
             decryptor: options.keys.clone().map(Decryptor::new),
-            queue,
-            options,
             ready: VecDeque::new(),
+            ready_charge: queue.budget.charge(Use::Unpacked, 0),
             batch: None,
             waiting: None,
-            chunks: Chunks::default(),
+            chunks: Chunks::new(queue.clone()),
+            skipped: BTreeMap::new(),
+            queue,
+            options,
             writer_schemas,
             dead_letters,
         }
@@ -69,6 +91,7 @@ impl Unpacker {
             return Some(Err(error.clone()));
         }
         while let Some(message) = self.ready.pop_front() {
+            (self.ready_charge).set(self.ready_charge.bytes().saturating_sub(size(&message)));
             if !message.as_ref().is_ok_and(Envelope::is_stale) {
                 return Some(message);
             }
@@ -76,29 +99,42 @@ impl Unpacker {
         self.unpack()
     }
 
-    /// Returns `count` messages, or fewer if an error follows them or `is_due` is set. Otherwise
-    /// it keeps them for the next call.
+    /// Returns `count` messages, or fewer if an error follows them, they fill half of the budget or
+    /// `is_due` is set. Otherwise it keeps them for the next call.
     pub fn take_batch(&mut self, count: usize, is_due: bool) -> Option<Result<Vec<Envelope>>> {
         if let Some(error) = self.queue.end_error() {
             return Some(Err(error.clone()));
         }
         self.remove_stale();
         let has_error = |ready: &VecDeque<Result<_>>| ready.back().is_some_and(Result::is_err);
-        while self.ready.len() < count && !has_error(&self.ready) {
+        let (mut bytes, limit) = (self.ready_charge.bytes(), self.queue.budget.limit() / 2);
+        while self.ready.len() < count && bytes <= limit && !has_error(&self.ready) {
             match self.unpack() {
-                Some(message) => self.ready.push_back(message),
+                Some(message) => {
+                    bytes += size(&message);
+                    self.ready.push_back(message);
+                }
                 None if is_due => break,
-                None => return None,
+                None => {
+                    self.ready_charge.set(bytes);
+                    return None;
+                }
             }
         }
         let messages = self.ready.iter().take(count).take_while(|it| it.is_ok());
         // An error is returned alone, once it is first.
         let length = messages.count().max(1).min(self.ready.len());
-        Some(self.ready.drain(..length).collect())
+        let messages = self.ready.drain(..length).collect();
+        self.ready_charge.set(self.ready.iter().map(size).sum());
+        Some(messages)
     }
 
     pub fn remove_stale(&mut self) {
+        let count = self.ready.len();
         (self.ready).retain(|message| !message.as_ref().is_ok_and(Envelope::is_stale));
+        if self.ready.len() < count {
+            self.ready_charge.set(self.ready.iter().map(size).sum());
+        }
         self.batch.take_if(|batch| batch.delivery.is_stale());
     }
 
@@ -108,17 +144,17 @@ impl Unpacker {
     }
 
     fn unpack(&mut self) -> Option<Result<Envelope>> {
-        loop {
+        while self.queue.budget.has_room_for_dead_letters() {
             let message = match &mut self.batch {
-                Some(batch) => {
-                    let message = batch.next_message();
-                    if message.is_none() || batch.next_index == batch.size {
-                        self.batch = None;
+                Some(batch) => match batch.next_message() {
+                    Some(Ok(message)) if batch.next_index < batch.size => Some(Ok(message)),
+                    last => {
+                        let delivery = self.batch.take()?.delivery.clone();
+                        last.and_then(|last| self.readable(&delivery, last))
                     }
-                    message
-                }
+                },
                 None => {
-                    let entry = self.waiting.take().or_else(|| self.queue.pop())?;
+                    let entry = self.waiting.take().or_else(|| self.next_entry())?;
                     if entry.is_stale() {
                         continue;
                     }
@@ -130,14 +166,19 @@ impl Unpacker {
                 }
             };
             match message {
-                Some(Ok(message)) if self.is_dead_letter(message.delivery.redelivery_count) => {
-                    // The receiver is gone only once the consumer is closing.
-                    let _ = self.dead_letters.send(message);
-                }
+                Some(Ok(message)) if message.is_exhausted() => self.dead_letters.send(&message),
                 Some(message) => return Some(message),
                 None => {}
             }
         }
+        None
+    }
+
+    fn next_entry(&self) -> Option<Entry> {
+        self.queue.pop(|entry| {
+            let (id, received) = (entry.lease.partition().id, entry.received.as_ref());
+            received.is_none_or(|it| self.chunks.admits(id, &it.metadata))
+        })
     }
 
     fn writer_schema(&mut self, entry: &Entry) -> Poll<Option<Result<Arc<SchemaInfo>>>> {
@@ -150,64 +191,60 @@ impl Unpacker {
         }
     }
 
-    fn is_dead_letter(&self, redelivery_count: u32) -> bool {
-        let policy = self.options.dead_letter.as_ref();
-        policy.is_some_and(|policy| redelivery_count > policy.max_redeliveries)
-    }
-
-    /// Returns the entry's message, or sets `self.batch`. The entry's lease ends here, unless it is
-    /// a dead letter.
+    /// Returns the entry's message, or sets `self.batch`. The entry's lease ends here.
     fn open(
         &mut self,
         entry: Entry,
         writer_schema: Option<Result<Arc<SchemaInfo>>>,
     ) -> Option<Result<Envelope>> {
-        let (generation, position, skip) = (entry.generation, entry.position, entry.skip);
+        let (generation, mut position, skip) = (entry.generation, entry.position, entry.skip);
         let partition = entry.lease.partition().clone();
-        let id = AckId {
-            position,
-            batch: None,
-        };
+        let skipped = self.skipped.get(&partition.id);
+        let skipped = skipped.filter(|it| it.generation == generation);
+        if skipped.is_some_and(|it| it.is_blocking) {
+            return None;
+        }
+        let skipped = skipped.map(|it| it.position);
         // These acks fail only if the entry has just become stale.
-        let ack = || drop(partition.ack(generation, [id].into_iter()));
         if self.options.is_reader {
             // The ack lets the broker delete what only this reader held.
-            let _ = partition.ack_cumulative(generation, id);
+            let _ = partition.ack_cumulative(generation, whole_entry(position), None);
             partition.pass(generation, position);
         }
         let Received {
             mut metadata,
             payload,
             ack_set,
-            redelivery_count,
+            mut redelivery_count,
             ..
         } = *entry.received?;
         let size = metadata.num_messages_in_batch.map(i32::unsigned_abs);
-        if skip >= size.unwrap_or(1) {
-            ack();
+        if skip >= size.unwrap_or(1) || ack_set.as_ref().is_some_and(AckSet::is_empty) {
+            let _ = partition.ack(generation, [whole_entry(position)].into_iter());
             return None;
         }
-        let mut payload = self.decrypt(&metadata, payload);
-        let mut chunks = Vec::new();
-        if let (true, Ok(chunk)) = (metadata.num_chunks_from_msg() > 1, &mut payload) {
-            let source = (partition.id, generation);
-            match self.chunks.add(source, position, &metadata, chunk) {
-                Chunk::Completed(whole, positions) => (*chunk, chunks) = (whole, positions),
-                Chunk::Stored => return None,
-                Chunk::Duplicate => {
-                    ack();
-                    return None;
-                }
-                Chunk::Orphan => {
-                    let topic = &partition.name;
-                    tracing::warn!("skipped the chunk at {position} of {topic}: one is missing");
-                    return None;
-                }
+        let (payload, mut chunks) = match self.decrypt(&metadata, payload) {
+            payload if metadata.num_chunks_from_msg() > 1 => {
+                let chunk = Chunk {
+                    partition: &partition,
+                    generation,
+                    position,
+                    metadata: &metadata,
+                    redelivery_count,
+                };
+                let assembled = self.chunks.add(&chunk, payload)?;
+                redelivery_count = assembled.redelivery_count;
+                (assembled.payload, assembled.positions)
             }
-        }
-        let payload = payload.and_then(|payload| uncompressed(&metadata, payload));
+            payload => (Some(payload), Vec::new()),
+        };
+        position = chunks.pop().unwrap_or(position);
+        let incomplete = self.chunks.overtake(partition.id, metadata.publish_time());
+        let payload = payload.map(|it| it.and_then(|it| uncompressed(&metadata, it)));
         let single = size.is_none().then(|| take_single(&mut metadata));
+        let gap = incomplete.into_iter().chain(skipped).min();
         let delivery = Delivery {
+            gap: gap.filter(|_| matches!(payload, Some(Ok(_))) && is_ordered(&partition)),
             partition,
             generation,
             position,
@@ -215,28 +252,81 @@ impl Unpacker {
             metadata,
             redelivery_count,
             writer_schema,
-            _lease: self.is_dead_letter(redelivery_count).then_some(entry.lease),
+            answers: Answers::new(size),
         }
         .share();
         match (payload, size) {
-            (Err(error), _) => unreadable(&delivery, &error),
-            (Ok(payload), None) => Some(Ok(Envelope {
-                delivery,
-                batch: None,
-                metadata: single.unwrap_or_default(),
-                payload,
-            })),
-            (Ok(payload), Some(size)) => {
+            (None, _) => self.evicted(&delivery),
+            (Some(Err(error)), _) => self.readable(&delivery, Err(error)),
+            (Some(Ok(payload)), None) => {
+                let single = single.unwrap_or_default();
+                Some(Ok(Envelope::new(delivery, None, single, payload)))
+            }
+            (Some(Ok(payload)), Some(size)) => {
                 self.batch = Some(OpenBatch {
+                    _charge: (self.queue.budget).charge(Use::Unpacked, payload.len() as u64),
                     delivery,
                     messages: BatchIter::new(payload, size),
                     next_index: 0,
                     size,
+                    returned: 0,
                     ack_set,
                     skip,
                 });
                 None
             }
+        }
+    }
+
+    /// Has a chunked message redelivered for whose payload there was no room.
+    fn evicted(&mut self, delivery: &Arc<Delivery>) -> Option<Result<Envelope>> {
+        if !delivery.partition.is_redelivered() {
+            let text = "the chunked message did not fit beside the others that were incomplete";
+            return self.readable(delivery, Err(Error::new(ErrorKind::MessageTooLarge, text)));
+        }
+        self.skip(delivery, true);
+        delivery.redeliver(EVICTED_DELAY);
+        None
+    }
+
+    /// Applies `OnUnreadable` to an error.
+    fn readable(
+        &mut self,
+        delivery: &Arc<Delivery>,
+        message: Result<Envelope>,
+    ) -> Option<Result<Envelope>> {
+        match (message, self.options.on_unreadable) {
+            (Ok(message), _) => Some(Ok(message)),
+            (Err(error), OnUnreadable::Fail) => {
+                self.skip(delivery, false);
+                delivery.nack();
+                Some(Err(error.for_message(delivery.id(None))))
+            }
+            (Err(error), OnUnreadable::Discard) => {
+                let position = delivery.position;
+                tracing::warn!("skipped the unreadable entry at {position}: {error}");
+                // If it is revoked, it is redelivered and discarded then.
+                let _ = delivery.ack(None);
+                None
+            }
+        }
+    }
+
+    /// Keeps cumulative acks from covering a message that was not delivered.
+    fn skip(&mut self, delivery: &Delivery, is_blocking: bool) {
+        if is_ordered(&delivery.partition) {
+            let earlier = self.skipped.get(&delivery.partition.id);
+            let earlier = earlier.filter(|it| it.generation == delivery.generation);
+            let first = delivery
+                .entries()
+                .chain(earlier.map(|it| it.position))
+                .min();
+            let skipped = Skipped {
+                generation: delivery.generation,
+                position: first.unwrap_or(delivery.position),
+                is_blocking,
+            };
+            self.skipped.insert(delivery.partition.id, skipped);
         }
     }
 
@@ -254,7 +344,7 @@ impl Unpacker {
 }
 
 impl OpenBatch {
-    /// `None` ends the batch.
+    /// `None` or an error ends the batch.
     fn next_message(&mut self) -> Option<Result<Envelope>> {
         if self.delivery.is_stale() {
             return None;
@@ -265,9 +355,8 @@ impl OpenBatch {
             let message = match message {
                 Ok(message) => message,
                 Err(error) => {
-                    let error = Error::new(ErrorKind::Corrupt, format!("malformed batch: {error}"));
-                    self.next_index = self.size;
-                    return unreadable(&self.delivery, &error);
+                    let text = format!("malformed batch: {error}");
+                    return Some(Err(Error::new(ErrorKind::Corrupt, text)));
                 }
             };
             let batch = Some((index, self.size));
@@ -281,34 +370,33 @@ impl OpenBatch {
                 }
                 continue;
             }
-            return Some(Ok(Envelope {
-                delivery: self.delivery.clone(),
+            self.returned += 1;
+            let delivery = self.delivery.clone();
+            return Some(Ok(Envelope::new(
+                delivery,
                 batch,
-                metadata: message.metadata,
-                payload: message.payload,
-            }));
+                message.metadata,
+                message.payload,
+            )));
         }
         None
     }
 }
 
-fn unreadable(delivery: &Delivery, error: &Error) -> Option<Result<Envelope>> {
-    let options = &delivery.partition.options;
-    match options.on_unreadable {
-        OnUnreadable::Fail => {
-            if !options.is_reader {
-                delivery.nack();
-            }
-            Some(Err(error.for_message(delivery.id(None))))
-        }
-        OnUnreadable::Discard => {
-            let position = delivery.position;
-            tracing::warn!("skipped the unreadable entry at {position}: {error}");
-            // If it is revoked, it is redelivered and discarded then.
-            let _ = delivery.ack(None);
-            None
-        }
+impl Drop for OpenBatch {
+    fn drop(&mut self) {
+        self.delivery.end_unpacking(self.size - self.returned);
     }
+}
+
+/// Whether the broker redelivers by going back, and takes cumulative acks.
+fn is_ordered(partition: &Partition) -> bool {
+    partition.is_redelivered() && !partition.options.is_shared()
+}
+
+fn size(message: &Result<Envelope>) -> u64 {
+    let payload = message.as_ref().map_or(0, |it| it.payload.len());
+    (size_of::<Envelope>() + payload) as u64
 }
 
 fn uncompressed(metadata: &MessageMetadata, payload: Bytes) -> Result<Bytes> {

@@ -4,63 +4,42 @@
 //! message has the maximum size, and doubles with each window received, up to what fits at the size
 //! of recent messages.
 
-use super::Options;
-
 /// What a partition's window depends on, besides its history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// The partitions that share the budget.
-    pub open_partitions: u64,
-    /// The permits and bytes of this partition's queued entries.
+    /// The partition's part of the budget, and the bytes that it may still ask for.
+    pub share: u64,
+    pub room: u64,
+    /// The permits of its queued entries.
     pub held_permits: u64,
-    pub held_bytes: u64,
-    pub is_paused: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Window {
-    /// Bytes for all partitions together.
-    budget: Option<u64>,
-    /// A non-persistent topic drops the messages that have no permit, so it gets no slow start.
-    is_persistent: bool,
-    limit: u32,
-    is_stopped: bool,
+    has_slow_start: bool,
     /// The size to assume until a message has been received.
     max_message_size: u64,
-    /// Bytes per message. It rises at once and falls slowly.
-    message_size: Option<u64>,
+    /// Bytes per message and per entry. They rise at once and fall slowly.
+    message_size: u64,
+    entry_size: u64,
     /// The permits received, which the slow start adds to the first window.
     received: u64,
 }
 
 impl Window {
-    pub fn new(options: &Options, is_persistent: bool, limit: u32) -> Window {
+    pub fn new(has_slow_start: bool) -> Window {
         Window {
-            budget: options.prefetch_budget(),
-            is_persistent,
-            limit,
-            is_stopped: false,
+            has_slow_start,
             max_message_size: 1,
-            message_size: None,
+            message_size: 0,
+            entry_size: 0,
             received: 0,
         }
     }
 
+    /// Starts an incarnation. Apache Pulsar may answer each of its first permits with a batch.
     pub fn start(&mut self, max_message_size: u32) {
-        self.max_message_size = max_message_size.max(1).into();
-    }
-
-    pub fn set_limit(&mut self, limit: u32) {
-        self.limit = limit;
-    }
-
-    /// Closes the window for good.
-    pub fn stop(&mut self) {
-        self.is_stopped = true;
-    }
-
-    pub fn is_stopped(&self) -> bool {
-        self.is_stopped
+        (self.max_message_size, self.received) = (max_message_size.max(1).into(), 0);
     }
 
     /// Records a received entry.
@@ -68,28 +47,28 @@ impl Window {
         let Some(size) = bytes.checked_div(permits) else {
             return;
         };
-        let decayed = self.message_size.map_or(0, |it| it - it.div_ceil(16));
-        self.message_size = Some(size.max(decayed).max(1));
+        let decayed = |size: u64| size - size.div_ceil(16);
+        self.message_size = size.max(decayed(self.message_size)).max(1);
+        self.entry_size = bytes.max(decayed(self.entry_size));
         self.received = self.received.saturating_add(permits);
     }
 
-    /// The window, which includes the held permits.
+    /// The size of recent entries.
+    pub fn entry_size(&self) -> u64 {
+        self.entry_size
+    }
+
+    /// The window, which includes the held permits. It is 0 if not even one entry fits.
     pub fn size(&self, load: Load) -> u32 {
-        if self.is_stopped || load.is_paused {
-            return 0;
-        }
-        let Some(budget) = self.budget else {
-            return self.limit;
-        };
-        let share = budget / load.open_partitions.max(1);
-        let slow_start = match self.is_persistent {
-            true => (share / self.max_message_size).max(1) + self.received,
+        let slow_start = match self.has_slow_start {
+            true => (load.share / self.max_message_size).max(1) + self.received,
             false => u64::MAX,
         };
-        let room = share.saturating_sub(load.held_bytes);
-        let fits = (self.message_size).map_or(u64::MAX, |size| load.held_permits + room / size);
-        let window = slow_start.min(fits).max(1);
-        u32::try_from(window).unwrap_or(u32::MAX).min(self.limit)
+        // The last permit can bring a whole batch.
+        let room = (load.room).saturating_sub(self.entry_size.saturating_sub(self.message_size));
+        let fits = room.checked_div(self.message_size).unwrap_or(u64::MAX);
+        let window = slow_start.min(fits.saturating_add(load.held_permits));
+        u32::try_from(window).unwrap_or(u32::MAX)
     }
 }
 
@@ -100,14 +79,13 @@ mod tests {
     const MIB: u64 = 1024 * 1024;
 
     const EMPTY: Load = Load {
-        open_partitions: 4,
+        share: 16 * MIB,
+        room: 16 * MIB,
         held_permits: 0,
-        held_bytes: 0,
-        is_paused: false,
     };
 
-    fn window(is_persistent: bool) -> Window {
-        let mut window = Window::new(&Options::new("s".to_owned()), is_persistent, 1000);
+    fn window(has_slow_start: bool) -> Window {
+        let mut window = Window::new(has_slow_start);
         window.start(5 * MIB as u32);
         window
     }
@@ -118,8 +96,7 @@ mod tests {
         assert_eq!(window.size(EMPTY), 3);
         window.record(3, 300);
         assert_eq!(window.size(EMPTY), 6);
-        window.record(5000, 500_000);
-        assert_eq!(window.size(EMPTY), 1000);
+        assert_eq!(self::window(false).size(EMPTY), u32::MAX);
     }
 
     #[test]
@@ -130,16 +107,18 @@ mod tests {
         assert_eq!(window.size(EMPTY), 16);
         let over_budget = Load {
             held_permits: 20,
-            held_bytes: 20 * MIB,
+            room: 0,
             ..EMPTY
         };
         assert_eq!(window.size(over_budget), 20);
         window.record(1, 100 * MIB);
-        assert_eq!(window.size(EMPTY), 1);
+        assert_eq!(window.size(EMPTY), 0);
     }
 
     #[test]
-    fn a_non_persistent_topic_starts_with_the_whole_window() {
-        assert_eq!(window(false).size(EMPTY), 1000);
+    fn it_leaves_room_for_the_batch_that_the_last_permit_brings() {
+        let mut window = window(false);
+        window.record(4, 4 * MIB);
+        assert_eq!(window.size(EMPTY), 13);
     }
 }

@@ -2,8 +2,8 @@
 //! failures, receives, window changes and reconnects.
 
 use super::{Command, Reply, State, channel};
-use crate::consumer::{Envelope, Options, Partition, Queue, Unpacker};
-use crate::{DeadLetter, OnUnreadable, SubscriptionType};
+use crate::consumer::{Mailbox, Options, Partition, Queue, Unpacker};
+use crate::{OnUnreadable, SubscriptionType};
 use bytes::Bytes;
 use hulse_client_core::{ClientEffect, ClientInput, ClientSettings, Pool, SubType, Subscribe};
 use hulse_model::{AckSet, Now, Position, TopicName};
@@ -16,8 +16,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 const WINDOW_MAX: u32 = 12;
 
@@ -34,7 +35,6 @@ enum Content {
     CompactedOut,
     /// Of three; a wrong order gives duplicates and gaps.
     Chunk(i32),
-    DeadLetter,
     OldEpoch,
     /// It precedes a reader's start.
     Repeated,
@@ -52,7 +52,6 @@ enum Action {
         nack: bool,
     },
     ReceiveBatch(usize),
-    FinishDeadLetters,
     /// Until then, the driver does not see the application's commands.
     RunDriver,
     SetLimit(u32),
@@ -76,7 +75,6 @@ struct World {
     commands: UnboundedReceiver<Command>,
     partition: Arc<Partition>,
     unpacker: Unpacker,
-    dead_letters: UnboundedReceiver<Envelope>,
     /// The broker's count for the current incarnation, if there is one.
     balance: Option<i64>,
     epoch: u64,
@@ -95,7 +93,6 @@ impl World {
         });
         if setup.is_shared {
             options.subscription_type = SubscriptionType::Shared;
-            options.dead_letter = Some(DeadLetter::after(1));
         }
         if setup.discards {
             options.on_unreadable = OnUnreadable::Discard;
@@ -112,9 +109,9 @@ impl World {
             whole_entries: true,
             ..Subscribe::default()
         };
-        let (options, queue) = (Arc::new(options), Arc::new(Queue::default()));
+        let (queue, options) = (Arc::new(Queue::new(options.budget())), Arc::new(options));
         let (driver, commands, _) = channel();
-        let (dead_letter_sender, dead_letters) = unbounded_channel();
+        let (mailbox, _) = Mailbox::new(queue.clone());
         let topic = TopicName::parse("t").unwrap();
         let settings = ClientSettings {
             keepalive_interval: Duration::from_secs(1_000_000),
@@ -125,14 +122,14 @@ impl World {
             state: State::new(Pool::new(settings, true), Arc::default()),
             commands,
             partition: Partition::new(1, topic, options.clone(), queue.clone(), driver),
-            unpacker: Unpacker::new(queue, options, None, dead_letter_sender),
-            dead_letters,
+            unpacker: Unpacker::new(queue, options, None, mailbox),
             balance: None,
             epoch: 0,
             next_entry: 0,
         };
         let partition = world.partition.clone();
-        (world.state).open_consumer(partition, subscribe, (WINDOW_MAX, 0), Reply::new().0);
+        partition.window_limit.store(WINDOW_MAX, Relaxed);
+        (world.state).open_consumer(partition, subscribe, Reply::new().0);
         world.exchange();
         world
     }
@@ -179,7 +176,12 @@ impl World {
             })
         };
         match command {
-            Cmd::Connect(_) => return Some(Cmd::Connected(CommandConnected::default())),
+            Cmd::Connect(_) => {
+                return Some(Cmd::Connected(CommandConnected {
+                    server_version: self.setup.sends_permit_count.then(|| "Hulse/1".to_owned()),
+                    ..CommandConnected::default()
+                }));
+            }
             Cmd::LookupTopic(lookup) => {
                 return Some(Cmd::LookupTopicResponse(CommandLookupTopicResponse {
                     request_id: lookup.request_id,
@@ -227,7 +229,7 @@ impl World {
         let command = CommandMessage {
             consumer_id: Some(1),
             message_id: Some(crate::message_id::to_wire(position)),
-            redelivery_count: matches!(content, Content::DeadLetter).then_some(2),
+            redelivery_count: None,
             ack_set: if is_partial {
                 unacked.to_wire()
             } else {
@@ -247,18 +249,20 @@ impl World {
                 acked,
             } => self.deliver(content, batch, acked),
             Action::Receive { nack } => match self.unpacker.take() {
-                Some(Ok(message)) if nack => message.delivery.nack(),
+                Some(Ok(message)) if nack => message.nack(),
                 Some(Ok(message)) => message.ack().unwrap(),
                 _ => {}
             },
             Action::ReceiveBatch(count) => drop(self.unpacker.take_batch(count, false)),
-            Action::FinishDeadLetters => while self.dead_letters.try_recv().is_ok() {},
             Action::RunDriver => {
                 while let Ok(Command::Run(action)) = self.commands.try_recv() {
                     action(&mut self.state);
                 }
             }
-            Action::SetLimit(limit) => self.state.set_window_limit(1, limit),
+            Action::SetLimit(limit) => {
+                self.partition.window_limit.store(limit, Relaxed);
+                self.state.replenish(1);
+            }
             Action::ClosedByBroker if self.balance.take().is_some() => {
                 let close = CommandCloseConsumer {
                     consumer_id: Some(1),
@@ -333,7 +337,6 @@ fn action() -> impl Strategy<Value = Action> {
         Chunk(0),
         Chunk(1),
         Chunk(2),
-        DeadLetter,
         OldEpoch,
         Repeated,
     ]);
@@ -343,7 +346,6 @@ fn action() -> impl Strategy<Value = Action> {
         16 => deliver.prop_map(|(content, batch, acked)| Action::Deliver { content, batch, acked }),
         10 => any::<bool>().prop_map(|nack| Action::Receive { nack }),
         1 => (1..20_usize).prop_map(Action::ReceiveBatch),
-        2 => Just(Action::FinishDeadLetters),
         6 => Just(Action::RunDriver),
         2 => (0..=WINDOW_MAX).prop_map(Action::SetLimit),
         1 => Just(Action::ClosedByBroker),
@@ -407,10 +409,12 @@ proptest! {
         // Once the application has taken everything, only its wake-ups must get the broker going.
         world.act(Action::Wait);
         while world.unpacker.take().is_some() {}
-        world.act(Action::FinishDeadLetters);
-        world.act(Action::RunDriver);
+        // A partition that has dropped entries asks for them again, possibly by subscribing again.
+        for action in [Action::RunDriver, Action::Wait, Action::Wait, Action::Wait] {
+            world.act(action);
+        }
         let load = world.partition.load();
-        prop_assert_eq!((load.held_permits, load.held_bytes), (0, 0));
+        prop_assert_eq!((load.held_permits, world.partition.queued_bytes()), (0, 0));
         prop_assert!(limit == 0 || world.balance > Some(0), "stalled at {:?}", world.balance);
         // A much larger window is granted in full, so any error in the count shows.
         if !has_byte_budget {

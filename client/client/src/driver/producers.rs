@@ -1,6 +1,7 @@
 //! The driver's side of each partition's producer: receipts and send timeouts.
 
 use super::{Reply, State};
+use crate::client::BACKOFF_MAX;
 use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
@@ -39,6 +40,8 @@ struct Slot {
     closed: Option<Reply<()>>,
     failure: Option<Error>,
     has_warned: bool,
+    /// When the backlog quota last held it.
+    blocked_at: Option<Instant>,
 }
 
 struct Pending {
@@ -80,9 +83,17 @@ impl State {
             closed: None,
             failure: None,
             has_warned: false,
+            blocked_at: None,
         };
         self.producers.slots.insert(options.producer_id, slot);
         (self.pool).request(self.now, ClientRequest::CreateProducer(options));
+    }
+
+    /// Whether the broker makes a producer wait, for exclusive access or for the backlog quota.
+    pub fn is_producer_waiting(&self, id: ProducerId) -> bool {
+        let blocked_at = self.producers.slots.get(&id).and_then(|it| it.blocked_at);
+        blocked_at.is_some_and(|at| self.now.instant.since(at) <= BACKOFF_MAX)
+            || self.pool.producer(id).is_some_and(|it| it.is_queued())
     }
 
     pub fn close_producer(&mut self, id: ProducerId, reply: Reply<()>) {
@@ -184,6 +195,12 @@ impl Producers {
             && let Some(pending) = slot.pending.remove(index)
         {
             pending.send.complete(result);
+        }
+    }
+
+    pub fn set_blocked(&mut self, id: ProducerId, now: Instant) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.blocked_at = Some(now);
         }
     }
 

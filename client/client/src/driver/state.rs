@@ -65,7 +65,9 @@ impl State {
     pub(super) fn handle_event(&mut self, event: ClientEvent) {
         use ClientEvent as Event;
         match event {
-            Event::Message(entry) => self.handle_entry(entry),
+            Event::Message(entry) => {
+                self.handle_entry(entry.consumer_id, entry.id.position, Some(entry));
+            }
             Event::Sent {
                 producer_id,
                 token,
@@ -84,6 +86,7 @@ impl State {
             } => self.handle_producer_created(producer_id, name, last_sequence_id),
             Event::ProducerReopened { producer_id } => self.update_registration(producer_id),
             Event::ProducerBlocked { producer_id, error } => {
+                self.producers.set_blocked(producer_id, self.now.instant);
                 self.producers.warn(producer_id, |topic| {
                     format!(
                         "publishing to {topic} is blocked: {error}; waiting until some of its \
@@ -115,19 +118,26 @@ impl State {
                 consumer_id,
                 position,
                 problem,
-            } => self.handle_unreadable(consumer_id, position, &problem),
+            } => {
+                tracing::warn!("skipped the unreadable entry at {position}: {problem}");
+                self.handle_entry(consumer_id, position, None);
+            }
             Event::AckConfirmed { token, error, .. } => {
-                self.consumers.confirm(token, error.map(Error::from_core));
+                self.handle_ack_receipt(token, error.map(Error::from_core));
             }
             Event::Response { token, result } => {
                 if let Some(then) = self.calls.remove(&token) {
                     then(self, result.map(|it| *it).map_err(Error::from_core));
                 }
             }
-            Event::Disconnected => self.discard_entries_of_detached(),
-            Event::Ready { .. }
-            | Event::ActiveConsumerChanged { .. }
-            | Event::ReachedEndOfTopic { .. } => {}
+            Event::OutdatedEntry { consumer_id } => self.handle_outdated_entry(consumer_id),
+            Event::ConsumerDetached { consumer_id } => self.handle_detached(consumer_id),
+            Event::ActiveConsumerChanged {
+                consumer_id,
+                is_active,
+            } => self.handle_active_change(consumer_id, is_active),
+            Event::ReachedEndOfTopic { consumer_id } => self.handle_end_of_topic(consumer_id),
+            Event::Ready { .. } | Event::Disconnected => {}
         }
     }
 

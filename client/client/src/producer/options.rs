@@ -269,8 +269,8 @@ impl<S: Schema> ProducerBuilder<S> {
         self
     }
 
-    /// Creates the producer. While the topic's backlog quota holds producers, it waits without a
-    /// timeout. If the future is dropped, whatever it has opened is closed.
+    /// Creates the producer, or fails within the operation timeout. While the topic's backlog quota
+    /// holds producers, it waits without one. If the future is dropped, whatever it has opened is closed.
     pub async fn create(self) -> Result<Producer<S>> {
         let options = &self.options;
         let is_empty = |it: Batching| it.max_messages == 0 || it.max_bytes == 0;

@@ -7,7 +7,7 @@ use super::receipt::Pending;
 use crate::client::{CloseSignal, DiscoveryTimer, parse_topic};
 use crate::driver::Reply;
 use crate::util::lock;
-use crate::{AccessMode, Client, Error, Result};
+use crate::{AccessMode, Client, Error, ErrorKind, Result};
 use futures_util::future::join_all;
 use hulse_client_core::CreateProducer;
 use hulse_model::{Domain, ProducerId, TopicName};
@@ -77,7 +77,7 @@ pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle
         discovery: client.discovery_timer(),
         client: client.clone(),
         shared: shared.clone(),
-        ids: Vec::new(),
+        ids: Mutex::default(),
     };
     client.spawn(supervisor.run(started, close_requests, client.close_signal()));
     result
@@ -91,7 +91,7 @@ struct Supervisor {
     shared: Arc<Shared>,
     discovery: DiscoveryTimer,
     /// The producers that must be closed, in the order of their partitions.
-    ids: Vec<ProducerId>,
+    ids: Mutex<Vec<ProducerId>>,
 }
 
 impl Supervisor {
@@ -111,6 +111,10 @@ impl Supervisor {
             () = send_due_batches(&shared) => {}
             failure = self.serve(&mut started) => error = failure,
         }
+        // The broker would not answer the closes in time either.
+        if let Some(started) = started.take_if(|_| error.kind() == ErrorKind::Timeout) {
+            started.send(Err(error.clone()));
+        }
         lock(&shared.batcher).close();
         shared.pending.memory.close();
         let flushed = shared.flush().await;
@@ -127,7 +131,12 @@ impl Supervisor {
 
     /// Returns only if the producer cannot be started.
     async fn serve(&mut self, started: &mut Option<Reply<()>>) -> Error {
-        let is_partitioned = match self.open_partitions().await {
+        let opened = tokio::select! {
+            biased;
+            opened = self.open_partitions() => opened,
+            error = self.time_out() => Err(error),
+        };
+        let is_partitioned = match opened {
             Ok(count) => count > 0,
             Err(error) => return error,
         };
@@ -137,7 +146,7 @@ impl Supervisor {
         }
         loop {
             self.discovery.tick().await;
-            let count = self.ids.len();
+            let count = lock(&self.ids).len();
             if let Err(error) = self.open_partitions().await {
                 let topic = &self.shared.topic;
                 tracing::warn!("cannot update the partitions of {topic}: {error}");
@@ -146,16 +155,32 @@ impl Supervisor {
         }
     }
 
+    /// Returns after an operation timeout in which the broker has not told a producer to wait.
+    async fn time_out(&self) -> Error {
+        let mut was_waiting = false;
+        loop {
+            sleep(self.client.operation_timeout()).await;
+            let (ids, driver) = (lock(&self.ids).clone(), self.client.driver());
+            let is_waiting = driver.ask(move |state, reply| {
+                reply.send(Ok(ids.into_iter().any(|id| state.is_producer_waiting(id))));
+            });
+            let is_waiting = is_waiting.await.unwrap_or(false);
+            if !std::mem::replace(&mut was_waiting, is_waiting) && !is_waiting {
+                return self.client.timed_out("accept the producer");
+            }
+        }
+    }
+
     /// Opens the partitions that have no producer yet, and returns the topic's partition count.
     /// Routing changes only once all are open.
-    async fn open_partitions(&mut self) -> Result<u32> {
+    async fn open_partitions(&self) -> Result<u32> {
         let shared = self.shared.clone();
         let count = self.client.partition_count(&shared.topic).await?;
         let names: Vec<_> = match count {
             0 => vec![shared.topic.clone()],
             _ => shared.topic.partitions(count).collect(),
         };
-        let names = names.get(self.ids.len()..).unwrap_or_default();
+        let names = names.get(lock(&self.ids).len()..).unwrap_or_default();
         // Rivals for exclusive access are decided on the first partition, or each could get some.
         let is_exclusive = shared.options.access_mode != AccessMode::Shared;
         let (first, rest) = names.split_at(usize::from(is_exclusive).min(names.len()));
@@ -164,7 +189,7 @@ impl Supervisor {
             let mut opening = Vec::new();
             for name in names {
                 let id = self.client.next_id();
-                self.ids.push(id);
+                lock(&self.ids).push(id);
                 let command = create_command(&shared.options, id, name);
                 let timeout = shared.options.send_timeout;
                 let driver = self.client.driver();
@@ -182,11 +207,11 @@ impl Supervisor {
         Ok(count)
     }
 
-    async fn close_from(&mut self, first: usize) {
+    async fn close_from(&self, first: usize) {
         let driver = self.client.driver();
         let close = |id| driver.ask(move |state, reply| state.close_producer(id, reply));
         // A close fails only if the connections are gone.
-        let closing: Vec<_> = self.ids.drain(first..).map(close).collect();
+        let closing: Vec<_> = lock(&self.ids).drain(first..).map(close).collect();
         join_all(closing).await;
     }
 }

@@ -17,6 +17,9 @@ const REGROW_COOLDOWNS_MAX: u32 = 16;
 /// Shedding stops, except above the critical mark, after this many sheds in a row freed no memory.
 const FUTILE_SHEDS_MAX: u32 = 2;
 
+/// The least time between two requests to the allocator to return freed memory.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+
 /// What the consumer must do with a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -59,7 +62,12 @@ pub(crate) struct Planner {
     /// The memory attributed to prefetching. Allocators keep freed pages for reuse, so it rises
     /// with the buffers but falls only with the process's usage.
     held: f64,
+    /// What the consumer holds besides the queued entries.
+    unpacked: f64,
+    /// The consumers that see the same free memory.
+    consumers: f64,
     budget: f64,
+    next_trim: Duration,
     high_since: Option<Duration>,
     last_shed: Option<Shed>,
     futile_sheds: u32,
@@ -90,7 +98,10 @@ impl Planner {
             is_saturated: false,
             is_paused: false,
             held: 0.0,
+            unpacked: 0.0,
+            consumers: 1.0,
             budget: 0.0,
+            next_trim: Duration::ZERO,
             high_since: None,
             last_shed: None,
             futile_sheds: 0,
@@ -123,6 +134,10 @@ impl Planner {
         }
     }
 
+    pub(crate) fn observe_process(&mut self, unpacked_bytes: u64, consumers: u64) {
+        (self.unpacked, self.consumers) = (unpacked_bytes as f64, consumers.max(1) as f64);
+    }
+
     pub(crate) fn observe_lag(&mut self, now: Duration, id: u64, backlog: u64) {
         if let Some(partition) = self.partitions.get_mut(id) {
             partition.lag = self.settings.lag_aware.then_some((backlog, now));
@@ -134,14 +149,43 @@ impl Planner {
         self.is_saturated = is_saturated;
     }
 
-    /// Reports that a partition was closed after [`Action::Release`], or could not be subscribed.
+    /// Reports that a partition was closed after [`Action::Release`].
     pub(crate) fn released(&mut self, now: Duration, id: u64) {
-        let status = match self.partitions.get_mut(id).map(|each| each.status) {
-            Some(Status::Draining) => Status::Parked,
-            Some(Status::Active) => Status::Refused,
-            _ => return,
-        };
-        self.partitions.set_status(now, id, status);
+        self.replace_status(now, id, Status::Draining, Status::Parked);
+    }
+
+    /// Reports that a partition could not be subscribed.
+    pub(crate) fn refused(&mut self, now: Duration, id: u64) {
+        self.replace_status(now, id, Status::Active, Status::Refused);
+    }
+
+    fn replace_status(&mut self, now: Duration, id: u64, old: Status, new: Status) {
+        if (self.partitions.get_mut(id)).is_some_and(|each| each.status == old) {
+            self.partitions.set_status(now, id, new);
+        }
+    }
+
+    /// The bytes up to which the consumer asks for messages, and above which it drops those that
+    /// arrive. They may fill the memory up to the middle between the high and the critical mark,
+    /// without counting on the reuse of what was freed.
+    pub(crate) fn limits(&self) -> (u64, u64) {
+        let ceiling = self.mark((self.settings.high + self.settings.critical()) / 2.0);
+        let hard_limit = self.buffered() + (ceiling - self.used()).max(0.0) / self.consumers;
+        (
+            self.budget.min(hard_limit * 8.0 / 9.0) as u64,
+            hard_limit as u64,
+        )
+    }
+
+    /// Whether the allocator should now return the memory that prefetching has freed.
+    pub(crate) fn should_trim(&mut self) -> bool {
+        let is_due = self.next_trim <= self.now
+            && (self.is_paused || self.is_above(self.settings.high))
+            && self.freed() > self.mark(0.01);
+        if is_due {
+            self.next_trim = self.now + TRIM_INTERVAL;
+        }
+        is_due
     }
 
     pub(crate) fn tick(&mut self, now: Duration, memory: MemoryUsage) -> Vec<Action> {
@@ -189,13 +233,13 @@ impl Planner {
             ..memory
         };
         self.held = (self.held + (self.used() - before).min(0.0)).max(buffered);
-        if self.is_above(self.settings.high) {
+        if self.in_use() >= self.mark(self.settings.high) {
             self.high_since.get_or_insert(self.now);
             self.is_paused = true;
         } else {
             (self.high_since, self.futile_sheds) = (None, 0);
             // Prefetch beyond the smallest windows gives way to new partitions, so it does not count.
-            self.is_paused &= self.needed().min(self.used()) >= self.mark(self.settings.low);
+            self.is_paused &= self.needed().min(self.in_use()) >= self.mark(self.settings.low);
         }
     }
 
@@ -261,9 +305,9 @@ impl Planner {
     /// Prefetching may fill the memory up to the middle between the water marks.
     fn resize_windows(&mut self, actions: &mut Vec<Action>) {
         let ceiling = self.mark((self.settings.low + self.settings.high) / 2.0);
-        let available = match self.high_since {
-            Some(_) => 0.0,
-            None => (ceiling - (self.used() - self.held)).max(0.0),
+        let available = match self.is_above(self.settings.high) {
+            true => 0.0,
+            false => (ceiling - (self.used() - self.held)).max(0.0),
         };
         // It rises gradually, because other consumers in the process see the same free memory.
         self.budget = available.min(self.budget + (available - self.budget) / 4.0);
@@ -415,7 +459,7 @@ impl Planner {
     }
 
     fn has_room_for(&self, bytes: f64) -> bool {
-        !self.is_paused && self.needed().max(self.used()) + bytes < self.mark(self.settings.high)
+        !self.is_paused && self.needed().max(self.in_use()) + bytes < self.mark(self.settings.high)
     }
 
     /// The mean of what the partitions seen so far need.
@@ -427,16 +471,32 @@ impl Planner {
         sum / f64::max(count, 1.0)
     }
 
-    /// The memory that the process would use with the smallest windows.
+    /// The memory that the process would use with the smallest windows. Idle partitions need none:
+    /// if they all get messages again, they take turns in the budget.
     fn needed(&self) -> f64 {
         let active = self.partitions.with_status(Status::Active);
-        let smallest = active.filter_map(|each| each.prefetch.minimum_bytes());
+        let busy = active.filter(|each| !each.prefetch.is_idle());
+        let smallest = busy.filter_map(|each| each.prefetch.minimum_bytes());
         self.used() - self.held + smallest.sum::<f64>()
     }
 
     fn buffered(&self) -> f64 {
         let active = self.partitions.with_status(Status::Active);
-        active.map(|each| each.prefetch.buffered()).sum()
+        self.unpacked + active.map(|each| each.prefetch.buffered()).sum::<f64>()
+    }
+
+    /// The memory that prefetching has freed and the allocator has kept.
+    fn freed(&self) -> f64 {
+        (self.held - self.buffered()).max(0.0)
+    }
+
+    /// The memory that fewer partitions could reduce. Above the critical mark all counts, because
+    /// the application may have reused what was freed.
+    fn in_use(&self) -> f64 {
+        match self.is_above(self.settings.critical()) {
+            true => self.used(),
+            false => self.used() - self.freed(),
+        }
     }
 
     fn subscribed(&self) -> usize {

@@ -14,7 +14,7 @@ struct Driver {
 }
 
 fn settings() -> Staging {
-    Staging::new(Memory::limit(LIMIT))
+    Staging::new(Memory::limit(LIMIT)).pod_index(0)
 }
 
 impl Driver {
@@ -298,4 +298,38 @@ pulsar_client_pressure{subscription="b\"\\\n"} 0
         page.contains("pulsar_client_coverage_state{subscription=\"a\",state=\"growing\"} 1\n")
     );
     assert!(page.contains("# TYPE pulsar_client_shed_total counter\n"));
+}
+
+#[test]
+fn only_a_statefulset_pod_takes_its_index_from_its_host_name() {
+    let index = |host: &str, in_kubernetes: bool| {
+        default_pod_index(|name| (in_kubernetes || name == "HOSTNAME").then(|| host.to_owned()))
+    };
+    assert_eq!(index("billing-v2-12", true), 12);
+    for random in [index("billing-7d4b9-24567", true), index("host-1", false)] {
+        assert!(random >= 1 << 31);
+    }
+}
+
+#[test]
+fn freed_memory_that_the_allocator_keeps_is_no_reason_to_shed_or_to_pause() {
+    let mut driver = Driver::new(settings().batch(9), &[18]);
+    let hold = |driver: &mut Driver, percent: u64| {
+        driver.planner.observe_process(LIMIT * percent / 100, 1)
+    };
+    hold(&mut driver, 55);
+    driver.tick(65);
+    driver.tick(85);
+    assert_eq!(driver.windows.len(), 9);
+    hold(&mut driver, 0);
+    driver.tick(85);
+    assert!(driver.planner.should_trim());
+    (0..60).for_each(|_| drop(driver.tick(85)));
+    assert_eq!(
+        (driver.windows.len(), driver.planner.coverage().shed),
+        (18, 0)
+    );
+    // The application may have reused it.
+    driver.tick(91);
+    assert!(driver.planner.coverage().shed > 0);
 }

@@ -18,15 +18,16 @@ const AVERAGE_SPAN: u64 = 256;
 /// The number of messages after which a large entry counts half.
 const LARGEST_HALF_LIFE: f64 = 4096.0;
 
+/// A partition is idle after this many observations without a message.
+const IDLE_OBSERVATIONS: u32 = 10;
+
 /// What a subscribed partition holds, and what it received since the last observation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Observation {
     /// Bytes held now.
     pub buffered_bytes: u64,
     pub received_messages: u64,
-    /// After decompression.
     pub received_bytes: u64,
-    /// After decompression.
     pub largest_entry: u64,
 }
 
@@ -34,12 +35,12 @@ pub(crate) struct Observation {
 #[derive(Debug, Default)]
 pub(super) struct Prefetch {
     window: u32,
-    largest_window: u32,
     buffered: u64,
     /// Messages received since the partition was subscribed.
     received: u64,
+    empty_observations: u32,
     average: f64,
-    /// The most by which the broker has exceeded, or with one entry could exceed, a window.
+    /// The most by which one entry could exceed a window.
     excess: f64,
 }
 
@@ -47,12 +48,17 @@ impl Prefetch {
     /// Starts slowly again, and returns the first window.
     pub fn restart(&mut self, max_window: u32) -> u32 {
         self.window = max_window.min(FIRST_WINDOW as u32);
-        (self.largest_window, self.buffered, self.received) = (self.window, 0, 0);
+        (self.buffered, self.received) = (0, 0);
+        self.empty_observations = 0;
         self.window
     }
 
     pub fn observe(&mut self, seen: Observation) {
         self.buffered = seen.buffered_bytes;
+        self.empty_observations = match seen.buffered_bytes + seen.received_messages {
+            0 => self.empty_observations.saturating_add(1),
+            _ => 0,
+        };
         if seen.received_messages == 0 {
             return;
         }
@@ -61,14 +67,16 @@ impl Prefetch {
         let weight = messages / (messages + self.received.min(AVERAGE_SPAN) as f64);
         self.average += weight * (size - self.average);
         self.received = self.received.saturating_add(seen.received_messages);
-        // Apache Pulsar can send one batch for each permit.
-        let overrun = self.buffered as f64 - f64::from(self.largest_window) * self.average;
         self.excess *= 0.5_f64.powf(messages / LARGEST_HALF_LIFE);
-        self.excess = self.excess.max(seen.largest_entry as f64).max(overrun);
+        self.excess = self.excess.max(seen.largest_entry as f64);
     }
 
     pub fn buffered(&self) -> f64 {
         self.buffered as f64
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.empty_observations >= IDLE_OBSERVATIONS
     }
 
     pub fn excess(&self) -> f64 {
@@ -91,7 +99,6 @@ impl Prefetch {
             return None;
         }
         self.window = window;
-        self.largest_window = self.largest_window.max(window);
         Some(window)
     }
 

@@ -92,7 +92,7 @@ struct World {
 }
 
 fn staged() -> Staging {
-    Staging::new(Memory::limit(LIMIT))
+    Staging::new(Memory::limit(LIMIT)).pod_index(0)
 }
 
 impl World {

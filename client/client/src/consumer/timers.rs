@@ -1,0 +1,43 @@
+//! A consumer's periodic work: ack timeouts, and chunked messages that have stalled.
+
+use super::Subscription;
+use crate::util::lock;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const CHUNK_TICK: Duration = Duration::from_millis(100);
+
+/// An ack timeout is late by at most a tenth, or the lower of these bounds.
+const ACK_TICK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+
+/// Never returns.
+pub(super) async fn run(subscription: &Subscription) {
+    tokio::join!(maintain_chunks(subscription), expire_acks(subscription));
+}
+
+async fn maintain_chunks(subscription: &Subscription) {
+    let started = lock(&subscription.unpacker).chunks.started();
+    loop {
+        started.notified().await;
+        loop {
+            sleep(CHUNK_TICK).await;
+            // Time in which this process did not run is no evidence against the broker.
+            if !lock(&subscription.unpacker).chunks.maintain(CHUNK_TICK) {
+                break;
+            }
+        }
+    }
+}
+
+async fn expire_acks(subscription: &Subscription) {
+    while let Some(timeout) = subscription.options.ack_timeout {
+        sleep((timeout / 10).clamp(ACK_TICK.0, ACK_TICK.1)).await;
+        for partition in subscription.partitions() {
+            let expired = lock(&partition.unacked).take_expired(Instant::now());
+            for delivery in expired {
+                delivery.redeliver(Duration::ZERO);
+                delivery.settle(1);
+            }
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Queues a partition's entries and grants its permits.
+//!
+//! A partition for whose next entry there is no room waits for a turn: one permit, once the budget
+//! has any room. So does one that has dropped entries, before it asks for them again.
+
+use super::intake::Recovery;
+use super::{Slot, State};
+use crate::consumer::{Charge, Entry, Lease, Use};
+use crate::util::lock;
+use bytes::Bytes;
+use hulse_client_core::Received;
+use hulse_model::{ConsumerId, Instant, Position};
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// Payloads below the first size are copied out of the read buffer, or one of them could keep all
+/// of it in memory. Those below the second are once a 32nd of the budget is queued.
+const COPY_BYTES_MAX: [usize; 2] = [16 * 1024, 256 * 1024];
+
+/// The waiting partitions are looked at after the first time, which doubles up to the second while
+/// none can go on.
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(100));
+
+/// How long a turn keeps its room. The partition may have no message.
+const PROMISE_TIME: Duration = Duration::from_millis(200);
+
+#[derive(Default)]
+pub(super) struct Waiting {
+    /// In the order of their turns.
+    partitions: VecDeque<ConsumerId>,
+    /// When to look at `Slot::promise`, in that order.
+    promises: VecDeque<(Instant, ConsumerId)>,
+    next_poll: Option<Instant>,
+    interval: Duration,
+}
+
+impl Waiting {
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.next_poll
+    }
+}
+
+/// The room for the entry that a turn is expected to bring.
+pub(super) struct Promise {
+    until: Instant,
+    _charge: Charge,
+}
+
+impl Slot {
+    /// The largest window that the application and staging allow.
+    fn limit(&self) -> u32 {
+        match () {
+            () if self.is_seeking => 0,
+            () if self.is_draining => self.intake.is_within_message().into(),
+            () if self.partition.is_paused() => 0,
+            () => self.partition.window_limit.load(Relaxed),
+        }
+    }
+
+    /// Whether nothing but the next chunk can free the memory of an assembly.
+    fn needs_chunk(&self) -> bool {
+        self.partition.is_assembling.load(Relaxed) && self.partition.queued_bytes() == 0
+    }
+
+    /// The window, and whether the partition must wait for a turn.
+    fn window(&self) -> (u32, bool) {
+        let limit = self.limit();
+        if limit == 0 || self.is_draining {
+            return (limit, false);
+        }
+        if self.intake.is_blocked() {
+            return (0, true);
+        }
+        let least = u32::from(self.has_turn || self.needs_chunk());
+        let window = self.window.size(self.partition.load()).clamp(least, limit);
+        (window, window == 0 || self.intake.needs_recovery())
+    }
+}
+
+impl State {
+    /// Grants the permits that the window has room for.
+    pub fn replenish(&mut self, id: ConsumerId) {
+        let Some(slot) = self.consumers.slots.get_mut(&id) else {
+            return;
+        };
+        let Some(credit) = &slot.credit else { return };
+        loop {
+            let released = credit.take_released();
+            let (window, must_wait) = slot.window();
+            if must_wait && !slot.partition.is_waiting.swap(true, Relaxed) {
+                let waiting = &mut self.consumers.waiting;
+                waiting.partitions.push_back(id);
+                waiting.next_poll = Some(self.now.instant);
+                waiting.interval = Duration::ZERO;
+            }
+            let missing = self.pool.with_consumer(self.now, id, |consumer, ctx, _| {
+                consumer.update_permits(ctx, credit.incarnation(), released, window)
+            });
+            // After the window has shrunk, more than half of it is missing. The core returns the
+            // permits of outdated entries itself, so the leases alone may never make up that many.
+            let wanted_max = u64::from((window / 2).max(1));
+            if credit.wait_for(missing.flatten().map(|it| it.min(wanted_max))) {
+                return;
+            }
+        }
+    }
+
+    /// `received` is `None` for an unreadable entry.
+    pub(in crate::driver) fn handle_entry(
+        &mut self,
+        id: ConsumerId,
+        position: Position,
+        mut received: Option<Box<Received>>,
+    ) {
+        let Some(slot) = self.consumers.slots.get_mut(&id) else {
+            return;
+        };
+        let (partition, now) = (&slot.partition, self.now.instant);
+        let Some(credit) = &slot.credit else { return };
+        let ((permits, bytes), budget) = (Entry::cost(received.as_deref()), partition.budget());
+        let has_room = budget.admits(partition.queued_bytes() + bytes) || slot.needs_chunk();
+        let lease = Lease::new(credit, permits, bytes);
+        slot.window.record(permits, bytes);
+        slot.intake.observe(now, received.as_deref());
+        (slot.has_turn, slot.promise) = (false, None);
+        if !std::mem::replace(&mut slot.has_arrivals, true) {
+            self.consumers.with_arrivals.push(id);
+        }
+        if slot.is_draining {
+            return;
+        }
+        let is_kept = slot.intake.admit(now, position, bytes, has_room);
+        if partition.options.is_reader
+            && let Some(next) = slot.intake.next_position()
+        {
+            (self.pool).with_consumer(self.now, id, |consumer, _, _| consumer.set_start(next));
+        }
+        if !is_kept {
+            match partition.is_persistent {
+                true => tracing::trace!("dropped the entry at {position} of {}", partition.name),
+                false => tracing::warn!("lost a message of {}: the budget is full", partition.name),
+            }
+            return;
+        }
+        if let Some(Received { payload, .. }) = received.as_deref_mut() {
+            let is_backed_up = || budget.held(Use::Queued) > budget.limit() / 32;
+            let [always, if_backed_up] = COPY_BYTES_MAX.map(|max| payload.len() < max);
+            if always || if_backed_up && is_backed_up() {
+                *payload = Bytes::copy_from_slice(payload);
+            }
+        }
+        let skip = slot.skip.take_if(|(start, _)| *start == position);
+        if skip.is_some() {
+            *lock(&partition.skip) = None;
+        }
+        let skip = skip.map_or(0, |(_, count)| count);
+        slot.arrived
+            .push(Entry::new(lease, position, received, skip));
+    }
+
+    /// Passes the entries that have arrived to their consumers. Returns whether there were any.
+    pub(in crate::driver) fn deliver_entries(&mut self) -> bool {
+        let has_arrivals = !self.consumers.with_arrivals.is_empty();
+        while let Some(id) = self.consumers.with_arrivals.pop() {
+            if let Some(slot) = self.consumers.slots.get_mut(&id) {
+                slot.has_arrivals = false;
+                slot.partition.enqueue(&mut slot.arrived);
+                self.replenish(id);
+            }
+        }
+        has_arrivals
+    }
+
+    pub(super) fn poll_waiting(&mut self) {
+        let (now, waiting) = (self.now.instant, &mut self.consumers.waiting);
+        if waiting.next_poll.is_none_or(|at| now < at) {
+            return;
+        }
+        while let Some((_, id)) = waiting.promises.pop_front_if(|(until, _)| *until <= now) {
+            if let Some(slot) = self.consumers.slots.get_mut(&id) {
+                slot.promise.take_if(|promise| promise.until <= now);
+            }
+        }
+        let mut partitions = std::mem::take(&mut waiting.partitions);
+        let count = partitions.len();
+        partitions.retain(|id| !self.resume(*id));
+        let waiting = &mut self.consumers.waiting;
+        waiting.interval = match partitions.len() < count {
+            true => POLL_INTERVAL.0,
+            false => (waiting.interval * 2).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1),
+        };
+        partitions.append(&mut waiting.partitions);
+        waiting.next_poll = (!partitions.is_empty()).then(|| now.after(waiting.interval));
+        waiting.partitions = partitions;
+    }
+
+    /// Lets a waiting partition go on if it can, and returns whether its wait has ended.
+    fn resume(&mut self, id: ConsumerId) -> bool {
+        let Some(slot) = self.consumers.slots.get_mut(&id) else {
+            return true;
+        };
+        let (partition, now) = (slot.partition.clone(), self.now.instant);
+        let mut recovery = None;
+        if slot.credit.is_some() && slot.window().1 {
+            let has_room = partition.budget().has_room() || slot.needs_chunk();
+            if !has_room || partition.queued_bytes() > 0 {
+                return false;
+            }
+            if slot.intake.needs_recovery() {
+                recovery =
+                    (slot.intake).recover(now, partition.load().room, partition.is_settled());
+                if recovery.is_none() {
+                    return false;
+                }
+            }
+            let until = now.after(PROMISE_TIME);
+            let _charge = (partition.budget()).charge(Use::Promised, slot.window.entry_size());
+            (slot.has_turn, slot.promise) = (true, Some(Promise { until, _charge }));
+            self.consumers.waiting.promises.push_back((until, id));
+        }
+        if let Some(recovery) = &recovery {
+            tracing::debug!(
+                "asking for the dropped entries of {}: {recovery:?}",
+                partition.name
+            );
+        }
+        match recovery {
+            Some(Recovery::Rewind) => self.rewind(id),
+            Some(Recovery::Redeliver(positions)) => self.redeliver(id, &positions),
+            Some(Recovery::Reopen) => {
+                self.send_acks(id, None);
+                self.pool
+                    .with_consumer(self.now, id, |consumer, ctx, connection| {
+                        consumer.reopen(ctx, connection);
+                    });
+            }
+            None => {}
+        }
+        partition.is_waiting.store(false, Relaxed);
+        self.replenish(id);
+        true
+    }
+}

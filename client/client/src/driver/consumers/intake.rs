@@ -1,0 +1,329 @@
+//! Decides which of a partition's entries to keep, and how to get the others again.
+//!
+//! Permits cannot be taken back, so an entry for which there is no room is dropped. That opens a gap,
+//! and no later entry may overtake it unless the subscription is Shared.
+//!
+//! Apache Pulsar can skip entries of an ordered subscription, which a cumulative ack would then
+//! cover: a read that is under way when it goes back moves its position forward again, and a
+//! Failover consumer may continue from where the previous one was. An entry from such a read, and
+//! every activation, therefore open a gap too.
+
+use crate::SubscriptionType;
+use crate::consumer::{DRAIN_TIMEOUT, Partition};
+use hulse_client_core::Received;
+use hulse_model::{Instant, Position};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// The least time from an activation or a rewind to the next rewind. Apache Pulsar ignores the
+/// request during an activation.
+const REWIND_PAUSE: Duration = Duration::from_millis(200);
+
+/// The longest time that a rewind waits for the broker to stop sending.
+const REWIND_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A Failover consumer that receives entries counts as active after this time without being told.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After this time without an entry, none is taken to be on its way.
+const QUIET_TIME: Duration = Duration::from_millis(200);
+
+/// How to get dropped entries again.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Recovery {
+    /// Go back to the first unacknowledged entry. Those that were kept are then skipped.
+    Rewind,
+    /// Subscribe again, which keeps the order of keys and raises no redelivery count.
+    Reopen,
+    /// Ask for these entries. Apache Pulsar would never send the rest of a Shared subscription's
+    /// chunked message after its consumer has closed.
+    Redeliver(Vec<Position>),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    since: Instant,
+    /// Whether the broker has been asked to go back.
+    is_requested: bool,
+}
+
+/// The state of one incarnation.
+#[derive(Debug)]
+pub(super) struct Intake {
+    subscription_type: SubscriptionType,
+    is_persistent: bool,
+    is_hulse: bool,
+    is_standby: bool,
+    gap: Option<Gap>,
+    /// A Shared subscription's dropped entries and their sizes.
+    dropped: BTreeMap<Position, u64>,
+    last_arrived: Option<Position>,
+    last_arrived_at: Instant,
+    last_kept: Option<Position>,
+    first_dropped: Option<Position>,
+    /// Whether the broker may have gone back behind entries that were kept.
+    skips_repeats: bool,
+    next_rewind: Instant,
+    has_chunks: bool,
+    is_within_message: bool,
+}
+
+impl Intake {
+    pub fn new(partition: &Partition) -> Intake {
+        let (options, is_hulse) = (&partition.options, partition.is_on_hulse.load(Relaxed));
+        Intake {
+            skips_repeats: options.is_reader,
+            ..Intake::of(options.subscription_type, partition.is_persistent, is_hulse)
+        }
+    }
+
+    fn of(subscription_type: SubscriptionType, is_persistent: bool, is_hulse: bool) -> Intake {
+        Intake {
+            subscription_type,
+            is_persistent,
+            is_hulse,
+            is_standby: is_persistent && subscription_type == SubscriptionType::Failover,
+            gap: None,
+            dropped: BTreeMap::new(),
+            last_arrived: None,
+            last_arrived_at: Instant(0),
+            last_kept: None,
+            first_dropped: None,
+            skips_repeats: false,
+            next_rewind: Instant(0),
+            has_chunks: false,
+            is_within_message: false,
+        }
+    }
+
+    /// Forgets the entries so far.
+    pub fn reset(&mut self) {
+        *self = Intake::of(self.subscription_type, self.is_persistent, self.is_hulse);
+    }
+
+    /// Notes an entry that the broker read before the last rewind.
+    pub fn observe_outdated(&mut self, now: Instant) {
+        self.last_arrived_at = now;
+        if !self.is_hulse {
+            self.open_gap(now);
+        }
+    }
+
+    fn open_gap(&mut self, since: Instant) {
+        if !self.is_blocked() {
+            self.gap = Some(Gap {
+                since,
+                is_requested: false,
+            });
+        }
+    }
+
+    /// Notes an arrival, whatever becomes of it.
+    pub fn observe(&mut self, now: Instant, received: Option<&Received>) {
+        self.last_arrived_at = now;
+        if self.subscription_type == SubscriptionType::Shared
+            && let Some(Received { metadata, .. }) = received
+        {
+            let count = metadata.num_chunks_from_msg();
+            self.has_chunks |= count > 1;
+            self.is_within_message = count > 1 && metadata.chunk_id() < count - 1;
+        }
+    }
+
+    /// Whether to keep an entry.
+    pub fn admit(&mut self, now: Instant, position: Position, bytes: u64, has_room: bool) -> bool {
+        if !self.is_persistent {
+            return has_room;
+        }
+        if self.subscription_type == SubscriptionType::Shared {
+            self.dropped.remove(&position);
+            self.dropped
+                .extend((!has_room).then_some((position, bytes)));
+            if self.has_chunks {
+                self.gap = None;
+            } else if !has_room {
+                self.open_gap(now);
+            }
+            return has_room;
+        }
+        let previous = self.last_arrived.replace(position);
+        // A later entry was sent before the broker went back, or the broker has ignored the request.
+        let is_rewound = previous.is_none_or(|previous| position <= previous);
+        self.gap.take_if(|gap| gap.is_requested && is_rewound);
+        let is_repeat = self.skips_repeats && Some(position) <= self.last_kept;
+        if self.gap.is_some() || self.is_standby || !has_room && !is_repeat {
+            self.first_dropped.get_or_insert(position);
+            self.open_gap(now);
+            return false;
+        }
+        if !is_repeat {
+            self.last_kept = Some(position);
+        }
+        !is_repeat
+    }
+
+    /// The first entry that a reader has not kept.
+    pub fn next_position(&self) -> Option<Position> {
+        (self.last_kept.map(Position::after)).or(self.first_dropped)
+    }
+
+    /// Whether `recover` has yet to return what to do.
+    pub fn needs_recovery(&self) -> bool {
+        self.is_blocked() || self.gap.is_none() && !self.dropped.is_empty()
+    }
+
+    /// Whether to ask for nothing before the recovery.
+    pub fn is_blocked(&self) -> bool {
+        self.gap.is_some_and(|gap| !gap.is_requested)
+    }
+
+    /// What to do now that the partition's queue is empty and `room` bytes are free. `is_settled`
+    /// tells whether the application has answered all its messages.
+    pub fn recover(&mut self, now: Instant, mut room: u64, is_settled: bool) -> Option<Recovery> {
+        let (is_ordered, is_quiet) = (self.is_ordered(), self.is_quiet(now));
+        let Some(gap) = &mut self.gap else {
+            let mut positions = Vec::new();
+            while (room > 0 || positions.is_empty())
+                && let Some((position, bytes)) = self.dropped.pop_first()
+            {
+                positions.push(position);
+                room = room.saturating_sub(bytes);
+            }
+            return Some(Recovery::Redeliver(positions));
+        };
+        if !is_ordered {
+            // The messages that the application holds would come again.
+            gap.is_requested = is_settled || now.since(gap.since) >= DRAIN_TIMEOUT;
+            return gap.is_requested.then_some(Recovery::Reopen);
+        }
+        self.is_standby &= now.since(gap.since) < ACTIVATION_TIMEOUT;
+        let may_race = !self.is_hulse && !is_quiet && now.since(gap.since) < REWIND_PATIENCE;
+        if self.is_standby || may_race || now < self.next_rewind {
+            return None;
+        }
+        (gap.is_requested, self.skips_repeats) = (true, true);
+        self.next_rewind = now.after(REWIND_PAUSE);
+        Some(Recovery::Rewind)
+    }
+
+    /// Notes that the queued entries were discarded and the broker was asked to go back.
+    pub fn rewind(&mut self, now: Instant) {
+        self.gap = Some(Gap {
+            since: now,
+            is_requested: true,
+        });
+        self.last_kept = None;
+        self.next_rewind = now.after(REWIND_PAUSE);
+    }
+
+    /// Notes ACTIVE_CONSUMER_CHANGE. The queued entries must be discarded if it is false.
+    pub fn set_active(&mut self, now: Instant, is_active: bool) {
+        if !is_active {
+            return self.reset();
+        }
+        // Another consumer was chosen for a moment, so the broker has gone back.
+        self.skips_repeats |= !std::mem::take(&mut self.is_standby);
+        if !self.is_hulse && self.is_persistent {
+            self.next_rewind = now.after(REWIND_PAUSE);
+            self.open_gap(now);
+        }
+    }
+
+    /// Whether the broker may have stopped sending.
+    pub fn is_quiet(&self, now: Instant) -> bool {
+        now.since(self.last_arrived_at) >= QUIET_TIME
+    }
+
+    /// Whether the last entry of a Shared subscription was a chunk that others must follow.
+    pub fn is_within_message(&self) -> bool {
+        self.is_within_message
+    }
+
+    /// Whether closing now could leave a Shared subscription within a chunked message.
+    pub fn expects_chunk(&self, now: Instant) -> bool {
+        self.is_within_message || self.has_chunks && !self.is_quiet(now)
+    }
+
+    fn is_ordered(&self) -> bool {
+        matches!(
+            self.subscription_type,
+            SubscriptionType::Exclusive | SubscriptionType::Failover
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Instant {
+        Instant(0).after(Duration::from_millis(millis))
+    }
+
+    /// The entries that are kept.
+    fn admit(intake: &mut Intake, entries: &[i64], has_room: bool) -> Vec<i64> {
+        let admit = |entry: &i64| intake.admit(at(0), Position::new(1, *entry), 10, has_room);
+        entries.iter().copied().filter(admit).collect()
+    }
+
+    #[test]
+    fn an_ordered_subscription_continues_exactly_at_the_first_dropped_entry() {
+        let intake = &mut Intake::of(SubscriptionType::Exclusive, true, false);
+        assert_eq!(admit(intake, &[0, 1, 2], true), [0, 1, 2]);
+        assert!(admit(intake, &[3], false).is_empty());
+        assert!(admit(intake, &[4], true).is_empty());
+        assert_eq!(intake.recover(at(100), 0, false), None);
+        assert_eq!(intake.recover(at(200), 0, false), Some(Recovery::Rewind));
+        assert_eq!(admit(intake, &[1, 2, 3, 4, 5], true), [3, 4, 5]);
+        assert!(!intake.needs_recovery());
+    }
+
+    #[test]
+    fn a_read_that_was_under_way_makes_apache_pulsar_go_back_again() {
+        for has_epochs in [false, true] {
+            let intake = &mut Intake::of(SubscriptionType::Exclusive, true, false);
+            admit(intake, &[0, 1, 2, 3], true);
+            intake.rewind(at(0));
+            match has_epochs {
+                true => intake.observe_outdated(at(0)),
+                false => assert!(admit(intake, &[4], true).is_empty()),
+            }
+            assert!(admit(intake, &[1, 5], true).is_empty());
+            assert_eq!(intake.recover(at(200), 0, true), Some(Recovery::Rewind));
+            assert_eq!(admit(intake, &[1, 2], true), [1, 2]);
+        }
+    }
+
+    #[test]
+    fn a_standby_keeps_nothing_until_the_broker_has_gone_back() {
+        let intake = &mut Intake::of(SubscriptionType::Failover, true, false);
+        assert!(admit(intake, &[50, 51], true).is_empty());
+        assert_eq!(intake.recover(at(900), 0, true), None);
+        intake.set_active(at(1000), true);
+        assert!(admit(intake, &[52], true).is_empty());
+        assert_eq!(intake.recover(at(1100), 0, true), None);
+        assert_eq!(intake.recover(at(1200), 0, true), Some(Recovery::Rewind));
+        assert_eq!(admit(intake, &[10, 11], true), [10, 11]);
+        intake.set_active(at(3000), true);
+        assert_eq!(intake.recover(at(3200), 0, true), Some(Recovery::Rewind));
+        assert_eq!(admit(intake, &[10, 11, 12], true), [12]);
+    }
+
+    #[test]
+    fn a_consumer_that_is_never_told_becomes_active_by_receiving() {
+        let intake = &mut Intake::of(SubscriptionType::Failover, true, false);
+        admit(intake, &[0], true);
+        assert_eq!(intake.recover(at(5000), 0, true), Some(Recovery::Rewind));
+        assert_eq!(admit(intake, &[0, 1], true), [0, 1]);
+    }
+
+    #[test]
+    fn key_shared_subscribes_again_once_the_application_has_answered() {
+        let intake = &mut Intake::of(SubscriptionType::KeyShared, true, false);
+        admit(intake, &[5], false);
+        assert!(admit(intake, &[6, 1], true).is_empty());
+        assert_eq!(intake.recover(at(10), 0, false), None);
+        assert_eq!(intake.recover(at(10), 0, true), Some(Recovery::Reopen));
+    }
+}
