@@ -5,6 +5,7 @@ mod boot_storm;
 mod exchange;
 mod external_project;
 mod memory_limit;
+mod page_cache;
 mod plot;
 pub mod programs;
 
@@ -13,7 +14,7 @@ use crate::pulsar::{self, Endpoints, Pulsar};
 use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -22,10 +23,14 @@ use std::path::PathBuf;
 enum Part {
     /// Consumers start against a deep backlog under a memory limit.
     BootStorm,
+    /// A staged consumer runs beside a page cache that fills its memory limit.
+    PageCache,
     /// Messages go to and from the Java client, on both brokers.
     Java,
     /// The crate's feature tests run against Apache Pulsar.
     Features,
+    /// Many seeds of the model test run on both brokers.
+    Model,
     /// A project elsewhere depends on the last commit by git URL and runs the README's example.
     ExternalProject,
 }
@@ -36,10 +41,13 @@ pub struct Options {
     /// Only these parts.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs all parts, and the boot storm with 2 GiB and the `pulsar` crate. The default is the boot
-    /// storm with 256 MiB and the Java client.
+    /// Adds the model test and the external project, and runs the boot storm with 2 GiB and the
+    /// `pulsar` crate.
     #[arg(long)]
     long: bool,
+    /// The number of seeds of the model test. Default: 200.
+    #[arg(long)]
+    seeds: Option<u64>,
     /// Limits memory with RLIMIT_DATA even if a child cgroup can be created.
     #[arg(long)]
     rlimit: bool,
@@ -67,7 +75,7 @@ impl Options {
 
     fn includes(&self, part: Part) -> bool {
         match self.only.is_empty() {
-            true => self.long || matches!(part, Part::BootStorm | Part::Java),
+            true => self.long || !matches!(part, Part::Model | Part::ExternalProject),
             false => self.only.contains(&part),
         }
     }
@@ -84,7 +92,13 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             boot_storm::run(workspace, &hulse, options)
         });
     }
-    let needs_pulsar = options.includes(Part::Java) || options.includes(Part::Features);
+    if options.includes(Part::PageCache) {
+        report.step("hulse-client: a full page cache", || {
+            page_cache::run(workspace, &hulse, options)
+        });
+    }
+    let needs_pulsar = [Part::Java, Part::Features, Part::Model];
+    let needs_pulsar = needs_pulsar.into_iter().any(|part| options.includes(part));
     if needs_pulsar && pulsar::can_run("hulse-client: Java and Apache Pulsar", report) {
         with_both_brokers(workspace, &hulse, options, report)?;
     }
@@ -116,21 +130,57 @@ fn with_both_brokers(
             exchange::run(workspace, &[("Hulse", hulse), ("Apache Pulsar", &pulsar)])
         });
     }
+    let admin = format!("http://{}", pulsar.web);
+    let on_pulsar = [
+        ("HULSE_TEST_SERVICE_URL", &pulsar.url[..]),
+        ("HULSE_TEST_ADMIN_URL", &admin),
+    ];
     if options.includes(Part::Features) {
         report.step("hulse-client: features against Apache Pulsar", || {
-            let admin = format!("http://{}", pulsar.web);
-            let environment = [
-                ("HULSE_TEST_SERVICE_URL", &pulsar.url[..]),
-                ("HULSE_TEST_ADMIN_URL", &admin),
-            ];
-            // Selecting only the package would change features and compile everything again.
-            let test = ["test", "--locked", "--workspace", "--test", "client"];
             // The ignored test starts an Apache Pulsar that requires credentials. All mostly wait.
-            let selection = ["--", "--include-ignored", "--test-threads", "6"];
-            run_cargo(workspace, &[&test[..], &selection].concat(), &environment)
+            let security: &[&str] = match options.long {
+                true => &["--include-ignored"],
+                false => &["--skip", "security::"],
+            };
+            let selection = [security, &["--test-threads", "4"]].concat();
+            run_tests(workspace, &selection, &on_pulsar)
         });
     }
+    if options.includes(Part::Model) {
+        let seeds = options.seeds.unwrap_or(200);
+        for (name, broker) in [("Hulse", &[][..]), ("Apache Pulsar", &on_pulsar)] {
+            report.step(&format!("hulse-client: {seeds} seeds on {name}"), || {
+                run_model(workspace, seeds, broker)
+            });
+        }
+    }
     Ok(())
+}
+
+/// Divides the seeds among several processes, because each mostly waits.
+fn run_model(workspace: &Workspace, seeds: u64, broker: &[(&str, &str)]) -> Result<()> {
+    const PROCESSES: u64 = 4;
+    let run = |index: u64| {
+        let [first, end] = [index, index + 1].map(|it| seeds * it / PROCESSES);
+        let seeds = format!("{first}..{end}");
+        let environment = [broker, &[("HULSE_MODEL_SEEDS", &seeds)]].concat();
+        run_tests(workspace, &["model::"], &environment)
+    };
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter((0..PROCESSES).map(|index| scope.spawn(move || run(index))));
+        let mut results = threads.into_iter().map(|thread| thread.join());
+        results.try_for_each(|result| result.map_err(|_| anyhow!("the model test panicked"))?)
+    })
+}
+
+fn run_tests(
+    workspace: &Workspace,
+    selection: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<()> {
+    // Selecting only the package would change features and compile everything again.
+    let test = ["test", "--locked", "--workspace", "--test", "client", "--"];
+    run_cargo(workspace, &[&test[..], selection].concat(), environment)
 }
 
 /// Calls `/admin/v2/PATH`. A status other than 2xx is an error.

@@ -1,8 +1,10 @@
-//! The benchmark's load and the boot storm.
+//! The benchmark's load, and the applications of the memory tests.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use hulse_client::{Batching, Client, Coverage, CoverageState, Memory, Staging, SubscriptionType};
+use std::fs::File;
+use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 const PLATEAU: Duration = Duration::from_secs(2);
@@ -63,6 +65,32 @@ pub async fn fill(
     producer.flush().await?;
     producer.close().await?;
     Ok(count.to_string())
+}
+
+/// Writes a file and reads it twice. Returns the partitions that a staged consumer then takes.
+pub async fn stage_beside_cache(
+    client: &Client,
+    topic: &str,
+    bytes: u64,
+    path: &str,
+) -> Result<String> {
+    let mut file = File::create(path)?;
+    io::copy(&mut io::repeat(1).take(bytes), &mut file)?;
+    file.sync_all()?;
+    for _ in 0..2 {
+        io::copy(&mut File::open(path)?, &mut io::sink())?;
+    }
+    let interval = Duration::from_millis(100);
+    let staging = Staging::new(Memory::auto()).interval(interval);
+    let consumer = client.consumer("s").topic(topic).staging(staging);
+    let consumer = consumer.subscribe().await?;
+    loop {
+        let coverage = consumer.coverage().context("no staging")?;
+        if coverage.state != CoverageState::Growing {
+            return Ok(coverage.active.to_string());
+        }
+        tokio::time::sleep(interval).await;
+    }
 }
 
 /// An application that starts against a backlog, and is slow at first.

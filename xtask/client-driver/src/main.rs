@@ -81,6 +81,9 @@ async fn run(client: Client, line: String) -> Result<String> {
             };
             storm.run(&client).await
         }
+        ["cache", topic, bytes, ref file @ ..] => {
+            load::stage_beside_cache(&client, topic, bytes.parse()?, &file.join(" ")).await
+        }
         ["send", topic, count, size, ref options @ ..] => {
             exchange::send(&client, topic, count.parse()?, size.parse()?, options).await
         }

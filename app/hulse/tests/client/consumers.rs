@@ -318,3 +318,68 @@ fn invalid_options_are_refused() {
         assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidInput);
     });
 }
+
+#[test]
+fn a_quiet_topic_does_not_wait_behind_a_busy_one() {
+    run(async |it| {
+        it.partition("busy", 16);
+        it.publish("busy", 1..40_001, 100).await;
+        let consumer = it.consumer("busy").topic(it.topic("quiet"));
+        let consumer = consumer.subscribe().await.unwrap();
+        consume(&consumer, 16_000).await;
+        it.publish("quiet", 0..1, 1).await;
+        eventually(|| it.subscription("quiet")["msgOutCounter"] == 1).await;
+        // Its receipt follows the message.
+        consumer.flush().await.unwrap();
+        // Only the open batch is ahead of it.
+        assert!(consume(&consumer, 101).await.contains(&0));
+    });
+}
+
+#[test]
+fn messages_that_outgrow_the_budget_arrive_once_and_in_order() {
+    use SubscriptionType::*;
+    run(async |it| {
+        let mut consumers = Vec::new();
+        for kind in [Exclusive, Failover, Shared, KeyShared] {
+            let consumer = it.client.consumer(format!("{kind:?}")).topic(it.topic("t"));
+            let consumer = consumer.subscription_type(kind).prefetch_bytes(2_000_000);
+            consumers.push((kind, consumer.subscribe().await.unwrap()));
+        }
+        let reader = it.client.reader(it.topic("t")).prefetch_bytes(2_000_000);
+        let reader = reader.open().await.unwrap();
+        // Small messages open the windows wide.
+        it.publish("t", 0..1500, 1).await;
+        for (_, consumer) in &consumers {
+            consume(consumer, 1500).await;
+        }
+        assert_eq!(reader.clone().take(1500).count().await, 1500);
+        let holds = |condition: fn(&serde_json::Value) -> bool| {
+            let stats = it.stats("t")["subscriptions"].take();
+            stats.as_object().unwrap().values().all(condition)
+        };
+        eventually(|| holds(|it| it["consumers"][0]["availablePermits"].as_u64() >= Some(300)))
+            .await;
+        publish_padded(it.producer("t").batching(None), 0..300, |_| 30_000).await;
+        eventually(|| holds(|it| it["msgOutCounter"].as_u64() >= Some(1800))).await;
+        for (kind, consumer) in &consumers {
+            let mut numbers = Vec::new();
+            for _ in 0..300 {
+                let message = consumer.receive().await.unwrap();
+                consumer.ack(&message).unwrap();
+                assert_eq!(message.redelivery_count(), 0, "{kind:?}");
+                numbers.push(number(&message));
+            }
+            let numbers = if *kind == Shared {
+                sorted(numbers)
+            } else {
+                numbers
+            };
+            assert_eq!(numbers, all(0..300), "{kind:?}");
+        }
+        let numbers = reader.clone().take(300).map(|it| number(&it.unwrap()));
+        assert_eq!(numbers.collect::<Vec<_>>().await, all(0..300));
+        // What did not fit was dropped and sent again.
+        assert!(holds(|it| it["msgOutCounter"].as_u64() > Some(2000)));
+    });
+}

@@ -2,9 +2,12 @@
 
 use crate::relay::{DAMAGED, Relay};
 use crate::support::*;
+use futures_util::future::{join_all, try_join_all};
 use hulse_client::schema::Utf8;
-use hulse_client::{DeadLetter, ErrorKind, OnUnreadable, SubscriptionType};
+use hulse_client::{Consumer, DeadLetter, ErrorKind, OnUnreadable, SubscriptionType};
+use std::cell::RefCell;
 use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
 #[test]
 fn a_nack_redelivers_one_message_of_a_shared_subscription() {
@@ -157,5 +160,110 @@ fn damaged_batches_neither_stall_the_consumer_nor_close_its_connection() {
         let permits = || it.subscription("t")["consumers"][0]["availablePermits"].take();
         eventually(|| permits() == 2).await;
         assert_eq!(relay.connections.load(SeqCst), 1);
+    });
+}
+
+/// Lets the consumers fail message 7 of a batch of 100 until the backlog is gone. Returns how often
+/// each message was received, and the dead letters.
+async fn poison_a_batch(
+    it: &Fixture,
+    pods: usize,
+    retries: u32,
+    work: Duration,
+) -> (Vec<u32>, Vec<u32>) {
+    it.publish("t", 0..100, 100).await;
+    let pod = |_| {
+        let consumer = it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let policy = DeadLetter::after(retries).initial_subscription("s");
+        consumer
+            .dead_letter(policy)
+            .nack_backoff(SOON, SOON)
+            .subscribe()
+    };
+    let (pods, counts) = (
+        try_join_all((0..pods).map(pod)).await.unwrap(),
+        RefCell::new(vec![0; 100]),
+    );
+    let handle = async |pod: &Consumer| {
+        while let Ok(message) = pod.receive().await {
+            counts.borrow_mut()[number(&message) as usize] += 1;
+            tokio::time::sleep(work).await;
+            match number(&message) {
+                7 => pod.nack(&message),
+                _ => pod.ack(&message).unwrap(),
+            }
+        }
+    };
+    tokio::select! {
+        _ = join_all(pods.iter().map(handle)) => unreachable!(),
+        () = it.wait_for_backlog("t", 0) => {}
+    }
+    let count = it.subscription("t-s-DLQ")["msgBacklog"].as_u64().unwrap();
+    let dead = it.consumer("t-s-DLQ").subscribe().await.unwrap();
+    (counts.take(), consume(&dead, count as usize).await)
+}
+
+#[test]
+fn only_the_poison_message_of_a_batch_is_redelivered_and_becomes_a_dead_letter() {
+    for retries in [0, 2] {
+        run(async |it| {
+            let (counts, dead) = poison_a_batch(it, 1, retries, SOON / 10).await;
+            let expected = (0..100).map(|number| if number == 7 { retries + 1 } else { 1 });
+            assert_eq!((counts, dead), (expected.collect(), vec![7]));
+        });
+    }
+}
+
+#[test]
+fn a_poison_message_of_a_batch_has_its_attempts_counted_across_consumers() {
+    run(async |it| {
+        let (counts, dead) = poison_a_batch(it, 3, 4, Duration::ZERO).await;
+        assert_eq!((counts[7], dead), (5, vec![7]));
+        // Apache Pulsar gives each consumer the whole batch.
+        let most = if it.is_hulse { 1 } else { 3 };
+        assert_eq!(counts.iter().filter(|count| **count > most).count(), 1);
+    });
+}
+
+#[test]
+fn closing_moves_the_waiting_dead_letters_to_their_partitions_topics() {
+    run(async |it| {
+        it.partition("t", 2);
+        it.publish("t", 0..6, 1).await;
+        let consumer = it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let policy = DeadLetter::after(0)
+            .per_partition()
+            .initial_subscription("s");
+        let consumer = consumer.dead_letter(policy).subscribe().await.unwrap();
+        for message in receive(&consumer, 6).await {
+            consumer.nack(&message);
+            consumer.nack(&message);
+        }
+        consumer.close().await.unwrap();
+        assert_eq!(it.total_backlog("t"), 0);
+        for topic in ["t-partition-0-s-DLQ", "t-partition-1-s-DLQ"] {
+            assert_eq!(it.subscription(topic)["msgBacklog"], 3);
+        }
+    });
+}
+
+#[test]
+fn a_cumulative_ack_leaves_out_an_unreadable_message() {
+    run(async |it| {
+        let producer = it.producer("t").encryption(keys(), ["k"]);
+        publish(&producer.create().await.unwrap(), 0..1).await;
+        it.publish("t", 1..3, 1).await;
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        consumer.receive().await.unwrap_err();
+        consumer
+            .ack_cumulative(&receive(&consumer, 2).await[1])
+            .unwrap();
+        consumer.close().await.unwrap();
+        it.publish("t", 3..4, 1).await;
+        let consumer = it.consumer("t").decryption(keys());
+        assert_eq!(
+            consume(&consumer.subscribe().await.unwrap(), 2).await,
+            [0, 3]
+        );
     });
 }

@@ -8,9 +8,17 @@
 #[allow(dead_code, reason = "the process tests use the rest")]
 mod process;
 
+mod acks;
+mod chunks;
 mod connections;
 mod consumers;
+mod failover;
 mod failures;
+mod fault_proxy;
+#[cfg(target_os = "linux")]
+mod memory;
+#[cfg(target_os = "linux")]
+mod model;
 mod producers;
 mod readers;
 mod relay;
@@ -19,4 +27,5 @@ mod schemas;
 mod security;
 mod staging;
 mod support;
+mod timeouts;
 mod urls;

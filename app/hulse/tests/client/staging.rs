@@ -2,7 +2,7 @@
 
 use crate::process::{self, hulse, text};
 use crate::support::*;
-use hulse_client::{ErrorKind, Memory, MemoryUsage, Staging, SubscriptionType};
+use hulse_client::{ErrorKind, Memory, MemoryUsage, Position, Staging, SubscriptionType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -122,5 +122,75 @@ fn consume_with_a_memory_limit_takes_only_the_partitions_that_fit() {
         // The process is above this limit, so it stays at one partition.
         let numbers = consume("tight", "1MiB", "10");
         assert!(numbers.iter().all(|it| it % 4 == numbers[0]), "{numbers:?}");
+    });
+}
+
+#[test]
+fn a_consumer_seeks_and_unsubscribes_on_partitions_that_it_has_not_taken() {
+    for kind in [SubscriptionType::Exclusive, SubscriptionType::Shared] {
+        run(async |it| {
+            it.partition("t", 4);
+            let ids = it.publish("t", 0..12, 3).await;
+            let used = Arc::new(AtomicU64::new(999 * MIB));
+            let staging = || Staging::new(memory(&used)).interval(SOON).cooldown(SOON);
+            let consumer = || it.consumer("t").subscription_type(kind).staging(staging());
+            let first = consumer().subscribe().await.unwrap();
+            first.seek(Position::Latest).await.unwrap();
+            assert_eq!(it.total_backlog("t"), 0);
+            for id in ids.iter().skip(1).step_by(3) {
+                first.seek(Position::At(*id)).await.unwrap();
+            }
+            assert!(first.coverage().unwrap().active <= 1);
+            used.store(10 * MIB, SeqCst);
+            assert_eq!(sorted(consume(&first, 8).await), [1, 2, 4, 5, 7, 8, 10, 11]);
+            first.close().await.unwrap();
+
+            used.store(999 * MIB, SeqCst);
+            let second = consumer().subscribe().await.unwrap();
+            second.unsubscribe().await.unwrap();
+            assert!((0..4).all(|index| it.subscription(&format!("t-partition-{index}")).is_null()));
+        });
+    }
+}
+
+#[test]
+fn shedding_in_the_middle_of_chunked_messages_strands_none() {
+    run(async |it| {
+        it.partition("t", 6);
+        let producer = it.producer("t").batching(None).max_chunk_bytes(1000);
+        publish_padded(producer, 0..600, |_| 6500).await;
+        let used = Arc::new(AtomicU64::new(10 * MIB));
+        let staging = Staging::new(memory(&used)).batch(6).cooldown(SOON);
+        let consumer = it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let consumer = consumer.prefetch_messages(4).staging(staging);
+        let consumer = consumer.subscribe().await.unwrap();
+        let mut numbers = BTreeSet::from_iter(consume(&consumer, 100).await);
+        used.store(999 * MIB, SeqCst);
+        eventually(|| consumer.coverage().unwrap().active == 1).await;
+        used.store(10 * MIB, SeqCst);
+        while numbers.len() < 600 {
+            numbers.extend(consume(&consumer, 1).await);
+        }
+    });
+}
+
+#[test]
+fn pods_without_an_index_start_at_different_partitions() {
+    run(async |it| {
+        it.partition("t", 24);
+        it.publish("t", 0..2400, 100).await;
+        let used = Arc::new(AtomicU64::new(999 * MIB));
+        let mut topics = BTreeSet::new();
+        for _ in 0..8 {
+            let pod = it.consumer("t").subscription_type(SubscriptionType::Shared);
+            let pod = pod
+                .staging(Staging::new(memory(&used)))
+                .subscribe()
+                .await
+                .unwrap();
+            topics.insert(pod.receive().await.unwrap().topic().to_owned());
+        }
+        // Chance makes this fail once in 4 billion runs.
+        assert!(topics.len() > 1);
     });
 }

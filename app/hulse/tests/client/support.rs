@@ -4,15 +4,18 @@ use crate::process::Broker;
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rsa::{KeySize, PrivateDecryptingKey};
 use base64::Engine;
+use futures_util::future::select_all;
 use hulse_admin_compare::http::call;
 use hulse_client::{
     Batching, Client, ClientBuilder, Consumer, ConsumerBuilder, InitialPosition, Keys, Message,
     MessageId, Producer, ProducerBuilder,
 };
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
+use tracing_subscriber::EnvFilter;
 
 /// A generous timeout that only a failing test reaches.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,10 +29,14 @@ pub struct Fixture {
     pub client: Client,
     pub url: String,
     pub namespace: String,
+    pub is_hulse: bool,
     pub web: String,
 }
 
 pub fn block_on(test: impl Future<Output = ()>) {
+    // `RUST_LOG=hulse_client=debug` shows the client's log. Only the first call succeeds.
+    let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
+    drop(log.with_writer(std::io::stderr).try_init());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
     let test = async { tokio::time::timeout(TIMEOUT, test).await };
@@ -48,6 +55,7 @@ pub fn run(test: impl AsyncFnOnce(&Fixture)) {
         let fixture = Fixture {
             client: builder(&url).connect().await.unwrap(),
             url,
+            is_hulse: broker.is_some(),
             namespace: format!("public/client-{}", uuid::Uuid::new_v4().simple()),
             web: web.trim_start_matches("http://").replace('/', ""),
         };
@@ -105,6 +113,13 @@ impl Fixture {
         eventually(|| self.subscription(name)["msgBacklog"] == entries).await;
     }
 
+    /// The backlog of subscription `s` over all partitions.
+    pub fn total_backlog(&self, name: &str) -> u64 {
+        let path = format!("{name}/partitioned-stats?getPreciseBacklog=true");
+        let stats: Value = serde_json::from_str(&self.topic_admin("GET", &path, "")).unwrap();
+        stats["subscriptions"]["s"]["msgBacklog"].as_u64().unwrap()
+    }
+
     pub fn producer(&self, name: &str) -> ProducerBuilder {
         self.client.producer(self.topic(name))
     }
@@ -145,7 +160,52 @@ pub async fn publish(producer: &Producer, numbers: Range<u32>) -> Vec<MessageId>
 }
 
 pub fn number(message: &Message) -> u32 {
-    str::from_utf8(message.payload()).unwrap().parse().unwrap()
+    let digits = message.payload().split(|byte| *byte == b' ').next();
+    str::from_utf8(digits.unwrap()).unwrap().parse().unwrap()
+}
+
+/// A number, padded with spaces to at least `size` bytes.
+pub fn padded(number: u32, size: usize) -> Vec<u8> {
+    let mut payload = vec![b' '; size.max(10)];
+    let digits = number.to_string();
+    payload[..digits.len()].copy_from_slice(digits.as_bytes());
+    payload
+}
+
+/// Publishes the numbers with the size that `size` gives each.
+pub async fn publish_padded(
+    producer: ProducerBuilder,
+    numbers: Range<u32>,
+    size: fn(u32) -> usize,
+) {
+    let producer = producer.max_pending_bytes(4 << 20).create().await.unwrap();
+    for number in numbers {
+        let message = producer.message(padded(number, size(number)));
+        drop(message.enqueue().await.unwrap());
+    }
+    producer.close().await.unwrap();
+}
+
+/// Has the consumers receive and acknowledge until they have had `count` different numbers. Returns
+/// all in the order of their arrival.
+pub async fn consume_together(consumers: &[Consumer], count: usize, pause: Duration) -> Vec<u32> {
+    let numbers = Mutex::new((Vec::new(), BTreeSet::new()));
+    let consume = async |consumer: &Consumer| {
+        while numbers.lock().unwrap().1.len() < count {
+            let message = consumer.receive().await.unwrap();
+            // A partition that was shed delivers it again.
+            if consumer.ack(&message).is_ok() {
+                let (all, different) = &mut *numbers.lock().unwrap();
+                all.push(number(&message));
+                different.insert(number(&message));
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+        }
+    };
+    select_all(consumers.iter().map(|it| Box::pin(consume(it)))).await;
+    numbers.into_inner().unwrap().0
 }
 
 pub async fn receive<S>(consumer: &Consumer<S>, count: usize) -> Vec<Message<S>> {

@@ -1,0 +1,132 @@
+//! Chunked messages together with partitions, cumulative acks, small windows and small budgets.
+
+use crate::fault_proxy::FaultProxy;
+use crate::support::*;
+use futures_util::future::{join_all, try_join_all};
+use hulse_client::{Position, ProducerBuilder, SubscriptionType};
+use std::time::Duration;
+
+fn chunked(it: &Fixture, bytes: usize) -> ProducerBuilder {
+    it.producer("t").batching(None).max_chunk_bytes(bytes)
+}
+
+/// Stores the first of three chunks, as a producer does that is killed.
+async fn abandon_message(it: &Fixture) {
+    let proxy = FaultProxy::start(it, "drop SEND after=1", 0);
+    let client = proxy.client().connect().await.unwrap();
+    let producer = client.producer(it.topic("t")).max_chunk_bytes(100);
+    let producer = producer.send_timeout(Some(SOON)).create().await.unwrap();
+    producer.send(padded(99, 300)).await.unwrap_err();
+    eventually(|| it.stats("t")["msgInCounter"] == 1).await;
+}
+
+#[test]
+fn messages_that_start_on_128_partitions_at_once_are_all_delivered() {
+    run(async |it| {
+        it.partition("t", 128);
+        let consumer = it
+            .consumer("t")
+            .subscription_type(SubscriptionType::Failover);
+        // Each partition gets one chunk at a time.
+        let consumer = consumer.prefetch_messages(1).subscribe().await.unwrap();
+        consumer.pause();
+        publish_padded(chunked(it, 1000), 0..384, |_| 3000).await;
+        consumer.resume();
+        let mut numbers = Vec::new();
+        for _ in 0..384 {
+            let message = consumer.receive().await.unwrap();
+            consumer.ack_cumulative(&message).unwrap();
+            numbers.push(number(&message));
+        }
+        assert_eq!(sorted(numbers), all(0..384));
+        eventually(|| it.total_backlog("t") == 0).await;
+    });
+}
+
+#[test]
+fn shared_consumers_with_small_windows_strand_no_message() {
+    run(async |it| {
+        it.partition("t", 24);
+        let consumer = || it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let consumers = try_join_all([(); 3].map(|()| consumer().subscribe()));
+        let consumers = consumers.await.unwrap();
+        publish_padded(chunked(it, 1000), 0..2400, |_| 4500).await;
+        let numbers = consume_together(&consumers, 2400, Duration::ZERO).await;
+        assert_eq!(sorted(numbers), all(0..2400));
+        eventually(|| it.total_backlog("t") == 0).await;
+    });
+}
+
+#[test]
+fn a_key_moves_to_a_new_consumer_in_the_middle_of_a_message() {
+    run(async |it| {
+        let consumer = || {
+            it.consumer("t")
+                .subscription_type(SubscriptionType::KeyShared)
+        };
+        let first = consumer().prefetch_messages(1).subscribe().await.unwrap();
+        let mut consumers = vec![first];
+        publish_padded(chunked(it, 100), 0..10, |_| 300).await;
+        eventually(|| it.subscription("t")["msgOutCounter"] == 1).await;
+        for _ in 0..8 {
+            consumers.push(consumer().subscribe().await.unwrap());
+        }
+        let numbers = consume_together(&consumers, 10, Duration::ZERO).await;
+        assert_eq!(sorted(numbers), all(0..10));
+    });
+}
+
+#[test]
+fn a_cumulative_ack_leaves_out_an_incomplete_message_until_it_expires() {
+    run(async |it| {
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        abandon_message(it).await;
+        it.publish("t", 0..4, 2).await;
+        let last = receive(&consumer, 4).await.remove(3);
+        consumer.ack_cumulative(&last).unwrap();
+        consumer.close().await.unwrap();
+        let backlog = || {
+            let stats = it.topic_admin("GET", "t/stats?getPreciseBacklog=true", "");
+            let stats: serde_json::Value = serde_json::from_str(&stats).unwrap();
+            stats["subscriptions"]["s"]["msgBacklog"].as_u64().unwrap()
+        };
+        assert_eq!(backlog(), 1);
+        let consumer = it.consumer("t").chunk_expiry(Some(SOON / 5));
+        let consumer = consumer.subscribe().await.unwrap();
+        it.publish("t", 4..5, 1).await;
+        assert_eq!(consume(&consumer, 1).await, [4]);
+        eventually(|| backlog() == 0).await;
+    });
+}
+
+#[test]
+fn interleaved_messages_that_exceed_the_budget_together_are_all_delivered() {
+    const SIZE: usize = 6 << 20;
+    run(async |it| {
+        // The first chunk of each message is stored before any second one.
+        let proxies =
+            [(); 4].map(|()| FaultProxy::start(it, "delay SEND time=1s after=1 times=1", 0));
+        let send = async |(number, proxy): (u32, &FaultProxy)| {
+            let client = proxy.client().connect().await.unwrap();
+            let producer = client.producer(it.topic("t")).max_chunk_bytes(SIZE / 2);
+            let producer = producer.create().await.unwrap();
+            producer.send(padded(number, SIZE)).await.unwrap();
+        };
+        join_all((0..).zip(&proxies).map(send)).await;
+        for kind in [SubscriptionType::Exclusive, SubscriptionType::Shared] {
+            let consumer = it.client.consumer(format!("{kind:?}")).topic(it.topic("t"));
+            let consumer = consumer.initial_position(hulse_client::InitialPosition::Earliest);
+            let consumer = consumer.subscription_type(kind).prefetch_bytes(1 << 20);
+            let consumer = consumer.subscribe().await.unwrap();
+            assert_eq!(sorted(consume(&consumer, 4).await), all(0..4), "{kind:?}");
+        }
+        let reader = it.client.reader(it.topic("t")).start(Position::Earliest);
+        let reader = reader.prefetch_bytes(1 << 20).open().await.unwrap();
+        let mut numbers = Vec::new();
+        while let Some(message) = reader.receive_available().await.unwrap() {
+            assert!(message.payload()[..] == padded(number(&message), SIZE));
+            numbers.push(number(&message));
+        }
+        assert_eq!(sorted(numbers), all(0..4));
+    });
+}
