@@ -183,7 +183,7 @@ fn a_refused_partition_is_replaced_and_tried_again_after_the_cooldown() {
     let mut driver = Driver::new(settings(), &[3]);
     driver.run(1, 10);
     driver.windows.remove(&1);
-    driver.closing.push(1);
+    driver.planner.refused(Duration::from_secs(1), 1);
     assert_eq!(driver.run(30, 10), 2);
     assert_eq!(driver.state(), CoverageState::Full);
     assert_eq!(driver.run(1, 10), 3);
