@@ -229,13 +229,13 @@ impl Envelope {
         self.delivery.settle(self.answer().into());
     }
 
-    /// Hands its answer over to a copy that shares no memory with its batch. `None` if it has one.
+    /// Hands its answer over to a copy that shares no memory with other messages. `None` if it has one.
     pub(super) fn detach(&self) -> Option<Envelope> {
         self.answer().then(|| {
             let mut metadata = self.metadata.clone();
-            let payload = match self.batch {
-                Some(_) => Bytes::copy_from_slice(&self.payload),
-                None => self.payload.clone(),
+            let payload = match self.delivery.chunks.is_empty() {
+                true => Bytes::copy_from_slice(&self.payload),
+                false => self.payload.clone(),
             };
             metadata.ordering_key = (metadata.ordering_key.as_deref()).map(Bytes::copy_from_slice);
             Envelope::new(self.delivery.clone(), self.batch, metadata, payload)
