@@ -39,7 +39,7 @@ impl<S: Schema> Message<S> {
     }
 
     fn parts(&self, payload: &Bytes) -> Result<Parts, SchemaError> {
-        let metadata = &self.envelope.metadata;
+        let metadata = self.envelope.metadata();
         let key = self.key().filter(|_| !metadata.null_partition_key());
         let key = key.map(|key| match metadata.partition_key_b64_encoded() {
             true => STANDARD.decode(key).map(Bytes::from),
@@ -71,12 +71,12 @@ impl<S> Message<S> {
 
     /// The partition key.
     pub fn key(&self) -> Option<&str> {
-        self.envelope.metadata.partition_key.as_deref()
+        self.envelope.metadata().partition_key.as_deref()
     }
 
     /// The key that a Key_Shared subscription uses instead of the partition key.
     pub fn ordering_key(&self) -> Option<&[u8]> {
-        self.envelope.metadata.ordering_key.as_deref()
+        self.envelope.metadata().ordering_key.as_deref()
     }
 
     /// The value of a property.
@@ -86,7 +86,7 @@ impl<S> Message<S> {
 
     /// The properties, as key and value.
     pub fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
-        let properties = self.envelope.metadata.properties.iter();
+        let properties = self.envelope.metadata().properties.iter();
         properties.map(|pair| (pair.key(), pair.value()))
     }
 
@@ -97,7 +97,7 @@ impl<S> Message<S> {
 
     /// The time that the producing application gave it.
     pub fn event_time(&self) -> Option<SystemTime> {
-        let millis = self.envelope.metadata.event_time;
+        let millis = self.envelope.metadata().event_time;
         millis.filter(|millis| *millis != 0).map(time)
     }
 
@@ -108,7 +108,7 @@ impl<S> Message<S> {
 
     /// Its number among the messages that its producer sent to this partition.
     pub fn sequence_id(&self) -> u64 {
-        self.envelope.metadata.sequence_id.unwrap_or_else(|| {
+        self.envelope.sequence_id.unwrap_or_else(|| {
             let index = self.envelope.batch.map_or(0, |(index, _)| index);
             let first = self.envelope.delivery.metadata.sequence_id();
             first.saturating_add(index.into())
@@ -123,7 +123,7 @@ impl<S> Message<S> {
     /// Whether the payload is null or empty, which deletes the key from a compacted topic or a
     /// table view.
     pub fn is_tombstone(&self) -> bool {
-        self.envelope.metadata.null_value() || self.payload().is_empty()
+        self.envelope.metadata().null_value() || self.payload().is_empty()
     }
 
     /// Whether it can no longer be acknowledged; see [`ErrorKind::Revoked`]. Work on it can be

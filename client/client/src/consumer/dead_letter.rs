@@ -143,7 +143,7 @@ impl Mailbox {
     pub(super) fn send(&self, message: &Envelope) {
         if let Some(message) = message.detach() {
             // The producer makes a copy.
-            let bytes = 2 * (message.payload.len() + message.metadata.encoded_len());
+            let bytes = 2 * (message.payload.len() + message.metadata().encoded_len());
             let charge =
                 (self.queue.budget).charge(Use::DeadLetters, (bytes + LETTER_OVERHEAD) as u64);
             // The receiver is gone only once the consumer is closed.
@@ -268,7 +268,7 @@ impl DeadLetters {
     fn draft(&self, message: &Envelope) -> Draft {
         let mut metadata = SingleMessageMetadata {
             sequence_id: None,
-            ..message.metadata.clone()
+            ..message.metadata().clone()
         };
         let source = &message.delivery.partition.name;
         let is_retry = self.retry_topic() == Some(source.base());

@@ -12,7 +12,7 @@ use hulse_model::Position;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -29,6 +29,8 @@ pub(crate) struct Delivery {
     pub redelivery_count: u32,
     /// Set if the consumer's schema needs it and the entry has one.
     pub writer_schema: Option<Result<Arc<SchemaInfo>>>,
+    /// Whether its messages are in `Partition::unacked`.
+    pub(super) is_tracked: bool,
     pub(super) answers: Answers,
 }
 
@@ -136,12 +138,6 @@ impl Delivery {
         let policy = self.partition.options.dead_letter.as_ref();
         policy.is_some_and(|policy| self.redelivery_count >= policy.max_redeliveries)
     }
-
-    /// Whether its messages are in `Partition::unacked`.
-    fn is_tracked(&self) -> bool {
-        let options = &self.partition.options;
-        options.ack_timeout.is_some() || !self.chunks.is_empty() && !options.is_reader
-    }
 }
 
 impl Drop for Delivery {
@@ -156,26 +152,41 @@ pub(crate) struct Envelope {
     pub delivery: Arc<Delivery>,
     /// The index in the batch, and the batch's size.
     pub batch: Option<(u32, u32)>,
-    /// For a message that was not batched, it is taken from the entry's metadata.
-    pub metadata: SingleMessageMetadata,
+    pub sequence_id: Option<u64>,
+    /// `None` if it says nothing else. A message is moved often, so its size matters.
+    metadata: Option<Box<SingleMessageMetadata>>,
     pub payload: Bytes,
     is_answered: AtomicBool,
 }
 
 impl Envelope {
+    /// For a message that was not batched, `metadata` is taken from the entry's.
+    #[inline]
     pub(super) fn new(
         delivery: Arc<Delivery>,
         batch: Option<(u32, u32)>,
         metadata: SingleMessageMetadata,
         payload: Bytes,
     ) -> Envelope {
+        let is_plain = metadata.properties.is_empty()
+            && metadata.partition_key.is_none()
+            && metadata.ordering_key.is_none()
+            && metadata.event_time.is_none()
+            && !(metadata.null_value() || metadata.null_partition_key());
         Envelope {
             delivery,
             batch,
-            metadata,
+            sequence_id: metadata.sequence_id,
+            metadata: (!is_plain).then(|| Box::new(metadata)),
             payload,
             is_answered: AtomicBool::new(false),
         }
+    }
+
+    /// All but the sequence id.
+    pub fn metadata(&self) -> &SingleMessageMetadata {
+        static EMPTY: LazyLock<SingleMessageMetadata> = LazyLock::new(Default::default);
+        self.metadata.as_deref().unwrap_or_else(|| &EMPTY)
     }
 
     pub fn id(&self) -> MessageId {
@@ -183,28 +194,32 @@ impl Envelope {
     }
 
     pub fn property(&self, key: &str) -> Option<&str> {
-        let mut properties = self.metadata.properties.iter();
+        let mut properties = self.metadata().properties.iter();
         Some(properties.rfind(|pair| pair.key() == key)?.value())
     }
 
     /// Records that the application receives it now, which starts its ack timeout.
+    #[inline]
     pub(super) fn track(&self) {
-        let delivery = &self.delivery;
-        if delivery.is_tracked() {
-            let timeout = delivery.partition.options.ack_timeout;
-            let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-            let mut unacked = lock(&delivery.partition.unacked);
-            if !delivery.is_stale() {
-                unacked.add(self.ack_id(), deadline, delivery.clone());
-            }
+        if self.delivery.is_tracked {
+            self.start_timeout();
+        }
+    }
+
+    fn start_timeout(&self) {
+        let partition = &self.delivery.partition;
+        let timeout = partition.options.ack_timeout;
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let mut unacked = lock(&partition.unacked);
+        if !self.is_stale() {
+            unacked.add(self.ack_id(), deadline, self.delivery.clone());
         }
     }
 
     /// Whether its last attempt has timed out.
     pub(super) fn is_exhausted(&self) -> bool {
-        let partition = &self.delivery.partition;
-        partition.options.ack_timeout.is_some()
-            && lock(&partition.unacked).is_exhausted(self.ack_id())
+        self.delivery.is_tracked
+            && lock(&self.delivery.partition.unacked).is_exhausted(self.ack_id())
     }
 
     pub fn ack(&self) -> Result<()> {
@@ -232,7 +247,7 @@ impl Envelope {
     /// Hands its answer over to a copy that shares no memory with other messages. `None` if it has one.
     pub(super) fn detach(&self) -> Option<Envelope> {
         self.answer().then(|| {
-            let mut metadata = self.metadata.clone();
+            let mut metadata = self.metadata().clone();
             let payload = match self.delivery.chunks.is_empty() {
                 true => Bytes::copy_from_slice(&self.payload),
                 false => self.payload.clone(),
@@ -248,10 +263,13 @@ impl Envelope {
 
     /// Returns whether this is its first answer.
     fn answer(&self) -> bool {
-        if self.delivery.is_tracked() {
+        if self.delivery.is_tracked {
             lock(&self.delivery.partition.unacked).remove(self.ack_id());
         }
-        !self.is_answered.swap(true, Relaxed)
+        // A swap would cost more. Answers that race can only repeat a message or its dead letter.
+        let is_first = !self.is_answered.load(Relaxed);
+        self.is_answered.store(true, Relaxed);
+        is_first
     }
 
     fn ack_id(&self) -> AckId {

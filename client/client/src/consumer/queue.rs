@@ -13,6 +13,7 @@ use hulse_model::{ConsumerId, Position};
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
 use std::cmp::Reverse;
+use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -21,6 +22,9 @@ use tokio::sync::Notify;
 /// The memory that an entry takes besides its encoded bytes.
 const ENTRY_OVERHEAD: usize =
     size_of::<Entry>() + size_of::<Received>() + size_of::<MessageMetadata>() + 64;
+
+/// The messages of one turn. Longer turns use the processor's cache better.
+const TURN_MESSAGES: u64 = 64;
 
 pub(crate) struct Entry {
     pub lease: Lease,
@@ -80,10 +84,10 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct Lanes {
     lanes: BTreeMap<ConsumerId, Lane>,
-    /// Each lane with entries is here, by its tag, or in `deferred`.
+    /// Each lane with entries is here, by its round, or in `deferred`.
     turns: BinaryHeap<Turn>,
     deferred: Vec<Turn>,
-    /// The highest tag that has had its turn.
+    /// The highest round that has begun.
     clock: u64,
 }
 
@@ -93,15 +97,15 @@ type Turn = Reverse<(u64, ConsumerId)>;
 #[derive(Default)]
 struct Lane {
     entries: VecDeque<Entry>,
-    /// The clock's value at which its first entry is due.
+    /// When its first entry is due, in messages.
     tag: u64,
 }
 
 impl Lane {
     fn next_turn(&mut self, id: ConsumerId, clock: u64) -> Option<Turn> {
         let messages = self.entries.front()?.lease.permits().max(1);
-        self.tag = (self.tag + messages).max(clock.saturating_sub(1));
-        Some(Reverse((self.tag, id)))
+        self.tag = (self.tag + messages).max(clock.saturating_sub(1) * TURN_MESSAGES);
+        Some(Reverse((self.tag / TURN_MESSAGES, id)))
     }
 }
 
@@ -135,14 +139,19 @@ impl Queue {
     pub(super) fn pop(&self, mut accepts: impl FnMut(&Entry) -> bool) -> Option<Entry> {
         let lanes = &mut *lock(&self.lanes);
         loop {
-            let turn @ Reverse((tag, id)) = lanes.turns.pop()?;
+            let mut turn = lanes.turns.peek_mut()?;
+            let Reverse((round, id)) = *turn;
             let lane = lanes.lanes.get_mut(&id)?;
-            if let Some(entry) = lane.entries.pop_front_if(|entry| accepts(entry)) {
-                lanes.clock = lanes.clock.max(tag);
-                lanes.turns.extend(lane.next_turn(id, lanes.clock));
-                return Some(entry);
+            let Some(entry) = lane.entries.pop_front_if(|entry| accepts(entry)) else {
+                lanes.deferred.push(PeekMut::pop(turn));
+                continue;
+            };
+            lanes.clock = lanes.clock.max(round);
+            match lane.next_turn(id, lanes.clock) {
+                Some(next) => *turn = next,
+                None => drop(PeekMut::pop(turn)),
             }
-            lanes.deferred.push(turn);
+            return Some(entry);
         }
     }
 

@@ -146,13 +146,15 @@ impl Unpacker {
     fn unpack(&mut self) -> Option<Result<Envelope>> {
         while self.queue.budget.has_room_for_dead_letters() {
             let message = match &mut self.batch {
-                Some(batch) => match batch.next_message() {
-                    Some(Ok(message)) if batch.next_index < batch.size => Some(Ok(message)),
-                    last => {
+                Some(batch) => {
+                    let message = batch.next_message();
+                    if matches!(message, Some(Ok(_))) && batch.next_index < batch.size {
+                        message
+                    } else {
                         let delivery = self.batch.take()?.delivery.clone();
-                        last.and_then(|last| self.readable(&delivery, last))
+                        message.and_then(|last| self.readable(&delivery, last))
                     }
-                },
+                }
                 None => {
                     let entry = self.waiting.take().or_else(|| self.next_entry())?;
                     if entry.is_stale() {
@@ -165,9 +167,10 @@ impl Unpacker {
                     self.open(entry, writer_schema)
                 }
             };
-            match message {
-                Some(Ok(message)) if message.is_exhausted() => self.dead_letters.send(&message),
-                Some(message) => return Some(message),
+            let has_timeout = self.options.ack_timeout.is_some();
+            match &message {
+                Some(Ok(it)) if has_timeout && it.is_exhausted() => self.dead_letters.send(it),
+                Some(_) => return message,
                 None => {}
             }
         }
@@ -243,7 +246,9 @@ impl Unpacker {
         let payload = payload.map(|it| it.and_then(|it| uncompressed(&metadata, it)));
         let single = size.is_none().then(|| take_single(&mut metadata));
         let gap = incomplete.into_iter().chain(skipped).min();
+        let options = &self.options;
         let delivery = Delivery {
+            is_tracked: options.ack_timeout.is_some() || !chunks.is_empty() && !options.is_reader,
             gap: gap.filter(|_| matches!(payload, Some(Ok(_))) && is_ordered(&partition)),
             partition,
             generation,
