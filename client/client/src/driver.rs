@@ -15,7 +15,7 @@ mod producers;
 mod state;
 mod transport;
 
-pub(crate) use consumers::{SeekTarget, reader_subscription};
+pub(crate) use consumers::{SeekTarget, Skip, reader_subscription};
 pub(crate) use producers::OpenedProducer;
 pub(crate) use state::State;
 pub(crate) use transport::Connector;

@@ -20,33 +20,45 @@ pub struct MessageId {
     pub(crate) partition: Option<u32>,
     /// Set for a chunked message, whose `position` is that of its last chunk.
     pub(crate) first_chunk: Option<EntryPosition>,
-    pub(crate) batch_size: BatchSize,
+    pub(crate) context: Context,
 }
 
-/// The size of a message's batch, or 0. It takes no part in comparisons, because a producer's id
-/// lacks it and must equal the consumer's.
+/// What a consumer knows beyond a message's place. It takes no part in comparisons, because a
+/// producer's id lacks it and must equal the consumer's.
 #[derive(Clone, Copy, Debug, Default, Eq)]
-pub(crate) struct BatchSize(pub u32);
+pub(crate) struct Context {
+    /// 0 if it is unknown.
+    pub batch_size: u32,
+    /// The first chunk of the messages that began before this one and end after it.
+    pub resume_at: Option<EntryPosition>,
+}
 
-impl PartialEq for BatchSize {
-    fn eq(&self, _: &BatchSize) -> bool {
+/// Follows the fields of `MessageIdData`. Other clients skip it.
+#[derive(prost::Message)]
+struct Extension {
+    #[prost(message, optional, tag = "1000")]
+    resume_at: Option<MessageIdData>,
+}
+
+impl PartialEq for Context {
+    fn eq(&self, _: &Context) -> bool {
         true
     }
 }
 
-impl Ord for BatchSize {
-    fn cmp(&self, _: &BatchSize) -> Ordering {
+impl Ord for Context {
+    fn cmp(&self, _: &Context) -> Ordering {
         Ordering::Equal
     }
 }
 
-impl PartialOrd for BatchSize {
-    fn partial_cmp(&self, other: &BatchSize) -> Option<Ordering> {
+impl PartialOrd for Context {
+    fn partial_cmp(&self, other: &Context) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Hash for BatchSize {
+impl Hash for Context {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
@@ -81,11 +93,16 @@ impl MessageId {
         let data = MessageIdData {
             partition,
             batch_index: self.batch_index.map(u32::cast_signed),
-            batch_size: Some(self.batch_size.0.cast_signed()).filter(|size| *size > 0),
+            batch_size: Some(self.context.batch_size.cast_signed()).filter(|size| *size > 0),
             first_chunk_message_id: first_chunk.map(Box::new),
             ..to_wire(self.position)
         };
-        data.encode_to_vec()
+        let resume_at = self.context.resume_at.map(to_wire);
+        [
+            data.encode_to_vec(),
+            Extension { resume_at }.encode_to_vec(),
+        ]
+        .concat()
     }
 
     /// Reads what [`MessageId::to_bytes`] or the Java client wrote.
@@ -94,12 +111,16 @@ impl MessageId {
             .ok()
             .filter(|data| data.ledger_id.is_some() && data.entry_id.is_some())
             .ok_or_else(|| Error::invalid("the bytes are not a serialized message id"))?;
+        let extension = Extension::decode(bytes).unwrap_or_default();
         Ok(MessageId {
             position: from_wire(&data),
             batch_index: data.batch_index().try_into().ok(),
             partition: data.partition().try_into().ok(),
             first_chunk: data.first_chunk_message_id.as_deref().map(from_wire),
-            batch_size: BatchSize(data.batch_size().try_into().unwrap_or(0)),
+            context: Context {
+                batch_size: data.batch_size().try_into().unwrap_or(0),
+                resume_at: extension.resume_at.as_ref().map(from_wire),
+            },
         })
     }
 }
@@ -113,6 +134,9 @@ impl fmt::Display for MessageId {
 }
 
 /// Where a reader starts, or where a seek goes.
+///
+/// Several producers can interleave their chunks. The id of a received message knows where the
+/// messages began that end after it. Any other position skips those with a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Position {

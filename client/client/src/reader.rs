@@ -106,7 +106,7 @@ impl<S> Reader<S> {
         self.0.has_reached_end_of_topic()
     }
 
-    /// Continues at another position; see [`Consumer::seek`].
+    /// Continues at another position; see [`Consumer::seek`]. Only a seek to a time waits for the broker.
     pub async fn seek(&self, position: Position) -> Result<()> {
         self.0.seek(position).await
     }

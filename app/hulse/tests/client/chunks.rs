@@ -3,7 +3,10 @@
 use crate::fault_proxy::FaultProxy;
 use crate::support::*;
 use futures_util::future::{join_all, try_join_all};
-use hulse_client::{Position, ProducerBuilder, SubscriptionType};
+use hulse_client::{
+    CoverageState, Memory, MemoryUsage, MessageId, Position, ProducerBuilder, Staging,
+    SubscriptionType,
+};
 use std::time::Duration;
 
 fn chunked(it: &Fixture, bytes: usize) -> ProducerBuilder {
@@ -11,12 +14,12 @@ fn chunked(it: &Fixture, bytes: usize) -> ProducerBuilder {
 }
 
 /// Stores the first of three chunks, as a producer does that is killed.
-async fn abandon_message(it: &Fixture) {
+async fn abandon_message(it: &Fixture, size: usize) {
     let proxy = FaultProxy::start(it, "drop SEND after=1", 0);
     let client = proxy.client().connect().await.unwrap();
-    let producer = client.producer(it.topic("t")).max_chunk_bytes(100);
+    let producer = client.producer(it.topic("t")).max_chunk_bytes(size / 3 + 1);
     let producer = producer.send_timeout(Some(SOON)).create().await.unwrap();
-    producer.send(padded(99, 300)).await.unwrap_err();
+    producer.send(padded(99, size)).await.unwrap_err();
     eventually(|| it.stats("t")["msgInCounter"] == 1).await;
 }
 
@@ -80,7 +83,7 @@ fn a_key_moves_to_a_new_consumer_in_the_middle_of_a_message() {
 fn a_cumulative_ack_leaves_out_an_incomplete_message_until_it_expires() {
     run(async |it| {
         let consumer = it.consumer("t").subscribe().await.unwrap();
-        abandon_message(it).await;
+        abandon_message(it, 300).await;
         it.publish("t", 0..4, 2).await;
         let last = receive(&consumer, 4).await.remove(3);
         consumer.ack_cumulative(&last).unwrap();
@@ -128,5 +131,56 @@ fn interleaved_messages_that_exceed_the_budget_together_are_all_delivered() {
             numbers.push(number(&message));
         }
         assert_eq!(sorted(numbers), all(0..4));
+    });
+}
+
+#[test]
+fn resuming_at_a_received_message_includes_the_messages_that_it_interrupted() {
+    run(async |it| {
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        let proxy = FaultProxy::start(it, "delay SEND time=2s after=1 times=1", 0);
+        let slow = proxy.client().connect().await.unwrap();
+        let slow = slow.producer(it.topic("t")).max_chunk_bytes(100);
+        let interrupt = async {
+            eventually(|| it.stats("t")["msgInCounter"] == 1).await;
+            it.publish("t", 0..2, 2).await;
+            publish_padded(chunked(it, 100), 2..4, |_| 300).await;
+        };
+        tokio::join!(publish_padded(slow, 4..5, |_| 300), interrupt);
+        let messages = receive(&consumer, 5).await;
+        let numbers = Vec::from_iter(messages.iter().map(number));
+        for (index, message) in messages.iter().enumerate() {
+            let id = MessageId::from_bytes(&message.id().to_bytes()).unwrap();
+            for (start, first) in [(Position::At(id), index), (Position::After(id), index + 1)] {
+                let reader = it.client.reader(it.topic("t")).start(start);
+                let (reader, mut read) = (reader.open().await.unwrap(), Vec::new());
+                while let Some(message) = reader.receive_available().await.unwrap() {
+                    read.push(number(&message));
+                }
+                assert_eq!(read, numbers[first..], "{start:?}");
+                consumer.seek(start).await.unwrap();
+                assert_eq!(consume(&consumer, 5 - first).await, numbers[first..]);
+                it.wait_for_backlog("t", 0).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn the_declared_size_of_an_abandoned_message_is_no_pressure() {
+    const LIMIT: u64 = 4 << 20;
+    run(async |it| {
+        abandon_message(it, LIMIT as usize).await;
+        it.publish("t", 0..1, 1).await;
+        let memory = Memory::custom(|| MemoryUsage {
+            used: 0,
+            limit: LIMIT,
+        });
+        let consumer = it.consumer("t").staging(Staging::new(memory));
+        let consumer = consumer.subscribe().await.unwrap();
+        assert_eq!(consume(&consumer, 1).await, [0]);
+        let coverage = || consumer.coverage().unwrap();
+        eventually(|| coverage().prefetched_bytes >= LIMIT / 3).await;
+        assert_eq!(coverage().state, CoverageState::Full);
     });
 }

@@ -376,10 +376,29 @@ fn messages_that_outgrow_the_budget_arrive_once_and_in_order() {
                 numbers
             };
             assert_eq!(numbers, all(0..300), "{kind:?}");
+            consumer.flush().await.unwrap();
         }
         let numbers = reader.clone().take(300).map(|it| number(&it.unwrap()));
         assert_eq!(numbers.collect::<Vec<_>>().await, all(0..300));
         // What did not fit was dropped and sent again.
         assert!(holds(|it| it["msgOutCounter"].as_u64() > Some(2000)));
+    });
+}
+
+#[test]
+fn a_shared_consumer_that_holds_its_acks_gets_what_outgrew_the_budget() {
+    run(async |it| {
+        let consumer = it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let consumer = consumer.prefetch_bytes(500_000).subscribe().await.unwrap();
+        it.publish("t", 0..500, 1).await;
+        let mut held = receive(&consumer, 500).await;
+        eventually(|| {
+            it.subscription("t")["consumers"][0]["availablePermits"].as_u64() >= Some(100)
+        })
+        .await;
+        publish_padded(it.producer("t").batching(None), 500..600, |_| 30_000).await;
+        eventually(|| it.subscription("t")["msgOutCounter"] == 600).await;
+        held.extend(receive(&consumer, 100).await);
+        assert_eq!(sorted(held.iter().map(number).collect()), all(0..600));
     });
 }

@@ -267,3 +267,21 @@ fn a_cumulative_ack_leaves_out_an_unreadable_message() {
         );
     });
 }
+
+#[test]
+fn flush_reports_a_dead_letter_that_could_not_be_moved() {
+    run(async |it| {
+        it.publish("t", 0..1, 1).await;
+        it.publish("closed", 0..1, 1).await;
+        it.topic_admin("POST", "closed/terminate", "");
+        let consumer = it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let consumer = consumer.dead_letter(DeadLetter::after(0).topic(it.topic("closed")));
+        let consumer = consumer.subscribe().await.unwrap();
+        consumer.nack(&consumer.receive().await.unwrap());
+        assert_eq!(
+            consumer.flush().await.unwrap_err().kind(),
+            ErrorKind::Terminated
+        );
+        assert_eq!(it.subscription("t")["msgBacklog"], 1);
+    });
+}

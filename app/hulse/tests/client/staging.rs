@@ -194,3 +194,23 @@ fn pods_without_an_index_start_at_different_partitions() {
         assert!(topics.len() > 1);
     });
 }
+
+#[test]
+fn a_pattern_subscribes_again_to_a_topic_that_was_deleted_and_created() {
+    run(async |it| {
+        it.partition("t", 3);
+        let client = builder(&it.url).discovery_interval(40 * SOON);
+        let consumer = client.connect().await.unwrap().consumer("s");
+        let staging = Staging::new(Memory::limit(1 << 40)).interval(SOON);
+        let consumer = consumer.pattern(it.topic("t")).staging(staging);
+        let consumer = consumer.subscribe().await.unwrap();
+        let attached =
+            |index| it.subscription(&format!("t-partition-{index}"))["consumers"][0].is_object();
+        eventually(|| (0..3).all(attached)).await;
+        it.topic_admin("DELETE", "t/partitions?force=true", "");
+        eventually(|| consumer.coverage().unwrap().active == 0).await;
+        it.partition("t", 3);
+        it.publish("t", 0..9, 1).await;
+        assert_eq!(sorted(consume(&consumer, 9).await), all(0..9));
+    });
+}

@@ -1,11 +1,12 @@
 //! The chunks of one message. They may arrive in any order, and more than once.
 
-use super::budget::Charge;
+use super::budget::{Budget, Charge, Use};
 use crate::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::MessageMetadata;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The size of the largest message.
 pub(super) const MESSAGE_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -34,8 +35,9 @@ struct Payload {
     bytes: Vec<u8>,
     next: i32,
     later: BTreeMap<i32, Bytes>,
-    size: u64,
-    charge: Charge,
+    /// For the chunks that have arrived, and for the rest of the declared size.
+    held: Charge,
+    reserved: Charge,
 }
 
 /// A message of which every chunk has arrived.
@@ -53,8 +55,7 @@ pub(super) fn declared_size(metadata: &MessageMetadata) -> u64 {
 }
 
 impl Assembly {
-    /// `charge` is for the declared size.
-    pub fn new(metadata: &MessageMetadata, charge: Charge) -> Assembly {
+    pub fn new(metadata: &MessageMetadata, budget: &Arc<Budget>) -> Assembly {
         Assembly {
             uuid: metadata.uuid().to_owned(),
             publish_time: metadata.publish_time(),
@@ -66,8 +67,8 @@ impl Assembly {
                 bytes: Vec::new(),
                 next: 0,
                 later: BTreeMap::new(),
-                size: 0,
-                charge,
+                held: budget.charge(Use::Unpacked, 0),
+                reserved: budget.charge(Use::Reserved, declared_size(metadata)),
             }),
         }
     }
@@ -132,12 +133,23 @@ impl Assembly {
         self.positions.values().copied().collect()
     }
 
-    /// The memory of its payload.
+    /// The memory that its payload holds and has reserved.
     pub fn bytes(&self) -> u64 {
         match &self.content {
-            Content::Kept(payload) => payload.charge.bytes(),
+            Content::Kept(payload) => payload.held.bytes() + payload.reserved.bytes(),
             Content::Evicted | Content::Unreadable(_) => 0,
         }
+    }
+
+    /// Expects no further chunk.
+    pub fn release_reservation(&mut self) {
+        if let Content::Kept(payload) = &mut self.content {
+            payload.reserved.set(0);
+        }
+    }
+
+    pub fn has_first_chunk(&self) -> bool {
+        self.positions.contains_key(&0)
     }
 
     /// Drops the payload, and keeps the positions.
@@ -160,17 +172,20 @@ impl Assembly {
 
 impl Payload {
     fn add(&mut self, index: i32, chunk: Bytes) -> Result<()> {
-        self.size += chunk.len() as u64;
-        if self.size > MESSAGE_BYTES_MAX {
+        let size = self.held.bytes() + chunk.len() as u64;
+        if size > MESSAGE_BYTES_MAX {
             let text = format!("the chunked message is larger than {MESSAGE_BYTES_MAX} bytes");
             return Err(Error::new(ErrorKind::MessageTooLarge, text));
         }
-        self.charge.set(self.charge.bytes().max(self.size));
+        self.held.set(size);
+        (self.reserved).set(self.reserved.bytes().saturating_sub(chunk.len() as u64));
         self.later.insert(index, chunk);
         while let Some(chunk) = self.later.remove(&self.next) {
             if self.next == 0 {
                 // The declared size may be wrong; the vector then grows as needed.
-                let _ = self.bytes.try_reserve_exact(self.charge.bytes() as usize);
+                let _ = self
+                    .bytes
+                    .try_reserve_exact((size + self.reserved.bytes()) as usize);
             }
             self.bytes.extend_from_slice(&chunk);
             self.next += 1;

@@ -17,6 +17,8 @@ pub(crate) enum Use {
     /// Open batches, chunked messages in assembly, and messages for `receive_batch`.
     Unpacked,
     DeadLetters,
+    /// The chunks that assemblies still expect.
+    Reserved,
     /// Entries that were asked for and are expected soon.
     Promised,
 }
@@ -27,7 +29,7 @@ pub(crate) struct Budget {
     /// The values of `limit` and `hard_limit` that staging allows.
     staged: Option<[AtomicU64; 2]>,
     open_partitions: AtomicU64,
-    held: [AtomicU64; 4],
+    held: [AtomicU64; 5],
 }
 
 impl Budget {
@@ -65,8 +67,10 @@ impl Budget {
     /// The memory above which entries are dropped when they arrive.
     fn hard_limit(&self) -> u64 {
         let with_margin = |bytes: u64| bytes.saturating_add(bytes / 8);
-        let staged = self.staged.as_ref().map_or(0, |[_, it]| it.load(Relaxed));
-        with_margin(self.limit()).max(staged.min(with_margin(self.fixed)))
+        let staged = self.staged.as_ref().map_or(u64::MAX, |[_, it]| {
+            (it.load(Relaxed)).max(with_margin(STAGED_SHARE_MIN * self.partitions()))
+        });
+        staged.min(with_margin(self.fixed))
     }
 
     /// A partition's part of the limit.
@@ -128,7 +132,8 @@ impl Budget {
 
     /// A single message can be larger than the limit, so a quarter always remains for the queue.
     fn used(&self) -> u64 {
-        self.held(Use::Queued) + self.unpacked().min(self.limit() / 4 * 3)
+        let others = self.unpacked() + self.held(Use::Reserved);
+        self.held(Use::Queued) + others.min(self.limit() / 4 * 3)
     }
 
     fn partitions(&self) -> u64 {

@@ -9,7 +9,6 @@
 
 use super::acks::whole_entry;
 use super::assembly::{Assembled, Assembly, MESSAGE_BYTES_MAX, declared_size};
-use super::budget::Use;
 use super::{Nack, Partition, Queue};
 use crate::{Error, ErrorKind, Result, SubscriptionType};
 use bytes::Bytes;
@@ -83,6 +82,8 @@ pub(super) struct Chunk<'a> {
     pub position: Position,
     pub metadata: &'a MessageMetadata,
     pub redelivery_count: u32,
+    /// Whether it precedes the position that was asked for.
+    pub is_skipped: bool,
 }
 
 impl Incomplete {
@@ -128,17 +129,21 @@ impl Chunks {
             || progressing().any(|it| it.partition.id == id)
     }
 
-    /// Notes an entry that a partition delivers, and returns the first entry of the incomplete
-    /// messages that it overtakes.
-    pub fn overtake(&mut self, id: ConsumerId, publish_time: u64) -> Option<Position> {
-        let incomplete = self.incomplete.iter_mut();
-        let overtaken = incomplete.filter(|it| it.partition.id == id && !it.is_stale());
-        let firsts = overtaken.map(|it| {
-            it.other_entries += 1;
-            it.is_overtaken |= it.expires_at.is_some_and(|at| at <= publish_time);
-            it.assembly.first()
-        });
-        firsts.min()
+    /// Notes an entry that a partition delivers. Returns the first entry of the incomplete messages
+    /// that it overtakes, and of those among them that may still be completed.
+    pub fn overtake(&mut self, id: ConsumerId, publish_time: u64) -> [Option<Position>; 2] {
+        let mut firsts = [None; 2];
+        for it in &mut self.incomplete {
+            if it.partition.id == id && !it.is_stale() {
+                it.other_entries += 1;
+                it.is_overtaken |= it.expires_at.is_some_and(|at| at <= publish_time);
+                let is_alive = it.assembly.has_first_chunk() && !it.is_overtaken;
+                for first in &mut firsts[..1 + usize::from(is_alive)] {
+                    *first = first.iter().copied().chain([it.assembly.first()]).min();
+                }
+            }
+        }
+        firsts
     }
 
     /// Returns the message that a chunk completes.
@@ -172,10 +177,20 @@ impl Chunks {
         // An ordered subscription has passed the first chunk.
         if index > 0 && assembly.first() == Position::LATEST && !partition.options.is_shared() {
             assembly.evict();
+            if !chunk.is_skipped {
+                let (uuid, topic) = (metadata.uuid(), &partition.name);
+                tracing::warn!("the start of the chunked message {uuid:?} of {topic} was passed");
+            }
         }
         (assembly.add((index, position), chunk.redelivery_count, payload)).map(ack);
         (message.idle, message.other_entries) = (Duration::ZERO, 0);
+        let is_last = index + 1 == metadata.num_chunks_from_msg();
         let assembled = match message.assembly.is_complete() {
+            _ if chunk.is_skipped && is_last => {
+                message.assembly.positions().into_iter().for_each(ack);
+                self.queue.resume_deferred();
+                None
+            }
             true => Some(self.complete(message)),
             false => {
                 self.incomplete.push(message);
@@ -217,11 +232,10 @@ impl Chunks {
         let expiry = partition.options.chunk_expiry;
         let expiry = expiry.filter(|_| metadata.replicated_from.is_none());
         let millis = expiry.and_then(|it| u64::try_from(it.as_millis()).ok());
-        let charge = (self.queue.budget).charge(Use::Unpacked, declared_size(metadata));
         Incomplete {
             partition: partition.clone(),
             generation: chunk.generation,
-            assembly: Assembly::new(metadata, charge),
+            assembly: Assembly::new(metadata, &self.queue.budget),
             idle: Duration::ZERO,
             other_entries: 0,
             expires_at: millis.and_then(|it| it.checked_add(metadata.publish_time())),
@@ -253,19 +267,37 @@ impl Chunks {
         self.requested.entry(key).or_default()
     }
 
-    /// Drops payloads until the rest fit, but never the only one.
+    /// Drops payloads until the rest fit. The last one stays while it makes progress, and so does
+    /// one that was evicted before: on a shared subscription only the first of those, while the
+    /// others wait for their next redelivery.
     fn evict(&mut self) {
         let sizes = self.incomplete.iter().map(|it| it.assembly.bytes());
         let mut total: u64 = sizes.sum();
+        if total <= EVICTION_BYTES_MIN {
+            return;
+        }
+        let was_evicted = |it: &Incomplete| {
+            self.requested
+                .get(&it.key())
+                .is_some_and(|it| it.was_evicted)
+        };
+        let kept = self.incomplete.iter().filter(|it| it.assembly.bytes() > 0);
+        let first_returned = kept.filter(|it| was_evicted(it)).map(Incomplete::key).min();
         for message in &mut self.incomplete {
-            let limit = match message.partition.is_redelivered() {
+            let (partition, bytes) = (&message.partition, message.assembly.bytes());
+            let limit = match partition.is_redelivered() {
                 true => self.queue.budget.limit().max(EVICTION_BYTES_MIN),
                 false => self.queue.budget.limit().max(MESSAGE_BYTES_MAX),
             };
-            let requested = self.requested.get(&message.key());
-            let is_spared = requested.is_some_and(|it| it.was_evicted) && message.is_progressing();
-            let bytes = message.assembly.bytes();
-            if total > limit && (1..total).contains(&bytes) && !is_spared {
+            let has_returned = match partition.options.is_shared() {
+                true => first_returned == Some(message.key()),
+                false => was_evicted(message),
+            };
+            let is_spared = match message.is_progressing() {
+                true => has_returned || bytes == total,
+                false => has_returned && bytes == total,
+            };
+            if total > limit && bytes > 0 && !is_spared {
                 total -= bytes;
                 message.assembly.evict();
             }
@@ -295,10 +327,12 @@ impl Chunks {
             }
             let is_kept = !message.is_stale() && !self.give_up(&message);
             if was_progressing && !(is_kept && message.is_progressing()) {
+                message.assembly.release_reservation();
                 stalled.push(partition);
             }
             self.incomplete.extend(is_kept.then_some(message));
         }
+        self.evict();
         for partition in stalled {
             self.update_flag(&partition);
             partition.replenish();

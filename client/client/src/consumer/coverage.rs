@@ -83,8 +83,13 @@ impl Runner<'_> {
         let usage = self.staging.memory().sample()?;
         let partitions = self.subscription.partitions();
         let mut planner = lock(self.planner);
-        for partition in partitions.iter().filter(|it| it.is_open()) {
-            planner.observe(partition.id, partition.observe());
+        for partition in &partitions {
+            if partition.is_deleted.load(Relaxed) {
+                // Discovery adds it anew if it exists again.
+                planner.remove(partition.id);
+            } else if partition.is_open() {
+                planner.observe(partition.id, partition.observe());
+            }
         }
         let budget = &self.subscription.queue.budget;
         planner.observe_process(budget.unpacked(), self.share.consumers());
@@ -113,6 +118,7 @@ impl Runner<'_> {
                 tracing::warn!("cannot subscribe to {} now: {error}", partition.name);
             }
             let _ = subscription.close_partition(&partition).await;
+            (partition.is_deleted).store(error.kind() == ErrorKind::NotFound, Relaxed);
             lock(self.planner).refused(self.origin.elapsed(), partition.id);
         }
     }

@@ -4,7 +4,7 @@ use super::budget::{Charge, Use};
 use super::{Envelope, Options, Queue};
 use crate::client::parse_topic;
 use crate::producer::Draft;
-use crate::util::{set_property, unix_millis};
+use crate::util::{lock, set_property, unix_millis};
 use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
 use bytes::Bytes;
 use hulse_pulsar_wire::Message as _;
@@ -32,7 +32,7 @@ const RETRIES: &str = "RECONSUMETIMES";
 /// stored there. It keeps its payload, key, properties and schema, and gains the properties
 /// `REAL_TOPIC` and `ORIGIN_MESSAGE_ID`.
 ///
-/// A topic without a subscription keeps no messages unless it has retention; see
+/// It needs a Shared or Key_Shared subscription. A topic without a subscription keeps no messages unless it has retention; see
 /// [`DeadLetter::initial_subscription`].
 #[derive(Clone)]
 #[must_use]
@@ -82,7 +82,8 @@ impl DeadLetter {
     }
 
     /// Enables [`retry_later`](crate::Consumer::retry_later). The consumer also subscribes to
-    /// `TOPIC-SUBSCRIPTION-RETRY`. Both default names then use its first topic.
+    /// `TOPIC-SUBSCRIPTION-RETRY`. Both default names then use its first topic, so a consumer
+    /// with only a pattern must name both.
     pub fn with_retry_topic(mut self) -> DeadLetter {
         self.has_retry_topic = true;
         self
@@ -166,6 +167,8 @@ pub(super) struct DeadLetters {
     /// `retry_topic` is set if and only if retries are enabled.
     policy: DeadLetter,
     producers: Mutex<HashMap<ProducerKey, Producer>>,
+    /// The first error since the last flush.
+    failure: std::sync::Mutex<Option<Error>>,
 }
 
 /// The destination, the source topic and the schema version.
@@ -204,6 +207,7 @@ impl DeadLetters {
             subscription: options.subscription.clone(),
             policy,
             producers: Mutex::default(),
+            failure: Default::default(),
         }))
     }
 
@@ -240,11 +244,20 @@ impl DeadLetters {
                     let (id, topic) = (message.id(), &message.delivery.partition.name);
                     tracing::warn!("the dead letter {id} of {topic} will be redelivered: {error}");
                     message.nack();
+                    lock(&self.failure).get_or_insert(error);
                 }
             }
             group.clear();
             queue.changed.notify_waiters();
         }
+    }
+
+    /// Fails if a dead letter could not be moved since the last call.
+    pub fn check(&self) -> Result<()> {
+        lock(&self.failure).take().map_or(Ok(()), |error| {
+            let text = format!("a dead letter could not be moved: {error}");
+            Err(Error::new(error.kind(), text))
+        })
     }
 
     pub async fn retry_later(&self, message: &Envelope, delay: Duration) -> Result<()> {

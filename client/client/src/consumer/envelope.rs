@@ -2,7 +2,7 @@
 
 use super::acks::whole_entry;
 use super::{Nack, Partition};
-use crate::message_id::BatchSize;
+use crate::message_id::Context;
 use crate::schema::SchemaInfo;
 use crate::util::lock;
 use crate::{MessageId, Result};
@@ -25,6 +25,8 @@ pub(crate) struct Delivery {
     pub(super) chunks: Vec<Position>,
     /// The first earlier entry that had not been delivered when this one was opened.
     pub(super) gap: Option<Position>,
+    /// See `Context::resume_at`.
+    pub(super) resume_at: Option<Position>,
     pub metadata: Arc<MessageMetadata>,
     pub redelivery_count: u32,
     /// Set if the consumer's schema needs it and the entry has one.
@@ -66,7 +68,10 @@ impl Delivery {
         MessageId {
             position: self.position,
             batch_index: batch.map(|(index, _)| index),
-            batch_size: BatchSize(batch.map_or(0, |(_, size)| size)),
+            context: Context {
+                batch_size: batch.map_or(0, |(_, size)| size),
+                resume_at: self.resume_at,
+            },
             partition: self.partition.name.partition(),
             first_chunk: self.chunks.first().copied(),
         }

@@ -335,7 +335,7 @@ impl<S: Schema> ConsumerBuilder<S> {
         self
     }
 
-    /// Moves messages that fail too often to another topic.
+    /// Moves messages that fail too often to another topic. Only for Shared and Key_Shared.
     pub fn dead_letter(mut self, dead_letter: DeadLetter) -> Self {
         self.options.dead_letter = Some(dead_letter);
         self

@@ -6,7 +6,7 @@ use super::events::Status;
 use super::unacked::Unacked;
 use super::window::Load;
 use super::{Delivery, Entry, Options, Queue};
-use crate::driver::DriverHandle;
+use crate::driver::{DriverHandle, Skip};
 use crate::staging::Observation;
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
@@ -35,12 +35,14 @@ pub(crate) struct Partition {
     pub is_waiting: AtomicBool,
     /// Whether an assembly waits for its next chunk.
     pub is_assembling: AtomicBool,
+    /// Whether the broker has reported that its topic no longer exists.
+    pub(super) is_deleted: AtomicBool,
     /// Whether its broker is Hulse.
     pub is_on_hulse: AtomicBool,
     /// Whether an incarnation ended with acks that no receipt covers.
     pub has_lost_acks: AtomicBool,
-    /// The entry that reading starts within, and how many of its messages to skip.
-    pub skip: Mutex<Option<(Position, u32)>>,
+    /// What is left to skip of a reader's start or of a seek.
+    pub skip: Mutex<Option<Skip>>,
     /// Opened entries of which the application may hold an unanswered message.
     pub(super) deliveries: AtomicU64,
     pub(super) unacked: Mutex<Unacked>,
@@ -91,6 +93,7 @@ impl Partition {
             window_limit: AtomicU32::new(0),
             is_waiting: AtomicBool::new(false),
             is_assembling: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
             is_on_hulse: AtomicBool::new(false),
             has_lost_acks: AtomicBool::new(false),
             skip: Mutex::default(),
@@ -131,6 +134,7 @@ impl Partition {
         if self.options.pattern.is_none() || error.kind() != ErrorKind::NotFound {
             self.queue.end(error);
         }
+        self.is_deleted.store(true, Relaxed);
     }
 
     pub(super) fn status(&self) -> Status {

@@ -4,7 +4,7 @@ use super::acks::whole_entry;
 use super::dead_letter::DeadLetters;
 use super::{Mailbox, Options, Partition, Queue, SubscriptionType, Unpacker};
 use crate::client::parse_topic;
-use crate::driver::SeekTarget;
+use crate::driver::{SeekTarget, Skip};
 use crate::staging::Planner;
 use crate::util::{lock, unix_millis};
 use crate::{Client, Error, ErrorKind, MessageId, Position, Result};
@@ -86,7 +86,7 @@ impl Subscription {
             is_replicated: options.is_replicated,
             schema: self.wire_schema.clone(),
             start: options.is_reader.then(|| match seek_target(start) {
-                SeekTarget::Entry { position, .. } => position,
+                SeekTarget::Entry(skip) => skip.first,
                 SeekTarget::Time(_) => EntryPosition::LATEST,
             }),
             must_exist: !is_named,
@@ -159,7 +159,7 @@ impl Subscription {
         let unknown = || Error::invalid(format!("the consumer does not receive {id} from {name}"));
         let partition = partition.ok_or_else(unknown)?;
         let generation = partition.generation();
-        let batch = id.batch_index.map(|index| (index, id.batch_size.0));
+        let batch = id.batch_index.map(|index| (index, id.context.batch_size));
         if batch.is_some_and(|(index, size)| index >= size || size > BATCH_SIZE_MAX) {
             let text = format!("the id {id} does not tell the size of its batch");
             return Err(Error::invalid(text));
@@ -186,6 +186,7 @@ impl Subscription {
             return Err(Error::new(ErrorKind::Unavailable, text));
         }
         confirmed.into_iter().collect::<Result<()>>()?;
+        self.dead_letters.iter().try_for_each(DeadLetters::check)?;
         self.queue.end_error().cloned().map_or(Ok(()), Err)
     }
 
@@ -252,7 +253,7 @@ impl Subscription {
         }
         let id = partition.id;
         let passed = match seek_target(start) {
-            SeekTarget::Entry { position, .. } if start != Position::Latest => position.before(),
+            SeekTarget::Entry(skip) if start != Position::Latest => skip.first.before(),
             _ => {
                 let Some(passed) = self.client.last_positions(id).await?.mark_delete else {
                     return Ok(());
@@ -312,15 +313,18 @@ fn sticky(ranges: &[RangeInclusive<u16>]) -> KeySharedMeta {
 }
 
 fn seek_target(position: Position) -> SeekTarget {
-    let (position, skip) = match position {
-        Position::Earliest => (EntryPosition::EARLIEST, 0),
-        Position::Latest => (EntryPosition::LATEST, 0),
-        Position::At(id) => (
-            id.first_chunk.unwrap_or(id.position),
-            id.batch_index.unwrap_or(0),
-        ),
-        Position::After(id) => (id.position, id.batch_index.map_or(u32::MAX, |it| it + 1)),
+    let (id, messages) = match position {
+        Position::Earliest => return SeekTarget::at(EntryPosition::EARLIEST),
+        Position::Latest => return SeekTarget::at(EntryPosition::LATEST),
+        Position::At(id) => (id, id.batch_index.unwrap_or(0)),
+        Position::After(id) => (id, id.batch_index.map_or(u32::MAX, |it| it + 1)),
         Position::Time(time) => return SeekTarget::Time(unix_millis(time)),
     };
-    SeekTarget::Entry { position, skip }
+    let own_start = id.first_chunk.filter(|_| messages == 0);
+    let starts = [own_start, id.context.resume_at].into_iter().flatten();
+    SeekTarget::Entry(Skip {
+        first: starts.fold(id.position, Ord::min),
+        last: id.position,
+        messages,
+    })
 }

@@ -12,7 +12,9 @@ use crate::util::random;
 use crate::{Client, Error, Position, Result};
 use futures_util::future::join_all;
 use hulse_pulsar_wire::proto;
+use std::collections::BTreeSet;
 use std::future::pending;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
@@ -199,10 +201,15 @@ async fn update(subscription: &Subscription, topics: &mut Topics, start: Positio
         let text = "to start at a message, a reader must name a single partition";
         return Err(Error::invalid(text));
     }
-    for partition in subscription.partitions() {
-        let was_deleted = subscription.planner.is_none() && !partition.is_open();
+    let partitions = subscription.partitions();
+    let deleted = partitions.iter().filter(|it| it.is_deleted.load(Relaxed));
+    let deleted = BTreeSet::from_iter(deleted.map(|it| it.name.base()));
+    for partition in &partitions {
+        // The partitions that staging has not taken need their subscription again too.
+        let is_suspect = subscription.planner.is_none() || deleted.contains(partition.name.base());
+        let was_deleted = is_suspect && !partition.is_open();
         if was_deleted || !wanted.remove(&partition.name) {
-            subscription.remove(&partition).await;
+            subscription.remove(partition).await;
         }
     }
     let added = wanted.into_iter().map(|name| async move {

@@ -222,18 +222,21 @@ impl Unpacker {
             ..
         } = *entry.received?;
         let size = metadata.num_messages_in_batch.map(i32::unsigned_abs);
-        if skip >= size.unwrap_or(1) || ack_set.as_ref().is_some_and(AckSet::is_empty) {
+        let is_chunk = metadata.num_chunks_from_msg() > 1;
+        if skip >= size.unwrap_or(1) && !is_chunk || ack_set.as_ref().is_some_and(AckSet::is_empty)
+        {
             let _ = partition.ack(generation, [whole_entry(position)].into_iter());
             return None;
         }
         let (payload, mut chunks) = match self.decrypt(&metadata, payload) {
-            payload if metadata.num_chunks_from_msg() > 1 => {
+            payload if is_chunk => {
                 let chunk = Chunk {
                     partition: &partition,
                     generation,
                     position,
                     metadata: &metadata,
                     redelivery_count,
+                    is_skipped: skip > 0,
                 };
                 let assembled = self.chunks.add(&chunk, payload)?;
                 redelivery_count = assembled.redelivery_count;
@@ -242,7 +245,7 @@ impl Unpacker {
             payload => (Some(payload), Vec::new()),
         };
         position = chunks.pop().unwrap_or(position);
-        let incomplete = self.chunks.overtake(partition.id, metadata.publish_time());
+        let [incomplete, resume_at] = self.chunks.overtake(partition.id, metadata.publish_time());
         let payload = payload.map(|it| it.and_then(|it| uncompressed(&metadata, it)));
         let single = size.is_none().then(|| take_single(&mut metadata));
         let gap = incomplete.into_iter().chain(skipped).min();
@@ -254,6 +257,7 @@ impl Unpacker {
             generation,
             position,
             chunks,
+            resume_at,
             metadata,
             redelivery_count,
             writer_schema,

@@ -2,7 +2,11 @@
 //!
 //! The budget is in bytes, but the broker counts messages. The window starts at what fits if every
 //! message has the maximum size, and doubles with each window received, up to what fits at the size
-//! of recent messages.
+//! of recent messages. That can be too much when large messages are rare, so each overflow also sets
+//! a ceiling, which rises more slowly each time.
+
+/// A ceiling rises by one for this many messages, which doubles with each overflow.
+const CEILING_STEP: (u64, u64) = (4, 1024);
 
 /// What a partition's window depends on, besides its history.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +28,9 @@ pub(crate) struct Window {
     entry_size: u64,
     /// The permits received, which the slow start adds to the first window.
     received: u64,
+    /// The permits that fitted at the last overflow, and those received since.
+    ceiling: Option<(u64, u64)>,
+    ceiling_step: u64,
 }
 
 impl Window {
@@ -34,6 +41,8 @@ impl Window {
             message_size: 0,
             entry_size: 0,
             received: 0,
+            ceiling: None,
+            ceiling_step: 0,
         }
     }
 
@@ -51,6 +60,15 @@ impl Window {
         self.message_size = size.max(decayed(self.message_size)).max(1);
         self.entry_size = bytes.max(decayed(self.entry_size));
         self.received = self.received.saturating_add(permits);
+        if let Some((_, since)) = &mut self.ceiling {
+            *since = since.saturating_add(permits);
+        }
+    }
+
+    /// Records that the queue was full with this many permits.
+    pub fn record_overflow(&mut self, held_permits: u64) {
+        self.ceiling = Some((held_permits / 2 + 1, 0));
+        self.ceiling_step = (self.ceiling_step * 2).clamp(CEILING_STEP.0, CEILING_STEP.1);
     }
 
     /// The size of recent entries.
@@ -68,7 +86,10 @@ impl Window {
         let room = (load.room).saturating_sub(self.entry_size.saturating_sub(self.message_size));
         let fits = room.checked_div(self.message_size).unwrap_or(u64::MAX);
         let window = slow_start.min(fits.saturating_add(load.held_permits));
-        u32::try_from(window).unwrap_or(u32::MAX)
+        let ceiling = (self.ceiling).map_or(u64::MAX, |(fitted, since)| {
+            fitted + since / self.ceiling_step
+        });
+        u32::try_from(window.min(ceiling)).unwrap_or(u32::MAX)
     }
 }
 
@@ -113,6 +134,16 @@ mod tests {
         assert_eq!(window.size(over_budget), 20);
         window.record(1, 100 * MIB);
         assert_eq!(window.size(EMPTY), 0);
+    }
+
+    #[test]
+    fn it_recovers_more_slowly_from_each_overflow() {
+        let mut window = window(false);
+        for expected in [151, 101] {
+            window.record_overflow(100);
+            window.record(400, 400);
+            assert_eq!(window.size(EMPTY), expected);
+        }
     }
 
     #[test]

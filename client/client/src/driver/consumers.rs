@@ -5,7 +5,7 @@ mod flow;
 mod intake;
 mod seek;
 
-pub(crate) use seek::SeekTarget;
+pub(crate) use seek::{SeekTarget, Skip};
 
 use super::{Reply, State};
 use crate::consumer::{Credit, Entry, Partition, Window};
@@ -14,7 +14,7 @@ use crate::{Error, ErrorKind, SubscriptionType};
 use acks::Outbox;
 use flow::{Promise, Waiting};
 use hulse_client_core::{ClientError, ClientRequest, Stage, Subscribe};
-use hulse_model::{ConsumerId, Instant, Position};
+use hulse_model::{ConsumerId, Instant};
 use intake::Intake;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ struct Slot {
     has_turn: bool,
     promise: Option<Promise>,
     /// A copy of `Partition::skip`.
-    skip: Option<(Position, u32)>,
+    skip: Option<Skip>,
     is_seeking: bool,
     is_draining: bool,
     has_warned: bool,

@@ -53,7 +53,7 @@ impl Future for Receipt {
             batch_index: this.batch_index,
             partition: outcome.partition,
             first_chunk: outcome.first_chunk.get().copied(),
-            batch_size: Default::default(),
+            context: Default::default(),
         }))
     }
 }

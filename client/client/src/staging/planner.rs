@@ -166,15 +166,12 @@ impl Planner {
     }
 
     /// The bytes up to which the consumer asks for messages, and above which it drops those that
-    /// arrive. They may fill the memory up to the middle between the high and the critical mark,
-    /// without counting on the reuse of what was freed.
+    /// arrive. They never raise the memory above the high-water mark, even if nothing that was
+    /// freed is reused.
     pub(crate) fn limits(&self) -> (u64, u64) {
-        let ceiling = self.mark((self.settings.high + self.settings.critical()) / 2.0);
-        let hard_limit = self.buffered() + (ceiling - self.used()).max(0.0) / self.consumers;
-        (
-            self.budget.min(hard_limit * 8.0 / 9.0) as u64,
-            hard_limit as u64,
-        )
+        let free = (self.mark(self.settings.high) - self.used()).max(0.0) / self.consumers;
+        let limit = self.budget.min(self.buffered() + free / 2.0);
+        (limit as u64, (self.buffered() + free) as u64)
     }
 
     /// Whether the allocator should now return the memory that prefetching has freed.

@@ -29,8 +29,8 @@ pub(super) struct Outbox {
     ack_deadlines: BTreeSet<(Instant, ConsumerId)>,
     /// By deadline, each with the time until which it waits for its batch.
     nacks: BTreeMap<(Instant, ConsumerId), Vec<(Nack, Instant)>>,
-    /// Callers waiting for an ack receipt, by its token.
-    receipts: BTreeMap<u64, (ConsumerId, Reply<()>)>,
+    /// The ack receipts that are awaited, by token.
+    receipts: BTreeMap<u64, (ConsumerId, Option<Reply<()>>)>,
 }
 
 impl Outbox {
@@ -105,8 +105,17 @@ impl State {
         if !is_open || slot.is_seeking {
             return slot.confirmations.push(reply);
         }
-        receipts.insert(token, (id, reply));
+        receipts.insert(token, (id, Some(reply)));
         self.send_acks(id, Some(token));
+    }
+
+    /// Sends the queued acks, so that they and all before them count as lost only if they are.
+    pub(super) fn request_ack_receipt(&mut self, id: ConsumerId) {
+        let token = self.next_token();
+        if self.is_open(id) {
+            self.consumers.outbox.receipts.insert(token, (id, None));
+            self.send_acks(id, Some(token));
+        }
     }
 
     pub(in crate::driver) fn handle_ack_receipt(&mut self, token: u64, error: Option<Error>) {
@@ -116,11 +125,13 @@ impl State {
         // Its caller may be staging, which leaves the report to the next flush.
         if let Some(slot) = self.consumers.slots.get(&id)
             && error.is_some()
-            && slot.is_draining
+            && (slot.is_draining || reply.is_none())
         {
             slot.partition.has_lost_acks.store(true, Relaxed);
         }
-        reply.send(error.map_or(Ok(()), Err));
+        if let Some(reply) = reply {
+            reply.send(error.map_or(Ok(()), Err));
+        }
     }
 
     /// Requests a redelivery after its delay, unless its generation ends first.

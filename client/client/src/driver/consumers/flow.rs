@@ -130,6 +130,9 @@ impl State {
         if slot.is_draining {
             return;
         }
+        if !has_room && partition.is_persistent && !slot.intake.needs_recovery() {
+            slot.window.record_overflow(partition.load().held_permits);
+        }
         let is_kept = slot.intake.admit(now, position, bytes, has_room);
         if partition.options.is_reader
             && let Some(next) = slot.intake.next_position()
@@ -150,11 +153,10 @@ impl State {
                 *payload = Bytes::copy_from_slice(payload);
             }
         }
-        let skip = slot.skip.take_if(|(start, _)| *start == position);
-        if skip.is_some() {
+        let skip = slot.skip.map_or(0, |skip| skip.count(position));
+        if slot.skip.take_if(|skip| skip.last <= position).is_some() {
             *lock(&partition.skip) = None;
         }
-        let skip = skip.map_or(0, |(_, count)| count);
         slot.arrived
             .push(Entry::new(lease, position, received, skip));
     }
@@ -229,7 +231,7 @@ impl State {
             Some(Recovery::Rewind) => self.rewind(id),
             Some(Recovery::Redeliver(positions)) => self.redeliver(id, &positions),
             Some(Recovery::Reopen) => {
-                self.send_acks(id, None);
+                self.request_ack_receipt(id);
                 self.pool
                     .with_consumer(self.now, id, |consumer, ctx, connection| {
                         consumer.reopen(ctx, connection);

@@ -23,6 +23,10 @@ const REWIND_PAUSE: Duration = Duration::from_millis(200);
 /// The longest time that a rewind waits for the broker to stop sending.
 const REWIND_PATIENCE: Duration = Duration::from_secs(1);
 
+/// How long a Shared subscription waits for the application's answers in order to subscribe again.
+/// The application may be waiting for more messages.
+const REOPEN_PATIENCE: Duration = Duration::from_secs(1);
+
 /// A Failover consumer that receives entries counts as active after this time without being told.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -181,6 +185,9 @@ impl Intake {
     /// What to do now that the partition's queue is empty and `room` bytes are free. `is_settled`
     /// tells whether the application has answered all its messages.
     pub fn recover(&mut self, now: Instant, mut room: u64, is_settled: bool) -> Option<Recovery> {
+        let is_shared = self.subscription_type == SubscriptionType::Shared;
+        (self.gap)
+            .take_if(|gap| is_shared && !is_settled && now.since(gap.since) >= REOPEN_PATIENCE);
         let (is_ordered, is_quiet) = (self.is_ordered(), self.is_quiet(now));
         let Some(gap) = &mut self.gap else {
             let mut positions = Vec::new();

@@ -13,17 +13,43 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Where a consumer continues.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SeekTarget {
-    /// At this entry, without its first `skip` messages.
-    Entry { position: Position, skip: u32 },
+    Entry(Skip),
     /// At this publish time, in milliseconds since 1970.
     Time(u64),
 }
 
+/// Reading starts at entry `first`, and leaves out the messages that end before entry `last` and
+/// the first `messages` of that.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Skip {
+    pub first: Position,
+    pub last: Position,
+    pub messages: u32,
+}
+
+impl Skip {
+    /// How many messages of an entry to leave out.
+    pub(super) fn count(self, position: Position) -> u32 {
+        match () {
+            () if position == self.last => self.messages,
+            () if (self.first..self.last).contains(&position) => u32::MAX,
+            () => 0,
+        }
+    }
+}
+
 impl SeekTarget {
-    /// The entry of which some messages precede the target, and their number.
-    pub fn skip(self) -> Option<(Position, u32)> {
+    pub fn at(position: Position) -> SeekTarget {
+        SeekTarget::Entry(Skip {
+            first: position,
+            last: position,
+            messages: 0,
+        })
+    }
+
+    pub fn skip(self) -> Option<Skip> {
         match self {
-            SeekTarget::Entry { position, skip } => Some((position, skip)),
+            SeekTarget::Entry(skip) => Some(skip),
             SeekTarget::Time(_) => None,
         }
     }
@@ -40,11 +66,11 @@ impl State {
         let incarnation = slot.credit.as_ref().map(|credit| credit.incarnation());
         let (position, message_publish_time) = match target {
             // A reader needs no request: it starts a new subscription there.
-            SeekTarget::Entry { .. } if slot.partition.options.is_reader => {
+            SeekTarget::Entry(_) if slot.partition.options.is_reader => {
                 self.finish_seek(id, target, incarnation);
                 return reply.send(Ok(()));
             }
-            SeekTarget::Entry { position, .. } => (Some(position), None),
+            SeekTarget::Entry(skip) => (Some(skip.first), None),
             SeekTarget::Time(millis) => (None, Some(millis)),
         };
         slot.is_seeking = true;
@@ -90,8 +116,8 @@ impl State {
             slot.credit = None;
         }
         (self.pool).with_consumer(self.now, id, |consumer, ctx, connection| match target {
-            SeekTarget::Entry { position, .. } if is_reader => {
-                consumer.restart(ctx, connection, reader_subscription(), position);
+            SeekTarget::Entry(skip) if is_reader => {
+                consumer.restart(ctx, connection, reader_subscription(), skip.first);
             }
             _ => {
                 // The broker keeps a reader's cursor across the seek.
