@@ -160,7 +160,10 @@ fn resuming_at_a_received_message_includes_the_messages_that_it_interrupted() {
                 assert_eq!(read, numbers[first..], "{start:?}");
                 consumer.seek(start).await.unwrap();
                 assert_eq!(consume(&consumer, 5 - first).await, numbers[first..]);
-                it.wait_for_backlog("t", 0).await;
+                tokio::select! {
+                    message = consumer.receive() => panic!("{message:?}"),
+                    () = it.wait_for_backlog("t", 0) => {}
+                }
             }
         }
     });

@@ -169,9 +169,10 @@ impl Planner {
     /// arrive. They never raise the memory above the high-water mark, even if nothing that was
     /// freed is reused.
     pub(crate) fn limits(&self) -> (u64, u64) {
-        let free = (self.mark(self.settings.high) - self.used()).max(0.0) / self.consumers;
-        let limit = self.budget.min(self.buffered() + free / 2.0);
-        (limit as u64, (self.buffered() + free) as u64)
+        let free = (self.mark(self.settings.high) - self.used()).max(0.0);
+        let room = (self.ceiling() - self.used()).max(free / 2.0);
+        let [limit, hard_limit] = [room, free].map(|it| self.buffered() + it / self.consumers);
+        (self.budget.min(limit) as u64, hard_limit as u64)
     }
 
     /// Whether the allocator should now return the memory that prefetching has freed.
@@ -300,11 +301,14 @@ impl Planner {
     }
 
     /// Prefetching may fill the memory up to the middle between the water marks.
+    fn ceiling(&self) -> f64 {
+        self.mark((self.settings.low + self.settings.high) / 2.0)
+    }
+
     fn resize_windows(&mut self, actions: &mut Vec<Action>) {
-        let ceiling = self.mark((self.settings.low + self.settings.high) / 2.0);
         let available = match self.is_above(self.settings.high) {
             true => 0.0,
-            false => (ceiling - (self.used() - self.held)).max(0.0),
+            false => (self.ceiling() - (self.used() - self.held)).max(0.0),
         };
         // It rises gradually, because other consumers in the process see the same free memory.
         self.budget = available.min(self.budget + (available - self.budget) / 4.0);
