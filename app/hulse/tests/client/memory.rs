@@ -139,12 +139,13 @@ fn memory_that_the_prefetch_has_freed_is_no_pressure() {
         let consumer = consumer.staging(staging).subscribe().await.unwrap();
         let coverage = || consumer.coverage().unwrap();
         let mut count = 12_000;
-        while coverage().memory.used < LIMIT as u64 * 6 / 10 {
+        while coverage().memory.used < LIMIT as u64 / 2 {
             count -= consume(&consumer, 20).await.len();
             tokio::time::sleep(SOON).await;
         }
-        let application = vec![1_u8; LIMIT / 5];
-        eventually(|| coverage().state == CoverageState::Shedding || coverage().shed > 0).await;
+        // Above the high-water mark, and below the critical one.
+        let application = vec![1_u8; LIMIT * 86 / 100 - status("VmRSS:")];
+        eventually(|| coverage().memory.used > LIMIT as u64 * 7 / 10).await;
         consume_together(std::slice::from_ref(&consumer), count, Duration::ZERO).await;
         eventually(|| (coverage().state, coverage().active) == (CoverageState::Full, 18)).await;
         assert_within_limit();
