@@ -280,6 +280,15 @@ impl Consumer {
         (window > 0).then(|| (self.flow_threshold() - self.free_permits()).unsigned_abs())
     }
 
+    /// Grants one more permit, unless `most` beyond the window are outstanding. Later grants make up
+    /// for it.
+    pub fn grant_extra_permit(&mut self, ctx: &mut Context<'_>, most: u32) {
+        if self.lifecycle.is_open() && -self.free_permits() < i64::from(most) {
+            self.outstanding += 1;
+            send_flow(ctx, self.options.consumer_id, 1);
+        }
+    }
+
     /// Closes an open consumer at the broker and subscribes again, as a new incarnation.
     pub fn reopen(&mut self, ctx: &mut Context<'_>, connection: &mut Connection) {
         if self.lifecycle.is_open() {

@@ -143,7 +143,7 @@ impl<S> Consumer<S> {
     /// Acknowledges a message that is no longer at hand, by its [`topic`](Message::topic) and
     /// [`id`](Message::id); otherwise like [`Consumer::ack`], except that it cannot tell a message
     /// from before a seek. The id of a batched message must come from a consumer, and that of a chunked
-    /// one from this consumer; it is revoked by a reconnect, a nack or an ack timeout.
+    /// one from this consumer; it is revoked by a nack or an ack timeout.
     pub fn ack_id(&self, topic: &str, id: MessageId) -> Result<()> {
         self.subscription().ack_id(topic, id)
     }

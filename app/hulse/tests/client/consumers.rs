@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use futures_util::{FutureExt, StreamExt};
-use hulse_client::{ErrorKind, Position, SubscriptionType};
+use hulse_client::{Consumer, ErrorKind, Position, SubscriptionType};
 use std::time::{Duration, SystemTime};
 
 #[test]
@@ -400,5 +400,23 @@ fn a_shared_consumer_that_holds_its_acks_gets_what_outgrew_the_budget() {
         eventually(|| it.subscription("t")["msgOutCounter"] == 600).await;
         held.extend(receive(&consumer, 100).await);
         assert_eq!(sorted(held.iter().map(number).collect()), all(0..600));
+    });
+}
+
+#[test]
+fn key_shared_consumers_with_small_windows_get_the_whole_backlog() {
+    run(async |it| {
+        it.partition("t", 16);
+        let consumer = || {
+            it.consumer("t")
+                .subscription_type(SubscriptionType::KeyShared)
+        };
+        let consumers = [(); 3].map(|()| consumer().prefetch_messages(2).subscribe());
+        let consumers = futures_util::future::try_join_all(consumers).await.unwrap();
+        consumers.iter().for_each(Consumer::pause);
+        it.publish("t", 0..2400, 1).await;
+        consumers.iter().for_each(Consumer::resume);
+        let numbers = consume_together(&consumers, 2400, Duration::ZERO).await;
+        assert_eq!(sorted(numbers), all(0..2400));
     });
 }

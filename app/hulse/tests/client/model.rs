@@ -22,7 +22,7 @@ const STALL_TIME: Duration = Duration::from_secs(6);
 
 #[test]
 fn every_combination_of_features_keeps_the_promises() {
-    let seeds = std::env::var("HULSE_MODEL_SEEDS").unwrap_or("0..4".to_owned());
+    let seeds = std::env::var("HULSE_MODEL_SEEDS").unwrap_or("8..14".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
     isolated(first.parse().unwrap()..end.parse().unwrap(), check);
 }
@@ -105,11 +105,18 @@ async fn watch(it: &Fixture, scenario: &Scenario, history: &RefCell<History<'_>>
             0
         };
         let missing = history.borrow().missing();
-        assert!(
-            stalls < 3,
-            "stalled with a backlog of {}; {missing}",
-            it.total_backlog("t")
-        );
+        if stalls == 3 {
+            for index in 0..scenario.partitions {
+                let mut stats = it.subscription(&format!("t-partition-{index}"));
+                let fields = ["availablePermits", "unackedMessages", "drainingHashesCount"];
+                let consumers = stats["consumers"].take();
+                let consumers = consumers.as_array().unwrap().iter();
+                let consumers =
+                    Vec::from_iter(consumers.map(|it| fields.map(|name| it[name].as_i64())));
+                eprintln!("backlog {}; {fields:?}: {consumers:?}", stats["msgBacklog"]);
+            }
+            panic!("stalled: {missing}");
+        }
         if stalls > 0 && !it.is_hulse && scenario.strands_chunks_on_pulsar() {
             eprintln!("unloading the topic: Apache Pulsar waits for a consumer that is gone");
             it.topic_admin("PUT", "t/unload", "");

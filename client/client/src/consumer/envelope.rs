@@ -216,7 +216,7 @@ impl Envelope {
         let timeout = partition.options.ack_timeout;
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let mut unacked = lock(&partition.unacked);
-        if !self.is_stale() {
+        if !partition.is_revoked(self.delivery.generation) {
             unacked.add(self.ack_id(), deadline, self.delivery.clone());
         }
     }

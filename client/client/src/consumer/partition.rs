@@ -166,7 +166,6 @@ impl Partition {
         self.generation.fetch_add(1, SeqCst);
         self.queue.remove(self.id);
         self.is_assembling.store(false, Relaxed);
-        lock(&self.unacked).clear();
         lock(&self.progress).acks.forget_gap();
     }
 
@@ -174,6 +173,7 @@ impl Partition {
     pub fn revoke(&self) {
         self.discard_entries();
         lock(&self.progress).first_generation = self.generation();
+        lock(&self.unacked).clear();
     }
 
     /// Also forgets the queued acks.

@@ -35,7 +35,7 @@ impl Unacked {
         }
     }
 
-    /// Forgets the messages, which the broker redelivers.
+    /// Forgets the messages, which can no longer be acknowledged.
     pub fn clear(&mut self) {
         self.messages.clear();
     }

@@ -4,6 +4,7 @@ mod acks;
 mod flow;
 mod intake;
 mod seek;
+mod wake;
 
 pub(crate) use seek::{SeekTarget, Skip};
 
@@ -19,6 +20,7 @@ use intake::Intake;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use wake::Wakes;
 
 #[derive(Default)]
 pub(super) struct Consumers {
@@ -26,6 +28,7 @@ pub(super) struct Consumers {
     /// The consumers with `Slot::has_arrivals`.
     with_arrivals: Vec<ConsumerId>,
     waiting: Waiting,
+    wakes: Wakes,
     outbox: Outbox,
 }
 
@@ -150,6 +153,7 @@ impl State {
             self.confirm_acks(id, reply);
         }
         self.replenish(id);
+        self.watch_for_stall(id);
         opened.into_iter().for_each(|opened| opened.send(Ok(())));
     }
 
@@ -199,6 +203,7 @@ impl State {
     pub(super) fn handle_consumer_deadlines(&mut self) {
         self.send_due_acks();
         self.poll_waiting();
+        self.wake_stalled();
     }
 
     fn is_open(&self, id: ConsumerId) -> bool {
@@ -208,7 +213,11 @@ impl State {
 
 impl Consumers {
     pub fn next_deadline(&self) -> Option<Instant> {
-        Instant::earliest(&[self.outbox.next_deadline(), self.waiting.next_deadline()])
+        Instant::earliest(&[
+            self.outbox.next_deadline(),
+            self.waiting.next_deadline(),
+            self.wakes.next_deadline(),
+        ])
     }
 
     /// Logs the first of consecutive rejections.

@@ -1,7 +1,6 @@
 //! What the pods have received, and the rules that it must follow.
 
 use super::scenario::Scenario;
-use hulse_client::SubscriptionType;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Default)]
@@ -14,6 +13,7 @@ struct Record {
 pub struct History<'a> {
     scenario: &'a Scenario,
     cause_of_duplicates: Option<&'static str>,
+    is_ordered: bool,
     records: Vec<Record>,
     /// By key, the highest number so far.
     last: BTreeMap<u32, u32>,
@@ -27,6 +27,7 @@ impl History<'_> {
         History {
             scenario,
             cause_of_duplicates: scenario.cause_of_duplicates(is_hulse),
+            is_ordered: scenario.keeps_key_order(is_hulse),
             records: vec![Record::default(); scenario.count as usize],
             last: BTreeMap::new(),
             received: 0,
@@ -41,9 +42,8 @@ impl History<'_> {
         if record.deliveries == 0 {
             self.received += 1;
             let last = self.last.insert(scenario.key(number), number);
-            let is_ordered = scenario.kind != SubscriptionType::Shared;
             assert!(
-                !is_ordered || last < Some(number),
+                !self.is_ordered || last < Some(number),
                 "{number} came after {last:?}"
             );
         }

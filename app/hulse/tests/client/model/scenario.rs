@@ -164,7 +164,14 @@ impl Scenario {
     /// Apache Pulsar keeps the rest of a chunked message for a Shared consumer that it has lost,
     /// until the topic is unloaded.
     pub fn strands_chunks_on_pulsar(&self) -> bool {
-        self.kind == Shared && self.has_chunks && (self.has_cuts || self.has_seek)
+        let closes = self.has_pressure || self.has_restart;
+        let is_lost = self.has_cuts || self.has_seek || closes && self.producers > 1;
+        self.kind == Shared && self.has_chunks && is_lost
+    }
+
+    /// Apache Pulsar sometimes reorders a key that moves between consumers, with any client.
+    pub fn keeps_key_order(&self, is_hulse: bool) -> bool {
+        !self.is_shared() || self.kind == KeyShared && (is_hulse || self.pods == 1)
     }
 
     /// Why a message may be received again although it has not failed.
@@ -174,6 +181,10 @@ impl Scenario {
         let causes = [
             (self.has_cuts, "a lost connection"),
             (self.has_seek, "a seek"),
+            (
+                self.kind == Shared && self.has_chunks,
+                "a request for chunks",
+            ),
             (
                 self.kind == Failover && self.pods > 1,
                 "a Failover hand-over",

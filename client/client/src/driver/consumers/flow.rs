@@ -64,7 +64,7 @@ impl Slot {
     }
 
     /// The window, and whether the partition must wait for a turn.
-    fn window(&self) -> (u32, bool) {
+    pub(super) fn window(&self) -> (u32, bool) {
         let limit = self.limit();
         if limit == 0 || self.is_draining {
             return (limit, false);
@@ -168,6 +168,7 @@ impl State {
             if let Some(slot) = self.consumers.slots.get_mut(&id) {
                 slot.has_arrivals = false;
                 slot.partition.enqueue(&mut slot.arrived);
+                self.watch_for_stall(id);
                 self.replenish(id);
             }
         }

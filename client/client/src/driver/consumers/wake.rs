@@ -1,0 +1,71 @@
+//! Wakes Apache Pulsar's Key_Shared dispatcher.
+//!
+//! When one consumer has no permits, the dispatcher looks ahead for the others. If it then reaches the
+//! end of the topic, it leaves the skipped entries until the next FLOW or message, although permits
+//! may have arrived meanwhile. A consumer that has run dry therefore grants a few more
+//! permits, one at a time.
+
+use super::State;
+use crate::SubscriptionType;
+use hulse_model::{ConsumerId, Instant};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(150);
+
+/// The permits that a partition grants while it stays dry, and has beyond its window at most.
+const EXTRA_PERMITS: u32 = 4;
+
+#[derive(Default)]
+pub(super) struct Wakes {
+    /// The watched partitions, and at how many checks in a row each was dry.
+    dry_checks: BTreeMap<ConsumerId, u32>,
+    /// Their next checks, in order.
+    checks: VecDeque<(Instant, ConsumerId)>,
+}
+
+impl Wakes {
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.checks.front().map(|(at, _)| *at)
+    }
+}
+
+impl State {
+    /// Notes that a partition has subscribed or received entries.
+    pub(super) fn watch_for_stall(&mut self, id: ConsumerId) {
+        let (slot, wakes) = (self.consumers.slots.get(&id), &mut self.consumers.wakes);
+        let is_affected = slot.map(|it| &it.partition).is_some_and(|it| {
+            it.options.subscription_type == SubscriptionType::KeyShared
+                && it.is_persistent
+                && !it.is_on_hulse.load(Relaxed)
+        });
+        if is_affected && wakes.dry_checks.insert(id, 0).is_none() {
+            wakes
+                .checks
+                .push_back((self.now.instant.after(INTERVAL), id));
+        }
+    }
+
+    pub(super) fn wake_stalled(&mut self) {
+        let (now, wakes) = (self.now, &mut self.consumers.wakes);
+        while let Some((_, id)) = wakes.checks.pop_front_if(|(at, _)| *at <= now.instant) {
+            let before = wakes.dry_checks.remove(&id).unwrap_or(0);
+            let Some(slot) = self.consumers.slots.get(&id) else {
+                continue;
+            };
+            let is_dry = slot.partition.queued_bytes() == 0 && slot.window().0 > 0;
+            let count = if is_dry { before + 1 } else { 0 };
+            // The first check may come right after a FLOW.
+            if count > 1 {
+                self.pool.with_consumer(now, id, |consumer, ctx, _| {
+                    consumer.grant_extra_permit(ctx, EXTRA_PERMITS);
+                });
+            }
+            if count <= EXTRA_PERMITS {
+                wakes.dry_checks.insert(id, count);
+                wakes.checks.push_back((now.instant.after(INTERVAL), id));
+            }
+        }
+    }
+}
