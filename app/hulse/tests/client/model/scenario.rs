@@ -182,6 +182,10 @@ impl Scenario {
             (self.has_cuts, "a lost connection"),
             (self.has_seek, "a seek"),
             (
+                !is_hulse && self.kind == KeyShared && self.pods > 1,
+                "an entry dispatched twice",
+            ),
+            (
                 self.kind == Shared && self.has_chunks,
                 "a request for chunks",
             ),
