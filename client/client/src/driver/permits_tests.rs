@@ -419,6 +419,10 @@ proptest! {
         // A much larger window is granted in full, so any error in the count shows.
         if !has_byte_budget {
             world.act(Action::SetLimit(1000));
+            // A partition without a window has not yet asked for its dropped entries.
+            for _ in 0..3 {
+                world.act(Action::Wait);
+            }
             prop_assert_eq!(world.balance, Some(1000));
         }
     }
