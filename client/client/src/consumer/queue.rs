@@ -2,7 +2,7 @@
 //! the application asks for a message.
 //!
 //! Partitions take turns by self-clocked fair queueing: each gets the same number of messages, and
-//! one that has been idle is next.
+//! the one that has been idle longest is next.
 
 use super::budget::Budget;
 use super::permits::Lease;
@@ -104,8 +104,10 @@ struct Lane {
 impl Lane {
     fn next_turn(&mut self, id: ConsumerId, clock: u64) -> Option<Turn> {
         let messages = self.entries.front()?.lease.permits().max(1);
-        self.tag = (self.tag + messages).max(clock.saturating_sub(1) * TURN_MESSAGES);
-        Some(Reverse((self.tag / TURN_MESSAGES, id)))
+        let due = self.tag + messages;
+        // Being idle earns one early turn, not a run of them.
+        self.tag = due.max(clock.saturating_sub(1) * TURN_MESSAGES);
+        Some(Reverse((due / TURN_MESSAGES, id)))
     }
 }
 
