@@ -9,7 +9,7 @@ use rustix::fs::{FlockOperation, flock};
 /// An exclusive lock on a directory, released on drop or when the process exits.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    _file: File,
+    file: File,
 }
 
 impl DirectoryLock {
@@ -40,7 +40,14 @@ impl DirectoryLock {
         }
         // The pid is only informational, and a full disk must not prevent startup.
         let _ = write_pid(&mut file);
-        Ok(DirectoryLock { _file: file })
+        Ok(DirectoryLock { file })
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process shares the lock between its fork and its exec.
+        let _ = flock(&self.file, FlockOperation::Unlock);
     }
 }
 
@@ -64,4 +71,18 @@ fn in_use_error(directory: &Path, file: &mut File) -> io::Error {
         directory.display()
     );
     io::Error::new(io::ErrorKind::ResourceBusy, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let directory = tempfile::tempdir().unwrap();
+        let lock = DirectoryLock::acquire(directory.path()).unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
+        drop(lock);
+        DirectoryLock::acquire(directory.path()).unwrap();
+    }
 }
