@@ -138,6 +138,14 @@ fn producers_and_consumers_reopen_after_an_unload() {
             publish(&producer, first..first + 5).await;
             assert_eq!(consume(&consumer, 5).await, all(first..first + 5));
             consumer.flush().await.unwrap();
+            // Apache Pulsar confirms the first acks while it still creates the cursor's ledger, and
+            // an unload then loses them.
+            eventually(|| {
+                let stats = it.topic_admin("GET", "t/internalStats", "");
+                let stats: serde_json::Value = serde_json::from_str(&stats).unwrap();
+                stats["cursors"]["s"]["state"] == "Open"
+            })
+            .await;
             it.topic_admin("PUT", "t/unload", "");
         }
     });
