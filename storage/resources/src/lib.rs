@@ -213,6 +213,9 @@ pub enum ResourceRequest {
         partitions: u32,
         limit: u32,
         properties: Value,
+        /// Whether partitions below the count may exist already, as after a remote's replicator
+        /// has auto-created them.
+        adopts_partitions: bool,
     },
     /// Auto-creates a partitioned topic and all its partitions. Returns the partition count, which
     /// is that of the existing topic if one was created meanwhile (0 if non-partitioned).

@@ -304,7 +304,8 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             partitions,
             limit,
             properties,
-        } => topics::create_partitioned(view, topic, *partitions, *limit, properties),
+            adopts_partitions: adopts,
+        } => topics::create_partitioned(view, topic, *partitions, *limit, properties, *adopts),
         ResourceRequest::AutoCreatePartitioned {
             topic,
             partitions,

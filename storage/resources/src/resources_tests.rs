@@ -113,6 +113,7 @@ fn partitioned(text: &str, partitions: u32) -> ResourceRequest {
         partitions,
         limit: 0,
         properties: Value::Null,
+        adopts_partitions: false,
     }
 }
 

@@ -138,16 +138,19 @@ pub(crate) fn create_partitioned(
     partitions: u32,
     limit: u32,
     properties: &Value,
+    adopts_partitions: bool,
 ) -> Result<Outcome, Halt> {
     let created = write_partitioned(view, topic, partitions, limit, properties)?;
     if topic.domain() == Domain::Persistent {
         let prefix = format!("{}-partition-", url_encode(topic.local()));
-        let is_partition = |leaf: &String| {
-            let index = leaf.strip_prefix(&prefix);
-            index.is_some_and(|index| index.parse::<u32>().is_ok_and(|n| n.to_string() == index))
+        let adopted = if adopts_partitions { partitions } else { 0 };
+        let is_left_over = |leaf: &String| {
+            leaf.strip_prefix(&prefix).is_some_and(|index| {
+                (index.parse::<u32>()).is_ok_and(|n| n.to_string() == index && n >= adopted)
+            })
         };
         let logs = view.children(&paths::logs_of(topic.namespace()))?;
-        if logs.iter().any(is_partition) {
+        if logs.iter().any(is_left_over) {
             return reject(ResourceErrorKind::Conflict, TOPIC_EXISTS);
         }
     }

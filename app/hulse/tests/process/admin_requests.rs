@@ -62,6 +62,25 @@ fn producer(broker: &Broker, topic: &str) -> Peer {
     peer
 }
 
+/// Apache Pulsar's replicator may publish to a partition before its broker creates the topic here.
+#[test]
+fn a_remote_cluster_creates_a_partitioned_topic_over_a_replicated_partition() {
+    let (_folder, broker) = start(&[]);
+    let _replicator = producer(&broker, "t-partition-1");
+    let partitions = format!("{TOPIC}/partitions?createLocalTopicOnly=true");
+    expect(&broker, 409, "PUT", &partitions, "1");
+    expect(&broker, 204, "PUT", &partitions, "2");
+    let stats = expect(
+        &broker,
+        200,
+        "GET",
+        &format!("{TOPIC}/partitioned-stats"),
+        "",
+    );
+    let stats: serde_json::Value = serde_json::from_str(&stats).unwrap();
+    assert_eq!(stats["publishers"].as_array().unwrap().len(), 1);
+}
+
 /// A producer recreates the partitions of a force-deleted topic. With fewer partitions on top of
 /// them, consumers would never read the others.
 #[test]

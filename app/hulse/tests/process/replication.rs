@@ -108,7 +108,7 @@ fn apache_and_hulse_create_and_expand_each_others_partitioned_topics() {
         let path = format!("persistent/{}/of-{from}/partitions", mesh.namespace);
         for (method, count) in [("PUT", 2), ("POST", 3)] {
             mesh.regions[from].admin(method, &path, &json!(count));
-            wait_until("the remote has the partitions", || {
+            wait_until(&format!("region {to} has {count} partitions"), || {
                 let found = mesh.regions[to].call("GET", &format!("/admin/v2/{path}"), "");
                 serde_json::from_str(&found.1).is_ok_and(|it: Value| it["partitions"] == count)
             });

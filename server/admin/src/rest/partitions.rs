@@ -99,6 +99,8 @@ async fn create(
         partitions: body.count(),
         limit: broker.settings().partitions_per_topic_max,
         properties: json!(body.properties),
+        // Apache Pulsar's replicator can open a producer on a partition before this call arrives.
+        adopts_partitions: query.create_local_topic_only.is_true(),
     };
     broker.update_metadata(request).await?;
     if !query.create_local_topic_only.is_true() {

@@ -110,6 +110,7 @@ impl Player {
                     .map_err(|_| "invalid partition count")?,
                 limit: 100,
                 properties: serde_json::Value::Null,
+                adopts_partitions: false,
             });
         Ok(())
     }
