@@ -19,7 +19,7 @@ pub struct Options {
     #[arg(long)]
     write: bool,
     /// Use this running Pulsar standalone, which must have the settings in
-    /// `xtask/admin-compare/src/authorization/credentials.rs`.
+    /// `tests/admin-compare/src/authorization/credentials.rs`.
     #[arg(long, num_args = 2, value_names = ["SERVICE_URL", "WEB_URL"])]
     reference: Vec<String>,
 }

@@ -94,8 +94,9 @@ fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
 }
 
 /// The layers, bottom to top. A crate may depend on its own layer and those below.
-const LAYERS: [&str; 10] = [
-    "base", "wire", "core", "storage", "client", "cluster", "server", "sim", "app", "xtask",
+const LAYERS: [&str; 12] = [
+    "base", "wire", "core", "storage", "client", "cluster", "server", "tools", "sim", "app",
+    "tests", "xtask",
 ];
 
 /// Checks that no crate depends on a higher layer. Dev-dependencies are exempt, because tests use

@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 /// The accepted differences, with their reasons.
-const ACCEPTED: &str = "xtask/admin-compare/accepted-differences.md";
+const ACCEPTED: &str = "tests/admin-compare/accepted-differences.md";
 
 /// Timeout of one scenario against one broker.
 const SCENARIO_TIMEOUT: Duration = Duration::from_secs(300);

@@ -1,5 +1,5 @@
 // The Go client under the benchmark's load: `load SERVICE_URL`. It takes the produce and consume
-// commands of xtask/client-driver.
+// commands of tests/client-driver.
 package main
 
 import (

@@ -32,7 +32,7 @@ import org.apache.pulsar.common.schema.KeyValueEncodingType;
 
 /**
  * The Java client as the peer of hulse-client: {@code Peer SERVICE_URL}. It takes the commands of
- * xtask/client-driver, and finds the key pair in the working directory.
+ * tests/client-driver, and finds the key pair in the working directory.
  */
 public final class Peer {
     private static final int RECEIVE_SECONDS = 30;

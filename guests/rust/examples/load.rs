@@ -1,5 +1,5 @@
 //! The `pulsar` crate under the benchmark's load and in the boot storm: `load SERVICE_URL`. It takes
-//! the produce, consume and storm commands of xtask/client-driver.
+//! the produce, consume and storm commands of tests/client-driver.
 
 use futures::TryStreamExt;
 use pulsar::{Consumer, ProducerOptions, Pulsar, SubType, TokioExecutor};

@@ -1,5 +1,5 @@
 //! Builds the program that runs each client. All take a service URL and the commands of
-//! `xtask/client-driver`.
+//! `tests/client-driver`.
 
 use crate::client_setup;
 use crate::cluster::java::{FAST_START, Program};
