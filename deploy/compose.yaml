@@ -1,4 +1,4 @@
-# A cluster on one machine: etcd, three bookies and two brokers. See docs/bookie.md.
+# A cluster on one machine: etcd, three bookies and two brokers. See docs/operate/bookie.md.
 # Clients on the host use pulsar://127.0.0.1:6650, and other containers pulsar://broker-1:6640.
 name: hulse
 
@@ -56,7 +56,7 @@ services:
       - --listen-peer-urls=http://127.0.0.1:2380
       - --initial-advertise-peer-urls=http://127.0.0.1:2380
       - --initial-cluster=default=http://127.0.0.1:2380
-      # Without compaction, etcd grows to its quota and then refuses writes. See docs/etcd.md.
+      # Without compaction, etcd grows to its quota and then refuses writes. See docs/operate/etcd.md.
       - --auto-compaction-retention=1h
       - --quota-backend-bytes=2147483648
     volumes: ["etcd-1:/var/lib/etcd"]

@@ -50,8 +50,8 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
                 "t{}",
                 SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs()
             ),
-            routes: &read("docs/status/routes.tsv")?,
-            commands: &read("docs/status/commands.tsv")?,
+            routes: &read("docs/reference/status/routes.tsv")?,
+            commands: &read("docs/reference/status/commands.tsv")?,
         };
         let table = matrix.record()?;
         if options.write {

@@ -27,7 +27,7 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         crate::mutants::check_patterns(workspace)
     });
     report.step(
-        "docs/status.md and docs/configuration.md are up to date",
+        "docs/reference/status.md and docs/reference/configuration.md are up to date",
         || crate::status::check_up_to_date(workspace),
     );
 }

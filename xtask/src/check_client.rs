@@ -36,7 +36,7 @@ pub struct Options {
     /// Runs all clients and more fuzz cases. The default is hulse-client and the Java client.
     #[arg(long)]
     long: bool,
-    /// Records the results in guests/check-client.tsv and docs/clients.md.
+    /// Records the results in guests/check-client.tsv and docs/reference/clients.md.
     #[arg(long)]
     write: bool,
     /// Use this binary instead of a release build, and the hulse-client-driver beside it if there
@@ -251,7 +251,7 @@ fn write_recorded(workspace: &Workspace, recorded: &BTreeMap<String, Failures>) 
         }
     }
     std::fs::write(workspace.root.join(RECORDED), text)?;
-    let path = workspace.root.join("docs/clients.md");
+    let path = workspace.root.join("docs/reference/clients.md");
     let page = std::fs::read_to_string(&path)?;
     let before = page.split(HEADING).next().unwrap_or_default();
     Ok(std::fs::write(
@@ -260,7 +260,7 @@ fn write_recorded(workspace: &Workspace, recorded: &BTreeMap<String, Failures>) 
     )?)
 }
 
-/// The last section of docs/clients.md, from the recorded results.
+/// The last section of docs/reference/clients.md, from the recorded results.
 pub fn section(workspace: &Workspace) -> Result<String> {
     let recorded = read_recorded(workspace)?;
     let mut text = format!(

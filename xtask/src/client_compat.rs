@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const RELEASED_DATA: &str = "app/hulse/tests/fixtures/ed56a8e.tar.gz";
 
 /// Runs the clients concurrently against one broker, then the scenarios that need their own broker.
-/// If all clients ran, checks docs/clients.md against the results, or rewrites it if `write` is
+/// If all clients ran, checks docs/reference/clients.md against the results, or rewrites it if `write` is
 /// set.
 pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Report) -> Result<()> {
     for wanted in only {
@@ -66,7 +66,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
             record_outcome(&format!("{name}{what}"), outcome, report);
         }
     }
-    report.step("docs/status.md matches the broker", || {
+    report.step("docs/reference/status.md matches the broker", || {
         // Create the topic that the route checks query.
         let mut produce = Command::new(workspace.binary("hulse"));
         produce.args(["produce", "any", "-m", "hello", "--url", &broker.url]);
@@ -81,11 +81,11 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
         crate::client_lints::run(workspace, report);
     }
     match absent.as_slice() {
-        [] => report.step("docs/clients.md matches the test results", || {
+        [] => report.step("docs/reference/clients.md matches the test results", || {
             clients::page(workspace, &results, write)
         }),
         _ if only.is_empty() => report.skip(
-            "docs/clients.md matches the test results",
+            "docs/reference/clients.md matches the test results",
             &format!("these clients did not run: {}", absent.join(", ")),
         ),
         _ => {}

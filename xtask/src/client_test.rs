@@ -51,7 +51,7 @@ pub struct Options {
     /// Limits memory with RLIMIT_DATA even if a child cgroup can be created.
     #[arg(long)]
     rlimit: bool,
-    /// Writes the boot storm's plot to docs/client-boot-storm.svg.
+    /// Writes the boot storm's plot to docs/use/client-boot-storm.svg.
     #[arg(long)]
     write: bool,
     /// Use this binary instead of a release build.

@@ -1,4 +1,4 @@
-//! Generates the compatibility matrix in docs/clients.md from the output of the client tests.
+//! Generates the compatibility matrix in docs/reference/clients.md from the output of the client tests.
 
 use crate::client_setup::{CLIENTS, JAVA_VERSION};
 use crate::workspace::Workspace;
@@ -95,7 +95,7 @@ pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Re
     let titles = CLIENTS.map(|client| Ok((client, title(workspace, client)?)));
     let titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
     let generated = text(&titles, results)? + &crate::check_client::section(workspace)?;
-    let path = workspace.root.join("docs/clients.md");
+    let path = workspace.root.join("docs/reference/clients.md");
     if write {
         return std::fs::write(&path, generated)
             .with_context(|| format!("{} cannot be written", path.display()));

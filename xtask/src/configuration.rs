@@ -1,4 +1,4 @@
-//! Generates `docs/configuration.md` from the key table that the broker uses.
+//! Generates `docs/reference/configuration.md` from the key table that the broker uses.
 
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, ensure};
@@ -170,15 +170,15 @@ pub fn template(workspace: &Workspace) -> Result<String> {
     Ok(template)
 }
 
-/// A `bookkeeper.conf` that mentions the keys in the table of `docs/bookie.md`, so that the image's
+/// A `bookkeeper.conf` that mentions the keys in the table of `docs/operate/bookie.md`, so that the image's
 /// script applies the environment variables of those names.
 pub fn bookie_template(workspace: &Workspace) -> Result<String> {
-    let page = text(workspace, "docs/bookie.md")?;
+    let page = text(workspace, "docs/operate/bookie.md")?;
     let section = page
         .split("\n## ")
         .find(|it| it.starts_with("Configuration"));
-    let section = section.context("docs/bookie.md has no section Configuration")?;
-    let mut template = "# The keys of `hulse bookie`; docs/bookie.md describes them.\n".to_owned();
+    let section = section.context("docs/operate/bookie.md has no section Configuration")?;
+    let mut template = "# The keys of `hulse bookie`; docs/operate/bookie.md describes them.\n".to_owned();
     for cell in section.lines().filter_map(|line| line.split('|').nth(1)) {
         for key in cell.split('`').skip(1).step_by(2) {
             writeln!(template, "#{key}=")?;
@@ -187,7 +187,7 @@ pub fn bookie_template(workspace: &Workspace) -> Result<String> {
     Ok(template)
 }
 
-/// The summary row for `docs/status.md`.
+/// The summary row for `docs/reference/status.md`.
 pub fn summary(workspace: &Workspace) -> Result<String> {
     let text = text(workspace, TABLE)?;
     let rows = rows(&text)?;

@@ -78,7 +78,7 @@ enum Task {
         /// Only these: python-new, python-3.5.0, java, go, rust, node.
         #[arg(long)]
         only: Vec<String>,
-        /// Regenerates docs/clients.md from the results.
+        /// Regenerates docs/reference/clients.md from the results.
         #[arg(long, conflicts_with = "only")]
         write: bool,
     },
@@ -184,13 +184,13 @@ enum Task {
     Mutants {
         /// Only these, by the names in xtask/mutants.
         names: Vec<String>,
-        /// Writes the results to docs/mutants.md.
+        /// Writes the results to docs/internals/mutants.md.
         #[arg(long)]
         write: bool,
     },
     /// Verifies with strace that each receipt is sent after the fsync that covers it.
     Strace,
-    /// Runs every block of the tours in the README and docs/security.md.
+    /// Runs every block of the tours in the README and docs/operate/security.md.
     Readme {
         /// Only the tours of these pages.
         pages: Vec<String>,
@@ -213,7 +213,7 @@ enum Task {
         #[arg(long)]
         test: bool,
     },
-    /// Generates docs/status.md and docs/configuration.md from their tables.
+    /// Generates docs/reference/status.md and docs/reference/configuration.md from their tables.
     Status,
 }
 

@@ -38,7 +38,7 @@ pub fn check_patterns(workspace: &Workspace) -> Result<()> {
 }
 
 /// Enables the named mutants (all, if none is named) one at a time. With `write`, updates their
-/// rows in docs/mutants.md.
+/// rows in docs/internals/mutants.md.
 pub fn run(
     workspace: &Workspace,
     names: &[String],
@@ -77,10 +77,10 @@ pub fn run(
         detected.insert(mutant.name.as_str(), detection);
     }
     if write {
-        let path = workspace.root.join("docs/mutants.md");
+        let path = workspace.root.join("docs/internals/mutants.md");
         let before = std::fs::read_to_string(&path).unwrap_or_default();
         let page = table::page(&every, &detected, &before);
-        std::fs::write(&path, page).context("docs/mutants.md")?;
+        std::fs::write(&path, page).context("docs/internals/mutants.md")?;
     }
     Ok(())
 }

@@ -117,7 +117,7 @@ fn run_client(
 
 fn command_line(hulse: &Path, directory: &Path) -> Result<()> {
     const SECRET: &str = "a-secret-password";
-    // Those that docs/nats.md names.
+    // Those that docs/operate/nats.md names.
     let permissions = r#"{ publish: ["hulse.>", "$JS.API.>", "_INBOX.>"], subscribe: ["_INBOX.>", "hulse.owner"] }"#;
     let nats = Nats::start_with(&format!(
         "jetstream {{ store_dir: data }}\n\

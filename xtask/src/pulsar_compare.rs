@@ -1,6 +1,6 @@
 //! `cargo xtask oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
 //! match the recorded responses. Hulse must too, except for the differences listed in
-//! `docs/differences.md`. Then [`crate::pulsar_admin_clients`] compares the two through real admin
+//! `docs/reference/differences.md`. Then [`crate::pulsar_admin_clients`] compares the two through real admin
 //! clients, and [`schema_verdicts`] on generated schema changes.
 //!
 //! The script in `oracle/` fetches Pulsar's jars with Maven once. They are only a reference and are
@@ -28,7 +28,7 @@ const TABLE: &str = "app/hulse/tests/data/admin-of-pulsar-4.0.8.tsv";
 const TRANSCRIPTS: &str = "conversations/oracle/pulsar-4.0.8.txt";
 
 /// The list of known differences.
-const DIFFERENCES: &str = "docs/differences.md";
+const DIFFERENCES: &str = "docs/reference/differences.md";
 
 /// Avro schema changes with their verdicts.
 const SCHEMA_CASES: &str = "core/schema-registry/src/avro/cases.tsv";

@@ -21,7 +21,7 @@ pub struct Block {
 }
 
 /// The pages that have a tour.
-const PAGES: [&str; 2] = ["README.md", "docs/security.md"];
+const PAGES: [&str; 2] = ["README.md", "docs/operate/security.md"];
 
 /// Runs the tours of `pages`, or of all pages if there are none. `hulse` replaces the built binary.
 pub fn tour(

@@ -1,5 +1,5 @@
 //! Runs rounds against a log in memory. The expected results are Apache Pulsar 4.0's, except where
-//! `docs/compaction.md` lists a difference.
+//! `docs/use/compaction.md` lists a difference.
 
 use crate::key_table::{KeyTable, Name};
 use crate::{

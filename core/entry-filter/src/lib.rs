@@ -5,7 +5,7 @@
 //! [`evaluate`].
 //!
 //! The language is CEL (Common Expression Language) without loops and objects; see
-//! `docs/filters.md`. A third-party crate parses the text, so the grammar is the standard one, and
+//! `docs/use/filters.md`. A third-party crate parses the text, so the grammar is the standard one, and
 //! tests compare results with that crate's interpreter. Evaluation is implemented here so that
 //! types are checked when the filter is set, regexes are compiled once, nothing is allocated per
 //! message, and work is metered.

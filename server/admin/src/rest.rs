@@ -1,5 +1,5 @@
 //! The REST resources. Each file starts with its routes: method, path, permission, the broker that
-//! it runs on, and the handler. `docs/status/routes.tsv` is tested against these declarations.
+//! it runs on, and the handler. `docs/reference/status/routes.tsv` is tested against these declarations.
 
 mod anti_affinity;
 mod backlog_analysis;

@@ -29,7 +29,7 @@ fn fill(path: &str, value: impl Fn(&str) -> &str) -> String {
 
 /// The status and note of each documented route, by method and path without parameter names.
 fn documented() -> BTreeMap<(String, String), (String, String)> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/status/routes.tsv");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/status/routes.tsv");
     let table = std::fs::read_to_string(path).unwrap();
     let rows = table.lines().skip(1).map(|line| {
         let cells: Vec<String> = line.split('\t').map(str::to_owned).collect();

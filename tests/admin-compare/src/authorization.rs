@@ -1,8 +1,8 @@
 //! Tries every route and command with each kind of credentials, and compares the outcomes with
 //! those recorded from Apache Pulsar under the same configuration.
 //!
-//! The calls are generated from `docs/status/routes.tsv` and checked against
-//! `docs/status/commands.tsv`, so a new route or command fails the comparison until it is recorded.
+//! The calls are generated from `docs/reference/status/routes.tsv` and checked against
+//! `docs/reference/status/commands.tsv`, so a new route or command fails the comparison until it is recorded.
 
 mod commands;
 mod credentials;
@@ -19,7 +19,7 @@ use std::io;
 /// The outcome of a call that passed the checks, whatever its handler then answered.
 const ALLOWED: &str = "allowed";
 
-/// The heading of the table in `docs/differences.md`.
+/// The heading of the table in `docs/reference/differences.md`.
 const DIFFERENCES_HEADING: &str = "\n## Authorization\n";
 
 /// A broker that was started with [`settings`], and the tables of its routes and commands.

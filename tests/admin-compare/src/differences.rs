@@ -1,4 +1,4 @@
-//! The known differences between Hulse's and Pulsar's responses, parsed from `docs/differences.md`.
+//! The known differences between Hulse's and Pulsar's responses, parsed from `docs/reference/differences.md`.
 //!
 //! ```text
 //! | `GET persistent/…/stats` | `subscriptions.s.field` | why |

@@ -2,7 +2,7 @@
 //!
 //! The client runs in an echo program: it publishes each message that it receives and then
 //! acknowledges it. A scripted broker sees both sides, so the order of frames shows what the
-//! application was given, and few verdicts need a clock. `docs/testing-clients.md` has the
+//! application was given, and few verdicts need a clock. `docs/use/testing-clients.md` has the
 //! program's contract.
 //!
 //! Start with `scenario`, then `session`, which plays one. `broker` and `topic` do no I/O.

@@ -85,7 +85,7 @@ pub fn run(workspace: &Workspace, broker: &Endpoints, options: &Options) -> Resu
         ensure!(backlog == 0, "{name} still has a backlog of {backlog}");
     }
     if let Some(other) = other.filter(|_| options.write) {
-        let file = workspace.root.join("docs/client-boot-storm.svg");
+        let file = workspace.root.join("docs/use/client-boot-storm.svg");
         std::fs::write(file, plot::svg(&title, PEAK_MAX, &[all, other, staged]))?;
     }
     Ok(())

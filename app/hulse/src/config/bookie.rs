@@ -1,7 +1,7 @@
 //! The configuration of `hulse bookie` and `hulse cluster`, with the keys of `bookkeeper.conf`.
 //!
 //! A key that is not read here is reported: as having no effect if `bookie-keys.txt` lists it, and
-//! otherwise as unknown. `docs/bookie.md` describes the keys that are read.
+//! otherwise as unknown. `docs/operate/bookie.md` describes the keys that are read.
 
 use super::cluster::{StoreSettings, is_store_url};
 use super::error::{ConfigError, ConfigErrors};
@@ -500,7 +500,7 @@ impl<'a> Keys<'a> {
             }
             let advice = match nearest(key, self.read.iter().copied().chain(listed())) {
                 Some(known) => format!("did you mean {known}?"),
-                None => "docs/bookie.md lists the keys of a bookie".to_owned(),
+                None => "docs/operate/bookie.md lists the keys of a bookie".to_owned(),
             };
             let (key, origin) = (printable(key), value.origin.clone());
             if key.starts_with("hulse.") {

@@ -1,5 +1,5 @@
 //! The table of all keys, `keys.tsv`, with each key's type, default and support class.
-//! `docs/configuration.md` and `docs/status.md` are generated from the same file. `broker-keys.tsv`
+//! `docs/reference/configuration.md` and `docs/reference/status.md` are generated from the same file. `broker-keys.tsv`
 //! holds the rows that differ for `hulse broker`.
 
 use super::kind::{Kind, TypedValue};

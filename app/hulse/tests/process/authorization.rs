@@ -90,11 +90,11 @@ fn every_route_and_command_is_authorized_as_in_pulsar() {
         binary: &broker.binary,
         web: &broker.web,
         tenant: "t",
-        routes: include_str!("../../../../docs/status/routes.tsv"),
-        commands: include_str!("../../../../docs/status/commands.tsv"),
+        routes: include_str!("../../../../docs/reference/status/routes.tsv"),
+        commands: include_str!("../../../../docs/reference/status/commands.tsv"),
     };
     let recorded = include_str!("../data/authorization-of-pulsar-4.0.8.tsv");
-    let problems = matrix.compare(recorded, include_str!("../../../../docs/differences.md"));
+    let problems = matrix.compare(recorded, include_str!("../../../../docs/reference/differences.md"));
     let problems = problems.unwrap();
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }

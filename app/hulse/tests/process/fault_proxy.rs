@@ -126,7 +126,7 @@ fn check_client_explains_why_it_cannot_test() {
 
 #[test]
 fn the_manual_lists_every_scenario() {
-    let manual = include_str!("../../../../docs/testing-clients.md");
+    let manual = include_str!("../../../../docs/use/testing-clients.md");
     for line in text(run(&mut hulse(&["lens", "check-client", "--list"]))).lines() {
         let (name, description) = line.split_once(' ').unwrap();
         let row = format!("| `{name}` | {} |", description.trim());

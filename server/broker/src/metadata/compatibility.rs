@@ -23,7 +23,7 @@ const FORMAT: u64 = 1;
 const JAVA_CURSOR: &str = "persistent/__change_events/__compaction";
 
 const MIGRATE: &str = "Java and Hulse brokers store cursors and topic policies in different formats, \
-    so sharing a cluster would lose messages; initialize a new cluster for Hulse (see docs/cluster.md)";
+    so sharing a cluster would lose messages; initialize a new cluster for Hulse (see docs/operate/cluster.md)";
 
 /// Why this broker must not join a cluster.
 #[derive(Debug, Error)]

@@ -109,7 +109,7 @@ pub fn fail_over(mesh: &Mesh, from: usize) {
     }
 }
 
-/// The steps of the migration in `docs/replication.md`, from region 0 to region 1 of a mesh that is
+/// The steps of the migration in `docs/operate/replication.md`, from region 0 to region 1 of a mesh that is
 /// not replicated yet. The consumer must see every message, and each for the first time in order.
 pub fn migrate(mesh: &Mesh) {
     let (topic, old, new) = (&mesh.topic, &mesh.regions[0], &mesh.regions[1]);

@@ -1,4 +1,4 @@
-//! Regression tests for issues reported against Apache Pulsar and its clients. `docs/reported.md`
+//! Regression tests for issues reported against Apache Pulsar and its clients. `docs/internals/reported.md`
 //! lists all reports, including those covered by other tests.
 
 mod acks;
@@ -50,12 +50,12 @@ const REPORTS: [u32; 42] = [
 ];
 const CLIENT_REPORTS: [&str; 2] = ["pulsar-client-go#659", "pulsar-rs#189"];
 
-/// `docs/reported.md` promises a test for each report.
+/// `docs/internals/reported.md` promises a test for each report.
 #[test]
 fn every_report_names_a_test_that_exists() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../");
     let read = |path: &str| std::fs::read_to_string(format!("{root}{path}")).expect(path);
-    let table = read("docs/reported.md");
+    let table = read("docs/internals/reported.md");
     let rows: Vec<&str> = table
         .lines()
         .filter(|line| line.starts_with("| ["))
