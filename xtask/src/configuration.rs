@@ -178,7 +178,8 @@ pub fn bookie_template(workspace: &Workspace) -> Result<String> {
         .split("\n## ")
         .find(|it| it.starts_with("Configuration"));
     let section = section.context("docs/operate/bookie.md has no section Configuration")?;
-    let mut template = "# The keys of `hulse bookie`; docs/operate/bookie.md describes them.\n".to_owned();
+    let mut template =
+        "# The keys of `hulse bookie`; docs/operate/bookie.md describes them.\n".to_owned();
     for cell in section.lines().filter_map(|line| line.split('|').nth(1)) {
         for key in cell.split('`').skip(1).step_by(2) {
             writeln!(template, "#{key}=")?;

@@ -75,7 +75,9 @@ fn page(workspace: &Workspace) -> Result<String> {
     );
     let mut sections = String::new();
     for (file, title, name_columns, introduction) in TABLES {
-        let path = workspace.root.join(format!("docs/reference/status/{file}.tsv"));
+        let path = workspace
+            .root
+            .join(format!("docs/reference/status/{file}.tsv"));
         let text = std::fs::read_to_string(&path)
             .with_context(|| format!("{} is missing", path.display()))?;
         let rows: Vec<Vec<&str>> = text
@@ -203,7 +205,9 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
 }
 
 fn read(workspace: &Workspace, file: &str) -> Result<String> {
-    let path = workspace.root.join(format!("docs/reference/status/{file}.tsv"));
+    let path = workspace
+        .root
+        .join(format!("docs/reference/status/{file}.tsv"));
     std::fs::read_to_string(&path).with_context(|| format!("{} is missing", path.display()))
 }
 

@@ -5,7 +5,7 @@
 //! all other keys and [`check()`] reports or rejects them, so that no setting is silently ignored.
 //!
 //! To support a key, give it the class `works` (or `partly` with a note) and its bounds in
-//! `keys.tsv`, add it to `setters.rs`, and remove it from `guards_tests.rs` if present. Then run
+//! `keys.tsv`, add it to `setters.rs`, and remove it from `guards/tests.rs` if present. Then run
 //! `cargo xtask status` and, for the snapshots in `tests/data/config`, `HULSE_WRITE_GOLDEN=1 cargo
 //! test -p hulse config`. A key that only `hulse broker` supports goes into `broker-keys.tsv` and
 //! `cluster.rs`.
@@ -41,22 +41,4 @@ pub use listing::{KeySelection, Row, as_json, as_text, rows, values};
 pub use table::Deployment;
 
 #[cfg(test)]
-mod bookie_tests;
-#[cfg(test)]
-mod check_tests;
-#[cfg(test)]
-mod cluster_tests;
-#[cfg(test)]
-mod guards_tests;
-#[cfg(test)]
-mod kind_tests;
-#[cfg(test)]
-mod layers_tests;
-#[cfg(test)]
-mod listing_tests;
-#[cfg(test)]
-mod properties_tests;
-#[cfg(test)]
-mod table_tests;
-#[cfg(test)]
-mod tls_tests;
+mod tests;

@@ -21,4 +21,4 @@ pub use small_map::SmallMap;
 pub use small_queue::SmallQueue;
 
 #[cfg(test)]
-mod model_tests;
+mod tests;

@@ -141,3 +141,6 @@ fn low_bits(count: u32) -> u64 {
         (1u64 << count) - 1
     }
 }
+
+#[cfg(test)]
+mod tests;

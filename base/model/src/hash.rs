@@ -64,5 +64,4 @@ pub fn consistent_sticky_key_hash(key: &[u8]) -> u32 {
 }
 
 #[cfg(test)]
-#[path = "hash_tests.rs"]
 mod tests;

@@ -21,10 +21,3 @@ pub use ids::{ConsumerId, OpId, ProducerId, RequestId, SessionId, ShardId};
 pub use name::{Domain, NameError, NamespaceName, TopicName};
 pub use position::Position;
 pub use time::{Instant, Now, WallTime};
-
-#[cfg(test)]
-mod ack_set_tests;
-#[cfg(test)]
-mod name_tests;
-#[cfg(test)]
-mod varint_tests;

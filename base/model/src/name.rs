@@ -420,3 +420,6 @@ impl<'de> Deserialize<'de> for TopicName {
         TopicName::parse(&text).map_err(serde::de::Error::custom)
     }
 }
+
+#[cfg(test)]
+mod tests;

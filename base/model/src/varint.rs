@@ -39,3 +39,6 @@ pub fn zigzag_encode(number: i64) -> u64 {
 pub fn zigzag_decode(number: u64) -> i64 {
     (number >> 1).cast_signed() ^ -(number & 1).cast_signed()
 }
+
+#[cfg(test)]
+mod tests;

@@ -407,3 +407,6 @@ fn with_context(what: &str, full_path: &Path, error: io::Error) -> io::Error {
         format!("{what} {}: {error}", full_path.display()),
     )
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

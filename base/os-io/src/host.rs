@@ -76,13 +76,4 @@ fn reverse_lookup(_: IpAddr) -> Option<String> {
 }
 
 #[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use super::{Host, reverse_lookup};
-
-    #[test]
-    fn the_name_of_loopback_is_found_but_not_advertised() {
-        let loopback = [127, 0, 0, 1].into();
-        assert!(reverse_lookup(loopback).unwrap().contains("localhost"));
-        assert_eq!(Host::find(Some(loopback)).full_name, Host::name());
-    }
-}
+mod tests;

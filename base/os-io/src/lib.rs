@@ -29,6 +29,4 @@ pub const BUFFER_POOL_BYTES_MAX: usize = linux::buffer_pool::BUFFER_POOL_BYTES_M
 pub const BUFFER_POOL_BYTES_MAX: usize = 0;
 
 #[cfg(test)]
-mod disk_tests;
-#[cfg(test)]
-mod lock_tests;
+mod tests;

@@ -3,8 +3,6 @@
 
 pub(crate) mod buffer_pool;
 mod direct_io;
-#[cfg(test)]
-mod direct_io_tests;
 mod page_cache;
 
 use crate::disk::{OsDisk, OsFile, ZERO_CHUNK_BYTES, end_of};

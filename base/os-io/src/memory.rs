@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 
 #[cfg(test)]
-#[path = "memory_tests.rs"]
 mod tests;
 
 /// The memory limit in bytes: the lowest of the cgroup's limit (v1 or v2), its ancestors' limits

@@ -260,5 +260,4 @@ fn unbatch(whole: Received, size: u32) -> DecodedEntry {
 }
 
 #[cfg(test)]
-#[path = "received_tests.rs"]
 mod tests;

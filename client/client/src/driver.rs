@@ -9,8 +9,6 @@ mod http;
 mod http_lookup;
 mod link;
 mod outbound;
-#[cfg(test)]
-mod permits_tests;
 mod producers;
 mod state;
 mod transport;
@@ -401,3 +399,6 @@ impl Driver {
         has_fired
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -246,5 +246,4 @@ fn field(text: &str, name: &str) -> Option<u64> {
 }
 
 #[cfg(test)]
-#[path = "memory_tests.rs"]
 mod tests;

@@ -6,8 +6,6 @@
 mod coverage;
 mod partitions;
 mod planner;
-#[cfg(test)]
-mod planner_tests;
 mod prefetch;
 #[cfg(test)]
 mod simulation;

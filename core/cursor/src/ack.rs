@@ -278,3 +278,6 @@ fn validate_ack_set(
     }
     Ok(Some(set))
 }
+
+#[cfg(test)]
+mod tests;

@@ -237,3 +237,6 @@ impl EntryRanges {
         self.ledgers.partition_point(|range| range.ledger < ledger)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -389,3 +389,6 @@ pub(crate) mod steps {
         STEPS.with(Cell::get) - before
     }
 }
+
+#[cfg(test)]
+mod tests;

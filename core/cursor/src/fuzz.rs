@@ -70,3 +70,6 @@ fn assert_consistent(cursor: &Cursor, ranges: &EntryRanges) {
     let next = cursor.next_unacked(ranges, Position::EARLIEST);
     assert_eq!(next, ranges.next_valid(cursor.mark_delete()));
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

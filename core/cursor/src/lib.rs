@@ -31,27 +31,6 @@ pub use cursor::Cursor;
 pub use entry_ranges::EntryRanges;
 pub use position_set::{PositionSet, Run};
 
-#[cfg(test)]
-mod ack_tests;
-#[cfg(test)]
-mod entry_ranges_tests;
-#[cfg(test)]
-mod entry_set_tests;
-#[cfg(test)]
-mod format_tests;
-#[cfg(test)]
-mod fuzz_tests;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
-mod persistence_tests;
-#[cfg(test)]
-mod seek_tests;
-#[cfg(test)]
-mod set_ops_tests;
-#[cfg(test)]
-mod size_tests;
-
 /// Makes property tests deterministic. Set `PROPTEST_RNG_SEED` and `PROPTEST_CASES` to explore more
 /// cases.
 #[cfg(test)]
@@ -68,3 +47,6 @@ fn seeded(cases: u32) -> proptest::test_runner::Config {
     }
     config
 }
+
+#[cfg(test)]
+mod tests;

@@ -180,3 +180,6 @@ fn set<V: PartialEq>(properties: &mut BTreeMap<String, V>, name: &str, value: Op
     };
     true
 }
+
+#[cfg(test)]
+mod tests;

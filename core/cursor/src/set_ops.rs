@@ -182,3 +182,6 @@ impl EntrySet {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -205,3 +205,6 @@ fn with_origin(
     }
     properties
 }
+
+#[cfg(test)]
+mod tests;

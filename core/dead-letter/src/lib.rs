@@ -17,8 +17,3 @@ mod transfer;
 
 pub use producer::{BYTES_MAX, DeadLetterEffect, DeadLetterInput, DeadLetterProducer};
 pub use session_id::{session_of, shard_of};
-
-#[cfg(test)]
-mod entry_tests;
-#[cfg(test)]
-mod producer_tests;

@@ -425,3 +425,6 @@ fn memory_estimate(request: &DeadLetterRequest, source: &TopicName) -> usize {
 fn version_of(bytes: &[u8]) -> Option<i64> {
     bytes.try_into().ok().map(i64::from_be_bytes)
 }
+
+#[cfg(test)]
+mod tests;

@@ -49,10 +49,3 @@ pub use range::LedgerRange;
 pub use settings::Settings;
 pub use state_machine::{Counters, ManagedLedger};
 pub use store::{StoreError, StoreReply};
-
-#[cfg(test)]
-mod record_tests;
-#[cfg(test)]
-mod retention_tests;
-#[cfg(test)]
-mod rollover_tests;

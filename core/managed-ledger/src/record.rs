@@ -153,3 +153,6 @@ pub(crate) fn assemble(base: i64, entries: Vec<Bytes>) -> Result<State, String> 
         deltas: records.collect(),
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -50,3 +50,6 @@ pub(crate) fn decide(
     }
     trim
 }
+
+#[cfg(test)]
+mod tests;

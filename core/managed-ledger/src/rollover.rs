@@ -218,3 +218,6 @@ fn jitter(ledger: i64, age: Duration) -> Duration {
     let mixed = (ledger as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 54;
     age.mul_f64(0.05 * mixed as f64 / 1024.0)
 }
+
+#[cfg(test)]
+mod tests;

@@ -5,8 +5,6 @@
 //! defaults are not checked against their types (Pulsar's broker does not check them either).
 
 mod resolution;
-#[cfg(test)]
-mod resolution_tests;
 mod types;
 
 pub(crate) use resolution::can_read;
@@ -154,3 +152,6 @@ fn check_names<'a>(names: impl Iterator<Item = Option<&'a str>>) -> Result<(), S
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -51,3 +51,6 @@ fn avro_definition(schema: &SchemaData) -> Result<Value, String> {
     let valid = parsed.filter(|definition| avro::validate(definition).is_ok());
     valid.ok_or_else(|| "only definitions in Avro's format can be compared".to_owned())
 }
+
+#[cfg(test)]
+mod tests;

@@ -126,3 +126,6 @@ fn relative_name(name: &str, namespace: Option<&str>, enclosing: &str) -> String
         Some((namespace, local)) => format!("{namespace}.{local}"),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -28,14 +28,3 @@ pub use metrics::{NamespaceMetrics, OperationMetrics};
 pub use registry::{Effect, Registry};
 pub use schema_type::{AUTO_CONSUME, NONE, kind_name, kind_of};
 pub use validation::{ValidationError, validate};
-
-#[cfg(test)]
-mod avro_tests;
-#[cfg(test)]
-mod compatibility_tests;
-#[cfg(test)]
-mod equality_tests;
-#[cfg(test)]
-mod registry_tests;
-#[cfg(test)]
-mod validation_tests;

@@ -303,3 +303,6 @@ impl Registry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

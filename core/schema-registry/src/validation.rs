@@ -129,3 +129,6 @@ fn is_json_schema(definition: &Value) -> bool {
     let kind = definition.get("type").and_then(Value::as_str);
     definition.is_object() && kind.is_none_or(|kind| known.contains(&kind))
 }
+
+#[cfg(test)]
+mod tests;

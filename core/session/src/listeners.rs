@@ -103,5 +103,4 @@ fn is_loopback(url: &str) -> bool {
 }
 
 #[cfg(test)]
-#[path = "listeners_tests.rs"]
 mod tests;

@@ -38,9 +38,6 @@ use stats_registry::StatsRegistry;
 use std::sync::Arc;
 use timers::TimerQueue;
 
-#[cfg(test)]
-mod manager_tests;
-
 /// Maximum topic timers handled per [`ManagerInput::Timeout`]. 100,000 can expire together and
 /// would delay commands for other topics.
 const TIMEOUT_BATCH_SIZE: usize = 16;
@@ -539,3 +536,6 @@ impl TopicManager {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -19,13 +19,6 @@ mod rest;
 mod stats;
 mod workflows;
 
-#[cfg(test)]
-mod cluster_tests;
-#[cfg(test)]
-mod recovery_tests;
-#[cfg(test)]
-mod route_tests;
-
 use authorization::Authorizer;
 use facade::BrokerFacade;
 use http::limiter::RequestLimiter;
@@ -112,3 +105,6 @@ async fn start_api(
     ));
     api
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,8 +12,6 @@ mod rates;
 mod replication;
 mod samples;
 mod schemas;
-#[cfg(test)]
-mod scrape_tests;
 mod snapshots;
 mod storage;
 mod subscriptions;
@@ -189,3 +187,6 @@ fn add_server_metrics(broker: &BrokerFacade, samples: &mut Samples) {
         samples.add(name, MetricType::Counter, get(counter));
     }
 }
+
+#[cfg(test)]
+mod tests;

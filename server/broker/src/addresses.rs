@@ -121,5 +121,4 @@ pub fn web(settings: &BrokerSettings, fallback: Urls) -> Urls {
 }
 
 #[cfg(test)]
-#[path = "addresses_tests.rs"]
 mod tests;

@@ -40,13 +40,6 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-#[cfg(test)]
-mod command_queue_tests;
-#[cfg(test)]
-mod outbox_tests;
-#[cfg(test)]
-mod reservation_tests;
-
 /// Limits event batches per iteration so that writes are not starved.
 const BATCHES_PER_ITERATION_MAX: usize = 64;
 

@@ -14,15 +14,6 @@ mod sizing;
 mod stale_metadata;
 mod startup_checks;
 
-#[cfg(test)]
-mod inbox_tests;
-#[cfg(test)]
-mod stale_metadata_tests;
-#[cfg(test)]
-mod startup_checks_tests;
-#[cfg(test)]
-mod store_tests;
-
 pub use sizing::DISK_BYTES_MIN;
 pub use stale_metadata::discard_orphan_ledgers;
 
@@ -195,3 +186,6 @@ fn open_bookie(disk: Arc<dyn Disk>, settings: &BrokerSettings) -> Result<Bookie,
     }
     Ok(bookie)
 }
+
+#[cfg(test)]
+mod tests;

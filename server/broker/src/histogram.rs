@@ -48,3 +48,6 @@ impl Histogram {
         let _ = writeln!(output, "{name}_count{{{labels}}} {count}");
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -59,12 +59,3 @@ pub use server::{Broker, ShutdownOutcome, url};
 pub use settings::{BacklogQuotaSettings, BrokerSettings};
 pub use start_error::StartError;
 pub use tls::TlsSettings;
-
-#[cfg(test)]
-mod histogram_tests;
-#[cfg(test)]
-mod log_limiter_tests;
-#[cfg(test)]
-mod memory_manager_tests;
-#[cfg(test)]
-mod registry_tests;

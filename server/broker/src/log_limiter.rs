@@ -52,3 +52,6 @@ impl LogLimiter {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

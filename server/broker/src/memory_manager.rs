@@ -253,3 +253,6 @@ impl Drop for Waiter<'_> {
         self.0.waiters.fetch_sub(1, Ordering::Relaxed);
     }
 }
+
+#[cfg(test)]
+mod tests;

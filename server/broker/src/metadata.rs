@@ -8,13 +8,7 @@ pub mod policy_notifier;
 pub mod topic_watch;
 
 #[cfg(test)]
-mod initial_tests;
-#[cfg(test)]
-mod policy_notifier_tests;
-#[cfg(test)]
 pub(crate) mod test_store;
-#[cfg(test)]
-mod topic_watch_tests;
 
 use bytes::Bytes;
 use hulse_metadata_store::{

@@ -187,3 +187,6 @@ impl Sessions {
         (session, receiver)
     }
 }
+
+#[cfg(test)]
+mod tests;

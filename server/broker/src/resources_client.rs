@@ -323,5 +323,4 @@ fn parse_pattern(request: &TopicListRequest) -> Result<Option<TopicPattern>, Bro
 }
 
 #[cfg(test)]
-#[path = "resources_client_tests.rs"]
-mod resources_client_tests;
+mod tests;

@@ -11,6 +11,3 @@
 
 pub mod shard_inbox;
 pub mod shard_thread;
-
-#[cfg(test)]
-mod shard_inbox_tests;

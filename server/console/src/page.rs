@@ -178,5 +178,4 @@ fn as_single(metadata: MessageMetadata) -> SingleMessageMetadata {
 }
 
 #[cfg(test)]
-#[path = "page_tests.rs"]
 mod tests;

@@ -175,3 +175,6 @@ impl Drop for RuntimeTask {
         drop(work);
     }
 }
+
+#[cfg(test)]
+mod tests;

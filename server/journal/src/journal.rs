@@ -308,3 +308,6 @@ impl<S: Store> JournalThread<S> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -19,14 +19,3 @@ pub mod supervisor;
 
 pub use journal::{Caller, Journal, JournalHandle, JournalSettings};
 pub use store::{Route, Store};
-
-#[cfg(test)]
-mod inline_poll_tests;
-#[cfg(test)]
-mod journal_tests;
-#[cfg(test)]
-mod queue_tests;
-#[cfg(test)]
-mod reader_tests;
-#[cfg(test)]
-mod supervisor_tests;

@@ -104,3 +104,6 @@ impl ReadThrottle {
         Some(pause)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -52,9 +52,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use topic_scan::TopicScan;
 
-#[cfg(test)]
-mod shard_tests;
-
 /// An input to a shard.
 #[derive(Debug)]
 pub enum ShardInput {
@@ -498,3 +495,6 @@ impl Shard {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

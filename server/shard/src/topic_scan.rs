@@ -18,7 +18,6 @@ use hulse_model::{Bundle, BundleRange, Instant, NamespaceName, Now, ShardId, Top
 use std::time::Duration;
 
 #[cfg(test)]
-#[path = "topic_scan_tests.rs"]
 mod tests;
 
 /// The upper 32 bits of the scan's op ids, above any real log's number

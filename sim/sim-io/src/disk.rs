@@ -477,3 +477,6 @@ fn lock(state: &Arc<Mutex<State>>) -> MutexGuard<'_, State> {
         .lock()
         .unwrap_or_else(|poisoned| poisoned.into_inner())
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,6 +15,3 @@ pub use clock::SimClock;
 pub use disk::{DiskOp, OpKind, SimDisk, SyncInfo, SyncKind};
 pub use rng::SimRng;
 pub use state::{CutFilter, Fault, SyncFilter};
-
-#[cfg(test)]
-mod disk_tests;

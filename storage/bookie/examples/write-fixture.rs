@@ -9,7 +9,7 @@ use std::sync::Arc;
 use hulse_bookie::Bookie;
 use hulse_os_io::OsDisk;
 
-#[path = "../tests/fixture_content/mod.rs"]
+#[path = "../tests/it/format_fixtures/fixture_content.rs"]
 mod fixture_content;
 
 use fixture_content::{LEDGERS, body, length, settings};

@@ -423,3 +423,6 @@ fn ledger_error(error: LogError) -> LedgerError {
         other => LedgerError::Io(other.to_string()),
     }
 }
+
+#[cfg(test)]
+mod tests;

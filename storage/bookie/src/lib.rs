@@ -26,8 +26,4 @@ pub use read::BookieReader;
 pub use requests::{BookieReply, BookieRequest};
 
 #[cfg(test)]
-mod amplification_tests;
-#[cfg(test)]
-mod bookie_tests;
-#[cfg(test)]
-mod paths_tests;
+mod tests;

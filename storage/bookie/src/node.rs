@@ -25,12 +25,6 @@ mod scrub;
 mod session;
 
 #[cfg(test)]
-mod fixture_tests;
-#[cfg(test)]
-mod gate_tests;
-#[cfg(test)]
-mod power_cut_tests;
-#[cfg(test)]
 mod test_node;
 #[cfg(test)]
 mod tests;

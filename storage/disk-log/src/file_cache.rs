@@ -156,3 +156,6 @@ impl CacheState {
         evicted
     }
 }
+
+#[cfg(test)]
+mod tests;

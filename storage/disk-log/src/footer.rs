@@ -312,3 +312,6 @@ pub(crate) fn decode_locations(bytes: &[u8]) -> Vec<Location> {
         })
         .collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -89,18 +89,3 @@ pub use recover::{RecoveredSegment, Recovery};
 pub use segment::Segment;
 pub use settings::{LogKind, LogSettings};
 pub use spare_pool::SparePool;
-
-#[cfg(test)]
-mod file_cache_tests;
-#[cfg(test)]
-mod footer_tests;
-#[cfg(test)]
-mod log_tests;
-#[cfg(test)]
-mod manifest_tests;
-#[cfg(test)]
-mod record_tests;
-#[cfg(test)]
-mod recover_tests;
-#[cfg(test)]
-mod unreadable_tails_tests;

@@ -429,3 +429,6 @@ impl DiskLog {
         error
     }
 }
+
+#[cfg(test)]
+mod tests;

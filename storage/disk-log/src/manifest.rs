@@ -156,3 +156,6 @@ pub(crate) fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     *rest = others;
     Some(*first)
 }
+
+#[cfg(test)]
+mod tests;

@@ -234,3 +234,6 @@ pub(crate) fn align(offset: u64) -> u64 {
 fn low_half(crc: u64) -> u32 {
     crc as u32
 }
+
+#[cfg(test)]
+mod tests;

@@ -574,3 +574,6 @@ fn seal_tail(
         is_partly_unreadable: false,
     })
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

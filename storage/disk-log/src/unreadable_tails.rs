@@ -68,3 +68,6 @@ impl UnreadableTails {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -14,6 +14,3 @@ pub use interface::{
 };
 pub use memory::{Faults, MemoryLedgerStore};
 pub use suite::StoreUnderTest;
-
-#[cfg(test)]
-mod memory_tests;

@@ -390,3 +390,6 @@ fn error_reply(request: LedgerRequest, error: LedgerError) -> LedgerReply {
         },
     }
 }
+
+#[cfg(test)]
+mod tests;

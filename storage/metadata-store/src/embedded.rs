@@ -24,15 +24,6 @@ mod batch;
 mod open;
 pub mod record;
 
-#[cfg(test)]
-mod damage_tests;
-#[cfg(test)]
-mod embedded_tests;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
-mod power_cut_tests;
-
 pub use open::OpenError;
 
 use crate::api::{MetadataError, MetadataReply, MetadataRequest};
@@ -287,3 +278,6 @@ fn fail_all(requests: &[MetadataRequest], reason: &str) -> Vec<MetadataReply> {
     };
     requests.iter().map(failed).collect()
 }
+
+#[cfg(test)]
+mod tests;

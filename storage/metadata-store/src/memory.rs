@@ -390,5 +390,4 @@ fn shuffle<T>(items: &mut [T], rng: &mut dyn Rng) {
 }
 
 #[cfg(test)]
-#[path = "memory_tests.rs"]
-mod memory_tests;
+mod tests;

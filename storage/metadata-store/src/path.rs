@@ -104,5 +104,4 @@ pub fn sequential(path: &str, number: u64) -> String {
 }
 
 #[cfg(test)]
-#[path = "path_tests.rs"]
-mod path_tests;
+mod tests;

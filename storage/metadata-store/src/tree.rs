@@ -252,5 +252,4 @@ impl Tree {
 }
 
 #[cfg(test)]
-#[path = "tree_tests.rs"]
-mod tree_tests;
+mod tests;

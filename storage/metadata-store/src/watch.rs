@@ -68,5 +68,4 @@ impl WatcherList {
 }
 
 #[cfg(test)]
-#[path = "watch_tests.rs"]
-mod watch_tests;
+mod tests;

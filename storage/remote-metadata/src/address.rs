@@ -95,5 +95,4 @@ fn parse_server(server: &str, default_port: u16) -> Result<String, String> {
 }
 
 #[cfg(test)]
-#[path = "address_tests.rs"]
-mod address_tests;
+mod tests;

@@ -103,5 +103,4 @@ impl Order {
 }
 
 #[cfg(test)]
-#[path = "order_tests.rs"]
-mod order_tests;
+mod tests;

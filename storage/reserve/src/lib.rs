@@ -16,9 +16,6 @@ use hulse_io::{Disk, OpenMode};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-#[cfg(test)]
-mod reserve_tests;
-
 /// Reserved disk space.
 pub struct Reserve {
     disk: Arc<dyn Disk>,
@@ -134,3 +131,6 @@ impl Reserve {
         self.reserved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests;

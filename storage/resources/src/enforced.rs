@@ -366,3 +366,6 @@ fn retention(value: &Value) -> Option<Retention> {
             .map(|megabytes| megabytes.saturating_mul(MIB)),
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -48,17 +48,6 @@ pub use topics::{TOPIC_EXISTS, is_system_topic, partitions_max};
 pub use view::{ResourceError, ResourceErrorKind};
 pub use watchers::Watchers;
 
-#[cfg(test)]
-mod enforced_tests;
-#[cfg(test)]
-mod resources_tests;
-#[cfg(test)]
-mod topic_index_tests;
-#[cfg(test)]
-mod topic_policies_tests;
-#[cfg(test)]
-mod watchers_tests;
-
 use hulse_model::{Bundle, NamespaceName, TopicName, paths};
 use serde_json::{Map, Value};
 
@@ -276,3 +265,6 @@ pub enum ResourceRequest {
     /// Sets the partition count of a partitioned topic.
     UpdatePartitions { topic: TopicName, partitions: u32 },
 }
+
+#[cfg(test)]
+mod tests;

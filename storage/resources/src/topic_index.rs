@@ -283,3 +283,6 @@ fn matching(bits: u64, names: &[Name]) -> impl Iterator<Item = &Name> {
     let names = names.iter().enumerate();
     names.filter_map(move |(index, name)| (bits >> index & 1 == 1).then_some(name))
 }
+
+#[cfg(test)]
+mod tests;

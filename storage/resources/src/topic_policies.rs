@@ -119,3 +119,6 @@ pub(crate) fn delete_all(view: &mut View, namespace: &NamespaceName) -> Result<V
     }
     Ok(writes)
 }
+
+#[cfg(test)]
+mod tests;

@@ -278,3 +278,6 @@ impl WatchedNamespace {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

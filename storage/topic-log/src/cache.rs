@@ -179,3 +179,6 @@ impl EvictionQueue {
         Some(since.after(TTL))
     }
 }
+
+#[cfg(test)]
+mod tests;

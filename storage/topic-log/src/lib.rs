@@ -25,8 +25,3 @@ pub use error_reply::for_request as error_reply;
 pub use logs::{Effect, LOG_NUMBER_MAX, TopicLogs};
 pub use retention::RetentionScope;
 pub use settings::{Settings, Stats};
-
-#[cfg(test)]
-mod cache_tests;
-#[cfg(test)]
-mod logs_tests;

@@ -447,3 +447,6 @@ fn pack_op_id(number: u32, call_id: u32) -> u64 {
 fn unpack_op_id(op_id: u64) -> (u32, u32) {
     ((op_id >> 32) as u32, op_id as u32)
 }
+
+#[cfg(test)]
+mod tests;

@@ -25,4 +25,4 @@ pub use http::{AdminClient, Response};
 pub use table::{Row, Table};
 
 #[cfg(test)]
-mod comparison_tests;
+mod tests;

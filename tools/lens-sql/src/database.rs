@@ -219,3 +219,6 @@ impl TableWriter<'_> {
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -53,10 +53,3 @@ pub enum SqlError {
     #[error(transparent)]
     Sqlite(#[from] rusqlite::Error),
 }
-
-#[cfg(test)]
-mod database_tests;
-#[cfg(test)]
-mod live_tests;
-#[cfg(test)]
-mod recorded_tests;

@@ -131,3 +131,6 @@ fn with_partitions(
     }
     Ok(all)
 }
+
+#[cfg(test)]
+mod tests;

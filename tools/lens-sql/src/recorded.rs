@@ -179,3 +179,6 @@ impl TopicsById {
         self.0.extract_if(ids, |_, _| true).for_each(drop);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -112,3 +112,6 @@ pub fn host_and_port(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split('/').next().unwrap_or(rest)
 }
+
+#[cfg(test)]
+mod tests;

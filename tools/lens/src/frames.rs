@@ -141,3 +141,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(Chunk::Bytes(self.buffer.split().freeze()))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -29,14 +29,3 @@ mod upstream;
 mod writer;
 
 pub use record::{RecordError, RecordSettings, RecordSummary, Recorder};
-
-#[cfg(test)]
-mod address_rewrite_tests;
-#[cfg(test)]
-mod frames_tests;
-#[cfg(test)]
-mod redirect_tests;
-#[cfg(test)]
-mod relay_tests;
-#[cfg(test)]
-mod secrets_tests;

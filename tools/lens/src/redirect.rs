@@ -134,3 +134,6 @@ impl Lookups {
 fn is_redirect(response: &CommandLookupTopicResponse) -> bool {
     response.response() == LookupType::Redirect && response.broker_service_url.is_some()
 }
+
+#[cfg(test)]
+mod tests;

@@ -324,3 +324,6 @@ async fn record_chunk(connection: u32, speaker: Endpoint, chunk: &Chunk, sender:
     };
     sender.record(connection, event).await;
 }
+
+#[cfg(test)]
+mod tests;

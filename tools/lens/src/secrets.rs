@@ -56,3 +56,6 @@ fn redact_bytes(data: &mut Option<Bytes>) {
         *data = Some(Bytes::from_static(HIDDEN.as_bytes()));
     }
 }
+
+#[cfg(test)]
+mod tests;

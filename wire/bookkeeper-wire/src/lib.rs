@@ -22,6 +22,4 @@ pub use entry::{DigestType, Digester, EncodedEntry, EntryHeader, MasterKey};
 pub use frame::{FrameError, Request, Response, Status};
 
 #[cfg(test)]
-mod metadata_tests;
-#[cfg(test)]
 mod tests;

@@ -169,3 +169,6 @@ pub fn decode(bytes: &[u8]) -> Result<LedgerMetadataFormat, String> {
     LedgerMetadataFormat::decode_length_delimited(message)
         .map_err(|error| format!("ledger metadata cannot be read: {error}"))
 }
+
+#[cfg(test)]
+mod tests;

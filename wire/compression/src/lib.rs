@@ -124,4 +124,4 @@ fn inflate(payload: &[u8], size: usize) -> std::io::Result<Vec<u8>> {
 }
 
 #[cfg(test)]
-mod compression_tests;
+mod tests;

@@ -97,5 +97,4 @@ fn split_first_message(batch: &[u8]) -> Option<(MetadataView<'_>, &[u8])> {
 }
 
 #[cfg(test)]
-#[path = "attributes_tests.rs"]
 mod tests;

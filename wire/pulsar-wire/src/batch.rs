@@ -162,5 +162,4 @@ impl BatchBuilder {
 }
 
 #[cfg(test)]
-#[path = "batch_tests.rs"]
 mod tests;

@@ -189,5 +189,4 @@ pub(crate) fn length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 #[cfg(test)]
-#[path = "entry_tests.rs"]
 mod tests;

@@ -242,5 +242,4 @@ fn write_header(command: &BaseCommand, payload_length: usize, buffer: &mut Bytes
 }
 
 #[cfg(test)]
-#[path = "frame_tests.rs"]
 mod tests;

@@ -85,5 +85,4 @@ fn sanitized(message: &[u8], layout: &StringFields) -> Result<Vec<u8>, Malformed
 }
 
 #[cfg(test)]
-#[path = "lenient_tests.rs"]
 mod tests;

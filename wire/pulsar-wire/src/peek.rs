@@ -197,5 +197,4 @@ fn missing_field(message: &'static str, has_key: bool, has_value: bool) -> Optio
 }
 
 #[cfg(test)]
-#[path = "peek_tests.rs"]
 mod tests;

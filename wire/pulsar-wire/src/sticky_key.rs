@@ -43,5 +43,4 @@ fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 #[cfg(test)]
-#[path = "sticky_key_tests.rs"]
 mod tests;

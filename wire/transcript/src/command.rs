@@ -219,3 +219,6 @@ pub fn from_hex(digits: &str) -> Option<Bytes> {
         bytes.collect()
     })
 }
+
+#[cfg(test)]
+mod tests;

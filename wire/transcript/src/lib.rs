@@ -15,8 +15,3 @@ pub mod node;
 pub use command::{parse_command, print_command};
 pub use line::{Endpoint, Line, LineEvent};
 pub use node::{Node, TextError};
-
-#[cfg(test)]
-mod command_tests;
-#[cfg(test)]
-mod line_tests;

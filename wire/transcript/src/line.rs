@@ -156,3 +156,6 @@ fn expected(expected: &'static str, rest: &str) -> TextError {
     let rest = rest.chars().take(40).collect();
     TextError::Expected { expected, rest }
 }
+
+#[cfg(test)]
+mod tests;

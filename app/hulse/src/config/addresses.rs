@@ -143,5 +143,4 @@ pub fn warnings(settings: &BrokerSettings) -> Vec<String> {
 }
 
 #[cfg(test)]
-#[path = "addresses_tests.rs"]
 mod tests;

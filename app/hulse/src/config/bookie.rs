@@ -517,3 +517,6 @@ impl<'a> Keys<'a> {
         without_effect
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -362,3 +362,6 @@ fn check_disk(settings: &BrokerSettings) -> Result<(), ConfigError> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -366,3 +366,6 @@ fn digest_type(name: &str) -> Option<DigestType> {
         _ => return None,
     })
 }
+
+#[cfg(test)]
+mod tests;

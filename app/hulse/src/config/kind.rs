@@ -170,3 +170,6 @@ fn list_items(text: &str) -> Vec<&str> {
     list_items.dedup();
     list_items
 }
+
+#[cfg(test)]
+mod tests;

@@ -161,3 +161,6 @@ pub fn as_json(rows: &[Row]) -> serde_json::Value {
         .collect();
     json!(objects)
 }
+
+#[cfg(test)]
+mod tests;

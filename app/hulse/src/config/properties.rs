@@ -142,3 +142,6 @@ fn utf16_unit(rest: &mut Peekable<Chars<'_>>, line: usize) -> Result<(u32, Strin
         found: digits,
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -191,3 +191,6 @@ fn parse_class(name: &str) -> Option<Class> {
         _ => return None,
     })
 }
+
+#[cfg(test)]
+mod tests;

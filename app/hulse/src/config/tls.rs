@@ -132,3 +132,6 @@ pub fn check(config: &RawConfig, settings: &BrokerSettings) -> Result<(), Config
     };
     Err(ConfigError::Conflict(conflict))
 }
+
+#[cfg(test)]
+mod tests;

@@ -102,5 +102,4 @@ fn line(input: &mut impl BufRead, number: u64, size_max: u32) -> io::Result<Opti
 }
 
 #[cfg(test)]
-#[path = "source_tests.rs"]
 mod tests;

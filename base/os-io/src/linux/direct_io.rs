@@ -197,3 +197,6 @@ pub(crate) fn read(buffered: &File, offset: u64, bytes: usize) -> Option<Bytes> 
     }
     Some(Bytes::from_owner(buffer).slice(prefix_len..wanted))
 }
+
+#[cfg(test)]
+mod tests;

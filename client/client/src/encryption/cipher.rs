@@ -220,5 +220,4 @@ fn unwrap(pem: &[u8], wrapped: &[u8]) -> Result<RandomizedNonceKey, String> {
 }
 
 #[cfg(test)]
-#[path = "cipher_tests.rs"]
 mod tests;

@@ -220,5 +220,4 @@ fn invalid_name(name: &str) -> String {
 }
 
 #[cfg(test)]
-#[path = "derive_tests.rs"]
 mod tests;

@@ -516,3 +516,6 @@ impl Planner {
         self.used() >= self.mark(fraction)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -64,28 +64,4 @@ impl LedgerList {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::ledger_list::ListedLedger;
-    use super::*;
-
-    #[test]
-    fn lost_ledgers_leave_the_list_and_their_ids_stay_used() {
-        let mut list = LedgerList {
-            ledgers: [3, 5, 7].map(ListedLedger::open).into(),
-            ..LedgerList::default()
-        };
-        for (key, value) in [
-            (COMPACTED, "4:1:1:0:1:3:0"),
-            ("hulse.dropped", "1"),
-            ("hulse.buckets", "6:2"),
-        ] {
-            list.properties.push((key.to_owned(), value.to_owned()));
-        }
-        assert_eq!(list.required_ledgers(), [3, 5, 7, 4]);
-        assert_eq!(list.all_ledgers(), [3, 5, 7, 4, 6, 1]);
-        list.remove_lost(&[4, 7].into());
-        let list = LedgerList::decode(&list.encode()).unwrap();
-        assert_eq!(list.required_ledgers(), [3, 5]);
-        assert_eq!(list.highest_ledger(), Some(7));
-    }
-}
+mod tests;

@@ -448,3 +448,6 @@ fn is_primitive_value(kind: Kind, value: &Value) -> bool {
         _ => false,
     }
 }
+
+#[cfg(test)]
+mod tests;

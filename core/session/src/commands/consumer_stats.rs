@@ -94,5 +94,4 @@ fn format_utc(time: WallTime) -> String {
 }
 
 #[cfg(test)]
-#[path = "consumer_stats_tests.rs"]
 mod tests;

@@ -37,10 +37,11 @@ fn identifiers(source: &str) -> Vec<String> {
         .collect()
 }
 
-/// The files in `folder` that use one of `names`.
+/// The files of the module `folder` that use one of `names`.
 fn files_naming(folder: &str, names: &[&str]) -> Vec<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = source_files(&source.join(folder));
+    files.push(source.join(folder).with_extension("rs"));
     files.retain(|file| {
         let used = identifiers(&std::fs::read_to_string(file).unwrap());
         used.iter().any(|name| names.contains(&name.as_str()))

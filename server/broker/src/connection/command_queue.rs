@@ -132,3 +132,6 @@ impl CommandBatch {
         ShardInbox::cost(self.commands.len(), self.bytes)
     }
 }
+
+#[cfg(test)]
+mod tests;

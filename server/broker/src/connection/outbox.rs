@@ -219,3 +219,6 @@ impl Outbox {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -166,3 +166,6 @@ impl Drop for MemoryReservation {
         self.memory.update_outbound(self.outbound_bytes, 0);
     }
 }
+
+#[cfg(test)]
+mod tests;

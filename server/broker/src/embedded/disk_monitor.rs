@@ -19,7 +19,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[cfg(test)]
-#[path = "disk_monitor_tests.rs"]
 mod tests;
 
 /// Space that publishing may not use.

@@ -154,3 +154,6 @@ fn set_next_ledger_id(
         other => unreachable!("{other:?} in reply to a Put"),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -96,3 +96,6 @@ pub fn check_log_exists(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

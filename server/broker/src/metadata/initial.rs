@@ -117,3 +117,6 @@ pub(super) fn namespace(cluster: &str, bundles: u32) -> Value {
         "properties": {}
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -160,3 +160,6 @@ impl PolicyNotifier {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -292,3 +292,6 @@ fn read_bytes(reply: &LedgerReply) -> usize {
         _ => 0,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -161,5 +161,4 @@ fn ledgers_of(list: &LedgerList) -> Vec<i64> {
 }
 
 #[cfg(test)]
-#[path = "orphans_tests.rs"]
 mod tests;

@@ -138,3 +138,6 @@ fn outcome_from_error(error: &BrokerError) -> DeletionOutcome {
         _ => DeletionOutcome::Unknown,
     }
 }
+
+#[cfg(test)]
+mod tests;

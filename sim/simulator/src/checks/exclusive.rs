@@ -111,3 +111,6 @@ impl ExclusiveAccess {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

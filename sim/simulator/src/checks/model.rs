@@ -565,3 +565,6 @@ impl Consumer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -132,3 +132,6 @@ enum ProducerOutcome {
     Accepted,
     Rejected,
 }
+
+#[cfg(test)]
+mod tests;

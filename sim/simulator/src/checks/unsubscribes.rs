@@ -216,3 +216,6 @@ fn outcome_from_error(error: &BrokerError) -> DeletionOutcome {
         _ => DeletionOutcome::Rejected,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,3 +1,6 @@
+mod fixture;
+mod power_cut;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -67,4 +67,4 @@ const FORMAT: u8 = 1;
 const PREFIX_BYTES: usize = 5;
 
 #[cfg(test)]
-mod record_tests;
+mod tests;

@@ -108,5 +108,4 @@ impl ConsistentHashSelector {
 }
 
 #[cfg(test)]
-#[path = "consistent_hash_tests.rs"]
 mod tests;

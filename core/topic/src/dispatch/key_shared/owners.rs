@@ -39,5 +39,4 @@ impl HashOwners {
 }
 
 #[cfg(test)]
-#[path = "owners_tests.rs"]
 mod tests;

@@ -120,5 +120,4 @@ impl<I: Iterator<Item = u8>> Iterator for Decoder<I> {
 }
 
 #[cfg(test)]
-#[path = "packed_queue_tests.rs"]
 mod tests;

@@ -229,5 +229,4 @@ impl BackoffQueue {
 }
 
 #[cfg(test)]
-#[path = "backoff_tests.rs"]
 mod tests;

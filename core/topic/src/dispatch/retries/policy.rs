@@ -180,5 +180,4 @@ fn target(value: &str) -> Result<TopicName, String> {
 }
 
 #[cfg(test)]
-#[path = "policy_tests.rs"]
 mod tests;

@@ -1,0 +1,27 @@
+//! The features of `hulse-client` against a real broker.
+//!
+//! Each test starts `hulse standalone`. With `HULSE_TEST_SERVICE_URL` and `HULSE_TEST_ADMIN_URL`
+//! they use that broker instead, such as Apache Pulsar, each in a namespace of its own. Those in
+//! `security` always start their own.
+
+mod acks;
+mod chunks;
+mod connections;
+mod consumers;
+mod failover;
+mod failures;
+mod fault_proxy;
+#[cfg(target_os = "linux")]
+mod memory;
+#[cfg(target_os = "linux")]
+mod model;
+mod producers;
+mod readers;
+mod relay;
+mod routers;
+mod schemas;
+mod security;
+mod staging;
+mod support;
+mod timeouts;
+mod urls;

@@ -1,0 +1,98 @@
+//! A TCP relay to the broker under test, which can lose connections and damage data.
+
+use crate::client::support::{Fixture, builder};
+use hulse_client::ClientBuilder;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
+
+/// The relay changes this text wherever the broker sends it.
+pub const DAMAGED: &str = "damage this payload";
+
+#[derive(Default)]
+pub struct Relay {
+    pub url: String,
+    /// Accepted so far.
+    pub connections: AtomicUsize,
+    /// Whether to drop what the broker sends.
+    pub is_muted: AtomicBool,
+    /// Whether to close new connections at once.
+    pub is_down: AtomicBool,
+    /// Whether to stop reading what the client sends, until the next cut.
+    pub is_stalled: AtomicBool,
+    cuts: Notify,
+}
+
+impl Relay {
+    pub async fn start(fixture: &Fixture) -> Arc<Relay> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let relay = Arc::new(Relay {
+            url: format!("pulsar://{}", listener.local_addr().unwrap()),
+            ..Relay::default()
+        });
+        let broker = fixture.url.trim_start_matches("pulsar://").to_owned();
+        let shared = relay.clone();
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                shared.connections.fetch_add(1, SeqCst);
+                if !shared.is_down.load(SeqCst) {
+                    tokio::spawn(shared.clone().forward(client, broker.clone()));
+                }
+            }
+        });
+        relay
+    }
+
+    pub fn client(&self) -> ClientBuilder {
+        builder(&self.url).prefer_service_url(true)
+    }
+
+    /// Closes all connections.
+    pub fn cut(&self) {
+        self.cuts.notify_waiters();
+    }
+
+    async fn forward(self: Arc<Relay>, mut client: TcpStream, broker: String) {
+        let cut = self.cuts.notified();
+        let mut broker = TcpStream::connect(broker).await.unwrap();
+        for socket in [&client, &broker] {
+            socket.set_nodelay(true).unwrap();
+        }
+        let (mut from_client, mut to_client) = client.split();
+        let (mut from_broker, mut to_broker) = broker.split();
+        let downstream = async {
+            let mut has_dropped = false;
+            while let Ok(size) = from_broker.read_u32().await {
+                let mut frame = vec![0; size as usize];
+                from_broker.read_exact(&mut frame).await.ok()?;
+                let mut windows = frame.windows(DAMAGED.len());
+                if let Some(at) = windows.position(|it| it == DAMAGED.as_bytes()) {
+                    frame[at] ^= 1;
+                }
+                has_dropped |= self.is_muted.load(SeqCst);
+                if !has_dropped {
+                    let frame = [&size.to_be_bytes()[..], &frame].concat();
+                    to_client.write_all(&frame).await.ok()?;
+                }
+            }
+            Some(())
+        };
+        let upstream = async {
+            let mut buffer = vec![0; 64 * 1024];
+            while let Ok(count @ 1..) = from_client.read(&mut buffer).await {
+                if self.is_stalled.load(SeqCst) {
+                    std::future::pending::<()>().await;
+                }
+                to_broker.write_all(&buffer[..count]).await.ok()?;
+            }
+            Some(())
+        };
+        tokio::select! {
+            () = cut => {}
+            _ = upstream => {}
+            _ = downstream => {}
+        }
+    }
+}

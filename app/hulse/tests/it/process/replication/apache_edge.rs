@@ -1,0 +1,63 @@
+//! The edge link with Apache Pulsar as its service.
+
+use super::clients::{finish, producer, subscribe};
+use super::regions::{Mesh, Region, wait_until};
+use crate::process::regions::{RETAIN, Relay, publish, publish_singly, receive_texts, stats};
+use crate::support::Broker;
+use serde_json::Value;
+
+#[test]
+#[ignore = "needs Apache Pulsar"]
+fn lost_receipts_and_a_kill_repeat_no_message_or_chunk_and_pulling_works() {
+    let mesh = Mesh::new(vec![Region::apache()]);
+    let (apache, namespace) = (&mesh.regions[0], &mesh.namespace);
+    let consumer = subscribe(apache, &mesh.topic, "s", false);
+    let stored_entries = || {
+        let path = format!("/admin/v2/persistent/{namespace}/t/internalStats");
+        let stats: Value = serde_json::from_str(&apache.call("GET", &path, "").1).unwrap();
+        stats["entriesAddedCounter"].as_u64().unwrap()
+    };
+    let (folder, relay) = (tempfile::tempdir().unwrap(), Relay::start());
+    let start = || {
+        relay.connect_to(Some(apache.binary.clone()));
+        let sets = [
+            &format!("hulse.edge.serviceUrl={}", relay.url),
+            &format!("hulse.edge.remoteNamespace={namespace}"),
+            "hulse.edge.name=shop",
+            "hulse.edge.forwardTopics=t",
+            "hulse.edge.pullTopics=down",
+        ];
+        Broker::start(folder.path(), &[&sets[..], &RETAIN].concat())
+    };
+    let wait_until_forwarded = |edge: &Broker| {
+        wait_until("the edge link has no backlog", || {
+            stats(edge, "t")["replication"]["@edge"]["replicationBacklog"] == 0
+        });
+    };
+    // The second has five chunks.
+    let texts = ["the first", &"x".repeat(4500), "a", "b"].map(str::to_owned);
+    let edge = start();
+    publish_singly(&edge, "t", &texts[..1]);
+    wait_until_forwarded(&edge);
+    relay.mute();
+    publish(&edge, "t", &texts[1..3], |producer| {
+        producer.batching(None).chunking(true).max_chunk_bytes(1000)
+    });
+    wait_until("Apache Pulsar has the entries", || stored_entries() == 7);
+    edge.kill();
+
+    let edge = start();
+    publish_singly(&edge, "t", &texts[3..]);
+    wait_until_forwarded(&edge);
+    assert_eq!(stored_entries(), 8);
+    for text in &texts {
+        assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
+    }
+
+    let down = format!("persistent://{namespace}/down");
+    wait_until("the edge link pulls", || {
+        apache.stats(&down)["subscriptions"]["shop"].is_object()
+    });
+    finish(producer(apache, &down).send("pulled"));
+    assert_eq!(receive_texts(&edge, "down", 1), ["pulled"]);
+}

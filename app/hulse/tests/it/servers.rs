@@ -1,0 +1,8 @@
+//! Brokers and bookies on real metadata stores, set up in the ways that operators do it.
+
+mod etcd;
+mod racks;
+mod restore;
+mod sharing;
+mod start_order;
+mod support;

@@ -1,0 +1,5 @@
+//! The integration tests of this crate.
+
+mod arbitrary_frames;
+mod scripted_broker;
+mod with_session;

@@ -1,0 +1,4 @@
+mod format;
+mod model;
+mod seek;
+mod size;

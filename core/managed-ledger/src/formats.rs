@@ -1,0 +1,33 @@
+//! The formats of metadata nodes, byte-compatible with Pulsar.
+
+pub(crate) mod compacted;
+pub mod compressed;
+pub mod cursor_node;
+pub mod ledger_list;
+pub mod offloaded_copy;
+mod references;
+
+/// The generated types.
+#[expect(missing_docs, reason = "generated from proto/ManagedLedger.proto")]
+pub mod proto {
+    include!(concat!(env!("OUT_DIR"), "/pulsar.mledger.rs"));
+}
+
+/// Why stored bytes could not be decoded. The caller adds the location to the message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FormatError {
+    /// Not the expected protobuf message.
+    #[error("not a readable {0}: {1}")]
+    Unreadable(&'static str, String),
+    /// Compressed with an unsupported codec.
+    #[error(
+        "compressed with {0}, which is not supported here: write it with managedLedgerInfoCompressionType=NONE and managedCursorInfoCompressionType=NONE"
+    )]
+    Codec(String),
+    /// The message decodes, but its contents are invalid.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+#[cfg(test)]
+mod tests;

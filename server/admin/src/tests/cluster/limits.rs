@@ -1,0 +1,108 @@
+use super::{Cluster, NAMESPACE, TOPICS, eventually};
+use crate::tests::recovery::consumer;
+use serde_json::json;
+
+const CONFIGURATION: &str = "/admin/v2/brokers/configuration";
+
+/// The statuses and the reason come from Pulsar 4.0.8.
+#[tokio::test]
+async fn the_topic_limit_applies_to_admin_and_automatic_creation() {
+    const REASON: &str = "Exceed maximum number of topics in namespace.";
+    let cluster = Cluster::start().await;
+    let (owner, other) = cluster.owner_and_other("c");
+    owner
+        .ok("POST", &format!("{NAMESPACE}/maxTopicsPerNamespace"), "2")
+        .await;
+    other.ok("PUT", &format!("{TOPICS}/a"), "").await;
+    let reply = other
+        .call("PUT", &format!("{TOPICS}/p/partitions"), "2")
+        .await;
+    assert_eq!((reply.status, &reply.body["reason"]), (412, &json!(REASON)));
+    consumer(&cluster.owner_and_other("b").0.broker, "b")
+        .await
+        .unwrap();
+    let reply = other.call("PUT", &format!("{TOPICS}/c"), "").await;
+    assert_eq!((reply.status, &reply.body["reason"]), (409, &json!(REASON)));
+    assert_eq!(consumer(&owner.broker, "c").await.unwrap_err(), REASON);
+    consumer(&cluster.owner_and_other("a").0.broker, "a")
+        .await
+        .unwrap();
+    owner
+        .ok("DELETE", &format!("{NAMESPACE}/maxTopicsPerNamespace"), "")
+        .await;
+    consumer(&owner.broker, "c").await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn dynamic_configuration_acts_on_every_broker() {
+    const RATE: &str = "dispatchThrottlingRatePerTopicInMsg";
+    let cluster = Cluster::start().await;
+    let (owner, other) = cluster.owner_and_other("t");
+    for setting in [
+        "clusterName/x",
+        "allowAutoTopicCreation/maybe",
+        "defaultNumPartitions/0",
+    ] {
+        let reply = other
+            .call("POST", &format!("{CONFIGURATION}/{setting}"), "")
+            .await;
+        assert_eq!(reply.status, 412, "{setting}");
+    }
+    // A namespace with policies of its own inherits the others.
+    other
+        .ok("POST", &format!("{NAMESPACE}/maxProducersPerTopic"), "5")
+        .await;
+    other
+        .ok(
+            "POST",
+            &format!("{CONFIGURATION}/allowAutoTopicCreation/false"),
+            "",
+        )
+        .await;
+    let lookup = "/lookup/v2/topic/persistent/public/default/t";
+    eventually(async || owner.call("GET", lookup, "").await.status == 404).await;
+    assert!(consumer(&owner.broker, "t").await.is_err());
+    other
+        .ok(
+            "DELETE",
+            &format!("{CONFIGURATION}/allowAutoTopicCreation"),
+            "",
+        )
+        .await;
+    eventually(async || consumer(&owner.broker, "t").await.is_ok()).await;
+
+    // A loaded topic follows too.
+    owner
+        .ok(
+            "POST",
+            &format!("{CONFIGURATION}/subscribeThrottlingRatePerConsumer/1"),
+            "",
+        )
+        .await;
+    eventually(async || consumer(&owner.broker, "t").await.is_err()).await;
+    owner
+        .ok(
+            "DELETE",
+            &format!("{CONFIGURATION}/subscribeThrottlingRatePerConsumer"),
+            "",
+        )
+        .await;
+
+    other
+        .ok("POST", &format!("{CONFIGURATION}/{RATE}/7"), "")
+        .await;
+    assert_eq!(
+        owner.get(&format!("{CONFIGURATION}/values")).await,
+        json!({RATE: "7"})
+    );
+    assert_eq!(
+        owner.get(&format!("{CONFIGURATION}/runtime")).await[RATE],
+        "7"
+    );
+    let applied = owner
+        .get(&format!("{TOPICS}/t/dispatchRate?applied=true"))
+        .await;
+    assert_eq!(applied["dispatchThrottlingRateInMsg"], 7);
+    cluster.stop().await;
+}

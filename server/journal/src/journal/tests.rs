@@ -1,0 +1,178 @@
+use crate::journal::{Caller, Journal, JournalSettings};
+use crate::queue::Queue;
+use crate::supervisor::Supervisor;
+use bytes::Bytes;
+use hulse_bookie::{Bookie, BookieReply, BookieRequest};
+use hulse_disk_log::LogSettings;
+use hulse_ledger_store::Wakeup;
+use hulse_sim_io::SimDisk;
+use hulse_sim_io::disk::OpKind;
+use std::sync::Arc;
+
+fn bookie(disk: &SimDisk) -> Bookie {
+    let mut settings = LogSettings::new("log", [7; 16]);
+    settings.segment_bytes = 64 * 1024;
+    Bookie::open(Arc::new(disk.clone()), settings).unwrap()
+}
+
+fn journal_settings(reader_threads: u32) -> JournalSettings {
+    JournalSettings {
+        reader_threads,
+        compaction_bytes_per_second: u64::MAX,
+        is_urgent: Arc::default(),
+    }
+}
+
+fn append(ledger: i64, entry: i64) -> BookieRequest {
+    let body = Bytes::from_static(b"body");
+    let length = 4 * (entry as u64 + 1);
+    BookieRequest::Append {
+        ledger,
+        entry,
+        last_confirmed: entry - 1,
+        length,
+        body,
+    }
+}
+
+type Inbox = Queue<BookieReply>;
+
+impl Caller<BookieReply> for Inbox {
+    fn complete(self: Arc<Self>, replies: Vec<BookieReply>, _: Wakeup) {
+        self.push_all(replies);
+    }
+
+    fn wait_for_read_capacity(&self) {}
+}
+
+/// Waits for `count` replies.
+fn replies(inbox: &Inbox, count: usize) -> Vec<BookieReply> {
+    let mut replies = Vec::new();
+    while replies.len() < count {
+        inbox.take(&mut replies, None);
+    }
+    replies
+}
+
+#[test]
+fn each_shard_gets_its_own_replies() {
+    let journal = Journal::start(
+        &Supervisor::default(),
+        bookie(&SimDisk::new()),
+        journal_settings(2),
+        |_| {},
+        || {},
+    )
+    .unwrap();
+    let inboxes: Vec<Arc<Inbox>> = (0..3).map(|_| Arc::default()).collect();
+    for entry in 0..50 {
+        for (inbox, ledger) in inboxes.iter().zip(10..) {
+            let request = BookieRequest::LastEntry {
+                op_id: entry as u64,
+                ledger,
+                is_new: false,
+            };
+            journal
+                .handle()
+                .send(vec![append(ledger, entry), request], inbox.clone());
+        }
+    }
+    for (inbox, own) in inboxes.iter().zip(10..) {
+        let mut appended = 0;
+        for reply in replies(inbox, 100) {
+            match reply {
+                BookieReply::Appended {
+                    ledger,
+                    entry,
+                    result,
+                } => {
+                    assert_eq!((ledger, entry, result), (own, appended, Ok(())));
+                    appended += 1;
+                }
+                BookieReply::LastEntry {
+                    op_id,
+                    ledger,
+                    result,
+                } => {
+                    assert_eq!(ledger, own);
+                    assert!(result.unwrap().0 >= op_id as i64);
+                }
+                other => panic!("unexpected reply: {other:?}"),
+            }
+        }
+        assert_eq!(appended, 50);
+        let read = BookieRequest::Read {
+            op_id: 1,
+            ledger: own,
+            first: 0,
+            last: 49,
+            bytes_max: 1 << 20,
+        };
+        journal.handle().send(vec![read], inbox.clone());
+        let BookieReply::Read {
+            result: Ok(entries),
+            ..
+        } = &replies(inbox, 1)[0]
+        else {
+            panic!("no entries")
+        };
+        assert_eq!(entries.len(), 50);
+    }
+    assert_eq!(journal.handle().backlog_bytes(), 0);
+    journal.close();
+}
+
+#[test]
+fn close_writes_queued_appends() {
+    let disk = SimDisk::new();
+    let journal = Journal::start(
+        &Supervisor::default(),
+        bookie(&disk),
+        journal_settings(1),
+        |_| {},
+        || {},
+    )
+    .unwrap();
+    let inbox: Arc<Inbox> = Arc::default();
+    for entry in 0..20 {
+        journal.handle().send(vec![append(1, entry)], inbox.clone());
+    }
+    journal.close();
+    assert_eq!(replies(&inbox, 20).len(), 20);
+    assert_eq!(bookie(&disk).last_entry(1), Ok((19, 80)));
+}
+
+#[tokio::test]
+async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
+    let disk = SimDisk::new();
+    let supervisor = Supervisor::default();
+    let journal = Journal::start(
+        &supervisor,
+        bookie(&disk),
+        journal_settings(1),
+        |_| {},
+        || {},
+    )
+    .unwrap();
+    let inbox: Arc<Inbox> = Arc::default();
+    journal.handle().send(vec![append(1, 0)], inbox.clone());
+    assert!(matches!(
+        replies(&inbox, 1)[0],
+        BookieReply::Appended { result: Ok(()), .. }
+    ));
+    disk.inject(Box::new(|op| {
+        let is_sync = op.kind == OpKind::Sync && op.path.ends_with(".seg");
+        is_sync.then(|| std::io::Error::other("injected sync failure"))
+    }));
+    journal.handle().send(vec![append(1, 1)], inbox.clone());
+    assert!(matches!(
+        replies(&inbox, 1)[0],
+        BookieReply::Appended { result: Err(_), .. }
+    ));
+    let reason = supervisor.failed().await;
+    assert!(
+        reason.contains("accepts no more writes") && reason.contains("restart the broker"),
+        "{reason}"
+    );
+    journal.close();
+}

@@ -1,0 +1,2 @@
+mod amplification;
+mod paths;

@@ -1,0 +1,4 @@
+//! The integration tests of this crate.
+
+mod format_fixtures;
+mod power_cuts;

@@ -1,0 +1,122 @@
+use crate::enforced::policies_of_topic;
+use crate::tests::Fixture;
+use crate::{ResourceErrorKind, ResourceRequest};
+use hulse_events::{Policies, Rate};
+use hulse_model::paths::topic_of_policies;
+use hulse_model::{NamespaceName, TopicName};
+use serde_json::{Value, json};
+
+fn topic(text: &str) -> TopicName {
+    TopicName::parse(text).unwrap()
+}
+
+fn set(name: &str, is_global: bool, field: &'static str, value: Value) -> ResourceRequest {
+    ResourceRequest::SetTopicPolicy {
+        topic: topic(name),
+        is_global,
+        field,
+        key: None,
+        value,
+    }
+}
+
+fn get_policies(fixture: &mut Fixture, name: &str) -> Value {
+    let topic = topic(name);
+    fixture
+        .run(ResourceRequest::TopicPolicies { topic })
+        .unwrap()
+}
+
+#[test]
+fn topic_policies_are_set_and_deleted() {
+    let mut fixture = Fixture::new();
+    assert_eq!(get_policies(&mut fixture, "t"), Value::Null);
+    let nothing = set("t", false, "max_producers_per_topic", Value::Null);
+    fixture.run(nothing).unwrap();
+    assert_eq!(
+        get_policies(&mut fixture, "t"),
+        Value::Null,
+        "nothing was removed"
+    );
+    let limit = set("t", false, "max_producers_per_topic", json!(1));
+    fixture.run(limit).unwrap();
+    let rate = ResourceRequest::SetTopicPolicy {
+        topic: topic("t"),
+        is_global: true,
+        field: "publishMaxMessageRate",
+        key: Some("standalone".to_owned()),
+        value: json!({"publishThrottlingRateInMsg": 5}),
+    };
+    fixture.run(rate).unwrap();
+    let expected = json!({
+        "local": {"max_producers_per_topic": 1},
+        "global": {"publishMaxMessageRate": {"standalone": {"publishThrottlingRateInMsg": 5}}},
+    });
+    assert_eq!(get_policies(&mut fixture, "t"), expected);
+    assert_eq!(get_policies(&mut fixture, "neighbour"), Value::Null);
+    let topic = topic("t");
+    fixture
+        .run(ResourceRequest::DeleteTopicPolicies { topic })
+        .unwrap();
+    assert_eq!(get_policies(&mut fixture, "t"), Value::Null);
+}
+
+#[test]
+fn topic_policies_are_bounded_and_deleted_with_the_namespace() {
+    let mut fixture = Fixture::new();
+    fixture.put("/admin/policies/public/n", "{}");
+    let long = set(
+        "public/n/t",
+        false,
+        "shadow_topics",
+        json!(["x".repeat(70_000)]),
+    );
+    assert_eq!(fixture.rejected(long).0, ResourceErrorKind::Precondition);
+    let name = "non-persistent://public/n/t";
+    fixture
+        .run(set(name, false, "max_producers_per_topic", json!(1)))
+        .unwrap();
+    let namespace = NamespaceName::parse("public/n").unwrap();
+    fixture
+        .run(ResourceRequest::DeleteNamespace { namespace })
+        .unwrap();
+    assert_eq!(get_policies(&mut fixture, name), Value::Null);
+}
+
+#[test]
+fn local_policies_override_global_ones() {
+    let stored = br#"{
+        "global": {"max_producers_per_topic": 9, "max_consumers_per_topic": 9,
+            "subscriptionDispatchRates": {"a": {"dispatchThrottlingRateInMsg": 1}, "b": {"dispatchThrottlingRateInMsg": 1}}},
+        "local": {"max_producers_per_topic": 1,
+            "subscriptionDispatchRates": {"b": {"dispatchThrottlingRateInMsg": 2}}}}"#;
+    let rate = |messages| Rate {
+        messages,
+        ..Rate::UNLIMITED
+    };
+    let expected = Policies {
+        producers_max: Some(1),
+        consumers_max: Some(9),
+        subscription_rate_overrides: vec![("a".to_owned(), rate(1)), ("b".to_owned(), rate(2))],
+        ..Policies::default()
+    };
+    assert_eq!(policies_of_topic(stored, "standalone"), Ok(expected));
+    assert_eq!(
+        policies_of_topic(b"", "standalone"),
+        Ok(Policies::default())
+    );
+}
+
+#[test]
+fn the_topic_is_parsed_from_the_policy_path() {
+    let path = "/hulse/topic-policies/public/default/non-persistent/a%3Ab";
+    let topic = topic_of_policies(path).map(|topic| topic.to_string());
+    assert_eq!(
+        topic.as_deref(),
+        Some("non-persistent://public/default/a:b")
+    );
+    assert_eq!(
+        topic_of_policies("/hulse/topic-policies/public/default"),
+        None
+    );
+}
