@@ -106,6 +106,50 @@ pub enum LedgerReply {
     },
 }
 
+impl LedgerRequest {
+    /// The reply that reports `error` for this request.
+    #[must_use]
+    pub fn failed(&self, error: LedgerError) -> LedgerReply {
+        match *self {
+            LedgerRequest::Create { op_id, .. } => LedgerReply::Created {
+                op_id,
+                result: Err(error),
+            },
+            LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
+                op_id,
+                ledger,
+                result: Err(error),
+            },
+            LedgerRequest::Append { ledger, entry, .. } => LedgerReply::Appended {
+                ledger,
+                entry,
+                result: Err(error),
+            },
+            LedgerRequest::Read {
+                op_id,
+                ledger,
+                first,
+                ..
+            } => LedgerReply::Read {
+                op_id,
+                ledger,
+                first,
+                result: Err(error),
+            },
+            LedgerRequest::Seal { op_id, ledger, .. } => LedgerReply::Sealed {
+                op_id,
+                ledger,
+                result: Err(error),
+            },
+            LedgerRequest::Delete { op_id, ledger } => LedgerReply::Deleted {
+                op_id,
+                ledger,
+                result: Err(error),
+            },
+        }
+    }
+}
+
 impl LedgerReply {
     /// The operation id of the request, or `None` for an append.
     #[must_use]

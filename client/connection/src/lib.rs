@@ -215,21 +215,6 @@ impl Connection {
         }
     }
 
-    /// Flushes pending output without reading, for backpressure. Never completes. Cancel safe.
-    pub async fn write_only<T>(&mut self) -> T {
-        while let (Some(socket), false) = (&mut self.socket, self.outbound.is_empty()) {
-            if let Err(error) = socket.write_buf(&mut self.outbound).await {
-                self.handle_disconnect(&format!("connection error: {error}"));
-            }
-        }
-        if let Some(socket) = &mut self.socket
-            && let Err(error) = socket.flush().await
-        {
-            self.handle_disconnect(&format!("connection error: {error}"));
-        }
-        std::future::pending().await
-    }
-
     /// Waits for one I/O or timer event and passes it to the client.
     async fn step(&mut self) -> Result<(), ConnectionError> {
         if self.is_challenged {

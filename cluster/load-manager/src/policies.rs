@@ -5,17 +5,6 @@ use hulse_model::{Bundle, NamespaceName, paths};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The roots of the subtrees whose nodes [`LoadManager::metadata_changed`] needs.
-///
-/// [`LoadManager::metadata_changed`]: crate::LoadManager::metadata_changed
-pub fn policy_paths(cluster: &str) -> [String; 3] {
-    [
-        paths::cluster(cluster),
-        paths::LOCAL_POLICIES.to_owned(),
-        paths::RESOURCE_QUOTAS.to_owned(),
-    ]
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Policies {
     isolation: BTreeMap<String, IsolationPolicy>,

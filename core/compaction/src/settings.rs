@@ -1,10 +1,9 @@
 //! Compaction settings and their configuration keys.
 
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The settings of topic compaction. The defaults are Pulsar's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionSettings {
     /// `brokerServiceCompactionThresholdInBytes`: a topic is compacted when more than this is not
     /// compacted yet; 0: only on request.

@@ -10,7 +10,7 @@ pub const COMPACTION_SUBSCRIPTION: &str = "__compaction";
 
 /// A step in replacing the compacted ledger. A log writes one such ledger at a time. Requests with
 /// an id get the reply `LogReply::Compaction`, and an error ends the write.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum CompactionRequest {
     /// Creates an empty ledger. The logs of a shard take turns, so the reply may take long.

@@ -3,7 +3,6 @@
 
 use crate::StoredEntry;
 use hulse_model::{AckSet, NameError, TopicName};
-use serde::{Deserialize, Serialize};
 
 /// The subscription property that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "hulse.dead-letter.topic";
@@ -27,7 +26,7 @@ pub fn default_dead_letter_topic(
 }
 
 /// A request to dead-letter an entry. Always gets a [`DeadLetterResponse`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct DeadLetterRequest {
     /// Chosen by the topic and echoed in the response.
     pub op_id: u64,
@@ -46,7 +45,7 @@ pub struct DeadLetterRequest {
 }
 
 /// The outcome of a dead-letter request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterResponse {
     /// The request's id.
     pub op_id: u64,
@@ -56,7 +55,7 @@ pub struct DeadLetterResponse {
 }
 
 /// Why a dead-letter request failed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeadLetterError {
     /// Too many transfers are in flight, or this one was cancelled. Nothing was sent.
     Busy,

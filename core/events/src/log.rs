@@ -16,7 +16,7 @@ pub type OpId = u64;
 pub type BucketId = i64;
 
 /// A request to a topic log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum LogRequest {
     /// Looks up whether the topic exists and its partition count. The log need not be open. Reply:
@@ -32,7 +32,6 @@ pub enum LogRequest {
         op_id: OpId,
         body: Bytes,
         messages: u32,
-        #[serde(default)]
         deliver_at_ms: Option<u64>,
     },
     /// Reads the existing entries in `from..=until`, limited by `entries_max` and `bytes_max`, but
@@ -122,7 +121,7 @@ pub enum LogRequest {
 }
 
 /// A cursor update, serialized by the cursor crate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CursorRecord {
     /// The whole state; all earlier records are obsolete.
     Snapshot(Bytes),
@@ -135,7 +134,7 @@ pub enum CursorRecord {
 }
 
 /// A reply from a topic log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum LogReply {
     /// Reply to `Find`.
@@ -154,15 +153,11 @@ pub enum LogReply {
     Opened {
         entry_ranges: Vec<(i64, i64)>,
         bytes: Vec<(i64, u64)>,
-        #[serde(default)]
         messages: Vec<(i64, u64)>,
-        #[serde(default)]
         delayed: Vec<(i64, u64)>,
-        #[serde(default)]
         sealed: Vec<(i64, u64)>,
         cursors: Vec<SavedCursor>,
         buckets: Vec<SavedBucket>,
-        #[serde(default)]
         compacted: Option<Box<CompactedLedger>>,
         properties: Vec<(String, String)>,
         terminated: Option<Position>,
@@ -243,7 +238,7 @@ pub enum LogReply {
 }
 
 /// Topic metadata that is available without opening the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopicExistence {
     /// Its log exists, or it is a non-persistent topic that was created explicitly.
     pub exists: bool,
@@ -265,7 +260,7 @@ pub struct StoredEntry {
 }
 
 /// A recovered cursor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedCursor {
     /// The subscription name.
     pub name: String,
@@ -279,7 +274,7 @@ pub struct SavedCursor {
 }
 
 /// A recovered bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedBucket {
     /// The bucket's id.
     pub bucket: BucketId,
@@ -290,7 +285,7 @@ pub struct SavedBucket {
 }
 
 /// A topic log error.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
     /// The topic does not exist and creation was not requested.
     #[error("Topic {0} does not exist")]

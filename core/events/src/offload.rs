@@ -6,7 +6,7 @@ use std::fmt;
 
 /// The offload policy of a namespace or topic. `None` inherits. Tenants set it, so the location is
 /// checked against the broker's settings before it is used.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffloadPolicy {
     /// `managedLedgerOffloadDriver`.
     pub driver: Option<String>,
@@ -17,7 +17,6 @@ pub struct OffloadPolicy {
     /// `managedLedgerOffloadServiceEndpoint`, or the driver's own field.
     pub endpoint: Option<String>,
     /// `s3ManagedLedgerOffloadCredentialId` and `s3ManagedLedgerOffloadCredentialSecret`.
-    #[serde(skip)]
     pub access_key: Option<AccessKey>,
     /// A field that is set although only the broker's configuration may: a path or a role.
     pub forbidden_field: Option<String>,
@@ -66,7 +65,7 @@ impl fmt::Debug for AccessKey {
 }
 
 /// A log's notice to its topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum OffloadEvent {
     /// Whether work is in progress that closing the log would abandon, or the total size of the

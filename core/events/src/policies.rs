@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The namespace or topic policies that topics enforce. `None` inherits from the namespace, then
 /// from the broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policies {
     /// `autoTopicCreationOverride`.
     pub auto_topics: Option<AutoTopics>,
@@ -96,7 +96,7 @@ pub struct ClusterUrl {
 }
 
 /// The automatic topic creation policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AutoTopics {
     /// Whether missing topics are created.
     pub allowed: bool,
@@ -105,7 +105,7 @@ pub struct AutoTopics {
 }
 
 /// A rate limit. 0 means unlimited.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     /// Messages per period.
     pub messages: u64,
@@ -125,7 +125,7 @@ impl Rate {
 }
 
 /// The delayed delivery policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DelayedDelivery {
     /// Whether Shared subscriptions honor delivery times.
     pub is_active: bool,
@@ -136,7 +136,7 @@ pub struct DelayedDelivery {
 }
 
 /// When a topic without clients is deleted. By default it never is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InactiveTopicPolicy {
     /// Whether inactive topics are deleted.
     pub is_enabled: bool,
@@ -147,7 +147,7 @@ pub struct InactiveTopicPolicy {
 }
 
 /// Pulsar's `InactiveTopicDeleteMode`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum InactiveTopicMode {
     /// The topic has no subscription.
     #[default]
@@ -169,7 +169,7 @@ impl InactiveTopicMode {
 }
 
 /// A backlog limit and how it is enforced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BacklogQuota {
     /// Reaching the limit counts as exceeding it. `None`: no limit.
     pub limit: Option<u64>,
@@ -186,7 +186,7 @@ impl BacklogQuota {
 }
 
 /// The action when a backlog quota is exceeded (Pulsar's `BacklogQuota.RetentionPolicy`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BacklogQuotaPolicy {
     /// Producers are disconnected with a retryable error.
     ProducerRequestHold,
@@ -197,7 +197,7 @@ pub enum BacklogQuotaPolicy {
 }
 
 /// The retention policy for fully acknowledged ledgers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// How long to retain a ledger after it is sealed; `None`: forever.
     pub age: Option<Duration>,

@@ -4,7 +4,6 @@
 //! remote, and receives entries as `Deliver` events while it is connected.
 
 use hulse_model::{ConsumerId, Position, SessionId};
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The start of the names of replicators' cursors and producers.
@@ -23,7 +22,7 @@ pub fn remote_of_cursor(name: &str) -> Option<&str> {
 }
 
 /// The other clusters that a topic is replicated to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Remotes {
     /// No readable policy lists this cluster. Existing replicators continue, and none is added or
     /// removed.
@@ -34,7 +33,7 @@ pub enum Remotes {
 }
 
 /// From a topic: starts, changes or stops a replicator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicatorRequest {
     /// The remote cluster, or [`EDGE_REMOTE`].
     pub remote: String,
@@ -43,7 +42,7 @@ pub struct ReplicatorRequest {
 }
 
 /// What a replicator needs to know of its topic.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicatorOptions {
     /// Distinguishes the edge link's cursor from earlier ones, whose positions may repeat.
     pub cursor_id: u64,
@@ -54,7 +53,7 @@ pub struct ReplicatorOptions {
 }
 
 /// From a replicator to its topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicatorUpdate {
     /// The remote accepts entries: deliver all that are unacknowledged. The topic responds with
     /// `CloseConsumer` if it cannot.
@@ -76,7 +75,7 @@ pub enum ReplicatorUpdate {
 }
 
 /// Entries that the remote has confirmed, or that are not meant for it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicatorProgress {
     /// The consumer that they were delivered to.
     pub consumer_id: ConsumerId,

@@ -5,10 +5,9 @@
 
 use bytes::Bytes;
 use hulse_model::{Domain, NameError, TopicName};
-use serde::{Deserialize, Serialize};
 
 /// A schema as sent by a client.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SchemaData {
     /// The protocol's `Schema.Type` value.
     pub kind: i32,
@@ -19,7 +18,7 @@ pub struct SchemaData {
 }
 
 /// Which changes to a topic's schema are allowed: Pulsar's `SchemaCompatibilityStrategy`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompatibilityStrategy {
     /// No change.
     AlwaysIncompatible,
@@ -86,7 +85,7 @@ impl CompatibilityStrategy {
 }
 
 /// What a schema is checked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaPurpose {
     /// Returns the version of an equal schema, or else registers a compatible one.
     Register,
@@ -104,7 +103,7 @@ pub enum SchemaPurpose {
 }
 
 /// A request to the schema registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchemaRequest {
     /// Compares a schema with the stored versions. A refusal is an `IncompatibleSchema` error.
     Check {
@@ -139,7 +138,7 @@ pub enum SchemaRequest {
 }
 
 /// A version of a topic's schema.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionedSchema {
     /// The version, starting at 0.
     pub version: i64,

@@ -7,7 +7,7 @@ use hulse_model::{AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId
 use serde::{Deserialize, Serialize};
 
 /// A command addressed to a topic.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ToTopic {
     /// The recipient, which its shard loads if necessary.
     pub topic: TopicName,
@@ -18,7 +18,7 @@ pub struct ToTopic {
 }
 
 /// A request or notification for a topic.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum TopicCommand {
     /// Looks up existence and partition count, for PARTITIONED_METADATA or LOOKUP. Response:
     /// `TopicFound`, `TopicNeedsCreation` or `TopicRejected`.
@@ -187,7 +187,7 @@ pub enum AccessMode {
 }
 
 /// The fields of PRODUCER that a topic needs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AddProducer {
     /// The id of the request.
     pub request_id: RequestId,
@@ -216,7 +216,6 @@ pub struct AddProducer {
     pub carries_dead_letters: bool,
     /// The client announced `supports_repl_dedup_by_lid_and_eid`. If the producer is a replicator,
     /// its entries and receipts carry positions in the source cluster.
-    #[serde(default)]
     pub uses_source_positions: bool,
     /// The client's version string, for statistics.
     pub client_version: String,
@@ -285,7 +284,7 @@ impl SubscriptionType {
 
 /// Pulsar's `KeySharedMeta`. All consumers of a Key_Shared subscription must agree, except on the
 /// hash ranges.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySharedPolicy {
     /// Whether consumers choose their hash ranges (STICKY) or the broker assigns them (AUTO_SPLIT).
     pub is_sticky: bool,
@@ -296,7 +295,7 @@ pub struct KeySharedPolicy {
 }
 
 /// Where a new subscription begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialPosition {
     /// After the last message.
     Latest,
@@ -305,7 +304,7 @@ pub enum InitialPosition {
 }
 
 /// The fields of SUBSCRIBE that a topic needs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AddConsumer {
     /// The id of the request.
     pub request_id: RequestId,
@@ -343,7 +342,6 @@ pub struct AddConsumer {
     /// Whether the consumer requested the compacted view.
     pub read_compacted: bool,
     /// Marks the subscription as replicated. False leaves it as it is.
-    #[serde(default)]
     pub is_replicated: bool,
     /// The consumer accepts any schema (AUTO_CONSUME), so it does not constrain the topic's schema.
     pub uses_auto_consume: bool,
@@ -365,7 +363,7 @@ pub enum SeekTarget {
 }
 
 /// The acknowledgement type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AckKind {
     /// Only the listed ids.
     Individual,
@@ -374,7 +372,7 @@ pub enum AckKind {
 }
 
 /// An acknowledged entry, or part of a batch.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AckId {
     /// The entry's position.
     pub position: Position,

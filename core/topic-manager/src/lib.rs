@@ -5,12 +5,11 @@
 //! and the next deadline. This crate never blocks or reads a clock, and Pulsar's semantics are in
 //! the topic crate.
 //!
-//! Start with [`TopicManager::handle`]. [`recording`] records and replays inputs.
+//! Start with [`TopicManager::handle`].
 
 mod maintenance;
 mod policy_hierarchy;
 mod publish_latency;
-pub mod recording;
 mod release;
 mod shutdown;
 mod stats_registry;
@@ -32,7 +31,6 @@ use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSe
 use maintenance::MaintenanceSchedule;
 use policy_hierarchy::PolicyHierarchy;
 use publish_latency::LatencyRecorder;
-use serde::{Deserialize, Serialize};
 use shutdown::reject_at_shutdown;
 use stats_registry::StatsRegistry;
 use std::sync::Arc;
@@ -43,7 +41,7 @@ use timers::TimerQueue;
 const TIMEOUT_BATCH_SIZE: usize = 16;
 
 /// An input to the topic manager.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum ManagerInput {
     /// A command from a session to a topic.
     Command(ToTopic),
@@ -115,7 +113,7 @@ pub enum ManagerInput {
 }
 
 /// An output of the topic manager.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum ManagerEffect {
     /// Send an event to a session.
     Event(ToSession),

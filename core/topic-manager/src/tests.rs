@@ -1,5 +1,4 @@
 use crate::policy_hierarchy::PolicyHierarchy;
-use crate::recording::{self, Recorder, RecordingError};
 use crate::timers::TimerMap;
 use crate::{ManagerEffect, ManagerInput, TopicManager};
 use hulse_events::{
@@ -95,31 +94,16 @@ fn the_same_inputs_give_the_same_effects() {
         (Now::at_millis(90_000), ManagerInput::Timeout),
         (Now::at_millis(90_001), ManagerInput::Shutdown),
     ];
-    let mut recorder = Recorder::default();
-    let mut first = manager();
-    let mut effects = Vec::new();
-    for (now, input) in inputs.clone() {
-        recorder.record(now, &input).unwrap();
-        first.handle(now, input, &mut effects);
-    }
-    let bytes = recorder.take();
-    let read_back = recording::read(&bytes).unwrap();
-    assert_eq!(read_back, inputs);
-    assert_eq!(recording::replay(&mut manager(), read_back), effects);
+    let run = || {
+        let (mut manager, mut effects) = (manager(), Vec::new());
+        for (now, input) in inputs.clone() {
+            manager.handle(now, input, &mut effects);
+        }
+        effects
+    };
+    let effects = run();
+    assert_eq!(run(), effects);
     assert!(!effects.is_empty());
-}
-
-#[test]
-fn invalid_recordings_return_specific_errors() {
-    assert_eq!(recording::read(b"nonsense"), Err(RecordingError::Magic));
-    assert_eq!(
-        recording::read(b"HDR1\x05\0\0\0ab"),
-        Err(RecordingError::Truncated(4))
-    );
-    assert!(matches!(
-        recording::read(b"HDR1\x02\0\0\0\xff\xff"),
-        Err(RecordingError::Corrupt(4, _))
-    ));
 }
 
 #[test]

@@ -23,7 +23,7 @@ use std::time::Duration;
 const PENDING_MAX: usize = 100;
 
 /// Settings for replicated subscriptions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicatedSubscriptionSettings {
     /// `enableReplicatedSubscriptions`.
     pub is_enabled: bool,

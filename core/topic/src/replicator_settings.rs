@@ -3,10 +3,9 @@
 use hulse_events::Rate;
 use hulse_events::replication::{EDGE_REMOTE, Remotes, matches_wildcard};
 use hulse_model::{Domain, TopicName};
-use serde::{Deserialize, Serialize};
 
 /// The settings of a topic's replicators.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicatorSettings {
     /// Set only by policies.
     pub remotes: Remotes,

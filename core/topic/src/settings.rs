@@ -10,12 +10,11 @@ use hulse_events::{
     BacklogQuota, ClusterUrl, CompatibilityStrategy, DelayedDelivery, InactiveTopicPolicy,
     Policies, Rate, SubscriptionType,
 };
-use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The broker-wide topic settings. Defaults match Pulsar's unless noted.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicSettings {
     /// `allowAutoTopicCreation`: create a missing topic on first use.
     pub auto_create_topics: bool,
@@ -191,7 +190,7 @@ pub struct TopicSettings {
 }
 
 /// Settings for message deduplication.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeduplicationSettings {
     /// `brokerDeduplicationEnabled`.
     pub is_enabled: bool,
@@ -222,7 +221,7 @@ impl Default for DeduplicationSettings {
 
 /// Settings for Key_Shared subscriptions. A subscription with connected consumers keeps its
 /// selector when they change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySharedSettings {
     /// `subscriptionKeySharedEnable`. The type must also be in `subscriptionTypesEnabled`.
     pub is_enabled: bool,

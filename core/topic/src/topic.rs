@@ -17,11 +17,10 @@ use hulse_events::{
 };
 use hulse_model::{Instant, Now, Position, SessionId, TopicName};
 use routing::route;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// An input to a topic.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum TopicInput {
     /// A command from a session.
     Command {
@@ -46,7 +45,7 @@ pub enum TopicInput {
 }
 
 /// An action that a topic requests.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum TopicEffect {
     /// Send an event to a session.
     Event(ToSession),

@@ -169,13 +169,13 @@ impl MemoryLedgerStore {
             found.writer_broken = true;
             found.writer_stuck |= !is_applied;
             if found.writer_stuck {
-                return error_reply(request, text());
+                return request.failed(text());
             }
         }
         if is_applied {
             self.execute(request.clone());
         }
-        error_reply(request, text())
+        request.failed(text())
     }
 
     fn execute(&mut self, request: LedgerRequest) -> LedgerReply {
@@ -348,46 +348,6 @@ impl MemoryLedgerStore {
             let waiting = QueuedRequest { request, due: None };
             self.lanes.entry(lane).or_default().push_back(waiting);
         }
-    }
-}
-
-fn error_reply(request: LedgerRequest, error: LedgerError) -> LedgerReply {
-    match request {
-        LedgerRequest::Create { op_id, .. } => LedgerReply::Created {
-            op_id,
-            result: Err(error),
-        },
-        LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
-            op_id,
-            ledger,
-            result: Err(error),
-        },
-        LedgerRequest::Append { ledger, entry, .. } => LedgerReply::Appended {
-            ledger,
-            entry,
-            result: Err(error),
-        },
-        LedgerRequest::Read {
-            op_id,
-            ledger,
-            first,
-            ..
-        } => LedgerReply::Read {
-            op_id,
-            ledger,
-            first,
-            result: Err(error),
-        },
-        LedgerRequest::Seal { op_id, ledger, .. } => LedgerReply::Sealed {
-            op_id,
-            ledger,
-            result: Err(error),
-        },
-        LedgerRequest::Delete { op_id, ledger } => LedgerReply::Deleted {
-            op_id,
-            ledger,
-            result: Err(error),
-        },
     }
 }
 

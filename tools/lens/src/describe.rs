@@ -111,10 +111,3 @@ pub fn invalid_reason(frame: &Frame) -> Option<String> {
         _ => takes_entry.then(|| FrameError::MissingPayload { command }.to_string()),
     }
 }
-
-/// The frame as it is sent, or `None` if it is invalid. The command is encoded again, so fields
-/// that the recorder did not know are missing.
-#[must_use]
-pub fn wire_bytes(frame: &Frame) -> Option<Bytes> {
-    invalid_reason(frame).is_none().then(|| encode_frame(frame))
-}

@@ -385,13 +385,10 @@ fn lane(call: &Call) -> String {
 
 fn error_reply(call: &Call, fault: Fault) -> StoreReply {
     match call {
-        Call::Ledger(request) => StoreReply::Ledger(ledger_error_reply(
-            request,
-            match fault {
-                Fault::Timeout => LedgerError::Timeout("late".to_owned()),
-                Fault::Io(text) => LedgerError::Io(text.to_owned()),
-            },
-        )),
+        Call::Ledger(request) => StoreReply::Ledger(request.failed(match fault {
+            Fault::Timeout => LedgerError::Timeout("late".to_owned()),
+            Fault::Io(text) => LedgerError::Io(text.to_owned()),
+        })),
         Call::Metadata(request) => {
             let path = request.path().to_owned();
             StoreReply::Metadata(request.failed(match fault {
@@ -399,45 +396,5 @@ fn error_reply(call: &Call, fault: Fault) -> StoreReply {
                 Fault::Io(text) => MetadataError::Io(path, text.to_owned()),
             }))
         }
-    }
-}
-
-fn ledger_error_reply(request: &LedgerRequest, error: LedgerError) -> LedgerReply {
-    match *request {
-        LedgerRequest::Create { op_id, .. } => LedgerReply::Created {
-            op_id,
-            result: Err(error),
-        },
-        LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
-            op_id,
-            ledger,
-            result: Err(error),
-        },
-        LedgerRequest::Append { ledger, entry, .. } => LedgerReply::Appended {
-            ledger,
-            entry,
-            result: Err(error),
-        },
-        LedgerRequest::Read {
-            op_id,
-            ledger,
-            first,
-            ..
-        } => LedgerReply::Read {
-            op_id,
-            ledger,
-            first,
-            result: Err(error),
-        },
-        LedgerRequest::Seal { op_id, ledger, .. } => LedgerReply::Sealed {
-            op_id,
-            ledger,
-            result: Err(error),
-        },
-        LedgerRequest::Delete { op_id, ledger } => LedgerReply::Deleted {
-            op_id,
-            ledger,
-            result: Err(error),
-        },
     }
 }
