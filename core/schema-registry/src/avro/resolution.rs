@@ -1,8 +1,8 @@
 //! Decides whether data written with one Avro schema can be read with another, with the verdicts
 //! of Java Avro's `SchemaValidator`, which Pulsar uses.
 //!
-//! `apache-avro` decides which primitive types are promoted. Its verdicts on named types and unions
-//! differ from Java's (see `resolution_tests.rs`), so these rules replace them:
+//! The verdicts of `apache-avro` on named types and unions differ from Java's (see the tests), whose
+//! rules are:
 //!
 //! - The reader's aliases rename the writer's types and fields first.
 //! - Records match whatever their names. Enums and fixed types need the same unqualified name.
@@ -12,8 +12,6 @@
 //! Each pair of types is visited once, so recursive schemas need no recursion here.
 
 use super::types::{Field, Graph, Kind, PRIMITIVES, Symbol, Symbols, Type, TypeId};
-use apache_avro::Schema;
-use apache_avro::schema_compatibility::SchemaCompatibility;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
@@ -382,7 +380,7 @@ impl<'a> Resolver<'a> {
 
     fn show(&self, kind: Kind) -> String {
         let (word, name) = match kind {
-            Kind::Primitive(index) => (PRIMITIVES.get(index).map_or("", |(name, _)| *name), None),
+            Kind::Primitive(_) => (primitive(kind).unwrap_or_default(), None),
             Kind::Array => ("array", None),
             Kind::Map => ("map", None),
             Kind::Union => ("union", None),
@@ -425,26 +423,34 @@ fn match_fields<'a>(
         .map(move |field| (field, by_name.get(&field.name).copied()))
 }
 
-fn primitive(kind: Kind) -> Option<&'static Schema> {
+fn primitive(kind: Kind) -> Option<&'static str> {
     match kind {
-        Kind::Primitive(index) => PRIMITIVES.get(index).map(|(_, schema)| schema),
+        Kind::Primitive(index) => PRIMITIVES.get(index).copied(),
         _ => None,
     }
 }
 
 fn is_promotion(written: Kind, read: Kind) -> bool {
-    let both = primitive(written).zip(primitive(read));
-    both.is_some_and(|(written, read)| SchemaCompatibility::can_read(written, read).is_ok())
+    matches!(
+        primitive(written).zip(primitive(read)),
+        Some(
+            ("int", "long" | "float" | "double")
+                | ("long", "float" | "double")
+                | ("float", "double")
+                | ("string", "bytes")
+                | ("bytes", "string")
+        )
+    )
 }
 
 fn is_primitive_value(kind: Kind, value: &Value) -> bool {
     match (primitive(kind), value) {
         // Java accepts text such as "NaN".
-        (Some(Schema::Float | Schema::Double), Value::String(text)) => text.parse::<f64>().is_ok(),
-        (Some(Schema::Null), Value::Null)
-        | (Some(Schema::Boolean), Value::Bool(_))
-        | (Some(Schema::Int | Schema::Long | Schema::Float | Schema::Double), Value::Number(_))
-        | (Some(Schema::Bytes | Schema::String), Value::String(_)) => true,
+        (Some("float" | "double"), Value::String(text)) => text.parse::<f64>().is_ok(),
+        (Some("null"), Value::Null)
+        | (Some("boolean"), Value::Bool(_))
+        | (Some("int" | "long" | "float" | "double"), Value::Number(_))
+        | (Some("bytes" | "string"), Value::String(_)) => true,
         _ => false,
     }
 }

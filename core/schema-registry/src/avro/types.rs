@@ -3,7 +3,6 @@
 //! Parsing takes time and memory in proportion to the definition, which `apache-avro`'s parser
 //! does not. It also accepts everything that [`super::validate`] does.
 
-use apache_avro::Schema;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -63,15 +62,8 @@ pub(super) struct Name {
 }
 
 /// The primitive types. [`Kind::Primitive`] is an index.
-pub(super) static PRIMITIVES: [(&str, Schema); 8] = [
-    ("null", Schema::Null),
-    ("boolean", Schema::Boolean),
-    ("int", Schema::Int),
-    ("long", Schema::Long),
-    ("float", Schema::Float),
-    ("double", Schema::Double),
-    ("bytes", Schema::Bytes),
-    ("string", Schema::String),
+pub(super) static PRIMITIVES: [&str; 8] = [
+    "null", "boolean", "int", "long", "float", "double", "bytes", "string",
 ];
 
 /// What distinguishes the branches of a union.
@@ -191,7 +183,7 @@ impl<'a> Parser<'a, '_> {
             (Value::Object(_), "enum") => return self.define(value, namespace, Kind::Enum),
             (Value::Object(_), "fixed") => return self.define(value, namespace, Kind::Fixed),
             (_, text) => {
-                let primitive = PRIMITIVES.iter().position(|(name, _)| *name == text);
+                let primitive = PRIMITIVES.iter().position(|name| *name == text);
                 if primitive.is_none() {
                     let name = self.symbols.name(text, namespace);
                     self.references.insert(self.graph.types.len(), name);

@@ -147,3 +147,18 @@ fn the_deepest_json_is_compared() {
         "long cannot be read as int"
     );
 }
+
+#[test]
+fn primitives_are_promoted_as_in_apache_avro() {
+    let types = super::PRIMITIVES.map(serde_json::Value::from);
+    for writer in &types {
+        for reader in &types {
+            let [written, read] = [writer, reader].map(|one| Schema::parse(one).unwrap());
+            assert_eq!(
+                super::can_read(writer, reader, &mut 0).is_ok(),
+                SchemaCompatibility::can_read(&written, &read).is_ok(),
+                "{writer} as {reader}"
+            );
+        }
+    }
+}
