@@ -19,9 +19,6 @@ use std::io;
 /// The outcome of a call that passed the checks, whatever its handler then answered.
 const ALLOWED: &str = "allowed";
 
-/// The heading of the table in `docs/reference/differences.md`.
-const DIFFERENCES_HEADING: &str = "\n## Authorization\n";
-
 /// A broker that was started with [`settings`], and the tables of its routes and commands.
 #[derive(Clone, Copy, Debug)]
 pub struct Matrix<'a> {
@@ -58,7 +55,7 @@ impl Matrix<'_> {
         Ok(table)
     }
 
-    /// Returns the outcomes that differ from `recorded` and that the page of `differences` does not
+    /// Returns the outcomes that differ from `recorded` and that the table of `differences` does not
     /// list, and the listed differences that do not exist.
     ///
     /// # Errors
@@ -112,7 +109,7 @@ impl Matrix<'_> {
     }
 }
 
-/// A row `| callers | calls | Hulse's outcome | reason |`.
+/// A row of `docs/reference/differences/authorization.tsv`.
 #[derive(Debug)]
 struct KnownDifference<'a> {
     callers: Vec<&'a str>,
@@ -129,23 +126,17 @@ impl KnownDifference<'_> {
     }
 }
 
-fn known_differences(page: &str) -> Vec<KnownDifference<'_>> {
+fn known_differences(table: &str) -> Vec<KnownDifference<'_>> {
     fn list(cell: &str) -> Vec<&str> {
-        cell.split(',')
-            .map(|item| item.trim().trim_matches('`'))
-            .collect()
+        cell.split(',').map(str::trim).collect()
     }
-    let section = page.split(DIFFERENCES_HEADING).nth(1).unwrap_or_default();
-    let lines = section.lines().take_while(|line| !line.starts_with('#'));
-    let rows = lines.filter(|line| line.starts_with('|')).skip(2);
-    let rows = rows.filter_map(|line| match Vec::from_iter(line.split('|'))[..] {
-        [_, callers, calls, outcomes, reason, _] if !reason.trim().is_empty() => {
-            Some(KnownDifference {
-                callers: list(callers),
-                calls: list(calls),
-                outcomes: list(outcomes),
-            })
-        }
+    let rows = table.lines().skip(1);
+    let rows = rows.filter_map(|line| match Vec::from_iter(line.split('\t'))[..] {
+        [callers, calls, outcomes, reason] if !reason.trim().is_empty() => Some(KnownDifference {
+            callers: list(callers),
+            calls: list(calls),
+            outcomes: list(outcomes),
+        }),
         _ => None,
     });
     rows.collect()

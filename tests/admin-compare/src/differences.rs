@@ -1,17 +1,11 @@
-//! The known differences between Hulse's and Pulsar's responses, parsed from `docs/reference/differences.md`.
+//! The known differences between Hulse's and Pulsar's responses, from the tables in
+//! `docs/reference/differences`.
 //!
-//! ```text
-//! | `GET persistent/…/stats` | `subscriptions.s.field` | why |
-//! ```
-//!
-//! The first cell names a request; the second names a field and its children: `status`, `body`
-//! or a field path. In both, `*` matches any text. Other tables on the page are ignored.
+//! After a header line, each row has three cells, separated by tabs: a request; a field with its
+//! children (`status`, `body` or a field path); and the reason. In the first two, `*` matches any text.
 
 use crate::Mismatch;
 use std::collections::BTreeSet;
-
-/// Prefix of the names of transcript steps.
-const TRANSCRIPT_PREFIX: &str = "conversation ";
 
 /// A known difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,46 +19,29 @@ pub struct Difference {
 /// The known differences.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Differences {
-    /// The rows in page order.
+    /// The rows in order.
     pub all: Vec<Difference>,
 }
 
 impl Differences {
-    /// Parses the page.
+    /// Parses a table.
     ///
     /// # Errors
     /// Reports a row that is malformed or has no reason.
-    pub fn parse(page: &str) -> Result<Differences, String> {
-        let lines = page.lines().filter(|line| line.starts_with("| `"));
-        let all = lines.map(|line| {
-            let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-            match cells[..] {
+    pub fn parse(table: &str) -> Result<Differences, String> {
+        let all = table
+            .lines()
+            .skip(1)
+            .map(|line| match Vec::from_iter(line.split('\t'))[..] {
                 [call, field, reason] if !reason.is_empty() => Ok(Difference {
-                    call: call.trim_matches('`').to_owned(),
-                    field: field.trim_matches('`').to_owned(),
+                    call: call.to_owned(),
+                    field: field.to_owned(),
                 }),
                 _ => Err(format!("expected `call`, `field` and a reason: {line}")),
-            }
-        });
+            });
         Ok(Differences {
             all: all.collect::<Result<_, _>>()?,
         })
-    }
-
-    /// Keeps the differences of HTTP requests.
-    #[must_use]
-    pub fn for_http(mut self) -> Differences {
-        self.all
-            .retain(|one| !one.call.starts_with(TRANSCRIPT_PREFIX));
-        self
-    }
-
-    /// Keeps the differences of protocol transcripts.
-    #[must_use]
-    pub fn for_transcripts(mut self) -> Differences {
-        self.all
-            .retain(|one| one.call.starts_with(TRANSCRIPT_PREFIX));
-        self
     }
 
     /// Returns the mismatches that no known difference covers. Adds the indexes of the rows that

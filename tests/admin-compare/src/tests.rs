@@ -50,8 +50,8 @@ fn each_field_that_differs_is_named() {
 
 #[test]
 fn difference_covers_its_field_and_children() {
-    let page = "text\n\n| call | field | why |\n| --- | --- | --- |\n| `GET a/*` | `x.y` | so |\n| `GET b` | `*` | so |\n";
-    let differences = Differences::parse(page).unwrap();
+    let table = "header\nGET a/*\tx.y\tso\nGET b\t*\tso\n";
+    let differences = Differences::parse(table).unwrap();
     let row = |path: &str| Row {
         method: "GET".to_owned(),
         path: path.to_owned(),
@@ -75,12 +75,12 @@ fn difference_covers_its_field_and_children() {
     assert_eq!(left("a/c", "x.yz"), 1);
     assert_eq!(left("b/c", "x.y"), 1);
     assert_eq!(differences.stale(&matched).len(), 1);
-    assert!(Differences::parse("| `GET a` | `x` | |").is_err());
+    assert!(Differences::parse("header\nGET a\tx\t").is_err());
 }
 
 #[test]
 fn a_star_matches_any_text_in_a_call_and_in_a_field() {
-    let differences = Differences::parse("| `java * größe *` | `*.state` | why |").unwrap();
+    let differences = Differences::parse("header\njava * größe *\t*.state\twhy").unwrap();
     let is_explained = |name: &str, field: &str| {
         let found = vec![Mismatch {
             field: field.to_owned(),

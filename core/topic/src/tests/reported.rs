@@ -1,4 +1,4 @@
-//! Regression tests for issues reported against Apache Pulsar and its clients. `docs/internals/reported.md`
+//! Regression tests for issues reported against Apache Pulsar and its clients. `reports.tsv`
 //! lists all reports, including those covered by other tests.
 
 mod acks;
@@ -50,30 +50,22 @@ const REPORTS: [u32; 42] = [
 ];
 const CLIENT_REPORTS: [&str; 2] = ["pulsar-client-go#659", "pulsar-rs#189"];
 
-/// `docs/internals/reported.md` promises a test for each report.
+/// `reports.tsv` promises a test for each report.
 #[test]
 fn every_report_names_a_test_that_exists() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../");
     let read = |path: &str| std::fs::read_to_string(format!("{root}{path}")).expect(path);
-    let table = read("docs/internals/reported.md");
-    let rows: Vec<&str> = table
-        .lines()
-        .filter(|line| line.starts_with("| ["))
-        .collect();
+    let rows = Vec::from_iter(include_str!("reported/reports.tsv").lines().skip(1));
     let of_pulsar = REPORTS.map(|number| format!("pulsar#{number}"));
     for report in of_pulsar.iter().map(String::as_str).chain(CLIENT_REPORTS) {
-        let start = format!("| [{report}](");
-        let found = rows.iter().filter(|row| row.starts_with(&start)).count();
+        let url_end = format!("/{}\t", report.replace('#', "/issues/"));
+        let found = rows.iter().filter(|row| row.contains(&url_end)).count();
         assert_eq!(found, 1, "rows of {report}");
     }
     for row in rows {
-        let cells: Vec<&str> = row.trim_end_matches(" |").split(" | ").collect();
-        let tests = cells.last().expect(row);
+        let (_, tests) = row.rsplit_once('\t').expect(row);
         for test in tests.split(", ") {
-            let link = test
-                .strip_prefix("[`")
-                .and_then(|test| test.strip_suffix(')'));
-            let (name, path) = link.and_then(|link| link.split_once("`](../")).expect(test);
+            let (path, name) = test.split_once(':').expect(test);
             let exists = read(path).contains(&format!("#[test]\nfn {name}()"));
             assert!(exists, "{test}");
         }

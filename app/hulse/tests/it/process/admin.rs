@@ -20,7 +20,7 @@ fn call(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, Option<S
     )
 }
 
-/// Responses must match the table, except for the differences listed in `docs/reference/differences.md`.
+/// Responses must match the table, except for the differences listed in `docs/reference/differences`.
 #[test]
 fn responses_match_pulsar() {
     let folder = tempfile::tempdir().unwrap();
@@ -32,8 +32,8 @@ fn responses_match_pulsar() {
     ];
     let broker = Broker::start(folder.path(), &sets);
     let table = Table::parse(include_str!("../../data/admin-of-pulsar-4.0.8.tsv")).unwrap();
-    let page = include_str!("../../../../../docs/reference/differences.md");
-    let differences = Differences::parse(page).unwrap().for_http();
+    let known = include_str!("../../../../../docs/reference/differences/admin.tsv");
+    let differences = Differences::parse(known).unwrap();
     let mut client = AdminClient::new(&broker.web);
     let mut matched = BTreeSet::new();
     let mut wrong = Vec::new();

@@ -96,7 +96,7 @@ fn every_route_and_command_is_authorized_as_in_pulsar() {
     let recorded = include_str!("../../data/authorization-of-pulsar-4.0.8.tsv");
     let problems = matrix.compare(
         recorded,
-        include_str!("../../../../../docs/reference/differences.md"),
+        include_str!("../../../../../docs/reference/differences/authorization.tsv"),
     );
     let problems = problems.unwrap();
     assert!(problems.is_empty(), "{}", problems.join("\n"));

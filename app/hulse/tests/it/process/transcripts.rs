@@ -1,5 +1,5 @@
 //! Replays the protocol transcripts in `conversations/oracle`, recorded from Apache Pulsar 4.0.8.
-//! Responses must match, except for the differences listed in `docs/reference/differences.md`.
+//! Responses must match, except for the differences listed in `docs/reference/differences`.
 
 use crate::support::Broker;
 use hulse_admin_compare::differences::Difference;
@@ -13,8 +13,8 @@ fn protocol_responses_match_pulsar() {
     let text = include_str!("../../../../../conversations/oracle/pulsar-4.0.8.txt");
     let transcripts = protocol::parse(text).unwrap();
     assert_eq!(protocol::to_text(&transcripts), text);
-    let page = include_str!("../../../../../docs/reference/differences.md");
-    let differences = Differences::parse(page).unwrap().for_transcripts();
+    let known = include_str!("../../../../../docs/reference/differences/protocol.tsv");
+    let differences = Differences::parse(known).unwrap();
     let mut matched = BTreeSet::new();
     let mut wrong = Vec::new();
     let mut count = 0;
