@@ -20,7 +20,6 @@ mod tracker;
 pub use isolation::{IsolationError, IsolationPolicy};
 pub use manager::LoadManager;
 pub use placement::PlacementError;
-pub use policies::policy_paths;
 pub use quota::ResourceQuota;
 pub use report::{BundleStats, LoadReport, ResourceUsage};
 pub use settings::Settings;

@@ -51,15 +51,10 @@ impl LoadManager {
         }
     }
 
-    /// Takes the new value of a node below [`policy_paths`](crate::policy_paths), or `None` if it
+    /// Takes the new value of a cluster, local policy or resource quota node, or `None` if it
     /// was deleted. Nodes that do not affect placement are ignored.
     pub fn metadata_changed(&mut self, cluster: &str, path: &str, value: Option<&[u8]>) {
         self.policies.update(cluster, path, value);
-    }
-
-    /// Forgets what `metadata_changed` was told, before a reload.
-    pub fn clear_policies(&mut self) {
-        self.policies = Policies::default();
     }
 
     fn remember(&mut self, now: Instant, bundles: BTreeMap<Bundle, Load>) {

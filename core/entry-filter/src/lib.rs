@@ -20,6 +20,7 @@ pub use error::FilterError;
 pub use evaluation::{FilterResult, evaluate};
 
 use compile::Compiled;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Debug, Formatter};
 use std::sync::Arc;
 
@@ -84,6 +85,19 @@ impl Eq for Filter {}
 impl Debug for Filter {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         write!(out, "Filter({:?})", self.text())
+    }
+}
+
+impl Serialize for Filter {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.text().serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for Filter {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Filter, D::Error> {
+        let text = String::deserialize(from)?;
+        Filter::parse(&text).map_err(serde::de::Error::custom)
     }
 }
 

@@ -239,6 +239,15 @@ fn markers_and_malformed_entries_are_skipped() {
     }
 }
 
+#[test]
+fn filter_serializes_as_its_text() {
+    let eu = filter("properties.region == 'eu'");
+    let bytes = postcard::to_stdvec(&eu).unwrap();
+    assert_eq!(postcard::from_bytes::<Filter>(&bytes), Ok(eu));
+    let wrong = postcard::to_stdvec("properties.").unwrap();
+    assert!(postcard::from_bytes::<Filter>(&wrong).is_err());
+}
+
 /// The most expensive known inputs: long strings and many messages.
 #[test]
 fn the_work_for_an_entry_is_bounded() {

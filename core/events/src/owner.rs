@@ -1,6 +1,7 @@
 //! A session's question to the cluster: which broker serves a topic.
 
 use hulse_model::{RequestId, TopicName};
+use serde::{Deserialize, Serialize};
 
 /// Finds the owner of a topic, assigning one if necessary. Response: `OwnerFound`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +17,7 @@ pub struct OwnerRequest {
 }
 
 /// Another broker, which owns the topic or has to be asked next.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicOwner {
     /// `pulsar://host:port`.
     pub url: Option<String>,

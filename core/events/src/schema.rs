@@ -5,9 +5,10 @@
 
 use bytes::Bytes;
 use hulse_model::{Domain, NameError, TopicName};
+use serde::{Deserialize, Serialize};
 
 /// A schema as sent by a client.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaData {
     /// The protocol's `Schema.Type` value.
     pub kind: i32,
@@ -18,7 +19,7 @@ pub struct SchemaData {
 }
 
 /// Which changes to a topic's schema are allowed: Pulsar's `SchemaCompatibilityStrategy`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompatibilityStrategy {
     /// No change.
     AlwaysIncompatible,
@@ -85,7 +86,7 @@ impl CompatibilityStrategy {
 }
 
 /// What a schema is checked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaPurpose {
     /// Returns the version of an equal schema, or else registers a compatible one.
     Register,
@@ -103,7 +104,7 @@ pub enum SchemaPurpose {
 }
 
 /// A request to the schema registry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaRequest {
     /// Compares a schema with the stored versions. A refusal is an `IncompatibleSchema` error.
     Check {
@@ -138,7 +139,7 @@ pub enum SchemaRequest {
 }
 
 /// A version of a topic's schema.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionedSchema {
     /// The version, starting at 0.
     pub version: i64,

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use hulse_model::{
     AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId, TopicName, WallTime,
 };
+use serde::{Deserialize, Serialize};
 
 /// An event addressed to a session.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,7 +20,7 @@ pub struct ToSession {
 }
 
 /// A response or notification for a session.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SessionEvent {
     /// The topic exists, or may be created on use.
     TopicFound {
@@ -58,6 +59,7 @@ pub enum SessionEvent {
         /// count.
         is_unused: Result<bool, BrokerError>,
         /// Clients may not register a schema.
+        #[serde(default)]
         schema_updates_disabled: bool,
         /// The topic's compatibility strategy, if it is open.
         schema_strategy: Option<CompatibilityStrategy>,
@@ -296,7 +298,7 @@ pub enum SessionEvent {
 }
 
 /// A producer or consumer whose topic has migrated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MigratedClient {
     /// A connected producer.
     Producer(ProducerId),
@@ -307,7 +309,7 @@ pub enum MigratedClient {
 }
 
 /// The statistics returned for CONSUMER_STATS.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerReport {
     /// The id of the request.
     pub request_id: RequestId,
@@ -340,7 +342,7 @@ pub struct ConsumerReport {
 }
 
 /// An entry dispatched to a consumer.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Delivery {
     /// The entry's position.
     pub position: Position,

@@ -18,7 +18,7 @@ pub struct ToTopic {
 }
 
 /// A request or notification for a topic.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TopicCommand {
     /// Looks up existence and partition count, for PARTITIONED_METADATA or LOOKUP. Response:
     /// `TopicFound`, `TopicNeedsCreation` or `TopicRejected`.
@@ -187,7 +187,7 @@ pub enum AccessMode {
 }
 
 /// The fields of PRODUCER that a topic needs.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AddProducer {
     /// The id of the request.
     pub request_id: RequestId,
@@ -216,6 +216,7 @@ pub struct AddProducer {
     pub carries_dead_letters: bool,
     /// The client announced `supports_repl_dedup_by_lid_and_eid`. If the producer is a replicator,
     /// its entries and receipts carry positions in the source cluster.
+    #[serde(default)]
     pub uses_source_positions: bool,
     /// The client's version string, for statistics.
     pub client_version: String,
@@ -284,7 +285,7 @@ impl SubscriptionType {
 
 /// Pulsar's `KeySharedMeta`. All consumers of a Key_Shared subscription must agree, except on the
 /// hash ranges.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySharedPolicy {
     /// Whether consumers choose their hash ranges (STICKY) or the broker assigns them (AUTO_SPLIT).
     pub is_sticky: bool,
@@ -295,7 +296,7 @@ pub struct KeySharedPolicy {
 }
 
 /// Where a new subscription begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InitialPosition {
     /// After the last message.
     Latest,
@@ -304,7 +305,7 @@ pub enum InitialPosition {
 }
 
 /// The fields of SUBSCRIBE that a topic needs.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AddConsumer {
     /// The id of the request.
     pub request_id: RequestId,
@@ -342,6 +343,7 @@ pub struct AddConsumer {
     /// Whether the consumer requested the compacted view.
     pub read_compacted: bool,
     /// Marks the subscription as replicated. False leaves it as it is.
+    #[serde(default)]
     pub is_replicated: bool,
     /// The consumer accepts any schema (AUTO_CONSUME), so it does not constrain the topic's schema.
     pub uses_auto_consume: bool,
@@ -363,7 +365,7 @@ pub enum SeekTarget {
 }
 
 /// The acknowledgement type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AckKind {
     /// Only the listed ids.
     Individual,
@@ -372,7 +374,7 @@ pub enum AckKind {
 }
 
 /// An acknowledged entry, or part of a batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckId {
     /// The entry's position.
     pub position: Position,

@@ -1,6 +1,5 @@
 //! A recorded frame as a name, as JSON and as bytes.
 
-use crate::relay::encode_frame;
 use bytes::Bytes;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::frame::{Frame, FrameError};

@@ -11,16 +11,16 @@ macro_rules! on_both_paths {
         mod $test {
             #[test]
             fn native() {
-                let (_directory, disk) = crate::new_disk();
-                crate::$test(disk);
+                let (_directory, disk) = super::new_disk();
+                super::$test(disk);
             }
 
             #[cfg(target_os = "linux")]
             #[test]
             fn portable() {
-                let (_directory, mut disk) = crate::new_disk();
+                let (_directory, mut disk) = super::new_disk();
                 disk.uses_linux_calls = false;
-                crate::$test(disk);
+                super::$test(disk);
             }
         }
     )*};

@@ -105,6 +105,7 @@ fn a_move_does_not_join_the_namespaces_of_an_anti_affinity_group() {
     join_group(&mut manager, "n");
     join_group(&mut manager, "m");
     assert_eq!(shed(&mut manager, 0), []);
-    manager.clear_policies();
+    let policies = paths::local_policies(&bundle("m", 0).namespace);
+    manager.metadata_changed("c", &policies, None);
     assert_eq!(shed(&mut manager, 4).len(), 2);
 }

@@ -153,7 +153,7 @@ fn primitives_are_promoted_as_in_apache_avro() {
     let types = super::PRIMITIVES.map(serde_json::Value::from);
     for writer in &types {
         for reader in &types {
-            let [written, read] = [writer, reader].map(|one| Schema::parse(one).unwrap());
+            let [written, read] = [writer, reader].map(|one| Schema::parse(one.clone()).unwrap());
             assert_eq!(
                 super::can_read(writer, reader, &mut 0).is_ok(),
                 SchemaCompatibility::can_read(&written, &read).is_ok(),
