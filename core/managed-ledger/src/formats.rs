@@ -10,7 +10,7 @@ mod references;
 /// The generated types.
 #[expect(missing_docs, reason = "generated from proto/ManagedLedger.proto")]
 pub mod proto {
-    include!(concat!(env!("OUT_DIR"), "/pulsar.mledger.rs"));
+    include!("generated/pulsar.mledger.rs");
 }
 
 /// Why stored bytes could not be decoded. The caller adds the location to the message.

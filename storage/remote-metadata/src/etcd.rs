@@ -8,7 +8,7 @@ mod lease;
 mod transaction;
 
 mod proto {
-    include!(concat!(env!("OUT_DIR"), "/etcd.rs"));
+    include!("generated/etcd.rs");
 }
 
 pub use channel::FULL;

@@ -15,7 +15,7 @@ pub mod text_format;
 
 #[expect(missing_docs, reason = "generated; the names are BookKeeper's")]
 mod proto {
-    include!(concat!(env!("OUT_DIR"), "/bookkeeper.rs"));
+    include!("generated/bookkeeper.rs");
 }
 
 pub use entry::{DigestType, Digester, EncodedEntry, EntryHeader, MasterKey};

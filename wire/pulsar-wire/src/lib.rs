@@ -4,7 +4,7 @@
 //! a peer are checked before anything is allocated.
 //!
 //! Start with [`frame`], then [`entry`]. `proto/PulsarApi.proto` defines the messages, and
-//! `tests/generated` generates their Rust types.
+//! `xtask/codegen` generates their Rust types.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

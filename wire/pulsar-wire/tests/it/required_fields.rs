@@ -16,7 +16,7 @@ use reflected::{
 
 type DecodeAndValidate = fn(&[u8]) -> Result<(), MissingField>;
 
-/// Written by `tests/generated`: every message but BaseCommand.
+/// Written by `xtask/codegen`: every message but BaseCommand.
 const MESSAGES: &[(&str, DecodeAndValidate)] = include!("../../src/generated/validator_table.rs");
 
 fn assert_names(incomplete: &IncompleteMessage, missing: MissingField) {
