@@ -1,7 +1,7 @@
 //! Starts ZooKeeper, etcd, bookies, brokers, MinIO and NATS on loopback for tests.
 //!
 //! Apache's servers run through the script `oracle/cluster`. Every process is killed when its
-//! [`Server`] is dropped or the test process ends, even by a signal.
+//! [`Process`] or [`Server`] is dropped or the test process ends, even by a signal.
 //!
 //! [`Metadata::shared`] and [`Storage::shared`] use running servers if these variables name them:
 //!
@@ -18,10 +18,12 @@ mod metadata;
 mod minio;
 mod nats;
 mod network;
+mod process;
 mod proxy;
 mod script;
 mod server;
 mod tls;
+mod wait;
 
 pub use backup::Backup;
 pub use bookies::Storage;
@@ -30,10 +32,12 @@ pub use metadata::{Metadata, MetadataKind, Options};
 pub use minio::Minio;
 pub use nats::Nats;
 pub use network::free_port;
+pub use process::{Process, first_line, signal};
 pub use proxy::Proxy;
 pub use script::{fetch, run_java_program};
 pub use server::Server;
 pub use tls::pem_key_store;
+pub use wait::{Attempt, wait_until};
 
 /// The name of the cluster that [`Metadata::initialize`] creates.
 pub const CLUSTER_NAME: &str = "c";

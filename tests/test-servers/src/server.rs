@@ -1,18 +1,19 @@
 //! A server process that can be killed, paused and restarted.
 
+use crate::process::{Process, Watchdog, signal};
 use crate::proxy::Proxy;
+use crate::wait::wait_until;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// Allows for a download of the jars.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
-const STOP_TIMEOUT: Duration = Duration::from_secs(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Tells from the output of the current process, or by a request, whether a server is ready.
 pub(crate) type ReadyCheck = Box<dyn Fn(&str) -> bool + Send + Sync>;
@@ -22,42 +23,13 @@ pub struct Server {
     address: String,
     command: Command,
     is_ready: ReadyCheck,
+    /// Dropped before the directory.
     process: Option<Process>,
     /// Where the output of the latest process begins in the log.
     log_start: usize,
     proxies: Vec<Proxy>,
     _remove_directory: Watchdog,
     directory: TempDir,
-}
-
-struct Process {
-    child: Child,
-    _kill: Watchdog,
-}
-
-/// A shell that runs a command if this process ends without dropping it.
-struct Watchdog(Child);
-
-impl Watchdog {
-    fn start(command: &str, argument: impl AsRef<std::ffi::OsStr>) -> Result<Watchdog> {
-        let child = Command::new("sh")
-            .args(["-c", &format!("read -r _; {command} \"$0\"")])
-            .arg(argument)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0)
-            .spawn()
-            .context("sh could not be started")?;
-        Ok(Watchdog(child))
-    }
-}
-
-impl Drop for Watchdog {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
 }
 
 impl Server {
@@ -114,50 +86,47 @@ impl Server {
             .create(true)
             .append(true)
             .open(self.log_path())?;
-        let child = (self.command.current_dir(self.directory.path()))
+        (self.command.current_dir(self.directory.path()))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            .process_group(0)
-            .spawn()
-            .with_context(|| format!("{:?} could not be started", self.command))?;
-        let _kill = Watchdog::start("kill -KILL", child.id().to_string())?;
-        self.process = Some(Process { child, _kill });
+            .process_group(0);
+        self.process = Some(Process::spawn(&mut self.command)?);
         Ok(())
     }
 
     /// Waits until the server serves requests. If it ends instead, the error has its last output.
     pub fn wait_until_ready(&mut self) -> Result<()> {
-        let started = Instant::now();
-        loop {
-            let is_running = self.is_running();
-            let log = self.log();
-            let log = log.get(self.log_start..).unwrap_or(&log);
-            if is_running && (self.is_ready)(log) {
-                return Ok(());
-            }
-            if !is_running || started.elapsed() > START_TIMEOUT {
-                let lines: Vec<&str> = log.lines().collect();
-                let end = lines[lines.len().saturating_sub(40)..].join("\n");
-                bail!("{:?} did not become ready:\n{end}", self.command);
-            }
-            std::thread::sleep(POLL_INTERVAL);
+        let waited = wait_until(START_TIMEOUT, || {
+            !self.is_running() || (self.is_ready)(&self.latest_log())
+        });
+        if waited.is_err() || !self.is_running() {
+            let log = self.latest_log();
+            let lines: Vec<&str> = log.lines().collect();
+            let end = lines[lines.len().saturating_sub(40)..].join("\n");
+            bail!("{:?} did not become ready:\n{end}", self.command);
         }
+        Ok(())
     }
 
     /// Waits until the output of the latest process contains `text`.
     pub fn wait_for_output(&mut self, text: &str) -> Result<()> {
-        let started = Instant::now();
-        loop {
-            let may_print = self.is_running() && started.elapsed() < STOP_TIMEOUT;
-            let log = self.log();
-            let log = log.get(self.log_start..).unwrap_or(&log);
-            if log.contains(text) {
-                return Ok(());
-            }
-            ensure!(may_print, "{} did not print {text:?}:\n{log}", self.address);
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        wait_until(OUTPUT_TIMEOUT, || {
+            !self.is_running() || self.latest_log().contains(text)
+        })
+        .ok();
+        let log = self.latest_log();
+        ensure!(
+            log.contains(text),
+            "{} did not print {text:?}:\n{log}",
+            self.address
+        );
+        Ok(())
+    }
+
+    fn latest_log(&self) -> String {
+        let log = self.log();
+        log.get(self.log_start..).unwrap_or(&log).to_owned()
     }
 
     /// `HOST:PORT` for clients. It is the same after a restart.
@@ -172,13 +141,12 @@ impl Server {
     /// If the server was killed or terminated and not restarted.
     pub fn pid(&self) -> u32 {
         let process = self.process.as_ref().expect("the server is running");
-        process.child.id()
+        process.pid()
     }
 
     /// Whether the process exists, paused or not.
     pub fn is_running(&mut self) -> bool {
-        let process = self.process.as_mut();
-        process.is_some_and(|process| matches!(process.child.try_wait(), Ok(None)))
+        self.process.as_mut().is_some_and(Process::is_running)
     }
 
     /// The proxies in front of the server's ports, with [`crate::Options::proxied`].
@@ -197,18 +165,11 @@ impl Server {
 
     /// Sends SIGTERM, waits until the process is gone and returns whether its exit code was 0.
     pub fn terminate(&mut self) -> Result<bool> {
-        self.signal("TERM")?;
-        let started = Instant::now();
-        while self.is_running() {
-            ensure!(
-                started.elapsed() < STOP_TIMEOUT,
-                "{} still runs {STOP_TIMEOUT:?} after SIGTERM",
-                self.address
-            );
-            std::thread::sleep(POLL_INTERVAL);
-        }
         let mut process = self.process.take().context("the server is not running")?;
-        Ok(process.child.wait()?.success())
+        let status = process
+            .terminate()
+            .with_context(|| format!("{} did not stop on SIGTERM", self.address))?;
+        Ok(status.success())
     }
 
     /// Sends SIGSTOP.
@@ -240,16 +201,7 @@ impl Server {
 
     fn signal(&self, name: &str) -> Result<()> {
         let process = self.process.as_ref().context("the server is not running")?;
-        let kill = format!("kill -{name} {}", process.child.id());
-        let status = Command::new("sh").args(["-c", &kill]).status()?;
-        ensure!(status.success(), "`{kill}` failed for {}", self.address);
-        Ok(())
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill().ok();
+        signal(process.pid(), name)
     }
 }
 
