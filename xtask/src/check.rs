@@ -1,16 +1,35 @@
 //! Formatting, lints, documentation and repository consistency checks.
 
+mod client_dependencies;
+mod commands;
+mod layers;
+mod layout;
+mod links;
+mod markdown;
+
 use crate::report::Report;
-use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, is_installed, run_cargo, run_checked};
-use crate::workspace::{Workspace, cargo, metadata};
-use anyhow::{Context, Result, bail};
-use serde_json::Value;
-use std::path::Path;
+use crate::run::{
+    BUILD_TIMEOUT, LONG_TIMEOUT, at_low_priority, cargo, is_installed, run_cargo, run_checked,
+    run_shown,
+};
+use crate::workspace::Workspace;
+use anyhow::{Result, ensure};
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
-/// The checks that compile nothing.
+/// The text of each file by its path in the repository. It is empty for a binary file.
+type Files = BTreeMap<String, String>;
+
+/// `cargo xtask check`.
 pub fn all(workspace: &Workspace, report: &mut Report) {
+    without_compiling(workspace, report);
+    clippy(workspace, report);
+    rustdoc(workspace, report);
+}
+
+/// The checks that compile nothing.
+pub fn without_compiling(workspace: &Workspace, report: &mut Report) {
     report.step("cargo fmt", || {
         run_cargo(workspace, &["fmt", "--all", "--check"], &[])
     });
@@ -19,43 +38,56 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
     report.step("cargo package --no-verify", || {
         package(workspace, &["--no-verify"])
     });
-    report.step("layers", || check_layers(workspace));
+    report.step("layers", || layers::check(workspace));
     report.step("hulse-client's dependencies", || {
-        crate::client_dependencies::check(workspace)
+        client_dependencies::check(workspace)
     });
     report.step("every mutant pattern matches", || {
         crate::mutants::check_patterns(workspace)
     });
-    report.step(
-        "docs/reference/status.md and docs/reference/configuration.md are up to date",
-        || crate::status::check_up_to_date(workspace),
-    );
+    report.step("generated files are up to date", || {
+        crate::generate::check_up_to_date(workspace)
+    });
+    report.step("links and paths exist", || {
+        check_files(workspace, links::problems)
+    });
+    report.step("documented xtask commands exist", || {
+        check_files(workspace, commands::problems)
+    });
+    report.step("the layout of modules and tests", || {
+        check_files(workspace, layout::problems)
+    });
 }
 
-/// Runs clippy and rustdoc.
-pub fn lints(workspace: &Workspace, report: &mut Report) {
-    report.step("cargo clippy", || {
-        let arguments = [
-            "clippy",
-            "--locked",
-            "--workspace",
-            "--all-targets",
-            "--",
-            "-D",
-            "warnings",
-        ];
-        run_cargo(workspace, &arguments, &[])
-    });
-    report.step("cargo doc", || {
-        let arguments = [
-            "doc",
-            "--locked",
-            "--workspace",
-            "--no-deps",
-            "--document-private-items",
-        ];
-        run_cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
-    });
+fn check_files(workspace: &Workspace, problems: fn(&Files) -> Vec<String>) -> Result<()> {
+    let read = |path: String| {
+        let text = std::fs::read_to_string(workspace.root.join(&path));
+        (path, text.unwrap_or_default())
+    };
+    let problems = problems(&workspace.files()?.into_iter().map(read).collect());
+    ensure!(problems.is_empty(), "\n{}", problems.join("\n"));
+    Ok(())
+}
+
+/// Runs clippy at low priority.
+pub fn clippy(workspace: &Workspace, report: &mut Report) {
+    let mut command = cargo();
+    command.args(["clippy", "--locked", "--workspace", "--all-targets"]);
+    command
+        .args(["--", "-D", "warnings"])
+        .current_dir(&workspace.root);
+    report.step("cargo clippy", || run_shown(&mut at_low_priority(&command)));
+}
+
+/// Runs rustdoc at low priority.
+pub fn rustdoc(workspace: &Workspace, report: &mut Report) {
+    let mut command = cargo();
+    command.args(["doc", "--locked", "--workspace", "--no-deps"]);
+    command
+        .arg("--document-private-items")
+        .env("RUSTDOCFLAGS", "-D warnings")
+        .current_dir(&workspace.root);
+    report.step("cargo doc", || run_shown(&mut at_low_priority(&command)));
 }
 
 /// Runs `cargo package --workspace` with additional options.
@@ -65,7 +97,7 @@ pub fn package(workspace: &Workspace, options: &[&str]) -> Result<()> {
     // from building the sources of an earlier run.
     let scratch = workspace.scratch("package")?;
     let target = scratch.join(UNIX_EPOCH.elapsed()?.as_secs().to_string());
-    let mut command = Command::new(cargo());
+    let mut command = cargo();
     command.args([
         "package",
         "--workspace",
@@ -73,14 +105,15 @@ pub fn package(workspace: &Workspace, options: &[&str]) -> Result<()> {
         "--offline",
         "--allow-dirty",
     ]);
+    // It depends on xtask, which is in no registry.
+    command.args(["--exclude", crate::system::PACKAGE]);
     command.args(options).arg("--target-dir").arg(target);
     run_checked(command.current_dir(&workspace.root), BUILD_TIMEOUT)?;
     Ok(std::fs::remove_dir_all(scratch)?)
 }
 
 /// The shell scripts that shellcheck lints, as shell patterns.
-const SHELL_SCRIPTS: &str =
-    ".ci/run oracle/cluster xtask/rustc-with-clippy xtask/packaging/image/* xtask/packaging/deb/p*";
+const SHELL_SCRIPTS: &str = ".ci/run oracle/cluster xtask/packaging/image/* xtask/packaging/deb/p*";
 
 fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
     if !is_installed("shellcheck") {
@@ -93,37 +126,5 @@ fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
     });
 }
 
-/// The layers, bottom to top. A crate may depend on its own layer and those below.
-const LAYERS: [&str; 12] = [
-    "base", "wire", "core", "storage", "client", "cluster", "server", "tools", "sim", "app",
-    "tests", "xtask",
-];
-
-/// Checks that no crate depends on a higher layer. Dev-dependencies are exempt, because tests use
-/// simulated I/O.
-fn check_layers(workspace: &Workspace) -> Result<()> {
-    let layer_of = |path: &Value| {
-        let path = Path::new(path.as_str()?)
-            .strip_prefix(&workspace.root)
-            .ok()?;
-        LAYERS.iter().position(|layer| path.starts_with(layer))
-    };
-    let metadata = metadata(&workspace.root)?;
-    let mut violations = Vec::new();
-    for package in metadata["packages"].as_array().into_iter().flatten() {
-        let layer = layer_of(&package["manifest_path"])
-            .with_context(|| format!("{} is in no layer's folder", package["name"]))?;
-        for used in package["dependencies"].as_array().into_iter().flatten() {
-            if used["kind"] != "dev" && layer_of(&used["path"]) > Some(layer) {
-                violations.push(format!("{} uses {}", package["name"], used["name"]));
-            }
-        }
-    }
-    if !violations.is_empty() {
-        bail!(
-            "crates that depend on a higher layer:\n{}",
-            violations.join("\n")
-        );
-    }
-    Ok(())
-}
+#[cfg(test)]
+mod tests;

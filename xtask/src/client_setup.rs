@@ -1,8 +1,8 @@
 //! Fetches each client library and builds its test scenarios, cached in `target/guests`.
 
-use crate::run::{LONG_TIMEOUT, is_installed, once, run_checked};
-use crate::workspace::{Workspace, cargo};
-use anyhow::{Context, Result, ensure};
+use crate::run::{LONG_TIMEOUT, cargo, is_installed, once, run_checked};
+use crate::workspace::Workspace;
+use anyhow::{Context, Result, anyhow, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
@@ -184,7 +184,7 @@ pub fn rust_example(workspace: &Workspace, name: &str, features: &str) -> Result
 pub fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> {
     let target = workspace.client_cache().join("rust");
     let build = |package: &str, protoc: Option<&Path>| {
-        let mut build = Command::new(cargo());
+        let mut build = cargo();
         build
             .args(["build", "--locked", "--package", package])
             .env("CARGO_TARGET_DIR", &target)
@@ -192,10 +192,12 @@ pub fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> 
         if let Some(protoc) = protoc {
             build.env("PROTOC", protoc).args(arguments);
         }
-        // The scenarios in `src` are exempt from clippy.
+        // The examples are linted as they are compiled; `cargo clippy` would check every dependency
+        // again. The scenarios in `src` are exempt.
         if protoc.is_some() && arguments.iter().any(|it| it.starts_with("--example")) {
-            let wrapper = workspace.root.join("xtask/rustc-with-clippy");
-            build.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+            build
+                .env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver")
+                .env("CLIPPY_ARGS", "-Dwarnings");
         }
         run_checked(&mut build, LONG_TIMEOUT).context("the Rust client could not be built")
     };
@@ -237,4 +239,28 @@ pub fn node(workspace: &Workspace) -> Result<String> {
         }
     }
     Ok(home.join("guest.js").to_string_lossy().into_owned())
+}
+
+/// Prepares the clients in parallel, so that downloads and builds overlap.
+pub fn prepare_all(
+    workspace: &Workspace,
+    only: &[String],
+) -> Vec<(&'static str, Option<Result<TestClient>>)> {
+    let is_wanted = |name: &str| only.is_empty() || only.iter().any(|wanted| wanted == name);
+    std::thread::scope(|scope| {
+        let threads = CLIENTS.map(|name| {
+            (
+                name,
+                is_wanted(name).then(|| scope.spawn(move || prepare(workspace, name))),
+            )
+        });
+        let joined = threads.map(|(name, thread)| {
+            let panicked = |_| Err(anyhow!("client setup panicked"));
+            (
+                name,
+                thread.map(|thread| thread.join().unwrap_or_else(panicked)),
+            )
+        });
+        joined.into()
+    })
 }

@@ -2,10 +2,9 @@
 //! platform of this machine. Their fixed files are in `xtask/packaging`.
 
 mod archive;
-mod deb;
-mod image;
+pub mod deb;
+pub mod image;
 mod system_files;
-pub mod verify;
 
 use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
 use crate::workspace::Workspace;
@@ -18,16 +17,19 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The paths of the built packages.
 pub struct Packages {
-    tarball: PathBuf,
-    deb: PathBuf,
-    image: PathBuf,
+    /// The tarball.
+    pub tarball: PathBuf,
+    /// The Debian package.
+    pub deb: PathBuf,
+    /// The container image.
+    pub image: PathBuf,
 }
 
-/// Writes the packages to `target/packages`. Without `hulse`, builds it with the `dist` profile.
-pub fn build(workspace: &Workspace, hulse: Option<PathBuf>) -> Result<Packages> {
-    let hulse = match hulse {
-        Some(hulse) => hulse,
-        None => {
+/// Writes the packages to `target/packages`. A release build has the `dist` profile.
+pub fn build(workspace: &Workspace) -> Result<Packages> {
+    let hulse = match workspace.uses_test_build || workspace.given_hulse.is_some() {
+        true => workspace.hulse()?,
+        false => {
             let build = ["build", "--locked", "--profile=dist", "--package=hulse"];
             run_cargo(workspace, &build, &[])?;
             workspace.target.join("dist/hulse")

@@ -6,9 +6,10 @@
 mod injection;
 mod table;
 
+use crate::artifacts::{Artifacts, TestProgram};
 use crate::report::Report;
-use crate::run::run_cargo;
-use crate::workspace::{Workspace, cargo, metadata};
+use crate::run::{cargo, run_shown};
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read};
@@ -57,7 +58,7 @@ pub fn run(
     let mut detected = BTreeMap::new();
     for mutant in chosen {
         let tests = mutant.tests.iter().find_map(|package| {
-            let found = programs.tests.get(package).into_iter().flatten();
+            let found = programs.tests.iter().filter(|it| it.package == *package);
             let mut found = found.map(|program| first_failure(program, &mutant.name));
             found.find_map(Result::transpose)
         });
@@ -87,80 +88,39 @@ pub fn run(
 
 /// The mutated executables.
 struct Programs {
-    /// By package.
-    tests: BTreeMap<String, Vec<TestProgram>>,
+    tests: Vec<TestProgram>,
     simulator: PathBuf,
 }
 
-struct TestProgram {
-    path: PathBuf,
-    /// The crate directory, where cargo would run the test.
-    folder: PathBuf,
-}
-
 fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
-    let mutated = Workspace {
-        root: copy.to_path_buf(),
-        target: workspace.target.clone(),
-        uses_test_build: true,
+    let cargo = || {
+        let mut command = cargo();
+        command
+            .current_dir(copy)
+            .env("CARGO_TARGET_DIR", &workspace.target);
+        command
     };
-    let target = workspace.target.to_string_lossy().into_owned();
-    let environment = [("CARGO_TARGET_DIR", &*target)];
-    run_cargo(
-        &mutated,
-        &["build", "--package", "hulse-simulator"],
-        &environment,
-    )?;
+    run_shown(cargo().args(["build", "--package", "hulse-simulator"]))?;
     // Copy the binary, because other builds overwrite it.
     let simulator = workspace.scratch("mutants")?.join("hulse-simulator");
     std::fs::copy(workspace.target.join("debug/hulse-simulator"), &simulator)
         .context("cannot copy the simulator binary")?;
     let packages: BTreeSet<&String> = chosen.iter().flat_map(|mutant| &mutant.tests).collect();
-    let mut command = Command::new(cargo());
-    command.args(["test", "--no-run", "--message-format", "json"]);
+    let mut command = cargo();
+    command.args(["test", "--no-run"]);
     for package in packages {
         command.args(["--package", package]);
     }
-    command.current_dir(copy).envs(environment);
-    let output = command.stderr(Stdio::inherit()).output()?;
-    if !output.status.success() {
-        bail!("the tests cannot be built");
-    }
-    let metadata = metadata(copy)?;
-    let members = metadata["packages"].as_array().context("no packages")?;
-    let mut tests: BTreeMap<String, Vec<TestProgram>> = BTreeMap::new();
-    for line in String::from_utf8_lossy(&output.stdout).lines() {
-        let Ok(message) = serde_json::from_str::<serde_json::Value>(line) else {
-            continue;
-        };
-        // Examples are built, too, and fail for reasons of their own.
-        if message["profile"]["test"] != true {
-            continue;
-        }
-        let package = members.iter().find(|it| it["id"] == message["package_id"]);
-        let package = package.and_then(|package| package["name"].as_str());
-        let manifest = message["manifest_path"].as_str().map(Path::new);
-        if let (Some(package), Some(program)) = (package, message["executable"].as_str()) {
-            let folder = manifest.and_then(Path::parent).unwrap_or(copy);
-            let programs = tests.entry(package.to_owned()).or_default();
-            programs.push(TestProgram {
-                path: program.into(),
-                folder: folder.to_owned(),
-            });
-        }
-    }
+    let tests = Artifacts::build(&mut command)?.tests;
     Ok(Programs { tests, simulator })
 }
 
 /// Checks that everything passes without a mutant. Otherwise a failing or hanging test would count
 /// as a detection.
 fn check_baseline(programs: &Programs) -> Result<()> {
-    for program in programs.tests.values().flatten() {
+    for program in &programs.tests {
         if let Some(detected) = first_failure(program, "")? {
-            bail!(
-                "{} fails without a mutant: {detected}",
-                program.path.display()
-            );
+            bail!("{} fails without a mutant: {detected}", program.package);
         }
     }
     match first_violation(&programs.simulator, "")? {
@@ -171,8 +131,7 @@ fn check_baseline(programs: &Programs) -> Result<()> {
 
 /// The first test that fails.
 fn first_failure(program: &TestProgram, mutant: &str) -> Result<Option<String>> {
-    let mut command = Command::new(&program.path);
-    command.current_dir(&program.folder);
+    let mut command = program.command();
     run_until(command.arg("--color=never"), mutant, |line| {
         let name = line.strip_prefix("test ")?.strip_suffix(" ... FAILED")?;
         Some(format!("`{name}`"))

@@ -1,11 +1,12 @@
-//! Fetches and builds what later test stages need while the first stages run.
+//! Downloads the servers and tools that the test stages need.
 
+use crate::client_setup;
 use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
 use crate::workspace::Workspace;
-use crate::{client_compat, pulsar};
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 /// Small programs that the stages run. Each is in the Debian package of the same name.
 const SYSTEM_TOOLS: [&str; 5] = ["bc", "chromium", "curl", "shellcheck", "strace"];
@@ -35,7 +36,7 @@ pub fn install_system_tools() {
 /// Makes sure that `oracle/cluster` finds etcd. Debian's package is only unpacked into the script's
 /// cache, because installing it would start a system service.
 pub fn etcd() -> Result<()> {
-    let unpacked = pulsar::cache()?.join("etcd-server");
+    let unpacked = cache()?.join("etcd-server");
     if is_installed("etcd") || is_installed(unpacked.join("usr/bin/etcd")) {
         return Ok(());
     }
@@ -45,7 +46,7 @@ pub fn etcd() -> Result<()> {
 
 /// The path of `etcdctl` from Debian's package, which can also restore snapshots.
 pub fn etcdctl() -> Result<PathBuf> {
-    let unpacked = pulsar::cache()?.join("etcd-client/usr/bin/etcdctl");
+    let unpacked = cache()?.join("etcd-client/usr/bin/etcdctl");
     if !unpacked.exists() {
         unpack("etcd-client").context("Debian's etcd-client could not be downloaded")?;
     }
@@ -54,27 +55,85 @@ pub fn etcdctl() -> Result<PathBuf> {
 
 /// Makes sure that the tests find `nats-server`, in the same way as etcd.
 pub fn nats_server() -> Result<()> {
-    if hulse_test_servers::Nats::binary().is_ok() {
+    let places = [
+        "nats-server".into(),
+        "/usr/sbin/nats-server".into(),
+        cache()?.join("nats-server/usr/sbin/nats-server"),
+    ];
+    if std::env::var_os("HULSE_TEST_NATS_SERVER").is_some() || places.iter().any(is_installed) {
         return Ok(());
     }
     unpack("nats-server")
         .context("nats-server is not installed, and Debian's package could not be downloaded")
 }
 
-/// Unpacks a Debian package into the cache.
+/// Unpacks a Debian package into the cache, unless it is there.
 fn unpack(package: &str) -> Result<()> {
-    let unpacked = pulsar::cache()?.join(package);
-    let download = tempfile::tempdir()?;
-    let run = |script: &str| {
-        let mut command = Command::new("sh");
-        command.args(["-ec", script]).arg(&unpacked);
-        run_checked(command.current_dir(download.path()), BUILD_TIMEOUT)
-    };
-    let fetch = format!("apt-get -qq download {package}");
-    run(&fetch)
-        .or_else(|_| run(&format!("apt-get -qq update; {fetch}")))
-        .and_then(|_| run(r#"mkdir -p "$0"; dpkg-deb --extract *.deb "$0""#))
-        .map(drop)
+    // Stages run on several threads.
+    static UNPACKING: Mutex<()> = Mutex::new(());
+    const SCRIPT: &str = r#"[ ! -e "$0/usr" ] || exit 0
+        rm -rf "$0" "$0.new"; mkdir -p "$0.new"; cd "$0.new"
+        apt-get -qq download "$1" || { apt-get -qq update; apt-get -qq download "$1"; }
+        dpkg-deb --extract ./*.deb .; rm ./*.deb; mv "$0.new" "$0""#;
+    let _guard = UNPACKING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut command = Command::new("sh");
+    command
+        .args(["-ec", SCRIPT])
+        .arg(cache()?.join(package))
+        .arg(package);
+    run_checked(&mut command, BUILD_TIMEOUT).map(drop)
+}
+
+/// The MinIO server.
+pub fn minio_binary() -> Result<PathBuf> {
+    from_conda_forge("minio", "minio", &["minio-server"])
+}
+
+/// `helm` or `docker-compose`.
+pub fn deployment_tool(program: &str) -> Result<PathBuf> {
+    from_conda_forge(
+        program,
+        "deployment-tools",
+        &["kubernetes-helm", "docker-compose"],
+    )
+}
+
+/// A program of the PATH, or else of these packages, which are installed into a folder of the cache.
+fn from_conda_forge(program: &str, folder: &str, packages: &[&str]) -> Result<PathBuf> {
+    if is_installed(program) {
+        return Ok(program.into());
+    }
+    let prefix = cache()?.join(folder);
+    let binary = prefix.join("bin").join(program);
+    if !is_installed(&binary) {
+        let mut command = Command::new("micromamba");
+        command
+            .args(["create", "--yes", "--quiet", "--prefix"])
+            .arg(&prefix);
+        command.args(["--override-channels", "--channel", "conda-forge"]);
+        run_checked(command.args(packages), BUILD_TIMEOUT)
+            .with_context(|| format!("{program} is not on the PATH, and micromamba failed"))?;
+    }
+    Ok(binary)
+}
+
+/// Fetches the jars of Apache's servers, and returns the directory of Pulsar's own.
+pub fn pulsar_jars(workspace: &Workspace) -> Result<PathBuf> {
+    let mut command = Command::new(workspace.root.join("oracle/cluster"));
+    run_checked(command.arg("fetch").arg(cache()?), BUILD_TIMEOUT)?;
+    Ok(cache()?.join("lib-4.0.8"))
+}
+
+/// The directory in which the scripts in `oracle/` keep their downloads.
+pub fn cache() -> Result<PathBuf> {
+    Ok(
+        match std::env::var_os("ORACLE_CACHE").filter(|path| !path.is_empty()) {
+            Some(cache) => PathBuf::from(cache),
+            None => std::env::home_dir()
+                .context("there is no home directory")?
+                .join(".cache/pulsar-oracle"),
+        },
+    )
 }
 
 /// Runs `work` while fetching the client libraries and Apache Pulsar. Failures are ignored; the
@@ -82,15 +141,15 @@ fn unpack(package: &str) -> Result<()> {
 pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            client_compat::prepare_all(workspace, &[]);
+            client_setup::prepare_all(workspace, &[]);
             // Not in parallel: two Maven processes would write to the same local repository.
-            pulsar::fetch(workspace).ok();
-            hulse_test_servers::fetch().ok();
+            pulsar_jars(workspace).ok();
             etcd().ok();
             etcdctl().ok();
             nats_server().ok();
-            crate::offload::minio_binary().ok();
-            crate::deploy::Tools::find().ok();
+            minio_binary().ok();
+            deployment_tool("helm").ok();
+            deployment_tool("docker-compose").ok();
         });
         work()
     })

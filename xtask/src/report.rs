@@ -1,7 +1,9 @@
 //! Collects passed, failed and skipped steps.
 
+use serde_json::json;
+use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The results of a run, in order.
 #[derive(Default)]
@@ -9,7 +11,8 @@ pub struct Report {
     passed: usize,
     failed: Vec<String>,
     skipped: Vec<String>,
-    times: Vec<(String, Duration)>,
+    /// In seconds.
+    times: Vec<(String, f64)>,
 }
 
 impl Report {
@@ -27,9 +30,9 @@ impl Report {
 
     /// Prints the duration of a stage and keeps it for the summary.
     pub fn record_time(&mut self, name: &str, started: Instant) {
-        let time = started.elapsed();
-        println!("({name}: {:.1} s)", time.as_secs_f64());
-        self.times.push((name.to_owned(), time));
+        let seconds = started.elapsed().as_secs_f64();
+        println!("({name}: {seconds:.1} s)");
+        self.times.push((name.to_owned(), seconds));
     }
 
     /// Records a success.
@@ -77,11 +80,55 @@ impl Report {
         self.times.extend(other.times);
     }
 
+    /// Runs `work` on each item at the same time.
+    pub fn in_parallel<T: Send>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        work: impl Fn(T, &mut Report) + Sync,
+    ) {
+        let run = &|item| {
+            let mut report = Report::default();
+            work(item, &mut report);
+            report
+        };
+        std::thread::scope(|scope| {
+            let threads = items.into_iter().map(|item| scope.spawn(move || run(item)));
+            for thread in Vec::from_iter(threads) {
+                match thread.join() {
+                    Ok(report) => self.merge(report),
+                    Err(_) => self.fail("a thread of the tests", "it panicked"),
+                }
+            }
+        });
+    }
+
+    /// Whether nothing has been recorded.
+    pub fn is_empty(&self) -> bool {
+        self.passed + self.failed.len() + self.skipped.len() == 0
+    }
+
+    /// Writes the results for another process.
+    pub fn save(&self, file: &Path) -> std::io::Result<()> {
+        let fields = json!([self.passed, self.failed, self.skipped, self.times]);
+        std::fs::write(file, fields.to_string())
+    }
+
+    /// Reads what [`Report::save`] has written.
+    pub fn load(file: &Path) -> anyhow::Result<Report> {
+        let (passed, failed, skipped, times) = serde_json::from_slice(&std::fs::read(file)?)?;
+        Ok(Report {
+            passed,
+            failed,
+            skipped,
+            times,
+        })
+    }
+
     /// Prints the summary and returns the exit code.
     pub fn finish(self) -> ExitCode {
         println!("\n== times");
-        for (name, time) in &self.times {
-            println!("{:>8.1} s  {name}", time.as_secs_f64());
+        for (name, seconds) in &self.times {
+            println!("{seconds:>8.1} s  {name}");
         }
         for skipped in &self.skipped {
             println!("skipped: {skipped}");

@@ -1,6 +1,6 @@
 //! Helpers for running child processes.
 
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
 use std::io::Read;
@@ -15,25 +15,57 @@ pub const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout of a build of the whole workspace from scratch.
 pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
 
+/// The cargo that started xtask, without the variables that describe xtask's package. Build scripts
+/// watch those, so their crates would be rebuilt here and again by the next plain `cargo`.
+pub fn cargo() -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
+    for (key, _) in std::env::vars_os() {
+        let name = key.to_string_lossy();
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&key);
+        }
+    }
+    command
+}
+
 /// Runs cargo with its output shown; anything but success is an error.
 pub fn run_cargo(
     workspace: &Workspace,
     arguments: &[&str],
     environment: &[(&str, &str)],
 ) -> Result<()> {
-    let mut command = Command::new(cargo());
-    command.args(arguments).current_dir(&workspace.root);
-    if workspace.uses_test_build {
-        // A separate `cargo clippy` would check all dependencies once more, which takes minutes.
-        let wrapper = workspace.root.join("xtask/rustc-with-clippy");
-        command.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+    let mut command = cargo();
+    command.args(arguments).envs(environment.iter().copied());
+    run_shown(command.current_dir(&workspace.root))
+}
+
+/// The same command at the lowest priority, for running beside tests that have timeouts.
+pub fn at_low_priority(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"])
+        .arg(command.get_program())
+        .args(command.get_args());
+    for (key, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(key, value),
+            None => nice.env_remove(key),
+        };
     }
-    for (key, value) in environment {
-        command.env(key, value);
-    }
-    let status = command.status().context("cargo could not be run")?;
+    nice.current_dir(command.get_current_dir().unwrap_or(Path::new(".")));
+    nice
+}
+
+/// Runs a command with its output shown; anything but success is an error.
+pub fn run_shown(command: &mut Command) -> Result<()> {
+    let words = [command.get_program()]
+        .into_iter()
+        .chain(command.get_args());
+    let line = Vec::from_iter(words.map(OsStr::to_string_lossy)).join(" ");
+    let status = command
+        .status()
+        .with_context(|| format!("{line} could not be run"))?;
     if !status.success() {
-        bail!("cargo {} ended with {status}", arguments.join(" "));
+        bail!("{line} ended with {status}");
     }
     Ok(())
 }

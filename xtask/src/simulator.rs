@@ -1,120 +1,88 @@
 //! Runs power cut tests and seeded simulations.
 
 use crate::report::Report;
+use crate::run::{at_low_priority, run_shown};
 use crate::workspace::Workspace;
-use anyhow::{Result, bail};
 use std::process::Command;
 
-/// Cuts the power `count` times, and shows that each sync is needed.
-pub fn power_cuts(workspace: &Workspace, count: u64, report: &mut Report) -> Result<()> {
-    workspace.build_binaries()?;
-    let count = count.to_string();
-    report.step(&format!("{count} power cuts"), || {
-        run_simulator(workspace, &["cuts", "--count", &count])
-    });
-    report.step("each sync is needed", || {
-        run_simulator(workspace, &["syncs"])
-    });
-    Ok(())
-}
+/// The simulator's package and program.
+pub const PROGRAM: &str = "hulse-simulator";
 
-/// What a seed simulates.
-#[derive(Clone, Copy)]
-pub enum Mode {
-    /// One broker with its own disk.
-    Standalone,
-    /// Several brokers with modelled bookies and metadata.
-    Cluster,
-    /// Standalone brokers that replicate to each other.
-    Regions,
-}
-
-impl Mode {
-    fn command(self) -> &'static str {
-        match self {
-            Mode::Standalone => "run",
-            Mode::Cluster => "cluster",
-            Mode::Regions => "regions",
-        }
-    }
-
-    fn stage(self) -> &'static str {
-        match self {
-            Mode::Standalone => "simulator",
-            Mode::Cluster => "cluster simulator",
-            Mode::Regions => "replication simulator",
-        }
-    }
-}
-
-/// The seeds to run and how to run them.
-pub struct SeedRange {
+/// Options of `cargo xtask sim`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Simulate several brokers and bookies, with modelled metadata.
+    #[arg(long)]
+    cluster: bool,
+    /// Simulate two or three regions that replicate to each other.
+    #[arg(long, conflicts_with = "cluster")]
+    regions: bool,
     /// Number of seeds.
-    pub seeds: u64,
+    #[arg(long, default_value_t = 2000)]
+    seeds: u64,
     /// The first seed.
-    pub from: u64,
+    #[arg(long, default_value_t = 1)]
+    from: u64,
+    /// A progress file from which a later run resumes.
+    #[arg(long)]
+    state: Option<String>,
     /// Number of threads.
-    pub threads: u64,
-    /// The progress file for resuming.
-    pub state: Option<std::path::PathBuf>,
+    #[arg(long, default_value_t = 2)]
+    threads: u64,
+    /// Run only this seed.
+    #[arg(long)]
+    seed: Option<u64>,
 }
 
-impl SeedRange {
-    /// The first `seeds` seeds, on two threads.
-    pub fn first(seeds: u64) -> SeedRange {
-        SeedRange {
-            seeds,
-            from: 1,
-            threads: 2,
-            state: None,
-        }
-    }
+/// Runs the seeds that the options select.
+pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
+    let Options {
+        seeds,
+        from,
+        threads,
+        ..
+    } = options;
+    let mode = match options.cluster {
+        true => "cluster",
+        false if options.regions => "regions",
+        false => "run",
+    };
+    let line = match options.seed {
+        Some(seed) => format!("{mode} --seed {seed}"),
+        None => format!("{mode} --seeds {seeds} --from {from} --threads {threads}"),
+    };
+    let state = options.state.iter().filter(|_| options.seed.is_none());
+    let arguments = line
+        .split(' ')
+        .chain(state.flat_map(|file| ["--state", file]));
+    step(workspace, &Vec::from_iter(arguments), report);
 }
 
-/// Runs the simulator for a range of seeds.
-pub fn run_seeds(
-    workspace: &Workspace,
-    mode: Mode,
-    range: &SeedRange,
-    report: &mut Report,
-) -> Result<()> {
-    workspace.build_binaries()?;
-    let (seeds, from) = (range.seeds.to_string(), range.from.to_string());
-    let threads = range.threads.to_string();
-    let mut arguments = vec![mode.command(), "--seeds", &seeds, "--from", &from];
-    arguments.extend(["--threads", &threads]);
-    let state = range.state.as_ref().map(|path| path.to_string_lossy());
-    if let Some(state) = &state {
-        arguments.extend(["--state", state]);
-    }
-    report.step(&format!("{}, {seeds} seeds", mode.stage()), || {
-        run_simulator(workspace, &arguments)
-    });
-    Ok(())
-}
-
-/// Runs the simulator for one seed.
-pub fn seed(workspace: &Workspace, mode: Mode, seed: u64, report: &mut Report) -> Result<()> {
-    workspace.build_binaries()?;
-    let seed = seed.to_string();
-    report.step(&format!("{}, seed {seed}", mode.stage()), || {
-        run_simulator(workspace, &[mode.command(), "--seed", &seed])
-    });
-    Ok(())
-}
-
-/// Runs at the lowest priority, because tests with timeouts may run at the same time.
-fn run_simulator(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
-    let status = Command::new("nice")
-        .args(["-n", "19"])
-        .arg(workspace.binary("hulse-simulator"))
-        .args(arguments)
-        .status()?;
-    if !status.success() {
-        bail!(
-            "hulse-simulator {} exited with {status}",
-            arguments.join(" ")
+/// Runs a tier's seeds with one broker, a cluster and regions.
+pub fn each_mode(workspace: &Workspace, long: bool, report: &mut Report) {
+    for (mode, few, many) in [
+        ("run", "150", "2000"),
+        ("cluster", "50", "1000"),
+        ("regions", "50", "1000"),
+    ] {
+        let seeds = if long { many } else { few };
+        step(
+            workspace,
+            &[mode, "--seeds", seeds, "--from", "1", "--threads", "2"],
+            report,
         );
     }
-    Ok(())
+}
+
+/// Cuts the power `count` times, and shows that each sync is needed.
+pub fn power_cuts(workspace: &Workspace, count: u64, report: &mut Report) {
+    step(workspace, &["cuts", "--count", &count.to_string()], report);
+    step(workspace, &["syncs"], report);
+}
+
+fn step(workspace: &Workspace, arguments: &[&str], report: &mut Report) {
+    report.step(&format!("{PROGRAM} {}", arguments.join(" ")), || {
+        let mut command = Command::new(workspace.program(PROGRAM)?);
+        run_shown(&mut at_low_priority(command.args(arguments)))
+    });
 }

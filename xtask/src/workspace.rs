@@ -1,10 +1,17 @@
 //! Paths of the repository, build artifacts and cached client libraries.
 
-use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
-use anyhow::{Context, Result};
+use crate::artifacts::Artifacts;
+use crate::cli::Arguments;
+use crate::run::{LONG_TIMEOUT, cargo, run_cargo, run_checked};
+use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+/// Names a file with cargo's messages about a test build that the calling process has made.
+pub const TEST_BUILD_VARIABLE: &str = "XTASK_TEST_BUILD";
 
 /// The repository and its target directory.
 pub struct Workspace {
@@ -12,14 +19,18 @@ pub struct Workspace {
     pub root: PathBuf,
     /// Cargo's target directory.
     pub target: PathBuf,
-    /// Whether the stages run the binaries of the test build. It saves a release build. Clippy
-    /// compiles that build, so a lint fails it.
+    /// Whether the stages run the programs of the test build instead of a release build.
     pub uses_test_build: bool,
+    /// The binary of `--hulse`.
+    pub given_hulse: Option<PathBuf>,
+    test_build: OnceLock<Result<Artifacts>>,
+    /// The programs whose release build is known to be current.
+    released: Mutex<BTreeSet<String>>,
 }
 
 impl Workspace {
     /// Locates the workspace with `cargo metadata`.
-    pub fn find(uses_test_build: bool) -> Result<Workspace> {
+    pub fn find(arguments: &Arguments) -> Result<Workspace> {
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = manifest
             .parent()
@@ -32,46 +43,79 @@ impl Workspace {
         Ok(Workspace {
             root,
             target: PathBuf::from(target),
-            uses_test_build,
+            uses_test_build: arguments.uses_test_build(),
+            given_hulse: arguments
+                .hulse
+                .as_ref()
+                .map(std::path::absolute)
+                .transpose()?,
+            test_build: OnceLock::new(),
+            released: Mutex::default(),
         })
     }
 
-    /// Builds the broker and the simulator.
-    pub fn build_binaries(&self) -> Result<()> {
-        let arguments: &[&str] = match self.uses_test_build {
-            // Selecting only the two packages would change features and compile everything again.
-            true => &["test", "--locked", "--workspace", "--no-run", "--quiet"],
-            false => &[
-                "build",
-                "--locked",
-                "--release",
-                "--package=hulse",
-                "--package=hulse-simulator",
-            ],
-        };
-        run_cargo(self, arguments, &[])
+    /// Every target of the workspace in the `dev` profile, built on the first call.
+    pub fn test_build(&self) -> Result<&Artifacts> {
+        let build = self
+            .test_build
+            .get_or_init(|| match std::env::var_os(TEST_BUILD_VARIABLE) {
+                Some(file) => Ok(Artifacts::parse(std::fs::read_to_string(file)?)),
+                None => {
+                    let all = ["build", "--locked", "--workspace", "--all-targets"];
+                    Artifacts::build(cargo().args(all).current_dir(&self.root))
+                }
+            });
+        build
+            .as_ref()
+            .map_err(|error| anyhow!("the test build: {error:#}"))
     }
 
-    /// The `hulse` binary that the user gave, or else a newly built one.
-    pub fn hulse(&self, given: Option<&Path>) -> Result<PathBuf> {
-        match given {
-            Some(binary) => Ok(binary.to_owned()),
-            None => self.build_binaries().map(|()| self.binary("hulse")),
+    /// The test build, if it has been made.
+    pub fn finished_test_build(&self) -> Option<&Artifacts> {
+        self.test_build.get()?.as_ref().ok()
+    }
+
+    /// The program of a package of the same name, built on the first call.
+    pub fn program(&self, name: &str) -> Result<PathBuf> {
+        if self.uses_test_build {
+            self.test_build()?;
+            return Ok(self.target.join("debug").join(name));
         }
+        let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
+        if !released.contains(name) {
+            run_cargo(
+                self,
+                &["build", "--locked", "--release", "--package", name],
+                &[],
+            )?;
+            released.insert(name.to_owned());
+        }
+        Ok(self.target.join("release").join(name))
     }
 
-    /// The directory of the programs that [`Workspace::build_binaries`] builds.
-    pub fn binaries(&self) -> PathBuf {
-        self.target.join(if self.uses_test_build {
-            "debug"
-        } else {
-            "release"
-        })
+    /// The absolute path of the `hulse` that the user gave, or else of a newly built one.
+    pub fn hulse(&self) -> Result<PathBuf> {
+        self.given_hulse
+            .clone()
+            .map_or_else(|| self.program("hulse"), Ok)
     }
 
-    /// One of those programs.
-    pub fn binary(&self, program: &str) -> PathBuf {
-        self.binaries().join(program)
+    /// The files that git does not ignore, relative to the root.
+    pub fn files(&self) -> Result<Vec<String>> {
+        let mut git = Command::new("git");
+        git.args([
+            "ls-files",
+            "-z",
+            "--cached",
+            "--others",
+            "--exclude-standard",
+        ]);
+        let list = run_checked(git.current_dir(&self.root), LONG_TIMEOUT)?;
+        // A deleted file may still be in the index.
+        let files = list
+            .split('\0')
+            .filter(|file| self.root.join(file).is_file());
+        Ok(files.map(str::to_owned).collect())
     }
 
     /// The directory for the client tests' virtual environments and jars. Kept between runs.
@@ -94,13 +138,8 @@ impl Workspace {
 
 /// The output of `cargo metadata` for the workspace members.
 pub fn metadata(root: &Path) -> Result<Value> {
-    let mut command = Command::new(cargo());
+    let mut command = cargo();
     command.args(["metadata", "--no-deps", "--format-version", "1"]);
     let output = run_checked(command.current_dir(root), LONG_TIMEOUT)?;
     serde_json::from_str(&output).context("cargo metadata printed invalid JSON")
-}
-
-/// The cargo executable that started xtask.
-pub fn cargo() -> String {
-    std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }

@@ -1,18 +1,18 @@
 //! Records protocol transcripts of client scenarios into `conversations/recorded`.
 
-use crate::broker::Broker;
-use crate::client_setup::{CLIENTS, TestClient, prepare};
-use crate::clients;
-use crate::pulsar::free_port;
-use crate::run::run_checked;
-use crate::status::get;
-use crate::workspace::Workspace;
-use anyhow::{Context, Result, bail};
+use crate::stages::guests::page;
+use crate::support::admin::get;
+use crate::support::broker::Broker;
+use crate::support::proxy::start_listening;
+use anyhow::{Context, Result, bail, ensure};
+use hulse_test_servers::free_port;
 use std::fmt::Write;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
+use xtask::client_setup::{CLIENTS, TestClient, prepare};
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 /// Timeout of one scenario.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
@@ -24,25 +24,14 @@ const KILL_SCENARIO: (&str, &str) = ("kill_with_resend", "# the broker is killed
 const SMALL_MESSAGES: &str = "maxMessageSize=2000";
 
 /// Records each scenario with a new broker.
-pub fn record(
-    workspace: &Workspace,
-    hulse: Option<PathBuf>,
-    name: &str,
-    scenarios: &[String],
-) -> Result<()> {
+pub fn record(workspace: &Workspace, name: &str, scenarios: &[String]) -> Result<()> {
     let Some(name) = CLIENTS.into_iter().find(|known| *known == name) else {
         bail!(
             "unknown client '{name}'; expected one of {}",
             CLIENTS.join(", ")
         );
     };
-    let hulse = match hulse {
-        Some(program) => program.canonicalize()?,
-        None => {
-            workspace.build_binaries()?;
-            workspace.binary("hulse")
-        }
-    };
+    let hulse = workspace.hulse()?;
     let client = prepare(workspace, name)?;
     let keys = workspace.root.join("guests/keys");
     for scenario in scenarios {
@@ -83,9 +72,9 @@ impl Recording<'_> {
     /// which are created over HTTP and so bypass the recorder.
     fn with_managed_broker(&self, scenario: &str, settings: &[&str]) -> Result<String> {
         let broker = Broker::start_with(self.hulse, &self.folder.join("data"), settings)?;
-        let recorder = self.recorder(&broker.url, free_port()?)?;
-        self.run_scenario([&recorder.url, &broker.http], scenario)?;
-        recorder.stop()?;
+        self.through_recorder(&broker.url, |url| {
+            self.run_scenario([url, &broker.http], scenario)
+        })?;
         let mut header = String::new();
         let base = "/admin/v2/persistent/public/default";
         let list = get(&broker.http, &format!("{base}/partitioned"))?.1;
@@ -102,17 +91,18 @@ impl Recording<'_> {
     /// Records a scenario in which the client starts and kills the broker. The client runs a
     /// wrapper script that puts the recorder's port in the ready line.
     fn with_client_broker(&self) -> Result<String> {
-        let (port, proxy_port) = (free_port()?, free_port()?);
-        let program = self.folder.join("hulse");
-        let arguments = format!("\"${{@/#brokerServicePort=*/brokerServicePort={port}}}\"");
-        let rewrite_port = format!("> >(exec sed -u 's/:{port}/:{proxy_port}/')");
-        let hulse = self.hulse.display();
-        let script = format!("#!/usr/bin/env bash\nexec {hulse} {arguments} {rewrite_port}\n");
-        std::fs::write(&program, script)?;
-        run_checked(Command::new("chmod").arg("+x").arg(&program), LONG_TIMEOUT)?;
-        let recorder = self.recorder(&format!("pulsar://127.0.0.1:{port}"), proxy_port)?;
-        self.run_scenario(["--own", &program.to_string_lossy()], KILL_SCENARIO.0)?;
-        recorder.stop()?;
+        let port = free_port()?;
+        self.through_recorder(&format!("pulsar://127.0.0.1:{port}"), |url| {
+            let proxy_port = url.rsplit(':').next().context("no port")?;
+            let program = self.folder.join("hulse");
+            let arguments = format!("\"${{@/#brokerServicePort=*/brokerServicePort={port}}}\"");
+            let rewrite_port = format!("> >(exec sed -u 's/:{port}/:{proxy_port}/')");
+            let hulse = self.hulse.display();
+            let script = format!("#!/usr/bin/env bash\nexec {hulse} {arguments} {rewrite_port}\n");
+            std::fs::write(&program, script)?;
+            run_checked(Command::new("chmod").arg("+x").arg(&program), LONG_TIMEOUT)?;
+            self.run_scenario(["--own", &program.to_string_lossy()], KILL_SCENARIO.0)
+        })?;
         Ok(KILL_SCENARIO.1.to_owned())
     }
 
@@ -127,27 +117,17 @@ impl Recording<'_> {
         Ok(())
     }
 
-    fn recorder(&self, to: &str, port: u16) -> Result<Recorder> {
-        let address = format!("127.0.0.1:{port}");
+    /// Calls `work` with the URL of a recorder in front of the broker `to`.
+    fn through_recorder(&self, to: &str, work: impl FnOnce(&str) -> Result<()>) -> Result<()> {
         let mut command = Command::new(self.hulse);
-        command.args(["record", "--listen", &address, "--to", to, "--file"]);
-        let mut child = command
-            .arg(self.folder.join("transcript"))
-            .stderr(Stdio::piped())
-            .spawn()?;
-        let errors = child.stderr.take().context("no standard error")?;
-        let recorder = Recorder {
-            child,
-            url: format!("pulsar://{address}"),
-        };
-        let mut errors = BufReader::new(errors);
-        let mut line = String::new();
-        errors.read_line(&mut line)?;
-        if !line.starts_with("Recording") {
-            bail!("the recorder did not start: {line}");
-        }
-        std::thread::spawn(move || std::io::copy(&mut errors, &mut std::io::sink()));
-        Ok(recorder)
+        command
+            .args(["record", "--file"])
+            .arg(self.folder.join("transcript"));
+        let (mut recorder, url) = start_listening(&mut command, to)?;
+        work(&url)?;
+        let status = recorder.terminate()?;
+        ensure!(status.success(), "the recorder ended with {status}");
+        Ok(())
     }
 }
 
@@ -161,7 +141,7 @@ fn short_title(workspace: &Workspace, name: &str, recording: &str) -> Result<Str
             .unwrap_or_default()
             .to_owned(),
         false => {
-            let title = clients::title(workspace, name)?;
+            let title = page::title(workspace, name)?;
             title.rsplit(' ').next().unwrap_or_default().to_owned()
         }
     };
@@ -171,29 +151,4 @@ fn short_title(workspace: &Workspace, name: &str, recording: &str) -> Result<Str
     };
     let name = name.split('-').next().unwrap_or(name);
     Ok(format!("{name}-{major}.{minor}"))
-}
-
-/// A running `hulse record`; killed when dropped.
-struct Recorder {
-    child: Child,
-    url: String,
-}
-
-impl Recorder {
-    fn stop(mut self) -> Result<()> {
-        let mut kill = Command::new("kill");
-        run_checked(kill.arg(self.child.id().to_string()), LONG_TIMEOUT)?;
-        let status = self.child.wait()?;
-        match status.success() {
-            true => Ok(()),
-            false => bail!("the recorder ended with {status}"),
-        }
-    }
-}
-
-impl Drop for Recorder {
-    fn drop(&mut self) {
-        self.child.kill().ok();
-        self.child.wait().ok();
-    }
 }

@@ -34,10 +34,10 @@ pub use nats::Nats;
 pub use network::free_port;
 pub use process::{Process, first_line, signal};
 pub use proxy::Proxy;
-pub use script::{fetch, run_java_program};
+pub use script::run_java_program;
 pub use server::Server;
 pub use tls::pem_key_store;
-pub use wait::{Attempt, wait_until};
+pub use wait::{Attempt, wait_until, wait_until_every};
 
 /// The name of the cluster that [`Metadata::initialize`] creates.
 pub const CLUSTER_NAME: &str = "c";

@@ -55,8 +55,3 @@ fn run_with(task: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Res
     );
     Ok(printed)
 }
-
-/// Downloads the jars of all servers. Otherwise the first start of a server downloads its jars.
-pub fn fetch() -> Result<()> {
-    run("fetch", &[]).map(drop)
-}

@@ -40,7 +40,13 @@ impl<T> Attempt for Result<T> {
 }
 
 /// Repeats `attempt` until it succeeds. After `timeout`, returns its last error.
-pub fn wait_until<A: Attempt>(
+pub fn wait_until<A: Attempt>(timeout: Duration, attempt: impl FnMut() -> A) -> Result<A::Value> {
+    wait_until_every(PAUSE_MIN, timeout, attempt)
+}
+
+/// Like [`wait_until`], with at least `pause` between two attempts.
+pub fn wait_until_every<A: Attempt>(
+    pause: Duration,
     timeout: Duration,
     mut attempt: impl FnMut() -> A,
 ) -> Result<A::Value> {
@@ -50,7 +56,7 @@ pub fn wait_until<A: Attempt>(
         match attempt().into_result() {
             // A costly attempt is repeated less often, to leave the CPU to what it waits for.
             Err(_) if Instant::now() < deadline => {
-                std::thread::sleep((5 * started.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX));
+                std::thread::sleep((5 * started.elapsed()).min(PAUSE_MAX).max(pause));
             }
             result => return result.with_context(|| format!("after {timeout:?}")),
         }

@@ -1,10 +1,9 @@
 //! Checks which packages `hulse-client` builds, without building them.
 
-use crate::run::{LONG_TIMEOUT, run_checked};
-use crate::workspace::{Workspace, cargo};
+use crate::run::{LONG_TIMEOUT, cargo, run_checked};
+use crate::workspace::Workspace;
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
-use std::process::Command;
 
 /// The most packages without default features.
 const PACKAGES_MAX: usize = 80;
@@ -38,7 +37,7 @@ pub fn check(workspace: &Workspace) -> Result<()> {
 /// The names and versions of the packages for Linux. Other systems have `-sys` packages that only
 /// declare the system's functions.
 fn packages(workspace: &Workspace, features: &str) -> Result<BTreeSet<String>> {
-    let mut command = Command::new(cargo());
+    let mut command = cargo();
     command.args(["tree", "--locked", "--quiet", "--package", "hulse-client"]);
     command.args(["--no-default-features", "--features", features]);
     command.args(["--edges", "normal,build", "--prefix", "none"]);

@@ -3,7 +3,7 @@
 
 use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
 use super::{VERSION, architecture, system_files};
-use crate::configuration;
+use crate::generate::configuration;
 use crate::workspace::Workspace;
 use anyhow::Result;
 use serde_json::{Value, json};

@@ -1,14 +1,11 @@
 //! Creates a copy of the workspace with every mutant behind a runtime switch.
 
 use super::Mutant;
-use crate::run::run_checked;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
 /// The byte range that a mutant replaces.
 pub fn find(root: &Path, mutant: &Mutant) -> Result<Range<usize>> {
@@ -38,19 +35,13 @@ fn find_in(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
 /// Copies all files that git does not ignore, injects the mutants and returns the copy's path.
 pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> {
     let copy = workspace.target.join("mutants");
-    let mut list = Command::new("git");
-    list.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
-    let files = run_checked(list.current_dir(&workspace.root), Duration::from_secs(60))?;
     let mut by_file: BTreeMap<&str, Vec<&Mutant>> = BTreeMap::new();
     for mutant in mutants {
         by_file.entry(&mutant.file).or_default().push(mutant);
     }
-    for file in files.lines() {
-        let Ok(mut bytes) = std::fs::read(workspace.root.join(file)) else {
-            // Deleted, but still in the git index.
-            continue;
-        };
-        if let Some(mutants) = by_file.get(file) {
+    for file in &workspace.files()? {
+        let mut bytes = std::fs::read(workspace.root.join(file))?;
+        if let Some(mutants) = by_file.get(file.as_str()) {
             bytes = inject(String::from_utf8(bytes)?, mutants)?.into_bytes();
         }
         if file == "Cargo.toml" {

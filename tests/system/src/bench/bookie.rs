@@ -1,4 +1,4 @@
-//! `cargo xtask bookie-bench`: sends the same adds to Apache's bookie and to Hulse's, alternately.
+//! `cargo xtask bench bookie`: sends the same adds to Apache's bookie and to Hulse's, alternately.
 //!
 //! Both sync every add before they confirm it. The load is that of a broker: protocol version 2,
 //! CRC32C and several ledgers per connection. Apache's bookie has Pulsar's write path with small
@@ -7,19 +7,20 @@
 //! The ledgers have no metadata, so the adds have the recovery flag. Both bookies write them like
 //! any other add, but skip the fence.
 
-use super::{Store, initialize};
-use crate::pulsar_bench::monitor::Monitor;
-use crate::pulsar_bench::results::Results;
-use crate::report::Report;
-use crate::workspace::Workspace;
+use super::monitor::{Monitor, memory_mib, process_value};
+use super::runner::{self, PULSAR_AND_HULSE, Runner, WARM_UP};
+use super::syncs;
+use crate::support::cluster::{Store, initialize};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use hulse_bookkeeper_wire::{DigestType, Digester, EntryHeader, MasterKey, Request, Response};
 use hulse_test_servers::{Metadata, MetadataKind, Server};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
+use xtask::report::Report;
+use xtask::workspace::Workspace;
 
 const CONNECTIONS: usize = 4;
 /// A multiple of the connections, so that each ledger stays on one.
@@ -28,7 +29,7 @@ const LEDGERS: usize = 16;
 const TICK: Duration = Duration::from_micros(500);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Options of `cargo xtask bookie-bench`.
+/// Options of `cargo xtask bench bookie`.
 #[derive(clap::Args)]
 pub struct Options {
     /// Measured rounds.
@@ -43,9 +44,6 @@ pub struct Options {
     /// The size of an entry's payload.
     #[arg(long, default_value_t = 1024)]
     entry_bytes: usize,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// Adds at a fixed rate. Add number `n` is entry `n / LEDGERS` of ledger `n % LEDGERS`.
@@ -63,20 +61,17 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         "--seconds and --rates must be above 0"
     );
     if let Err(reason) = Store::Zookeeper.check_programs() {
-        report.skip("bookie-bench", &format!("{reason:#}"));
+        report.skip("bench bookie", &format!("{reason:#}"));
         return Ok(());
     }
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     report.step("Apache's bookie and Hulse's under the same adds", || {
-        let mut results = Results::default();
-        let outcome = run(&hulse, options, &mut results);
-        print!("{}", results.table());
-        outcome
+        runner::compare(PULSAR_AND_HULSE, |runner| run(&hulse, options, runner))
     });
     Ok(())
 }
 
-fn run(hulse: &Path, options: &Options, results: &mut Results) -> Result<()> {
+fn run(hulse: &Path, options: &Options, runner: &mut Runner) -> Result<()> {
     let start = hulse_test_servers::Options {
         proxied: false,
         for_benchmark: true,
@@ -90,57 +85,42 @@ fn run(hulse: &Path, options: &Options, results: &mut Results) -> Result<()> {
     let mut payload = vec![0; options.entry_bytes];
     getrandom::fill(&mut payload)?;
     let (payload, mut first_ledger) = (Bytes::from(payload), 0);
-    // Each rate's rounds follow each other. Apache's bookie writes its entry log later than its
-    // journal, and both prepare files ahead, so the bytes are summed over all rounds.
+    let mut add = |bookie: &Server, rate, count| {
+        first_ledger += LEDGERS as i64;
+        let load = Load {
+            first_ledger,
+            rate,
+            count,
+            payload: payload.clone(),
+        };
+        load.run(bookie.address())
+    };
+    for (name, bookie) in PULSAR_AND_HULSE.iter().zip(&bookies) {
+        syncs::verify(name, &[bookie.pid()], || add(bookie, 1000, 1).map(drop))?;
+    }
     for &rate in &options.rates {
-        let mut written = [0, 0];
-        let count = rate * options.seconds;
-        for round in 0..=options.rounds {
-            for (side, bookie) in bookies.iter().enumerate() {
-                first_ledger += LEDGERS as i64;
-                let load = Load {
-                    first_ledger,
-                    rate,
-                    count,
-                    payload: payload.clone(),
-                };
-                let before = process_value(bookie, "io", "write_bytes:")?;
-                let monitor = Monitor::start(bookie.pid());
-                let latencies = load.run(bookie.address())?;
-                let cpu = monitor.finish().server;
-                if round == 0 {
-                    continue;
-                }
-                written[side] += process_value(bookie, "io", "write_bytes:")? - before;
-                for (name, duration) in [
-                    ("CPU per entry", cpu / count as u32),
-                    ("median add latency", latencies[count / 2]),
-                    ("p99 add latency", latencies[count * 99 / 100]),
-                ] {
-                    let micros = duration.as_secs_f64() * 1e6;
-                    results.add(side, (format!("{rate}/s: {name}"), micros, "µs".into()));
-                }
+        let (count, name) = (rate * options.seconds, |what| format!("{rate}/s: {what}"));
+        runner.alternate(WARM_UP..=options.rounds, |round| {
+            let bookie = &bookies[round.side];
+            let written = || process_value(bookie.pid(), "io", "write_bytes:");
+            let (before, monitor) = (written()?, Monitor::start(bookie.pid()));
+            let latencies = add(bookie, rate, count)?;
+            let cpu = monitor.finish().micros_each(count as u64);
+            round.add(&name("CPU per entry"), cpu, "µs");
+            for (what, percent) in [("median add latency", 50), ("p99 add latency", 99)] {
+                let latency = latencies[count * percent / 100];
+                round.add(&name(what), latency.as_secs_f64() * 1e6, "µs");
             }
-        }
-        for (side, bookie) in bookies.iter().enumerate() {
-            let bytes = written[side] as f64 / (count as f64 * f64::from(options.rounds));
-            let name = format!("{rate}/s: written per entry");
-            results.add(side, (name, bytes, "bytes".into()));
-            let megabytes = process_value(bookie, "status", "VmHWM:")? as f64 / 1024.0;
-            let name = format!("{rate}/s: peak memory");
-            results.add(side, (name, megabytes, "MB".into()));
-        }
+            // Apache's bookie writes its entry log later than its journal, and both prepare files
+            // ahead, so the bytes of all rounds count.
+            let bytes = (written()? - before) as f64 / count as f64;
+            round.add_with(runner::mean, &name("written per entry"), bytes, "bytes");
+            let peak = memory_mib(bookie.pid(), "VmHWM:")?;
+            round.add_with(runner::highest, &name("peak memory"), peak, "MiB");
+            Ok(())
+        })?;
     }
     Ok(())
-}
-
-/// The number after `label` in a file of `/proc/PID`.
-fn process_value(server: &Server, file: &str, label: &str) -> Result<u64> {
-    let path = format!("/proc/{}/{file}", server.pid());
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    let rest = text.lines().find_map(|line| line.strip_prefix(label));
-    let value = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
-    value.with_context(|| format!("{path} has no {label}"))
 }
 
 impl Load {

@@ -1,27 +1,31 @@
-//! `cargo xtask cluster-bench`: measures two Hulse brokers and two Apache Pulsar brokers alternately,
+//! `cargo xtask bench cluster`: measures two Hulse brokers and two Apache Pulsar brokers alternately,
 //! with the same ZooKeeper, bookies and Java client.
 //!
 //! Apache's brokers keep their metadata in a chroot, because the two cannot share topics. They run
 //! with 512 MB of heap and 512 MB of direct memory. CPU and memory are measured first, after a round
 //! of warm-up, because a restart makes a JVM cold again. The medians are reported.
 
-use super::java::{self, Program};
-use super::{Store, admin, eventually, initialize, service_url, whole_bench};
-use crate::pulsar_bench::monitor::Monitor;
-use crate::pulsar_bench::results::Results;
-use crate::report::Report;
-use crate::workspace::Workspace;
+mod whole;
+
+use super::monitor::{Monitor, memory_mib};
+use super::runner::{self, PULSAR_AND_HULSE, Round, Runner, WARM_UP};
+use super::syncs;
+use crate::support::cluster::{Store, initialize, service_url};
+use crate::support::java::{self, Program};
+use crate::support::{admin, eventually};
 use anyhow::{Context, Result};
-use hulse_test_servers::{Broker, Metadata, MetadataKind};
+use hulse_test_servers::{Broker, Metadata, MetadataKind, Server};
 use serde_json::json;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use xtask::report::Report;
+use xtask::workspace::Workspace;
 
 /// Whether the producer batches, and its messages per second.
 const LOADS: [(&str, u32); 2] = [("unbatched", 5_000), ("batched", 40_000)];
 
 const TOPIC: &str = "public/bench/t";
 
-/// Options of `cargo xtask cluster-bench`.
+/// Options of `cargo xtask bench cluster`.
 #[derive(clap::Args)]
 pub struct Options {
     /// Measured rounds of publishing, and of unloads.
@@ -43,15 +47,10 @@ pub struct Options {
     /// The brokers' `metadataStoreSessionTimeoutMillis`.
     #[arg(long, default_value_t = 4000)]
     session_timeout_ms: u32,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// The brokers of one implementation and their client.
 struct Side {
-    /// The column in [`Results`].
-    index: usize,
     client: Program,
     brokers: Vec<Broker>,
 }
@@ -59,34 +58,35 @@ struct Side {
 /// Measures both and prints a table.
 pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
     if let Err(reason) = Store::Zookeeper.check_programs() {
-        report.skip("cluster-bench", &format!("{reason:#}"));
+        report.skip("bench cluster", &format!("{reason:#}"));
         return Ok(());
     }
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     if options.whole_cluster {
         report.step("whole clusters of Apache Pulsar and Hulse", || {
-            whole_bench::run(workspace, &hulse, options.rounds, options.messages)
+            runner::compare(PULSAR_AND_HULSE, |runner| {
+                whole::run(workspace, &hulse, options, runner)
+            })
         });
         return Ok(());
     }
     let class_path = java::build(workspace)?;
     report.step("Apache Pulsar and Hulse on the same bookies", || {
-        let mut results = Results::default();
-        let outcome = run(&hulse, &class_path, options, &mut results);
-        print!("{}", results.table());
-        outcome
+        runner::compare(PULSAR_AND_HULSE, |runner| {
+            run(&hulse, &class_path, options, runner)
+        })
     });
     Ok(())
 }
 
-fn run(hulse: &Path, class_path: &str, options: &Options, results: &mut Results) -> Result<()> {
+fn run(hulse: &Path, class_path: &str, options: &Options, runner: &mut Runner) -> Result<()> {
     let start = hulse_test_servers::Options {
         proxied: false,
         for_benchmark: true,
     };
     let metadata = Metadata::start_with(MetadataKind::ZooKeeper, 1, start)?;
     initialize(hulse, &metadata)?;
-    let _bookies = metadata.start_bookies(3, &["zkTimeout=30000"])?;
+    let bookies = metadata.start_bookies(3, &["zkTimeout=30000"])?;
     let (chroot, ledgers) = metadata.initialize_chroot("apache")?;
     let timeout = options.session_timeout_ms;
     let session = format!("metadataStoreSessionTimeoutMillis={timeout}");
@@ -101,48 +101,37 @@ fn run(hulse: &Path, class_path: &str, options: &Options, results: &mut Results)
     let start_apache = || chroot.start_apache_broker(&[&settings[..], &[&ledgers]].concat());
     let start_hulse = || metadata.start_hulse_broker(hulse, &settings);
     let mut sides = [
-        Side::new(0, vec![start_apache()?, start_apache()?], class_path)?,
-        Side::new(1, vec![start_hulse()?, start_hulse()?], class_path)?,
+        Side::new(vec![start_apache()?, start_apache()?], class_path)?,
+        Side::new(vec![start_hulse()?, start_hulse()?], class_path)?,
     ];
 
-    for round in 0..=options.rounds {
-        for (load, rate) in LOADS {
-            for side in &mut sides {
-                let mut warm_up = Results::default();
-                let results = if round == 0 {
-                    &mut warm_up
-                } else {
-                    &mut *results
-                };
-                side.publish(load, rate, options.seconds, results)?;
-            }
-        }
+    let pids = Vec::from_iter(bookies.iter().map(Server::pid));
+    for (name, side) in PULSAR_AND_HULSE.iter().zip(&sides) {
+        syncs::verify_broker(name, &pids, hulse, &["--url", &side.brokers[0].url])?;
     }
+    runner.alternate(WARM_UP..=options.rounds, |round| {
+        let side = &mut sides[round.side];
+        (LOADS.iter())
+            .try_for_each(|(load, rate)| side.publish(load, *rate, options.seconds, round))
+    })?;
     // The first unload loads classes in both of Apache's brokers.
-    for round in 0..=options.rounds {
-        for side in &mut sides {
-            let gap = side.gap(|brokers, owner| admin::transfer(brokers, TOPIC, 1 - owner))?;
-            if round > 0 {
-                side.add_gap("unload", gap, results);
+    runner.alternate(WARM_UP..=options.rounds, |round| {
+        sides[round.side].gap("unload", round, |brokers, owner| {
+            admin::transfer(brokers, TOPIC, 1 - owner)
+        })
+    })?;
+    runner.alternate(1..=options.restarts, |round| {
+        let side = &mut sides[round.side];
+        side.gap("rolling restart", round, rolling_restart)?;
+        let name = format!("kill -9 of the owner, session timeout {timeout} ms");
+        side.gap(&name, round, |brokers, owner| brokers[owner].server.kill())?;
+        for broker in &mut side.brokers {
+            if !broker.server.is_running() {
+                broker.server.restart()?;
             }
         }
-    }
-    for _ in 0..options.restarts {
-        for side in &mut sides {
-            let gap = side.gap(rolling_restart)?;
-            side.add_gap("rolling restart", gap, results);
-            let gap = side.gap(|brokers, owner| brokers[owner].server.kill())?;
-            let name = format!("kill -9 of the owner, session timeout {timeout} ms");
-            side.add_gap(&name, gap, results);
-            for broker in &mut side.brokers {
-                if !broker.server.is_running() {
-                    broker.server.restart()?;
-                }
-            }
-            admin::wait_until_joined(&side.brokers)?;
-        }
-    }
-    Ok(())
+        admin::wait_until_joined(&side.brokers)
+    })
 }
 
 /// Restarts the owner and then the other broker, which has taken the topic over.
@@ -162,21 +151,14 @@ fn rolling_restart(brokers: &mut [Broker], owner: usize) -> Result<()> {
 }
 
 impl Side {
-    fn new(index: usize, brokers: Vec<Broker>, class_path: &str) -> Result<Side> {
+    fn new(brokers: Vec<Broker>, class_path: &str) -> Result<Side> {
         admin::wait_until_joined(&brokers)?;
         admin::create_namespace(&brokers[0], "public/bench", 1, json!({}))?;
         let url = service_url(&brokers);
         Ok(Side {
-            index,
             client: Program::start(class_path, &["-Xmx1g", "BenchClient", &url, TOPIC])?,
             brokers,
         })
-    }
-
-    fn add(&self, name: String, value: f64, unit: &str, results: &mut Results) {
-        let side = ["Apache Pulsar", "Hulse"][self.index];
-        println!("{side}: {name}: {value:.1} {unit}");
-        results.add(self.index, (name, value, unit.to_owned()));
     }
 
     fn publish(
@@ -184,7 +166,7 @@ impl Side {
         load: &str,
         rate: u32,
         seconds: u32,
-        results: &mut Results,
+        round: &mut Round<'_>,
     ) -> Result<()> {
         let pid = self.brokers[admin::owner(&self.brokers, TOPIC)?]
             .server
@@ -194,38 +176,35 @@ impl Side {
         let reached = self
             .client
             .request(&format!("publish {load} {rate} {count}"));
-        let cpu = monitor.finish().server.as_secs_f64() * 1e6 / count as f64;
+        let cpu = monitor.finish().micros_each(count);
         let name = |what: &str| format!("1 KiB at 3/3/2, {load}, {rate}/s offered: {what}");
-        self.add(name("rate"), reached?.parse()?, "messages/s", results);
-        self.add(name("broker CPU"), cpu, "µs/message", results);
-        self.add(name("broker memory"), resident_mib(pid)?, "MiB", results);
+        round.add(&name("rate"), reached?.parse()?, "messages/s");
+        round.add(&name("broker CPU"), cpu, "µs/message");
+        round.add(&name("broker memory"), memory_mib(pid, "VmRSS:")?, "MiB");
         Ok(())
     }
 
-    /// The longest gap between two receipts in milliseconds, and the failed sends, around `event`.
+    /// Records the longest gap between two receipts, and the failed sends, around `event`.
     /// `event` gets the index of the topic's owner.
-    fn gap(&mut self, event: impl FnOnce(&mut [Broker], usize) -> Result<()>) -> Result<[f64; 2]> {
+    fn gap(
+        &mut self,
+        name: &str,
+        round: &mut Round<'_>,
+        event: impl FnOnce(&mut [Broker], usize) -> Result<()>,
+    ) -> Result<()> {
         self.client.request("start")?;
         let owner = admin::owner(&self.brokers, TOPIC)?;
         event(&mut self.brokers, owner)?;
         let result = self.client.request("stop")?;
         let (gap, failed) = result.split_once(' ').context("expected two numbers")?;
-        Ok([gap.parse()?, failed.parse()?])
-    }
-
-    fn add_gap(&self, event: &str, [gap, failed]: [f64; 2], results: &mut Results) {
-        self.add(format!("{event}: longest receipt gap"), gap, "ms", results);
+        round.add(&format!("{name}: longest receipt gap"), gap.parse()?, "ms");
         // A median would hide the failures of one round.
-        results.add_to_total(
-            self.index,
-            (format!("{event}: failed sends"), failed, String::new()),
+        round.add_with(
+            runner::sum,
+            &format!("{name}: failed"),
+            failed.parse()?,
+            "sends",
         );
+        Ok(())
     }
-}
-
-pub(super) fn resident_mib(pid: u32) -> Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.context("no VmRSS")?.trim_end_matches("kB").trim();
-    Ok(kib.parse::<f64>()? / 1024.0)
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask compaction-bench`: the time of a compaction beside Apache Pulsar's, and Hulse's
+//! `cargo xtask bench compaction`: the time of a compaction beside Apache Pulsar's, and Hulse's
 //! memory while it compacts many keys.
 //!
 //! The Java client fills a topic and afterwards verifies the compacted view. A compaction is timed
@@ -6,23 +6,26 @@
 //! a warm-up on a smaller topic. Memory is measured on a restarted broker, so that it cannot reuse
 //! what it allocated for publishing.
 
-use crate::broker::Broker;
-use crate::client_setup;
-use crate::pulsar::{self, Endpoints, Pulsar};
-use crate::report::Report;
-use crate::run::run_checked;
-use crate::workspace::Workspace;
-use anyhow::{Context, Result, ensure};
-use std::path::{Path, PathBuf};
+use super::monitor::memory_mib;
+use super::runner::{self, PULSAR_AND_HULSE, Round, Runner, WARM_UP};
+use super::syncs;
+use crate::support::broker::Broker;
+use crate::support::pulsar::{self, Endpoints, Pulsar};
+use anyhow::{Result, ensure};
+use hulse_test_servers::wait_until;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use xtask::client_setup;
+use xtask::report::Report;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 /// Timeout of one client run or compaction.
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const SCRATCH: &str = "compaction-bench";
 
-/// Options of `cargo xtask compaction-bench`.
+/// Options of `cargo xtask bench compaction`.
 #[derive(clap::Args)]
 pub struct Options {
     /// Messages in the timed topic; 0 skips the timing.
@@ -37,12 +40,10 @@ pub struct Options {
     /// The key counts at which memory is measured; 0 skips that.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     memory_keys: Vec<u32>,
-    /// Use a running Pulsar instead of starting one.
+    /// Use a running Pulsar instead of starting one. Its syncs cannot be verified, and the table
+    /// says so.
     #[arg(long, num_args = 2, value_names = ["URL", "WEB"])]
     reference: Vec<String>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// A topic and its contents.
@@ -94,18 +95,16 @@ impl<'a> Load<'a> {
     fn compact(&self, broker: &Endpoints, mut sample: impl FnMut()) -> Result<Duration> {
         let started = Instant::now();
         self.admin(broker, "PUT", "/compaction", "")?;
-        loop {
+        let status = wait_until(LONG_TIMEOUT, || {
             sample();
-            let status = self.admin(broker, "GET", "/compaction", "")?;
-            if status.contains("SUCCESS") {
-                return Ok(started.elapsed());
-            }
-            ensure!(
-                status.contains("RUNNING") && started.elapsed() < LONG_TIMEOUT,
-                "the compaction did not succeed: {status}"
-            );
-            std::thread::sleep(POLL_INTERVAL);
-        }
+            let status = self.admin(broker, "GET", "/compaction", "");
+            Some(status).filter(|it| !it.as_ref().is_ok_and(|it| it.contains("RUNNING")))
+        })??;
+        ensure!(
+            status.contains("SUCCESS"),
+            "the compaction did not succeed: {status}"
+        );
+        Ok(started.elapsed())
     }
 
     fn time(&self, broker: &Endpoints) -> Result<Duration> {
@@ -119,10 +118,10 @@ impl<'a> Load<'a> {
 
 /// Measures and prints the results.
 pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    if !pulsar::can_run("compaction-bench", report) {
+    if !pulsar::can_run("bench compaction", report) {
         return Ok(());
     }
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     let class_path = client_setup::java(workspace)?;
     if options.messages > 0 {
         report.step("compaction beside Apache Pulsar", || {
@@ -133,7 +132,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         // A tenth of the keys have two values.
         let load = Load::new(&class_path, keys + keys / 10, keys, options.batch);
         report.step(&format!("memory with {keys} keys"), || {
-            measure_memory(workspace, &hulse, &load)
+            runner::once(|round| measure_memory(workspace, &hulse, &load, round))
         });
     }
     workspace.scratch(SCRATCH).map(drop)
@@ -146,55 +145,56 @@ fn compare_times(
     class_path: &str,
 ) -> Result<()> {
     let (messages, keys, batch) = (options.messages, options.keys, options.batch);
-    let time = |broker: Endpoints| {
-        Load::new(class_path, messages / 10, keys.div_ceil(10), batch).time(&broker)?;
-        let time = Load::new(class_path, messages, keys, batch).time(&broker)?;
-        anyhow::Ok(time.as_secs_f64())
+    let time = |runner: &mut Runner, side, broker: Endpoints| {
+        runner.alone(side, WARM_UP..=1, |round| {
+            let divisor = if round.number == WARM_UP { 10 } else { 1 };
+            let (messages, keys) = (messages / divisor, keys.div_ceil(divisor));
+            let time = Load::new(class_path, messages, keys, batch).time(&broker)?;
+            let name = format!("{messages} messages over {keys} keys in batches of {batch}");
+            round.add(&name, time.as_secs_f64(), "s");
+            Ok(())
+        })
     };
-    let theirs = if let [url, web] = &options.reference[..] {
-        time(Endpoints::new(url, web))?
-    } else {
-        let pulsar = Pulsar::start(workspace, &["journalSyncData=true"])?;
-        let seconds = time(Endpoints::new(&pulsar.url, &pulsar.web))?;
-        drop(pulsar);
-        workspace.scratch("oracle-pulsar")?;
-        seconds
+    let sides = match options.reference.is_empty() {
+        true => PULSAR_AND_HULSE,
+        false => &["Reference, not known to sync", "Hulse"],
     };
-    let broker = Broker::start(hulse, &workspace.scratch(SCRATCH)?)?;
-    let ours = time(Endpoints::new(&broker.url, &broker.http))?;
-    println!(
-        "{messages} messages over {keys} keys in batches of {batch}: Apache Pulsar {theirs:.2} s, \
-         Hulse {ours:.2} s, ratio {:.2}",
-        ours / theirs
-    );
-    Ok(())
+    runner::compare(sides, |runner| {
+        if let [url, web] = &options.reference[..] {
+            time(runner, 0, Endpoints::new(url, web))?;
+        } else {
+            let pulsar = Pulsar::start(workspace, &["journalSyncData=true"])?;
+            syncs::verify_broker(sides[0], &[pulsar.pid()?], hulse, &["--url", &pulsar.url])?;
+            time(runner, 0, pulsar.endpoints())?;
+            drop(pulsar);
+            workspace.scratch("oracle-pulsar")?;
+        }
+        let broker = Broker::start(hulse, &workspace.scratch(SCRATCH)?)?;
+        syncs::verify_broker(sides[1], &[broker.pid()], hulse, &["--url", &broker.url])?;
+        time(runner, 1, broker.endpoints())
+    })
 }
 
-fn measure_memory(workspace: &Workspace, hulse: &Path, load: &Load<'_>) -> Result<()> {
+fn measure_memory(
+    workspace: &Workspace,
+    hulse: &Path,
+    load: &Load<'_>,
+    round: &mut Round<'_>,
+) -> Result<()> {
     let data = workspace.scratch(SCRATCH)?;
     let broker = Broker::start(hulse, &data)?;
-    load.publish(&Endpoints::new(&broker.url, &broker.http))?;
+    load.publish(&broker.endpoints())?;
     broker.stop()?;
     let broker = Broker::start(hulse, &data)?;
-    let endpoints = Endpoints::new(&broker.url, &broker.http);
-    let before = anonymous_megabytes(broker.pid())?;
+    let endpoints = broker.endpoints();
+    let before = memory_mib(broker.pid(), "RssAnon:")?;
     let mut peak = before;
     let time = load.compact(&endpoints, || {
-        peak = peak.max(anonymous_megabytes(broker.pid()).unwrap_or_default());
+        peak = peak.max(memory_mib(broker.pid(), "RssAnon:").unwrap_or_default());
     })?;
     load.run_client(&endpoints, "verify")?;
-    println!(
-        "{} keys: {before} MB before, {peak} MB at the peak, {:.2} s",
-        load.keys,
-        time.as_secs_f64()
-    );
+    round.add("memory before", before, "MiB");
+    round.add("peak memory", peak, "MiB");
+    round.add("time", time.as_secs_f64(), "s");
     Ok(())
-}
-
-/// The resident memory of a process, without mapped files.
-fn anonymous_megabytes(pid: u32) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with("RssAnon:"));
-    let kilobytes = line.and_then(|line| line.split_whitespace().nth(1));
-    Ok(kilobytes.context("no RssAnon line")?.parse::<u64>()? / 1024)
 }

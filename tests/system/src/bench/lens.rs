@@ -1,27 +1,31 @@
-//! `cargo xtask lens-bench`: the throughput through the proxy beside a direct connection, and the
+//! `cargo xtask bench lens`: the throughput through the proxy beside a direct connection, and the
 //! time and memory of `hulse lens explain` on a large recording.
 
-use crate::broker::Broker;
-use crate::run::{LONG_TIMEOUT, drain, run_checked};
-use crate::workspace::Workspace;
+use super::monitor::memory_mib;
+use super::runner::{self, Round};
+use crate::support::broker::Broker;
+use crate::support::proxy::start_listening;
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::MessageMetadata;
+use hulse_test_servers::{Process, wait_until};
 use hulse_transcript::command::push_hex;
 use serde_json::Value;
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Write};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::io::{BufWriter, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+use xtask::run::{LONG_TIMEOUT, drain, run_checked};
+use xtask::workspace::Workspace;
 
 const SCRATCH: &str = "lens-bench";
 
 /// The workloads of `hulse bench`, which are also the names of their rates.
 const WORKLOADS: [&str; 2] = ["publish", "consume"];
 
-/// Options of `cargo xtask lens-bench`.
+/// Options of `cargo xtask bench lens`.
 #[derive(clap::Args)]
 pub struct Options {
     /// The proxies to compare with a direct connection.
@@ -33,9 +37,6 @@ pub struct Options {
     /// Size of the recording to explain; 0 skips it.
     #[arg(long, default_value_t = 1000)]
     megabytes: u64,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -48,39 +49,30 @@ enum Relay {
     Record,
 }
 
-/// Kills the process when dropped.
-pub struct Running(pub Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Prints the measurements.
 pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     if options.seconds > 0 {
-        let rates = |proxy| rates(&hulse, &workspace.scratch(SCRATCH)?, proxy, options.seconds);
-        let direct = rates(None)?;
-        for proxy in &options.through {
-            for ((name, rate), direct) in WORKLOADS.iter().zip(rates(Some(*proxy))?).zip(&direct) {
-                let ratio = rate / direct;
-                println!(
-                    "{name} through {proxy:?}: {rate:.0} messages/s, {ratio:.2} of {direct:.0} directly"
-                );
-            }
-        }
+        let names = Vec::from_iter(options.through.iter().map(|it| format!("{it:?}")));
+        let sides = ["Direct"]
+            .into_iter()
+            .chain(names.iter().map(String::as_str));
+        runner::compare(&Vec::from_iter(sides), |runner| {
+            runner.alternate(1..=1, |round| {
+                let proxy = round.side.checked_sub(1).map(|at| options.through[at]);
+                let rates = rates(&hulse, &workspace.scratch(SCRATCH)?, proxy, options.seconds)?;
+                for (name, rate) in WORKLOADS.iter().zip(rates) {
+                    round.add(name, rate, "messages/s");
+                }
+                Ok(())
+            })
+        })?;
     }
     if options.megabytes > 0 {
         let file = workspace.scratch(SCRATCH)?.join("recording.txt");
         let frames = generate(&file, options.megabytes * 1_000_000)?;
-        let (seconds, peak) = explain(&hulse, &file, frames)?;
-        let size = options.megabytes;
-        println!(
-            "explain of {size} MB, {frames} frames: {seconds:.1} s, {peak} MB of memory at most"
-        );
+        println!("explain of {} MB, {frames} frames", options.megabytes);
+        runner::once(|round| explain(&hulse, &file, frames, round))?;
     }
     // Deletes the large files.
     workspace.scratch(SCRATCH).map(drop)
@@ -112,7 +104,7 @@ fn rates(hulse: &Path, folder: &Path, proxy: Option<Relay>, seconds: u32) -> Res
 }
 
 /// Returns the process and its URL.
-fn start_proxy(hulse: &Path, folder: &Path, proxy: Relay, to: &str) -> Result<(Running, String)> {
+fn start_proxy(hulse: &Path, folder: &Path, proxy: Relay, to: &str) -> Result<(Process, String)> {
     let rules = folder.join("faults.txt");
     std::fs::write(&rules, "delay LOOKUP time=1ms\n")?;
     let mut command = Command::new(hulse);
@@ -122,29 +114,6 @@ fn start_proxy(hulse: &Path, folder: &Path, proxy: Relay, to: &str) -> Result<(R
         Relay::Record => command.arg("record"),
     };
     start_listening(&mut command, to)
-}
-
-/// Starts a proxy's command on a free port, and returns the process and its URL.
-pub fn start_listening(command: &mut Command, to: &str) -> Result<(Running, String)> {
-    command.args(["--listen", "127.0.0.1:0", "--to", to]);
-    let mut running = Running(
-        command
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()?,
-    );
-    let mut log = BufReader::new(running.0.stderr.take().context("no stderr")?);
-    let mut line = String::new();
-    log.read_line(&mut line)?;
-    drain(Some(log));
-    let url = line
-        .split_whitespace()
-        .find(|word| word.starts_with("pulsar://"));
-    Ok((
-        running,
-        url.with_context(|| format!("the proxy printed {line:?}"))?
-            .to_owned(),
-    ))
 }
 
 /// Writes a recording of small messages, and returns its number of frames. It fills the analysis'
@@ -198,26 +167,23 @@ fn generate(path: &Path, bytes: u64) -> Result<u64> {
     Ok(frames)
 }
 
-/// Returns the seconds and the peak of resident memory in MB.
-fn explain(hulse: &Path, file: &Path, frames: u64) -> Result<(f64, u64)> {
+fn explain(hulse: &Path, file: &Path, frames: u64, round: &mut Round<'_>) -> Result<()> {
     let started = Instant::now();
     let mut command = Command::new(hulse);
     command.args(["lens", "explain", "--json"]).arg(file);
-    let mut running = Running(command.stdout(Stdio::piped()).spawn()?);
-    let output = drain(running.0.stdout.take());
-    let mut peak_kib = 0;
-    while running.0.try_wait()?.is_none() {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", running.0.id()))?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let peak = peak.and_then(|text| text.split_whitespace().next()?.parse().ok());
-        peak_kib = peak.unwrap_or(peak_kib);
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let mut process = Process::spawn(command.stdout(Stdio::piped()))?;
+    let (output, mut peak) = (drain(process.child.stdout.take()), 0.0);
+    wait_until(LONG_TIMEOUT, || {
+        peak = memory_mib(process.pid(), "VmHWM:").unwrap_or(peak);
+        !process.is_running()
+    })?;
     let seconds = started.elapsed().as_secs_f64();
     let report: Value = serde_json::from_str(&output.join().unwrap_or_default())?;
     ensure!(
         report["frames"] == frames && report["problems"] == 0,
         "explain printed {report}"
     );
-    Ok((seconds, peak_kib * 1024 / 1_000_000))
+    round.add("explain: time", seconds, "s");
+    round.add("explain: peak memory", peak, "MiB");
+    Ok(())
 }

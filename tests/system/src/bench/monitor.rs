@@ -1,5 +1,6 @@
-//! Samples CPU usage and loopback traffic from `/proc` while a client runs.
+//! Samples CPU usage, memory and loopback traffic from `/proc` while a client runs.
 
+use anyhow::{Context, Result};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -34,6 +35,13 @@ pub struct Usage {
     pub share_per_second: f64,
 }
 
+impl Usage {
+    /// The CPU microseconds for each of `count` messages.
+    pub fn micros_each(&self, count: u64) -> f64 {
+        self.server.as_secs_f64() * 1e6 / count as f64
+    }
+}
+
 /// A sampling thread.
 pub struct Monitor {
     stop: Sender<()>,
@@ -61,6 +69,21 @@ impl Monitor {
         drop(self.stop);
         summarize(&self.sampler.join().unwrap_or_default())
     }
+}
+
+/// A line of `/proc/PID/status` in MiB: `VmRSS:` is the resident memory, `VmHWM:` its peak, and
+/// `RssAnon:` leaves out mapped files.
+pub fn memory_mib(pid: u32, label: &str) -> Result<f64> {
+    Ok(process_value(pid, "status", label)? as f64 / 1024.0)
+}
+
+/// The number after `label` in a file of `/proc/PID`.
+pub fn process_value(pid: u32, file: &str, label: &str) -> Result<u64> {
+    let path = format!("/proc/{pid}/{file}");
+    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+    let rest = text.lines().find_map(|line| line.strip_prefix(label));
+    let value = rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
+    value.with_context(|| format!("{path} has no {label}"))
 }
 
 fn summarize(samples: &[Sample]) -> Usage {

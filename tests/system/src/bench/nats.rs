@@ -1,20 +1,22 @@
-//! `cargo xtask nats-bench`: publishing through Hulse beside publishing to JetStream directly.
+//! `cargo xtask bench nats`: publishing through Hulse beside publishing to JetStream directly.
 //!
 //! One program sends both loads, with `hulse-client` and with `async-nats`. Each counts the messages
-//! that are confirmed, on a new server.
+//! that are confirmed, on a new server. NATS does not sync before it confirms, for either load.
 
-use crate::broker::Broker;
-use crate::client_test::programs::{self, CommandLine};
-use crate::pulsar::Endpoints;
-use crate::workspace::Workspace;
+use super::runner;
+use crate::support::admin;
+use crate::support::broker::{self, Broker};
+use crate::support::programs::{self, CommandLine};
 use anyhow::Result;
 use hulse_test_servers::Nats;
 use std::path::PathBuf;
 use std::time::Instant;
+use xtask::prepare;
+use xtask::workspace::Workspace;
 
 const SIZES: [u32; 3] = [100, 1024, 65_536];
 
-/// The options of `cargo xtask nats-bench`.
+/// Options of `cargo xtask bench nats`.
 #[derive(clap::Args)]
 pub struct Options {
     /// How long each load runs, in milliseconds.
@@ -23,9 +25,6 @@ pub struct Options {
     /// The runs of each load, of which the median is printed.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
     /// Use this `hulse-client-driver` instead of a release build.
     #[arg(long)]
     driver: Option<PathBuf>,
@@ -33,22 +32,21 @@ pub struct Options {
 
 /// Prints the results as a Markdown table.
 pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     let driver = match &options.driver {
         Some(path) => CommandLine(vec![std::path::absolute(path)?.into()]),
         None => programs::hulse_client(workspace)?,
     };
-    crate::prepare::nats_server()?;
+    prepare::nats_server()?;
     let directory = workspace.scratch("nats-bench")?;
     let rate = |size: u32, load: &str| -> Result<f64> {
         let nats = Nats::start()?;
-        let broker =
-            Broker::start_command(&mut super::standalone(&hulse, &directory, &nats.url()))?;
-        let endpoints = Endpoints::new(&broker.url, &broker.http);
+        let broker = Broker::start_command(&mut broker::on_nats(&hulse, &directory, &nats.url()))?;
+        let endpoints = broker.endpoints();
         let mut program = driver.start(workspace, &endpoints)?;
         // Without a subscription, Hulse would delete the messages.
         let path = "/admin/v2/persistent/public/default/t/subscription/s";
-        crate::cluster::admin::call_url(format!("{}{path}", broker.http), "PUT", "")?;
+        admin::call_url(format!("{}{path}", broker.http), "PUT", "")?;
         let millis = options.millis;
         let command = match load {
             "native" => format!("jetstream {} {millis} {size}", nats.url()),
@@ -58,24 +56,16 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
         let count: f64 = program.request(&command)?.parse()?;
         Ok(count / started.elapsed().as_secs_f64())
     };
-    println!("| Bytes | Native, msg/s | Hulse, unbatched | Ratio | Hulse, batched | Ratio |");
-    println!("| ---: | ---: | ---: | ---: | ---: | ---: |");
-    for size in SIZES {
-        let mut rates: [Vec<f64>; 3] = Default::default();
-        for _ in 0..options.rounds {
-            for (rates, load) in rates.iter_mut().zip(["native", "unbatched", "batched"]) {
-                rates.push(rate(size, load)?);
-            }
-        }
-        let [native, single, batched] = rates.map(|mut rates| {
-            rates.sort_by(f64::total_cmp);
-            rates[rates.len() / 2]
-        });
-        println!(
-            "| {size} | {native:.0} | {single:.0} | {:.2} | {batched:.0} | {:.2} |",
-            single / native,
-            batched / native
-        );
-    }
-    Ok(())
+    runner::compare(
+        &["Native", "Hulse, unbatched", "Hulse, batched"],
+        |runner| {
+            SIZES.into_iter().try_for_each(|size| {
+                runner.alternate(1..=options.rounds.into(), |round| {
+                    let load = ["native", "unbatched", "batched"][round.side];
+                    round.add(&format!("{size} bytes"), rate(size, load)?, "messages/s");
+                    Ok(())
+                })
+            })
+        },
+    )
 }

@@ -1,19 +1,21 @@
-//! `cargo xtask offload-bench`: the broker's memory while it offloads ledgers of two sizes, and the
+//! `cargo xtask bench offload`: the broker's memory while it offloads ledgers of two sizes, and the
 //! rate of reading an offloaded backlog beside a plain download of the same objects.
 
-use super::{Messages, Topic, minio_binary};
-use crate::broker::Broker;
-use crate::workspace::Workspace;
+use super::monitor::memory_mib;
+use super::runner;
+use crate::support::broker::Broker;
+use crate::support::offload::{self, Messages, Topic};
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::Minio;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use xtask::prepare::minio_binary;
+use xtask::workspace::Workspace;
 
 const MESSAGE_BYTES: usize = 10_000;
 
-/// Options of `cargo xtask offload-bench`.
+/// Options of `cargo xtask bench offload`.
 #[derive(clap::Args)]
 pub struct Options {
     /// The size of the large ledger; the small one has a quarter. A standalone broker starts a new
@@ -23,19 +25,16 @@ pub struct Options {
     /// How often the large ledger is read and downloaded.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// Prints the figures.
 pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     let (minio, data) = (
         Minio::start(&minio_binary()?)?,
         workspace.scratch("offload-bench")?,
     );
-    let settings = super::settings(minio.server.address());
+    let settings = offload::settings(minio.server.address());
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
     // Each figure gets a new process, with empty caches and its own peak memory.
     let start = |name: &str| {
@@ -45,55 +44,52 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
     };
     let large = usize::from(options.megabytes);
     let name = "public/default/offloaded";
-    for megabytes in [large / 4, large] {
-        let (broker, topic) = start(name)?;
-        if megabytes == large {
-            topic.call("DELETE", "", "")?;
+    runner::once(|round| {
+        for megabytes in [large / 4, large] {
+            let (broker, topic) = start(name)?;
+            if megabytes == large {
+                topic.call("DELETE", "", "")?;
+            }
+            topic.fill(Messages {
+                count: megabytes * 1_000_000 / MESSAGE_BYTES,
+                bytes: MESSAGE_BYTES,
+            })?;
+            broker.stop()?;
+            let (broker, topic) = start(name)?;
+            let mut add = |what, value, unit| {
+                round.add(&format!("offloading {megabytes} MB: {what}"), value, unit)
+            };
+            add("memory before", memory_mib(broker.pid(), "VmRSS:")?, "MiB");
+            let started = Instant::now();
+            topic.offload()?;
+            topic.wait_for_status("SUCCESS")?;
+            add("time", started.elapsed().as_secs_f64(), "s");
+            add("peak memory", memory_mib(broker.pid(), "VmHWM:")?, "MiB");
+            topic.wait_until_offloaded()?;
+            broker.stop()?;
         }
-        topic.fill(Messages {
-            count: megabytes * 1_000_000 / MESSAGE_BYTES,
-            bytes: MESSAGE_BYTES,
-        })?;
-        broker.stop()?;
-        let (broker, topic) = start(name)?;
-        let (before, started) = (memory_mb(&broker, "VmRSS")?, Instant::now());
-        topic.offload()?;
-        topic.wait_for_status("SUCCESS")?;
-        let (seconds, peak) = (
-            started.elapsed().as_secs_f64(),
-            memory_mb(&broker, "VmHWM")?,
-        );
-        println!(
-            "offloading {megabytes} MB: {seconds:.1} s, memory {before} MB before, {peak} MB at most"
-        );
-        topic.wait_until_offloaded()?;
-        broker.stop()?;
-    }
+        Ok(())
+    })?;
     let key = minio.objects().into_iter().next().context("no object")?;
-    let mut ratios = Vec::new();
-    for round in 0..options.rounds {
-        let started = Instant::now();
-        minio.curl(&key, &["--output", "/dev/null"])?;
-        let download = large as f64 / started.elapsed().as_secs_f64();
-        let (broker, _) = start(name)?;
-        let time = consume(&broker, name, &format!("s{round}"), large * 1_000_000)?;
-        let read = large as f64 / time.as_secs_f64();
-        println!("download {download:.0} MB/s, consumer {read:.0} MB/s");
-        ratios.push(read / download);
-    }
-    ratios.sort_by(f64::total_cmp);
-    println!(
-        "median ratio of consumer to download: {:.2}",
-        ratios[ratios.len() / 2]
-    );
-    Ok(())
-}
-
-fn memory_mb(broker: &Broker, field: &str) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid()))?;
-    let line = status.lines().find(|line| line.starts_with(field));
-    let kilobytes = line.and_then(|line| line.split_whitespace().nth(1));
-    Ok(kilobytes.context("no memory figure")?.parse::<u64>()? / 1024)
+    runner::compare(&["Download", "Consumer"], |runner| {
+        runner.alternate(1..=options.rounds.into(), |round| {
+            let time = if round.side == 0 {
+                let started = Instant::now();
+                minio.curl(&key, &["--output", "/dev/null"])?;
+                started.elapsed()
+            } else {
+                let (broker, _) = start(name)?;
+                consume(
+                    &broker,
+                    name,
+                    &format!("s{}", round.number),
+                    large * 1_000_000,
+                )?
+            };
+            round.add("reading", large as f64 / time.as_secs_f64(), "MB/s");
+            Ok(())
+        })
+    })
 }
 
 /// The time to receive `bytes` of the topic. Like the download, the consumer discards what it gets,

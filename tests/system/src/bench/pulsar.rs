@@ -1,4 +1,4 @@
-//! `cargo xtask beside`: benchmarks Apache Pulsar and Hulse alternately with the same clients.
+//! `cargo xtask bench pulsar`: benchmarks Apache Pulsar and Hulse alternately with the same clients.
 //!
 //! Pulsar runs with `journalSyncData=true` (its standalone.conf says false), because Hulse always
 //! syncs, and with `managedLedgerNewEntriesCheckDelayInMillis=0` (default 10). `hulse bench` runs
@@ -6,22 +6,21 @@
 //! warm-up; the median of the others is reported. While one broker is measured, the other is
 //! suspended and its writes are synced, so that neither its wakeups nor its writeback interfere.
 
-pub mod monitor;
-pub mod results;
-
-use crate::broker::Broker;
-use crate::pulsar::{self, Pulsar};
-use crate::report::Report;
-use crate::run::run_checked;
-use crate::security::Secrets;
-use crate::workspace::Workspace;
+use super::monitor::Monitor;
+use super::runner::{self, PULSAR_AND_HULSE, Round, WARM_UP};
+use super::suspend::SuspendGuard;
+use super::syncs;
+use crate::support::broker::Broker;
+use crate::support::pulsar::{self, Pulsar};
+use crate::support::secrets::Secrets;
 use anyhow::{Context, Result, ensure};
-use hulse_test_servers::free_port;
-use monitor::Monitor;
-use results::Results;
+use hulse_test_servers::{free_port, wait_until};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
+use xtask::report::Report;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 /// Timeout of one client run.
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
@@ -55,12 +54,12 @@ const BENCH_MEASUREMENTS: [(&[&str], &[&str]); 2] = [
     ),
 ];
 
-/// Options of `cargo xtask beside`.
+/// Options of `cargo xtask bench pulsar`.
 #[derive(clap::Args)]
 pub struct Options {
     /// Number of measured rounds.
     #[arg(long, default_value_t = 3)]
-    rounds: usize,
+    rounds: u32,
     /// Messages that `pulsar-perf` publishes and consumes per round.
     #[arg(long, default_value_t = 2_000_000)]
     messages: u64,
@@ -73,9 +72,6 @@ pub struct Options {
     /// Disable batching in `pulsar-perf`.
     #[arg(long)]
     unbatched: bool,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// A broker under test.
@@ -91,11 +87,7 @@ impl<'a> Target<'a> {
     fn secure(self, secrets: &'a Secrets, [binary, web]: [u16; 2]) -> Result<Target<'a>> {
         let web = format!("localhost:{web}");
         // Apache Pulsar answers 401 before it has created the namespace.
-        let deadline = std::time::Instant::now() + LONG_TIMEOUT;
-        while let Err(error) = secrets.grant(&format!("https://{web}")) {
-            ensure!(std::time::Instant::now() < deadline, error);
-            std::thread::sleep(Duration::from_secs(1));
-        }
+        wait_until(LONG_TIMEOUT, || secrets.grant(&format!("https://{web}")))?;
         Ok(Target {
             url: format!("pulsar+ssl://localhost:{binary}"),
             web,
@@ -120,32 +112,12 @@ impl<'a> Target<'a> {
     }
 }
 
-/// Keeps a broker process suspended until dropped.
-pub struct SuspendGuard(String);
-
-impl SuspendGuard {
-    /// Flushes the file systems first.
-    pub fn suspend(pid: u32) -> Result<SuspendGuard> {
-        run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
-        let pid = pid.to_string();
-        run_checked(Command::new("kill").args(["-STOP", &pid]), LONG_TIMEOUT)?;
-        Ok(SuspendGuard(pid))
-    }
-}
-
-impl Drop for SuspendGuard {
-    fn drop(&mut self) {
-        // If the process has exited, the next request reports it.
-        Command::new("kill").args(["-CONT", &self.0]).status().ok();
-    }
-}
-
 /// Measures both and prints a table.
 pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    if !pulsar::can_run("beside", report) {
+    if !pulsar::can_run("bench pulsar", report) {
         return Ok(());
     }
-    let tool = workspace.hulse(options.hulse.as_deref())?;
+    let tool = workspace.hulse()?;
     report.step("Apache Pulsar and Hulse under the same clients", || {
         let secrets = options
             .secure
@@ -187,24 +159,21 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
                 second.secure(secrets, ports[1])?,
             ];
         }
-        let mut results = Results::default();
-        for round in 0..=options.rounds {
-            println!("round {round} of {}", options.rounds);
-            for (at, target) in targets.iter().enumerate() {
-                let _suspended = SuspendGuard::suspend(targets[1 - at].pid)?;
-                let mut measurements = Vec::new();
-                if !options.perf_only {
-                    bench(workspace, &tool, target, &mut measurements)?;
-                }
-                perf(&pulsar, target, round, options, &mut measurements)?;
-                if round > 0 {
-                    measurements
-                        .into_iter()
-                        .for_each(|one| results.add(at, one));
-                }
-            }
+        let security = secrets.as_ref().map(Secrets::hulse_options);
+        for (name, target) in PULSAR_AND_HULSE.iter().zip(&targets) {
+            let mut connection = vec!["--url", &target.url];
+            connection.extend(security.iter().flatten().map(String::as_str));
+            syncs::verify_broker(name, &[target.pid], &tool, &connection)?;
         }
-        print!("{}", results.table());
+        runner::compare(PULSAR_AND_HULSE, |runner| {
+            runner.alternate(WARM_UP..=options.rounds, |round| {
+                let _suspended = SuspendGuard::suspend(targets[1 - round.side].pid)?;
+                if !options.perf_only {
+                    bench(workspace, &tool, &targets[round.side], round)?;
+                }
+                perf(&pulsar, &targets[round.side], options, round)
+            })
+        })?;
         // Delete the data, which is many gigabytes.
         drop((pulsar, hulse));
         workspace.scratch("oracle-pulsar")?;
@@ -214,19 +183,15 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
     Ok(())
 }
 
-/// A name, its value and its unit.
-pub type Measurement = (String, f64, String);
-
 /// `pulsar-perf` publishes a backlog and consumes it, with four producers and four consumers, each on a connection of its own:
 /// one alone cannot fill two cores.
 fn perf(
     pulsar: &Pulsar,
     target: &Target<'_>,
-    round: usize,
     options: &Options,
-    measurements: &mut Vec<Measurement>,
+    round: &mut Round<'_>,
 ) -> Result<()> {
-    let topic = format!("persistent://public/default/beside-{round}");
+    let topic = format!("persistent://public/default/beside-{}", round.number);
     // Subscribe first, because messages without a subscription need not be retained.
     let path = topic.replace("://", "/");
     for (path, body) in [
@@ -259,10 +224,10 @@ fn perf(
         // and includes the wait.
         let rate = messages as f64 * usage.share_per_second;
         let mut add = |what: &str, value: f64, unit: &str| {
-            measurements.push((format!("pulsar-perf, {name}{what}"), value, unit.to_owned()));
+            round.add(&format!("pulsar-perf, {name}{what}"), value, unit);
         };
         add("", rate, "messages/s");
-        let each = usage.server.as_secs_f64() * 1e6 / messages as f64;
+        let each = usage.micros_each(messages);
         add(", broker CPU", each, "µs/message");
         add(", both cores busy", usage.busy * 100.0, "%");
         add(
@@ -279,7 +244,7 @@ fn bench(
     workspace: &Workspace,
     tool: &PathBuf,
     target: &Target<'_>,
-    measurements: &mut Vec<Measurement>,
+    round: &mut Round<'_>,
 ) -> Result<()> {
     for (loads, names) in BENCH_MEASUREMENTS {
         run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
@@ -300,8 +265,8 @@ fn bench(
             let measurement = &output["figures"][name];
             let value = measurement["value"].as_f64();
             let value = value.with_context(|| format!("hulse bench did not report {name}"))?;
-            let unit = measurement["unit"].as_str().unwrap_or_default().to_owned();
-            measurements.push((format!("hulse bench, {name}"), value, unit));
+            let unit = measurement["unit"].as_str().unwrap_or_default();
+            round.add(&format!("hulse bench, {name}"), value, unit);
         }
     }
     Ok(())

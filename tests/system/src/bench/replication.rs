@@ -1,4 +1,4 @@
-//! `cargo xtask replication-bench`: the cost of draining a replicator's backlog.
+//! `cargo xtask bench replication`: the cost of draining a replicator's backlog.
 //!
 //! | Part | Measures |
 //! | --- | --- |
@@ -9,24 +9,29 @@
 //! Messages are not batched. The receiver is suspended while the backlog builds up, and only the
 //! time after that is measured.
 
-use super::delay_proxy;
-use crate::broker::Broker;
-use crate::cluster::admin::call_url;
-use crate::pulsar::{self, Pulsar};
-use crate::pulsar_bench::SuspendGuard;
-use crate::pulsar_bench::monitor::Monitor;
-use crate::report::Report;
-use crate::run::run_checked;
-use crate::workspace::Workspace;
+mod delay_proxy;
+
+use super::monitor::{Monitor, Usage, memory_mib};
+use super::runner::{self, PULSAR_AND_HULSE, Round, Runner, WARM_UP};
+use super::suspend::SuspendGuard;
+use super::syncs;
+use crate::support::admin::call_url;
+use crate::support::broker::Broker;
+use crate::support::pulsar::{self, Pulsar};
 use anyhow::{Context, Result, ensure};
-use hulse_test_servers::Proxy;
+use hulse_test_servers::{Proxy, wait_until_every};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use xtask::report::Report;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
+/// More frequent requests would add to the CPU time that is measured.
+const STATS_INTERVAL: Duration = Duration::from_millis(100);
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const MESSAGE_BYTES: u64 = 1024;
 const MIB: u64 = 1 << 20;
@@ -42,7 +47,7 @@ enum Part {
     Edge,
 }
 
-/// Options of `cargo xtask replication-bench`.
+/// Options of `cargo xtask bench replication`.
 #[derive(clap::Args)]
 pub struct Options {
     /// Only these parts.
@@ -57,9 +62,6 @@ pub struct Options {
     /// The edge broker's backlog, in MiB.
     #[arg(long, default_value_t = 5120)]
     edge_mib: u64,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// A running broker.
@@ -82,18 +84,17 @@ impl Region {
 
     /// Waits for a statistic of the only replicator of `NAMESPACE/t`, and returns it.
     fn wait_for(&self, namespace: &str, field: &str, is_met: fn(&Value) -> bool) -> Result<Value> {
-        let (path, started) = (format!("persistent/{namespace}/t/stats"), Instant::now());
-        loop {
+        let path = format!("persistent/{namespace}/t/stats");
+        wait_until_every(STATS_INTERVAL, DRAIN_TIMEOUT, || {
             let stats = self.admin("GET", &path, &Value::Null)?;
             let replicator = stats["replication"]
                 .as_object()
                 .and_then(|all| all.values().next());
-            if let Some(value) = replicator.map(|it| &it[field]).filter(|it| is_met(it)) {
-                return Ok(value.clone());
-            }
-            ensure!(started.elapsed() < DRAIN_TIMEOUT, "{path}: {replicator:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            let value = replicator.map(|it| &it[field]).filter(|it| is_met(it));
+            value
+                .cloned()
+                .with_context(|| format!("{path}: {replicator:?}"))
+        })
     }
 }
 
@@ -104,10 +105,10 @@ struct Bench {
 
 /// What draining a backlog took.
 struct Drain {
-    entries: f64,
+    entries: u64,
     time: Duration,
-    sender_cpu: Duration,
-    receiver_cpu: Duration,
+    sender: Usage,
+    receiver: Usage,
 }
 
 impl Bench {
@@ -156,31 +157,40 @@ impl Bench {
         drop(suspended);
         from.wait_for(&namespace, "replicationBacklog", |it| *it == 0)?;
         Ok(Drain {
-            entries: backlog.as_f64().unwrap_or_default(),
+            entries: backlog.as_u64().unwrap_or_default(),
             time: started.elapsed(),
-            sender_cpu: sender.finish().server,
-            receiver_cpu: receiver.finish().server,
+            sender: sender.finish(),
+            receiver: receiver.finish(),
         })
     }
 
-    /// The CPU microseconds per message of `region` as the sender and as the receiver.
-    fn cpu_per_message(&self, region: &Region, count: u64) -> Result<(f64, f64)> {
+    /// Measures `region` as the sender and as the receiver.
+    fn measure_cpu(
+        &self,
+        runner: &mut Runner,
+        side: usize,
+        region: &Region,
+        count: u64,
+    ) -> Result<()> {
         let (_broker, peer) = self.start(&format!("peer-of-{}", region.name), &[])?;
         register(region, &peer, &peer.url)?;
         register(&peer, region, &region.url)?;
-        let mut micros = (0.0, 0.0);
-        for round in ["warm-up", "measured"] {
-            let sent = self.drain(&format!("{round}-out"), region, &peer, count)?;
-            let received = self.drain(&format!("{round}-in"), &peer, region, count)?;
-            micros = (
-                sent.sender_cpu.as_secs_f64() * 1e6 / sent.entries,
-                received.receiver_cpu.as_secs_f64() * 1e6 / received.entries,
-            );
+        for (name, it) in [(PULSAR_AND_HULSE[side], region), ("The other end", &peer)] {
+            syncs::verify_broker(name, &[it.pid], &self.hulse, &["--url", &it.url])?;
         }
-        Ok(micros)
+        runner.alone(side, WARM_UP..=1, |round| {
+            let sent = self.drain(&format!("out-{}", round.number), region, &peer, count)?;
+            let received = self.drain(&format!("in-{}", round.number), &peer, region, count)?;
+            let sending = sent.sender.micros_each(sent.entries);
+            let receiving = received.receiver.micros_each(received.entries);
+            round.add("sending", sending, "µs/message");
+            round.add("receiving", receiving, "µs/message");
+            round.add("both", sending + receiving, "µs/message");
+            Ok(())
+        })
     }
 
-    fn compare_cpu(&self, workspace: &Workspace, count: u64) -> Result<()> {
+    fn compare_cpu(&self, workspace: &Workspace, count: u64, runner: &mut Runner) -> Result<()> {
         let pulsar = Pulsar::start(workspace, &["journalSyncData=true"])?;
         let apache = Region {
             name: "standalone".to_owned(),
@@ -188,44 +198,37 @@ impl Bench {
             http: format!("http://{}", pulsar.web),
             pid: pulsar.pid()?,
         };
-        let theirs = self.cpu_per_message(&apache, count)?;
+        self.measure_cpu(runner, 0, &apache, count)?;
         drop(pulsar);
         workspace.scratch("oracle-pulsar")?;
         let (_broker, hulse) = self.start("hulse", &[])?;
-        let ours = self.cpu_per_message(&hulse, count)?;
-        for (role, theirs, ours) in [
-            ("sending", theirs.0, ours.0),
-            ("receiving", theirs.1, ours.1),
-            ("both", theirs.0 + theirs.1, ours.0 + ours.1),
-        ] {
-            let ratio = ours / theirs;
-            println!(
-                "{role}: Apache Pulsar {theirs:.1} µs, Hulse {ours:.1} µs per message, ratio \
-                 {ratio:.2}"
-            );
-        }
-        Ok(())
+        self.measure_cpu(runner, 1, &hulse, count)
     }
 
-    fn measure_window(&self, kib: u64) -> Result<()> {
+    fn measure_window(&self, kib: u64, round: &mut Round<'_>) -> Result<()> {
         let window = format!("hulse.replication.windowBytes={}", kib * 1024);
         let (_sender, from) = self.start(&format!("from-{kib}"), &[&window])?;
         let (_receiver, to) = self.start(&format!("to-{kib}"), &[])?;
         let link = delay_proxy::start(&to.url.replace("pulsar://", ""), ROUND_TRIP)?;
         register(&from, &to, &format!("pulsar://{link}"))?;
         let drain = self.drain("window", &from, &to, 40 * kib * 1024 / MESSAGE_BYTES)?;
-        let per_second = drain.entries / drain.time.as_secs_f64();
-        println!(
-            "window {kib} KiB: {:.1} MiB/s, {:.0} entries per round trip; the window allows {:.1} \
-             MiB/s",
-            per_second * MESSAGE_BYTES as f64 / MIB as f64,
-            per_second * ROUND_TRIP.as_secs_f64(),
-            kib as f64 / 1024.0 / ROUND_TRIP.as_secs_f64()
-        );
+        let per_second = drain.entries as f64 / drain.time.as_secs_f64();
+        let trip = ROUND_TRIP.as_secs_f64();
+        for (what, value, unit) in [
+            (
+                "rate",
+                per_second * MESSAGE_BYTES as f64 / MIB as f64,
+                "MiB/s",
+            ),
+            ("allowed rate", kib as f64 / 1024.0 / trip, "MiB/s"),
+            ("per round trip", per_second * trip, "entries"),
+        ] {
+            round.add(&format!("window {kib} KiB: {what}"), value, unit);
+        }
         Ok(())
     }
 
-    fn measure_edge(&self, mib: u64) -> Result<()> {
+    fn measure_edge(&self, mib: u64, round: &mut Round<'_>) -> Result<()> {
         const NAMESPACE: &str = "public/default";
         let (_cloud, cloud) = self.start("cloud", &[])?;
         let link = Proxy::start(&cloud.url.replace("pulsar://", ""))?;
@@ -248,8 +251,8 @@ impl Bench {
         )?;
         let arrived = &stats["msgInCounter"];
         ensure!(*arrived == count, "{arrived} of {count} messages arrived");
-        let peak = peak_megabytes(edge.pid)?;
-        println!("edge: {mib} MiB in {seconds:.1} s, with at most {peak:.1} MB resident");
+        round.add(&format!("edge: draining {mib} MiB"), seconds, "s");
+        round.add("edge: peak memory", memory_mib(edge.pid, "VmHWM:")?, "MiB");
         Ok(())
     }
 }
@@ -260,33 +263,30 @@ fn register(region: &Region, remote: &Region, url: &str) -> Result<()> {
     (region.admin("PUT", &format!("clusters/{}", remote.name), &record)).map(drop)
 }
 
-fn peak_megabytes(pid: u32) -> Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"));
-    let kibibytes = line.and_then(|line| line.split_whitespace().nth(1));
-    Ok(kibibytes.context("no VmHWM line")?.parse::<f64>()? * 1024.0 / 1e6)
-}
-
 /// Measures and prints the results.
 pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
     const SCRATCH: &str = "replication-bench";
     let bench = Bench {
-        hulse: workspace.hulse(options.hulse.as_deref())?,
+        hulse: workspace.hulse()?,
         data: workspace.scratch(SCRATCH)?,
     };
-    if options.only.contains(&Part::Cpu) && pulsar::can_run("replication-bench: cpu", report) {
+    if options.only.contains(&Part::Cpu) && pulsar::can_run("bench replication: cpu", report) {
         report.step("CPU time per replicated message", || {
-            bench.compare_cpu(workspace, options.messages)
+            runner::compare(PULSAR_AND_HULSE, |runner| {
+                bench.compare_cpu(workspace, options.messages, runner)
+            })
         });
     }
     if options.only.contains(&Part::Window) {
         report.step("catching up over a round trip of 100 ms", || {
-            (options.window_kib.iter()).try_for_each(|kib| bench.measure_window(*kib))
+            runner::once(|round| {
+                (options.window_kib.iter()).try_for_each(|kib| bench.measure_window(*kib, round))
+            })
         });
     }
     if options.only.contains(&Part::Edge) {
         report.step("memory of an edge broker", || {
-            bench.measure_edge(options.edge_mib)
+            runner::once(|round| bench.measure_edge(options.edge_mib, round))
         });
     }
     workspace.scratch(SCRATCH).map(drop)

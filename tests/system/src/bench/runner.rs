@@ -1,58 +1,172 @@
-//! The measurements of both brokers.
+//! Runs the rounds of a benchmark, and prints the medians of its figures with their ratios.
 
-use super::Measurement;
-use std::fmt::Write;
+use anyhow::{Context, Result};
+use std::ops::RangeInclusive;
 
-struct Series {
-    name: String,
-    unit: String,
-    /// Pulsar's values, then Hulse's, one per round.
-    values: [Vec<f64>; 2],
+/// The sides of most benchmarks.
+pub const PULSAR_AND_HULSE: &[&str] = &["Apache Pulsar", "Hulse"];
+
+/// The number of the round whose figures are discarded. Rounds from 1 on are measured.
+pub const WARM_UP: u32 = 0;
+
+/// The figures of the sides that a benchmark compares.
+pub struct Runner {
+    sides: Vec<String>,
+    rows: Vec<Row>,
+    /// How many sides, from the first on, are the baseline. A ratio is to the lowest of them.
+    pub baselines: usize,
 }
 
-/// All measurements in insertion order.
-#[derive(Default)]
-pub struct Results(Vec<Series>);
+struct Row {
+    name: String,
+    unit: String,
+    /// By side and round.
+    values: Vec<Vec<f64>>,
+    summarize: fn(&[f64]) -> f64,
+}
 
-impl Results {
-    /// Adds a measurement. `side` is 0 for Pulsar and 1 for Hulse.
-    pub fn add(&mut self, side: usize, (name, value, unit): Measurement) {
-        let known = self.0.iter().position(|series| series.name == name);
-        let at = known.unwrap_or_else(|| {
-            let values = [Vec::new(), Vec::new()];
-            self.0.push(Series { name, unit, values });
-            self.0.len() - 1
-        });
-        self.0[at].values[side].push(value);
+/// One side's turn.
+pub struct Round<'a> {
+    runner: &'a mut Runner,
+    /// The index of the side.
+    pub side: usize,
+    /// [`WARM_UP`], or the number of a measured round.
+    pub number: u32,
+}
+
+/// Runs a benchmark and prints its table, also if it fails part of the way.
+pub fn compare(sides: &[&str], work: impl FnOnce(&mut Runner) -> Result<()>) -> Result<()> {
+    let sides = sides.iter().map(|side| (*side).to_owned()).collect();
+    let mut runner = Runner {
+        sides,
+        rows: Vec::new(),
+        baselines: 1,
+    };
+    let outcome = work(&mut runner);
+    if !runner.rows.is_empty() {
+        print!("\n{}", runner.table());
     }
+    outcome
+}
 
-    /// Like [`Results::add`], for a measurement whose sum is reported instead of its median.
-    pub fn add_to_total(&mut self, side: usize, (name, value, unit): Measurement) {
-        let series = self.0.iter_mut().find(|series| series.name == name);
-        let total = series.and_then(|series| series.values[side].pop());
-        self.add(side, (name, total.unwrap_or(0.0) + value, unit));
-    }
+/// Measures Hulse once, with nothing beside it.
+pub fn once(work: impl FnOnce(&mut Round<'_>) -> Result<()>) -> Result<()> {
+    compare(&["Hulse"], |runner| {
+        work(&mut Round {
+            runner,
+            side: 0,
+            number: 1,
+        })
+    })
+}
 
-    /// Formats a Markdown table of the medians and the ratio of Hulse to Pulsar.
-    pub fn table(&self) -> String {
-        let mut text =
-            "\n| what | Apache Pulsar | Hulse | ratio |\n| --- | --- | --- | --- |\n".to_owned();
-        for series in &self.0 {
-            let [pulsar, hulse] = series.values.each_ref().map(|values| median(values));
-            let (name, unit) = (&series.name, &series.unit);
-            let ratio = match hulse / pulsar {
-                ratio if ratio.is_finite() => format!("{ratio:.2}"),
-                _ => "-".to_owned(),
-            };
-            let (pulsar, hulse) = (format_value(pulsar), format_value(hulse));
-            writeln!(
-                text,
-                "| {name} | {pulsar} {unit} | {hulse} {unit} | {ratio} |"
-            )
-            .ok();
+impl Runner {
+    /// Gives each side a turn in each round, so that a change in the machine's speed affects all.
+    pub fn alternate(
+        &mut self,
+        rounds: RangeInclusive<u32>,
+        mut turn: impl FnMut(&mut Round<'_>) -> Result<()>,
+    ) -> Result<()> {
+        for number in rounds {
+            for side in 0..self.sides.len() {
+                self.alone(side, number..=number, &mut turn)?;
+            }
         }
-        text
+        Ok(())
     }
+
+    /// Runs all rounds of one side, for sides that do not exist at the same time.
+    pub fn alone(
+        &mut self,
+        side: usize,
+        rounds: RangeInclusive<u32>,
+        mut turn: impl FnMut(&mut Round<'_>) -> Result<()>,
+    ) -> Result<()> {
+        for number in rounds {
+            let title = match number {
+                WARM_UP => format!("{}, warm-up", self.sides[side]),
+                _ => format!("{}, round {number}", self.sides[side]),
+            };
+            println!("{title}");
+            turn(&mut Round {
+                runner: self,
+                side,
+                number,
+            })
+            .context(title)?;
+        }
+        Ok(())
+    }
+
+    /// A Markdown table in which a ratio follows each side that is no baseline.
+    fn table(&self) -> String {
+        let mut header = vec!["what"];
+        for (side, name) in self.sides.iter().enumerate() {
+            header.push(name);
+            header.extend((side >= self.baselines).then_some("ratio"));
+        }
+        let mut lines = vec![header.join(" | "), vec!["---"; header.len()].join(" | ")];
+        lines.extend(
+            self.rows
+                .iter()
+                .map(|row| row.cells(self.baselines).join(" | ")),
+        );
+        lines.iter().map(|line| format!("| {line} |\n")).collect()
+    }
+}
+
+impl Row {
+    fn cells(&self, baselines: usize) -> Vec<String> {
+        let values = Vec::from_iter(self.values.iter().map(|it| (self.summarize)(it)));
+        let baseline = values[..baselines].iter().copied().fold(f64::NAN, f64::min);
+        let mut cells = vec![self.name.clone()];
+        for (side, value) in values.into_iter().enumerate() {
+            cells.push(format!("{} {}", format_value(value), self.unit));
+            cells.extend((side >= baselines).then(|| format_value(value / baseline)));
+        }
+        cells
+    }
+}
+
+impl Round<'_> {
+    /// Records a figure, of which the table shows the median.
+    pub fn add(&mut self, name: &str, value: f64, unit: &str) {
+        self.add_with(median, name, value, unit);
+    }
+
+    /// Records a figure, of which the table shows what `summarize` makes of all rounds.
+    pub fn add_with(&mut self, summarize: fn(&[f64]) -> f64, name: &str, value: f64, unit: &str) {
+        println!("  {name}: {value:.2} {unit}");
+        if self.number == WARM_UP {
+            return;
+        }
+        let Runner { sides, rows, .. } = self.runner;
+        let at = rows
+            .iter()
+            .position(|row| row.name == name)
+            .unwrap_or(rows.len());
+        if at == rows.len() {
+            rows.push(Row {
+                name: name.to_owned(),
+                unit: unit.to_owned(),
+                values: vec![Vec::new(); sides.len()],
+                summarize,
+            });
+        }
+        rows[at].values[self.side].push(value);
+    }
+}
+
+pub fn sum(values: &[f64]) -> f64 {
+    values.iter().sum()
+}
+
+pub fn mean(values: &[f64]) -> f64 {
+    sum(values) / values.len() as f64
+}
+
+pub fn highest(values: &[f64]) -> f64 {
+    values.iter().copied().fold(f64::NAN, f64::max)
 }
 
 fn median(values: &[f64]) -> f64 {
@@ -63,6 +177,7 @@ fn median(values: &[f64]) -> f64 {
 
 fn format_value(value: f64) -> String {
     match value {
+        _ if !value.is_finite() => "-".to_owned(),
         large if large >= 10_000.0 => format!("{:.0} 000", large / 1000.0),
         large if large >= 10.0 => format!("{large:.0}"),
         small => format!("{small:.2}"),

@@ -1,19 +1,19 @@
-//! `cargo xtask authorization`: tries every route and command with each kind of credentials on
+//! `cargo xtask test authorization`: tries every route and command with each kind of credentials on
 //! Apache Pulsar, which must give the recorded outcomes. A test of the `hulse` package compares
 //! Hulse with the same recording.
 
-use crate::pulsar::{self, Endpoints, Pulsar};
-use crate::report::Report;
-use crate::workspace::Workspace;
+use crate::support::pulsar::{self, Endpoints, Pulsar};
 use anyhow::ensure;
 use hulse_admin_compare::authorization::{Matrix, settings};
 use std::time::{SystemTime, UNIX_EPOCH};
+use xtask::report::Report;
+use xtask::workspace::Workspace;
 
 /// Pulsar's outcomes.
 const TABLE: &str = "app/hulse/tests/data/authorization-of-pulsar-4.0.8.tsv";
 
-/// The options of `cargo xtask authorization`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test authorization`.
+#[derive(clap::Args)]
 pub struct Options {
     /// Records Pulsar's outcomes instead of comparing.
     #[arg(long)]
@@ -39,7 +39,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
                     workspace,
                     &Vec::from_iter(settings.iter().map(String::as_str)),
                 )?;
-                Endpoints::new(&started.url, &started.web)
+                started.endpoints()
             }
         };
         let read = |file: &str| std::fs::read_to_string(workspace.root.join(file));

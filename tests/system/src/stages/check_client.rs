@@ -1,19 +1,19 @@
-//! `cargo xtask check-client`: runs `hulse lens check-client` on the clients in `guests/` and on
+//! `cargo xtask test check-client`: runs `hulse lens check-client` on the clients in `guests/` and on
 //! `hulse-client`, and compares the results with the recorded ones.
 
-use crate::client_setup::{self, CLIENTS};
-use crate::client_test::programs;
-use crate::clients;
-use crate::cluster::java::FAST_START;
-use crate::report::Report;
-use crate::run::run_captured;
-use crate::workspace::Workspace;
+use super::guests::page;
+use crate::support::java::FAST_START;
+use crate::support::programs;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use xtask::client_setup::{self, CLIENTS};
+use xtask::report::Report;
+use xtask::run::run_captured;
+use xtask::workspace::Workspace;
 
 /// The failures of each client: client, scenario and kind. A client passes all other scenarios.
 const RECORDED: &str = "guests/check-client.tsv";
@@ -27,32 +27,21 @@ const TIMEOUT: Duration = Duration::from_secs(1800);
 /// Scenario names with the kinds of their failures.
 type Failures = BTreeMap<String, String>;
 
-/// The options of `cargo xtask check-client`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test check-client`.
+///
+/// `--long` runs all clients and more fuzz cases. The default is hulse-client and the Java client.
+/// With `--hulse`, the hulse-client-driver beside that binary is used if there is one.
+#[derive(clap::Args)]
 pub struct Options {
-    /// Only these: hulse-client, or a client named as for `guests --only`.
+    #[arg(from_global)]
+    long: bool,
+
+    /// Only these: hulse-client, or a client named as for `test guests --only`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Runs all clients and more fuzz cases. The default is hulse-client and the Java client.
-    #[arg(long)]
-    long: bool,
     /// Records the results in guests/check-client.tsv and docs/reference/clients.md.
     #[arg(long)]
     write: bool,
-    /// Use this binary instead of a release build, and the hulse-client-driver beside it if there
-    /// is one.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
-}
-
-impl Options {
-    /// The options of a test tier.
-    pub fn of_tier(long: bool) -> Options {
-        Options {
-            long,
-            ..Options::default()
-        }
-    }
 }
 
 /// Checks the clients at the same time, because they mostly wait.
@@ -69,12 +58,11 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         true => options.long || [HULSE_CLIENT, "java"].contains(name),
         false => options.only.iter().any(|it| it == name),
     };
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     let mut recorded = read_recorded(workspace)?;
-    let started = Instant::now();
     let mut clients = Vec::new();
     for name in known.into_iter().filter(is_wanted) {
-        match echo_program(workspace, name, options.hulse.as_deref()) {
+        match echo_program(workspace, name, workspace.given_hulse.as_deref()) {
             Ok(program) => clients.push(Client {
                 name,
                 hulse: &hulse,
@@ -97,7 +85,6 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             .map(|(check, fuzz)| (check.join(), fuzz.join()))
             .collect()
     });
-    report.record_time("check-client", started);
     for (client, results) in clients.iter().zip(results) {
         let (Ok(checked), Ok(fuzzed)) = results else {
             bail!("checking {} panicked", client.name);
@@ -114,7 +101,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             // The kind is not compared: a broken client may crash on one run and stall on the next.
             ensure!(
                 found.keys().eq(expected.keys()),
-                "expected the failures {:?}; 'cargo xtask check-client --write' records these:\n{output}",
+                "expected the failures {:?}; 'cargo xtask test check-client --write' records these:\n{output}",
                 expected.keys()
             );
             Ok(())
@@ -264,13 +251,13 @@ fn write_recorded(workspace: &Workspace, recorded: &BTreeMap<String, Failures>) 
 pub fn section(workspace: &Workspace) -> Result<String> {
     let recorded = read_recorded(workspace)?;
     let mut text = format!(
-        "{HEADING}\nThe failures that [`hulse lens check-client`](testing-clients.md) finds. Every \
+        "{HEADING}\nThe failures that [`hulse lens check-client`](../use/testing-clients.md) finds. Every \
          client passes the scenarios that are not\nlisted. The broker is scripted, so these are \
-         properties of the clients. `cargo xtask check-client --long --write` records them.\n\n| | \
+         properties of the clients. `cargo xtask test check-client --long --write` records them.\n\n| | \
          `{HULSE_CLIENT}` |"
     );
     for client in CLIENTS {
-        text += &format!(" {} |", clients::title(workspace, client)?);
+        text += &format!(" {} |", page::title(workspace, client)?);
     }
     text += &format!("\n|{}\n", " --- |".repeat(CLIENTS.len() + 2));
     let mut scenarios: Vec<&String> = recorded.values().flat_map(Failures::keys).collect();

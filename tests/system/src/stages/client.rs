@@ -1,22 +1,18 @@
-//! `cargo xtask client-test`: tests `hulse-client` with real processes and both brokers.
+//! `cargo xtask test client`: tests `hulse-client` with real processes and both brokers.
 
-pub mod bench;
 mod boot_storm;
 mod exchange;
 mod external_project;
 mod memory_limit;
 mod page_cache;
 mod plot;
-pub mod programs;
 
-use crate::broker::Broker;
-use crate::pulsar::{self, Endpoints, Pulsar};
-use crate::report::Report;
-use crate::run::run_cargo;
-use crate::workspace::Workspace;
-use anyhow::{Context, Result, anyhow, ensure};
-use serde_json::Value;
-use std::path::PathBuf;
+use crate::support::broker::Broker;
+use crate::support::pulsar::{self, Endpoints, SharedPulsar};
+use anyhow::{Result, anyhow};
+use xtask::artifacts::Tests;
+use xtask::report::Report;
+use xtask::workspace::Workspace;
 
 /// A part of the test.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -35,16 +31,18 @@ enum Part {
     ExternalProject,
 }
 
-/// The options of `cargo xtask client-test`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test client`.
+///
+/// `--long` adds the model test and the external project, and runs the boot storm with 2 GiB and
+/// the `pulsar` crate.
+#[derive(clap::Args)]
 pub struct Options {
+    #[arg(from_global)]
+    long: bool,
+
     /// Only these parts.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Adds the model test and the external project, and runs the boot storm with 2 GiB and the
-    /// `pulsar` crate.
-    #[arg(long)]
-    long: bool,
     /// The number of seeds of the model test. Default: 200.
     #[arg(long)]
     seeds: Option<u64>,
@@ -54,25 +52,12 @@ pub struct Options {
     /// Writes the boot storm's plot to docs/use/client-boot-storm.svg.
     #[arg(long)]
     write: bool,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
     /// Use this running Pulsar standalone instead of starting one.
     #[arg(long, num_args = 2, value_names = ["SERVICE_URL", "WEB_URL"])]
     reference: Vec<String>,
 }
 
 impl Options {
-    /// The options of a test tier, which may have a running Pulsar.
-    pub fn of_tier(long: bool, pulsar: Option<&Pulsar>) -> Options {
-        let reference = pulsar.map(|pulsar| vec![pulsar.url.clone(), pulsar.web.clone()]);
-        Options {
-            long,
-            reference: reference.unwrap_or_default(),
-            ..Options::default()
-        }
-    }
-
     fn includes(&self, part: Part) -> bool {
         match self.only.is_empty() {
             true => self.long || !matches!(part, Part::Model | Part::ExternalProject),
@@ -82,11 +67,16 @@ impl Options {
 }
 
 /// Runs the selected parts.
-pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let binary = workspace.hulse(options.hulse.as_deref())?;
+pub fn run(
+    workspace: &Workspace,
+    options: &Options,
+    shared: &mut SharedPulsar,
+    report: &mut Report,
+) -> Result<()> {
+    let binary = workspace.hulse()?;
     let data = workspace.scratch("client-test")?;
     let broker = Broker::start(&binary, &data)?;
-    let hulse = Endpoints::new(&broker.url, &broker.http);
+    let hulse = broker.endpoints();
     if options.includes(Part::BootStorm) {
         report.step("hulse-client: boot storm", || {
             boot_storm::run(workspace, &hulse, options)
@@ -100,7 +90,8 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     let needs_pulsar = [Part::Java, Part::Features, Part::Model];
     let needs_pulsar = needs_pulsar.into_iter().any(|part| options.includes(part));
     if needs_pulsar && pulsar::can_run("hulse-client: Java and Apache Pulsar", report) {
-        with_both_brokers(workspace, &hulse, options, report)?;
+        let pulsar = shared.endpoints(workspace, &options.reference)?;
+        with_both_brokers(workspace, &hulse, &pulsar, options, report);
     }
     if options.includes(Part::ExternalProject) {
         report.step("hulse-client: a project that depends on it by git", || {
@@ -114,20 +105,13 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
 fn with_both_brokers(
     workspace: &Workspace,
     hulse: &Endpoints,
+    pulsar: &Endpoints,
     options: &Options,
     report: &mut Report,
-) -> Result<()> {
-    let started;
-    let pulsar = match &options.reference[..] {
-        [url, web] => Endpoints::new(url, web),
-        _ => {
-            started = Pulsar::start(workspace, &[])?;
-            Endpoints::new(&started.url, &started.web)
-        }
-    };
+) {
     if options.includes(Part::Java) {
         report.step("hulse-client: messages to and from the Java client", || {
-            exchange::run(workspace, &[("Hulse", hulse), ("Apache Pulsar", &pulsar)])
+            exchange::run(workspace, &[("Hulse", hulse), ("Apache Pulsar", pulsar)])
         });
     }
     let admin = format!("http://{}", pulsar.web);
@@ -138,12 +122,11 @@ fn with_both_brokers(
     if options.includes(Part::Features) {
         report.step("hulse-client: features against Apache Pulsar", || {
             // The ignored test starts an Apache Pulsar that requires credentials. All mostly wait.
-            let security: &[&str] = match options.long {
-                true => &["--include-ignored"],
-                false => &["--skip", "security::"],
+            let (filters, options): (&[&str], &[&str]) = match options.long {
+                true => (&[], &["--test-threads=4", "--include-ignored"]),
+                false => (&["--skip", "security::"], &["--test-threads=4"]),
             };
-            let selection = [security, &["--test-threads", "4"]].concat();
-            run_tests(workspace, &selection, &on_pulsar)
+            run_tests(workspace, filters, options, &on_pulsar)
         });
     }
     if options.includes(Part::Model) {
@@ -154,7 +137,6 @@ fn with_both_brokers(
             });
         }
     }
-    Ok(())
 }
 
 /// Divides the seeds among several processes, because each mostly waits.
@@ -164,7 +146,7 @@ fn run_model(workspace: &Workspace, seeds: u64, broker: &[(&str, &str)]) -> Resu
         let [first, end] = [index, index + 1].map(|it| seeds * it / PROCESSES);
         let seeds = format!("{first}..{end}");
         let environment = [broker, &[("HULSE_MODEL_SEEDS", &seeds)]].concat();
-        run_tests(workspace, &["model::"], &environment)
+        run_tests(workspace, &["model::"], &[], &environment)
     };
     std::thread::scope(|scope| {
         let threads = Vec::from_iter((0..PROCESSES).map(|index| scope.spawn(move || run(index))));
@@ -175,37 +157,15 @@ fn run_model(workspace: &Workspace, seeds: u64, broker: &[(&str, &str)]) -> Resu
 
 fn run_tests(
     workspace: &Workspace,
-    selection: &[&str],
+    filters: &[&str],
+    options: &[&str],
     environment: &[(&str, &str)],
 ) -> Result<()> {
-    // Selecting only the package would change features and compile everything again.
-    let test = ["test", "--locked", "--workspace", "--test", "client", "--"];
-    run_cargo(workspace, &[&test[..], selection].concat(), environment)
-}
-
-/// Calls `/admin/v2/PATH`. A status other than 2xx is an error.
-fn admin(broker: &Endpoints, method: &str, path: &str, body: &str) -> Result<Value> {
-    let path = format!("/admin/v2/{path}");
-    let response = hulse_admin_compare::http::call(&broker.web, method, &path, body)
-        .with_context(|| format!("{method} {path}"))?;
-    let (status, body) = (response.status, response.body);
-    ensure!(status / 100 == 2, "{method} {path}: {status} {body}");
-    Ok(serde_json::from_str(&body).unwrap_or_default())
-}
-
-/// Creates `persistent://public/default/NAME` with subscriptions and returns its full name.
-fn create_topic(
-    broker: &Endpoints,
-    name: &str,
-    partitions: u64,
-    subscriptions: &[&str],
-) -> Result<String> {
-    let path = format!("persistent/public/default/{name}");
-    let count = partitions.to_string();
-    admin(broker, "PUT", &format!("{path}/partitions"), &count)?;
-    for subscription in subscriptions {
-        let path = format!("{path}/subscription/{subscription}");
-        admin(broker, "PUT", &path, "")?;
-    }
-    Ok(format!("persistent://public/default/{name}"))
+    workspace.test_build()?.run(&Tests {
+        packages: &["hulse"],
+        module: "client::",
+        filters,
+        options,
+        environment,
+    })
 }

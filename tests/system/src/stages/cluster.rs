@@ -1,23 +1,36 @@
-//! `cargo xtask cluster-test`: the tests that need real metadata stores and bookies.
+//! `cargo xtask test cluster`: the tests that need real metadata stores and bookies.
 //!
 //! Each store gets three metadata servers and four bookies, behind proxies that inject network
 //! faults. All parts use these servers, and the two stores are tested at the same time.
 
-use super::{BookieKind, Cluster, Store, eventually, faults, initialize, java, moves};
-use crate::client_compat;
-use crate::client_setup::CLIENTS;
-use crate::report::Report;
-use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
-use crate::workspace::Workspace;
+pub mod faults;
+mod moves;
+pub mod offload;
+mod operator_faults;
+
+use super::guests;
+use crate::support::cluster::{BookieKind, Cluster, Store, initialize};
+use crate::support::{eventually, java};
 use anyhow::{Result, anyhow, bail, ensure};
 use hulse_test_servers::{Broker, Metadata, Server};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use xtask::artifacts::Tests;
+use xtask::client_setup::CLIENTS;
+use xtask::prepare;
+use xtask::report::Report;
+use xtask::run::{LONG_TIMEOUT, run_checked};
+use xtask::workspace::Workspace;
 
-/// Options of `cargo xtask cluster-test`.
+/// Options of `cargo xtask test cluster`.
+///
+/// `--long` implies `--all-clients`. Without `--only` and `--bookie-kind`, it first runs each fault
+/// twice on ensembles of both kinds of bookie.
 #[derive(clap::Args)]
 pub struct Options {
+    #[arg(from_global)]
+    long: bool,
+
     /// Only this metadata store.
     #[arg(long, value_enum)]
     metadata: Option<Store>,
@@ -27,9 +40,9 @@ pub struct Options {
     /// Only these parts, on each store.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Fault rounds on each store.
-    #[arg(long, default_value_t = faults::EACH_FAULT_ONCE)]
-    rounds: u32,
+    /// Fault rounds on each store [default: 12, or 200 with --long].
+    #[arg(long)]
+    rounds: Option<u32>,
     /// Seed for the order, targets and timing of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -37,9 +50,6 @@ pub struct Options {
     /// also Apache's proxy, and the moves on each store.
     #[arg(long)]
     all_clients: bool,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -56,41 +66,20 @@ enum Part {
     Offload,
     /// Faults under load.
     Faults,
-    /// The crates' `servers` test targets.
+    /// The crates' integration tests in the module `servers`.
     Servers,
     /// A start beside Apache's brokers or on their topics is refused.
     JavaBrokers,
 }
 
 impl Options {
-    /// The options of `cargo xtask test`.
-    pub fn of_tier(rounds: u32, all_clients: bool) -> Options {
-        Options {
-            metadata: None,
-            bookie_kind: None,
-            only: Vec::new(),
-            rounds,
-            seed: 1,
-            all_clients,
-            hulse: None,
-        }
-    }
-
-    /// The long tier's second run: each fault twice on ensembles of both kinds of bookie.
-    pub fn faults_on_mixed_bookies() -> Options {
-        Options {
-            bookie_kind: Some(BookieKind::Mixed),
-            only: vec![Part::Faults],
-            ..Options::of_tier(2 * faults::EACH_FAULT_ONCE, false)
-        }
-    }
-
     fn includes(&self, store: Store, part: Part) -> bool {
+        let all_clients = self.long || self.all_clients;
         match part {
             _ if !self.only.is_empty() => self.only.contains(&part),
-            Part::Clients => store == Store::Zookeeper || self.all_clients,
-            Part::Proxy => store == Store::Etcd && self.all_clients,
-            Part::Moves => store == Store::Etcd || self.all_clients,
+            Part::Clients => store == Store::Zookeeper || all_clients,
+            Part::Proxy => store == Store::Etcd && all_clients,
+            Part::Moves => store == Store::Etcd || all_clients,
             Part::Console | Part::Offload | Part::JavaBrokers => store == Store::Zookeeper,
             Part::Faults | Part::Servers => true,
         }
@@ -99,8 +88,16 @@ impl Options {
 
 /// Runs the selected parts.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let started = Instant::now();
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    if options.long && options.only.is_empty() && options.bookie_kind.is_none() {
+        let mixed = Options {
+            bookie_kind: Some(BookieKind::Mixed),
+            only: vec![Part::Faults],
+            rounds: Some(2 * faults::EACH_FAULT_ONCE),
+            ..*options
+        };
+        run(workspace, &mixed, report)?;
+    }
+    let hulse = workspace.hulse()?;
     let mut stores = Vec::new();
     for store in [Store::Zookeeper, Store::Etcd] {
         match store.check_programs() {
@@ -148,7 +145,6 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             report.step(&name, || refuses_java_brokers(cluster));
         }
     }
-    report.record_time("cluster: all tests", started);
     Ok(())
 }
 
@@ -190,16 +186,19 @@ impl Suite<'_> {
         }
         if includes(Part::Offload) {
             let name = step_name(store, "an upload survives a move and a kill");
-            match crate::offload::minio_binary() {
+            match prepare::minio_binary() {
                 Ok(minio) => report.step(&name, || {
-                    super::offload::run(&cluster.metadata, self.hulse, &minio)
+                    offload::run(&cluster.metadata, self.hulse, &minio)
                 }),
                 Err(reason) => report.skip(&name, &format!("{reason:#}")),
             }
         }
         let mut is_fit = true;
         if includes(Part::Faults) {
-            let Options { rounds, seed, .. } = *self.options;
+            let Options {
+                long, rounds, seed, ..
+            } = *self.options;
+            let rounds = rounds.unwrap_or(if long { 200 } else { faults::EACH_FAULT_ONCE });
             let has_operator = (store, self.bookie_kind(store)) == (Store::Etcd, BookieKind::Hulse);
             let more = if has_operator { " and an operator" } else { "" };
             let name = step_name(store, &format!("{rounds} faults{more} under load"));
@@ -259,7 +258,7 @@ impl Suite<'_> {
         let java_only = ["java".to_owned()];
         let run_clients = |only: &[String], what: &str, broker: &Broker, report: &mut Report| {
             let (label, urls) = (step_name(store, what), [&broker.url, &broker.http]);
-            client_compat::run_against(
+            guests::run_against(
                 self.workspace,
                 only,
                 urls.map(String::clone),
@@ -270,13 +269,13 @@ impl Suite<'_> {
         // First, because load moves bundles.
         if self.options.includes(store, Part::Console) {
             let urls = Vec::from_iter(cluster.brokers.iter().map(|broker| broker.http.as_str()));
-            crate::console::run_on_cluster(self.workspace, &urls, report);
+            super::console::run_on_cluster(self.workspace, &urls, report);
         }
         if self.options.includes(store, Part::Clients) {
             // The Node client pulsar-flex does not follow lookup redirects.
             let all = CLIENTS.into_iter().filter(|name| *name != "node");
             let all: Vec<String> = all.map(str::to_owned).collect();
-            let only = match self.options.all_clients {
+            let only = match self.options.long || self.options.all_clients {
                 true => &all[..],
                 false => &java_only,
             };
@@ -314,9 +313,9 @@ impl Suite<'_> {
     }
 }
 
-/// Runs the ignored tests of all `servers` targets, with the variables that name the running servers.
+/// Runs the ignored tests of all `servers` modules, with the variables that name the running servers.
 fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> Result<()> {
-    crate::prepare::nats_server()?;
+    prepare::nats_server()?;
     let mut variables = Vec::new();
     for (store, cluster) in clusters {
         let name = store.kind().variable();
@@ -325,9 +324,12 @@ fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> R
         variables.push((format!("{name}_BOOKIES"), bookies.join(",")));
     }
     let variables: Vec<(&str, &str)> = variables.iter().map(|(k, v)| (&k[..], &v[..])).collect();
-    let test = ["test", "--locked", "--workspace", "--no-fail-fast"];
-    let targets = ["--test", "servers", "--", "--ignored"];
-    run_cargo(workspace, &[test, targets].concat(), &variables)?;
+    workspace.test_build()?.run(&Tests {
+        module: "servers::",
+        options: &["--ignored"],
+        environment: &variables,
+        ..Tests::default()
+    })?;
     lint_bookie_client(workspace)
 }
 
@@ -336,11 +338,11 @@ fn lint_bookie_client(workspace: &Workspace) -> Result<()> {
     let mut javac = Command::new("javac");
     javac.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-Werror"]);
     javac.args(["-Xlint:all,-path,-classfile", "-cp"]);
-    javac.arg(crate::pulsar::jars(workspace)?.join("*"));
+    javac.arg(prepare::pulsar_jars(workspace)?.join("*"));
     javac
         .arg("-d")
         .arg(workspace.scratch("bookie-client-lints")?);
-    let source = "server/bookie-server/tests/servers/ApacheClient.java";
+    let source = "server/bookie-server/tests/it/servers/ApacheClient.java";
     run_checked(javac.arg(workspace.root.join(source)), LONG_TIMEOUT).map(drop)
 }
 

@@ -1,52 +1,30 @@
-//! `cargo xtask deploy-test`: lints and renders `deploy/`, and runs its containers' commands,
+//! `cargo xtask test deploy`: lints and renders `deploy/`, and runs its containers' commands,
 //! settings and probes as local processes. No container engine and no Kubernetes take part.
 
 mod processes;
 
-use crate::report::Report;
-use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, is_installed, run_captured, run_checked};
-use crate::workspace::Workspace;
-use crate::{prepare, pulsar};
 use anyhow::{Context, Result, ensure};
 use processes::{Container, Deployment, Probe};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-/// Options of `cargo xtask deploy-test`.
-#[derive(clap::Args, Default)]
-pub struct Options {
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
-}
+use xtask::prepare;
+use xtask::report::Report;
+use xtask::run::{LONG_TIMEOUT, run_captured, run_checked};
+use xtask::workspace::Workspace;
 
 /// Helm and Docker Compose.
-pub struct Tools {
+struct Tools {
     helm: PathBuf,
     compose: PathBuf,
 }
 
 impl Tools {
-    /// Those of the PATH, or else conda-forge's, which are installed into the cache of `oracle/`.
-    pub fn find() -> Result<Tools> {
-        let prefix = pulsar::cache()?.join("deployment-tools");
-        let [helm, compose] = ["helm", "docker-compose"].map(|name| match is_installed(name) {
-            true => PathBuf::from(name),
-            false => prefix.join("bin").join(name),
-        });
-        if !is_installed(&helm) || !is_installed(&compose) {
-            let mut command = Command::new("micromamba");
-            command.args(["create", "--yes", "--quiet", "--prefix"]);
-            command.arg(&prefix);
-            command.args(["--override-channels", "--channel", "conda-forge"]);
-            run_checked(
-                command.args(["kubernetes-helm", "docker-compose"]),
-                BUILD_TIMEOUT,
-            )
-            .context("helm or docker-compose is not on the PATH, and micromamba failed")?;
-        }
-        Ok(Tools { helm, compose })
+    fn find() -> Result<Tools> {
+        Ok(Tools {
+            helm: prepare::deployment_tool("helm")?,
+            compose: prepare::deployment_tool("docker-compose")?,
+        })
     }
 
     fn helm(&self, workspace: &Workspace, arguments: &[&str]) -> Command {
@@ -58,7 +36,7 @@ impl Tools {
 }
 
 /// Tests both deployments.
-pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+pub fn run(workspace: &Workspace, report: &mut Report) -> Result<()> {
     let tools = match prepare::etcd().and_then(|()| Tools::find()) {
         Ok(tools) => tools,
         Err(reason) => {
@@ -66,7 +44,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
             return Ok(());
         }
     };
-    let hulse = std::path::absolute(workspace.hulse(options.hulse.as_deref())?)?;
+    let hulse = workspace.hulse()?;
     report.step("deploy: the compose file runs as local processes", || {
         compose(workspace, &tools)?.run(&hulse)
     });

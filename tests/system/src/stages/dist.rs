@@ -1,17 +1,18 @@
-//! Runs a broker from each package, unpacked by the system's tools outside the checkout.
+//! `cargo xtask test dist`: runs a broker from each package, unpacked by the system's tools outside
+//! the checkout.
 
-use super::image::blob_path;
-use super::{Packages, deb};
-use crate::broker::Broker;
-use crate::report::Report;
-use crate::run::{BUILD_TIMEOUT, is_installed, run_captured, run_checked, untar};
-use crate::status::get;
-use crate::workspace::{Workspace, cargo};
+use crate::support::admin::get;
+use crate::support::broker::Broker;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use xtask::dist::deb;
+use xtask::dist::image::blob_path;
+use xtask::report::Report;
+use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_captured, run_checked, untar};
+use xtask::workspace::Workspace;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -36,8 +37,21 @@ const NAMESPACES: [&str; 6] = [
     "--mount-proc",
 ];
 
-/// Tests all packages.
-pub fn all(packages: &Packages, report: &mut Report) {
+/// Options of `cargo xtask test dist`.
+///
+/// `--long` also installs the last commit with `cargo install --git`.
+#[derive(clap::Args)]
+pub struct Options {
+    #[arg(from_global)]
+    long: bool,
+}
+
+/// Builds and tests all packages.
+pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    if options.long {
+        report.step("cargo install --git", || cargo_install(workspace));
+    }
+    let packages = xtask::dist::build(workspace)?;
     report.step("the tarball runs", || tarball(&packages.tarball));
     match is_installed("dpkg-deb") {
         true => report.step("the Debian package runs", || debian(&packages.deb)),
@@ -50,12 +64,13 @@ pub fn all(packages: &Packages, report: &mut Report) {
         Ok(_) => report.step("the image runs", || image(&packages.image)),
         Err(error) => report.skip("the image runs", &format!("no user namespaces: {error:#}")),
     }
+    Ok(())
 }
 
 /// Installs the last commit with `cargo install --git` and runs it.
-pub fn cargo_install(workspace: &Workspace) -> Result<()> {
+fn cargo_install(workspace: &Workspace) -> Result<()> {
     let root = tempfile::tempdir()?;
-    let mut install = Command::new(cargo());
+    let mut install = cargo();
     install.args(["install", "--locked", "hulse", "--git"]);
     install
         .arg(format!("file://{}", workspace.root.display()))

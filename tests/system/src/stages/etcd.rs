@@ -1,12 +1,13 @@
-//! `cargo xtask etcd-test`: the crates' tests on etcd, with a later release than Debian's.
+//! `cargo xtask test etcd`: the crates' tests on etcd, with a later release than Debian's.
 
-use crate::pulsar;
-use crate::report::Report;
-use crate::run::{BUILD_TIMEOUT, is_installed, run_cargo, run_checked};
-use crate::workspace::Workspace;
 use anyhow::Result;
 use std::path::PathBuf;
 use std::process::Command;
+use xtask::artifacts::Tests;
+use xtask::prepare;
+use xtask::report::Report;
+use xtask::run::{BUILD_TIMEOUT, is_installed, run_checked};
+use xtask::workspace::Workspace;
 
 /// The release in `deploy/`, and one of the next series.
 const RELEASES: [&str; 2] = ["3.5.21", "3.6.5"];
@@ -23,16 +24,13 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
         }
         report.step(&name, || {
             let path = format!("{}:{}", build(release)?.display(), std::env::var("PATH")?);
-            let test = [
-                "test",
-                "--locked",
-                "-p",
-                "hulse-remote-metadata",
-                "-p",
-                "hulse",
-            ];
-            let only = ["--test", "servers", "--", "--ignored", "etcd"];
-            run_cargo(workspace, &[&test[..], &only].concat(), &[("PATH", &path)])
+            workspace.test_build()?.run(&Tests {
+                packages: &["hulse-remote-metadata", "hulse"],
+                module: "servers::",
+                filters: &["etcd"],
+                options: &["--ignored"],
+                environment: &[("PATH", &path)],
+            })
         });
     }
 }
@@ -40,7 +38,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
 /// Returns the directory of the binary. `go install` refuses the module's `replace` directives, so
 /// it is built as a dependency of an empty module.
 fn build(release: &str) -> Result<PathBuf> {
-    let directory = pulsar::cache()?.join(format!("etcd-{release}"));
+    let directory = prepare::cache()?.join(format!("etcd-{release}"));
     if !is_installed(directory.join("etcd")) {
         std::fs::create_dir_all(&directory)?;
         std::fs::write(directory.join("go.mod"), "module tests\n")?;

@@ -1,32 +1,38 @@
-//! Client compatibility tests with real Pulsar clients. Their dependencies are fetched once and
-//! cached in `target/guests`.
+//! `cargo xtask test guests`: compatibility tests with real Pulsar clients.
 
-use crate::broker::Broker;
-use crate::client_setup::{CLIENTS, TestClient, java, prepare};
-use crate::clients::{self, ScenarioResults};
-use crate::report::Report;
-use crate::run::{LONG_TIMEOUT, Outcome, run_captured, run_checked, untar};
-use crate::workspace::Workspace;
-use anyhow::{Result, anyhow, ensure};
+mod lints;
+pub mod page;
+mod status;
+
+use crate::support::broker::Broker;
+use anyhow::Result;
+use page::ScenarioResults;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use xtask::client_setup::{CLIENTS, TestClient, prepare_all};
+use xtask::report::Report;
+use xtask::run::{LONG_TIMEOUT, Outcome, run_captured, run_checked, untar};
+use xtask::workspace::Workspace;
 
 /// A data directory written by the released version. The shared broker starts on a copy, so the
 /// client tests also test the upgrade.
 const RELEASED_DATA: &str = "app/hulse/tests/fixtures/ed56a8e.tar.gz";
 
+/// Options of `cargo xtask test guests`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Only these clients.
+    #[arg(long, value_delimiter = ',', value_parser = CLIENTS)]
+    only: Vec<String>,
+    /// Regenerates docs/reference/clients.md from the results.
+    #[arg(long, conflicts_with = "only")]
+    write: bool,
+}
+
 /// Runs the clients concurrently against one broker, then the scenarios that need their own broker.
-/// If all clients ran, checks docs/reference/clients.md against the results, or rewrites it if `write` is
-/// set.
-pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Report) -> Result<()> {
-    for wanted in only {
-        ensure!(
-            CLIENTS.contains(&wanted.as_str()),
-            "unknown client '{wanted}'; expected one of {}",
-            CLIENTS.join(", ")
-        );
-    }
-    workspace.build_binaries()?;
+/// If all clients ran, checks docs/reference/clients.md against the results.
+pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    let (only, write) = (&options.only, options.write);
     let started = Instant::now();
     let mut ready = Vec::new();
     let mut absent = Vec::new();
@@ -43,7 +49,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     report.record_time("clients: fetch and build", started);
     let data = workspace.scratch("guests-data")?;
     untar(&workspace.root.join(RELEASED_DATA), &data)?;
-    let broker = Broker::start(&workspace.binary("hulse"), &data)?;
+    let broker = Broker::start(&workspace.hulse()?, &data)?;
     println!(
         "\n== client tests against {} and {}",
         broker.url, broker.http
@@ -51,7 +57,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     let mut results = ScenarioResults::default();
     let common = [broker.url.clone(), broker.http.clone()];
     run_churn_sequentially(workspace, &ready, &common, report);
-    let binary = workspace.binary("hulse").to_string_lossy().into_owned();
+    let binary = workspace.hulse()?.to_string_lossy().into_owned();
     for (target_args, what) in [
         (common, ""),
         (["--own".to_owned(), binary], " (own broker)"),
@@ -68,21 +74,21 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     }
     report.step("docs/reference/status.md matches the broker", || {
         // Create the topic that the route checks query.
-        let mut produce = Command::new(workspace.binary("hulse"));
+        let mut produce = Command::new(workspace.hulse()?);
         produce.args(["produce", "any", "-m", "hello", "--url", &broker.url]);
         run_checked(&mut produce, Duration::from_secs(20))?;
-        crate::status::check_against_broker(workspace, &broker.http)
+        status::check_against_broker(workspace, &broker.http)
     });
     report.step(
         "the broker shuts down cleanly after the client tests",
         || broker.stop(),
     );
     if absent.is_empty() {
-        crate::client_lints::run(workspace, report);
+        lints::run(workspace, report);
     }
     match absent.as_slice() {
         [] => report.step("docs/reference/clients.md matches the test results", || {
-            clients::page(workspace, &results, write)
+            page::check(workspace, &results, write)
         }),
         _ if only.is_empty() => report.skip(
             "docs/reference/clients.md matches the test results",
@@ -115,30 +121,6 @@ pub fn run_against(
         record_outcome(&format!("{label}: {name}"), outcome, report);
     }
     report.record_time(label, started);
-}
-
-/// Prepares the clients in parallel, so that downloads and builds overlap.
-pub fn prepare_all(
-    workspace: &Workspace,
-    only: &[String],
-) -> Vec<(&'static str, Option<Result<TestClient>>)> {
-    let is_wanted = |name: &str| only.is_empty() || only.iter().any(|wanted| wanted == name);
-    std::thread::scope(|scope| {
-        let threads = CLIENTS.map(|name| {
-            (
-                name,
-                is_wanted(name).then(|| scope.spawn(move || prepare(workspace, name))),
-            )
-        });
-        let joined = threads.map(|(name, thread)| {
-            let panicked = |_| Err(anyhow!("client setup panicked"));
-            (
-                name,
-                thread.map(|thread| thread.join().unwrap_or_else(panicked)),
-            )
-        });
-        joined.into()
-    })
 }
 
 /// Checks that Key_Shared consumer churn stalls delivery for at most a second. Concurrent runs need
@@ -197,33 +179,6 @@ fn run_with_retry(name: &str, command: &mut Command) -> Result<Outcome> {
     }
     println!("{name}: the client crashed; retrying");
     run_captured(command.env_remove("GUEST_TOGETHER"), LONG_TIMEOUT)
-}
-
-/// Kills the broker repeatedly under load.
-pub fn kills(workspace: &Workspace, count: u32, seed: u64, report: &mut Report) -> Result<()> {
-    workspace.build_binaries()?;
-    let classpath = match java(workspace) {
-        Ok(classpath) => classpath,
-        Err(reason) => {
-            report.skip("kills", &format!("{reason:#}"));
-            return Ok(());
-        }
-    };
-    println!("\n== {count} kills under load");
-    let started = Instant::now();
-    let mut command = Command::new("java");
-    command
-        .args(["-cp", &classpath, "Kills"])
-        .arg(workspace.binary("hulse"))
-        .arg(workspace.root.join("guests/keys"));
-    command.args([count.to_string(), seed.to_string()]);
-    let outcome = run_captured(&mut command, Duration::from_secs(60 + u64::from(count) * 3));
-    if let Ok(outcome) = &outcome {
-        print!("{}", outcome.output);
-    }
-    report.record_time("kills", started);
-    record_outcome("java", outcome, report);
-    Ok(())
 }
 
 /// Records the scenarios that a client reports, and its failure to run them.

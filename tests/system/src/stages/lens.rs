@@ -1,43 +1,43 @@
-//! `cargo xtask lens-test`: the recording tools and SQL in front of Apache Pulsar. `oracle` runs
+//! `cargo xtask test lens`: the recording tools and SQL in front of Apache Pulsar. `oracle` runs
 //! this too, on the Pulsar that it has started.
 
-use crate::broker::Broker;
-use crate::lens_bench::{Running, start_listening};
-use crate::pulsar::{self, Endpoints, Pulsar};
-use crate::report::Report;
-use crate::run::run_checked;
-use crate::workspace::Workspace;
+use crate::support::broker::Broker;
+use crate::support::proxy::start_listening;
+use crate::support::pulsar::{self, Endpoints, SharedPulsar};
 use anyhow::{Context, Result, ensure};
+use hulse_test_servers::{Process, wait_until};
 use serde_json::{Value, json};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
+use xtask::report::Report;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Options of `cargo xtask lens-test`.
+/// Options of `cargo xtask test lens`.
 #[derive(clap::Args)]
 pub struct Options {
     /// Use a running Pulsar instead of starting one.
     #[arg(long, num_args = 2, value_names = ["URL", "WEB"])]
     reference: Vec<String>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// Starts Pulsar unless one is given, and runs the test.
-pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
-    if let [url, web] = &options.reference[..] {
-        against(workspace, &hulse, &Endpoints::new(url, web), report);
-    } else if pulsar::can_run("lens-test", report) {
-        let pulsar = Pulsar::start(workspace, &[])?;
+pub fn run(
+    workspace: &Workspace,
+    options: &Options,
+    shared: &mut SharedPulsar,
+    report: &mut Report,
+) -> Result<()> {
+    let hulse = workspace.hulse()?;
+    if !options.reference.is_empty() || pulsar::can_run("lens", report) {
         against(
             workspace,
             &hulse,
-            &Endpoints::new(&pulsar.url, &pulsar.web),
+            &shared.endpoints(workspace, &options.reference)?,
             report,
         );
     }
@@ -64,7 +64,7 @@ pub fn against(workspace: &Workspace, hulse: &Path, pulsar: &Endpoints, report: 
             let broker = Broker::start(hulse, &folder.join("data"))?;
             lens(&["replay", "--timeout", "30", "--to", &broker.url])?;
             let recording = std::fs::read_to_string(&file)?;
-            for broker in [pulsar, &Endpoints::new(&broker.url, &broker.http)] {
+            for broker in [pulsar, &broker.endpoints()] {
                 let unacked = format!("{topic}-unacked");
                 query_pending(
                     hulse,
@@ -96,11 +96,7 @@ fn record(hulse: &Path, pulsar: &Endpoints, topic: &str, file: &Path) -> Result<
             TIMEOUT,
         )?;
     }
-    run_checked(
-        Command::new("kill").arg(recorder.0.id().to_string()),
-        TIMEOUT,
-    )?;
-    ensure!(recorder.0.wait()?.success(), "the recorder failed");
+    ensure!(recorder.terminate()?.success(), "the recorder failed");
     Ok(())
 }
 
@@ -116,13 +112,8 @@ fn query_pending(hulse: &Path, broker: &Endpoints, topic: &str, recording: &str)
         "--to",
         &broker.url,
     ]);
-    let mut replay = Running(
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()?,
-    );
-    let mut input = replay.0.stdin.take().context("no stdin")?;
+    let mut replay = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
+    let mut input = replay.child.stdin.take().context("no stdin")?;
     for line in recording
         .lines()
         .take_while(|line| !line.contains(" C ACK "))
@@ -135,21 +126,14 @@ fn query_pending(hulse: &Path, broker: &Endpoints, topic: &str, recording: &str)
                  JOIN subscription_cursor c USING (topic) JOIN consumers USING (topic) ORDER BY 1";
     let row = |payload| json!({"payload": payload, "key": "key", "name": "s", "type": "Shared", "consumers": 1, "is_new": 1});
     let expected = Value::from_iter(["a", "b", "c"].map(row));
-    let (url, started) = (format!("http://{}", broker.web), Instant::now());
-    loop {
+    let url = format!("http://{}", broker.web);
+    wait_until(TIMEOUT, || {
         let mut command = Command::new(hulse);
         command.args([
             "lens", "sql", "--json", "--url", &url, "--topic", topic, query,
         ]);
-        let rows = run_checked(&mut command, TIMEOUT)
-            .and_then(|text| Ok(serde_json::from_str::<Value>(&text)?));
-        if rows.as_ref().is_ok_and(|rows| *rows == expected) {
-            return Ok(());
-        }
-        ensure!(
-            started.elapsed() < TIMEOUT,
-            "expected {expected}, got {rows:?}"
-        );
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        let rows: Value = serde_json::from_str(&run_checked(&mut command, TIMEOUT)?)?;
+        ensure!(rows == expected, "expected {expected}, got {rows}");
+        Ok(())
+    })
 }

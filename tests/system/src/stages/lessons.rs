@@ -1,18 +1,18 @@
-//! `cargo xtask lessons`: runs the pages in docs/lessons as a reader would.
+//! `cargo xtask test lessons`: runs the pages in docs/lessons as a reader would.
 //!
 //! All blocks of a page run in one shell, so that its variables and background jobs last. A `text`
 //! block lists lines that the preceding block must print, as in the README's tour.
 
-use crate::readme::{Block, blocks, compare};
-use crate::report::Report;
-use crate::run::{is_installed, run_captured};
-use crate::workspace::Workspace;
-use crate::{client_setup, prepare, pulsar};
+use super::readme::{Block, blocks, compare};
 use anyhow::{Context, Result, bail, ensure};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use xtask::report::Report;
+use xtask::run::{is_installed, run_captured};
+use xtask::workspace::Workspace;
+use xtask::{client_setup, prepare};
 
 /// Timeout of one lesson.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -23,19 +23,16 @@ const SEPARATOR: &str = "-- end of the block --";
 /// A lesson would talk to another program that listens on one of its ports.
 const PORTS: [u16; 10] = [6650, 6651, 6660, 8080, 8081, 3181, 3182, 3183, 12379, 12380];
 
-/// Options of `cargo xtask lessons`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test lessons`.
+#[derive(clap::Args)]
 pub struct Options {
     /// Only the lessons with these numbers.
     numbers: Vec<u32>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// Runs each lesson as a step.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let hulse = std::path::absolute(workspace.hulse(options.hulse.as_deref())?)?;
+    let hulse = workspace.hulse()?;
     let mut pages = Vec::new();
     for entry in std::fs::read_dir(workspace.root.join("docs/lessons"))? {
         let path = entry?.path();
@@ -67,7 +64,7 @@ fn program_folders(workspace: &Workspace, page: &str) -> Result<Vec<PathBuf>> {
     }
     if page.contains("\netcd ") && !is_installed("etcd") {
         prepare::etcd()?;
-        programs.push(pulsar::cache()?.join("etcd-server/usr/bin/etcd"));
+        programs.push(prepare::cache()?.join("etcd-server/usr/bin/etcd"));
     }
     Ok(programs
         .iter()

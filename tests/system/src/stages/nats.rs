@@ -1,19 +1,20 @@
-//! `cargo xtask nats-test`: `hulse standalone` on `nats-server`, with real clients and with either
+//! `cargo xtask test nats`: `hulse standalone` on `nats-server`, with real clients and with either
 //! process killed.
 
-pub mod bench;
 mod kills;
 
-use crate::broker::{Broker, on_free_ports};
-use crate::client_compat::record_outcome;
-use crate::client_setup::{CLIENTS, prepare};
-use crate::report::Report;
-use crate::run::{LONG_TIMEOUT, run_captured, run_checked};
-use crate::workspace::Workspace;
+use super::guests::record_outcome;
+use crate::support::admin;
+use crate::support::broker::{Broker, on_nats};
 use anyhow::{Result, ensure};
 use hulse_test_servers::Nats;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
+use xtask::client_setup::{self, CLIENTS};
+use xtask::prepare;
+use xtask::report::Report;
+use xtask::run::{LONG_TIMEOUT, run_captured, run_checked};
+use xtask::workspace::Workspace;
 
 /// Java's scenarios of the short tier: first against a running broker, then those that kill their own.
 const SCENARIOS: [&[&str]; 2] = [
@@ -30,24 +31,27 @@ const SCENARIOS: [&[&str]; 2] = [
     &["kill_with_resend"],
 ];
 
-/// Options of `cargo xtask nats-test`.
-#[derive(Default, clap::Args)]
+/// Options of `cargo xtask test nats`.
+///
+/// `--long` runs all scenarios of the clients, and also kills the servers of a NATS cluster.
+#[derive(clap::Args)]
 pub struct Options {
-    /// Runs all scenarios of the clients, and also kills the servers of a NATS cluster.
-    #[arg(long)]
-    pub long: bool,
-    /// Only these clients, named as for `guests --only` [default: java and go]
-    #[arg(long, value_delimiter = ',', value_parser = CLIENTS, requires = "long")]
-    pub clients: Vec<String>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    pub hulse: Option<PathBuf>,
+    #[arg(from_global)]
+    long: bool,
+
+    /// Only these clients, named as for `test guests --only` [default: java and go]
+    #[arg(long, value_delimiter = ',', value_parser = CLIENTS)]
+    clients: Vec<String>,
 }
 
-/// Runs all parts. The store suites are in `storage/jetstream/tests/servers.rs`.
+/// Runs all parts. The store suites are in `storage/jetstream/tests/it/servers.rs`.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
-    if let Err(reason) = crate::prepare::nats_server() {
+    ensure!(
+        options.long || options.clients.is_empty(),
+        "--clients needs --long"
+    );
+    let hulse = workspace.hulse()?;
+    if let Err(reason) = prepare::nats_server() {
         report.skip("nats: all tests", &format!("{reason:#}"));
         return Ok(());
     }
@@ -73,13 +77,6 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     Ok(())
 }
 
-/// `hulse standalone` with its data at `url`. It must not create `directory/data`.
-fn standalone(hulse: &Path, directory: &Path, url: &str) -> Command {
-    let mut command = on_free_ports(hulse, &directory.join("data"));
-    command.args(["--set", &format!("hulse.storage={url}")]);
-    command
-}
-
 fn run_client(
     workspace: &Workspace,
     hulse: &Path,
@@ -88,7 +85,7 @@ fn run_client(
     report: &mut Report,
 ) -> Result<()> {
     let label = format!("nats: {name}");
-    let client = match prepare(workspace, name) {
+    let client = match client_setup::prepare(workspace, name) {
         Ok(client) => client,
         Err(reason) => {
             report.skip(&label, &format!("{reason:#}"));
@@ -97,7 +94,7 @@ fn run_client(
     };
     let started = std::time::Instant::now();
     let (nats, directory) = (Nats::start()?, workspace.scratch("nats-clients")?);
-    let mut command = standalone(hulse, &directory, &nats.url());
+    let mut command = on_nats(hulse, &directory, &nats.url());
     let broker = Broker::start_logged(&mut command, &directory.join("hulse.log"))?;
     let own = hulse.to_string_lossy();
     let targets = [[&broker.url[..], &broker.http], ["--own", &own]];
@@ -124,7 +121,7 @@ fn command_line(hulse: &Path, directory: &Path) -> Result<()> {
          authorization {{ users: [{{ user: u, password: {SECRET}, permissions: {permissions} }}] }}"
     ))?;
     let with_password = |url: &str| {
-        let mut command = standalone(hulse, directory, url);
+        let mut command = on_nats(hulse, directory, url);
         command.args(["--set", "hulse.natsUser=u", "--set"]);
         command.arg(format!("hulse.natsPassword={SECRET}"));
         command.env("RUST_LOG", "trace,async_nats::connection=trace");
@@ -136,7 +133,7 @@ fn command_line(hulse: &Path, directory: &Path) -> Result<()> {
     produce.args(["produce", "t", "-m", "hello", "--url", &broker.url]);
     run_checked(&mut produce, LONG_TIMEOUT)?;
     let url = format!("{}/admin/v2/brokers/configuration/runtime", broker.http);
-    let mut shown = crate::cluster::admin::call_url(url, "GET", "")?.to_string();
+    let mut shown = admin::call_url(url, "GET", "")?.to_string();
 
     let in_url = format!("nats://u:{SECRET}@{}", nats.server.address());
     let mut wipe = with_password(&nats.url());
@@ -145,7 +142,7 @@ fn command_line(hulse: &Path, directory: &Path) -> Result<()> {
     listing.args(["config", "--set", &format!("hulse.storage={in_url}")]);
     for (mut command, cause) in [
         (with_password(&nats.url()), "another Hulse process"),
-        (standalone(hulse, directory, &nats.url()), "authorization"),
+        (on_nats(hulse, directory, &nats.url()), "authorization"),
         (with_password(&in_url), "must not contain credentials"),
         (listing, "must not contain credentials"),
         (wipe, "nats stream rm hulse"),

@@ -1,31 +1,31 @@
-//! `cargo xtask offload-test`: a standalone broker against MinIO, with either side killed.
+//! `cargo xtask test offload`: a standalone broker against MinIO, with either side killed.
 
-use super::{LARGE, Messages, Topic, hold_upload, minio_binary, pulsar_reader, wait_for_objects};
-use crate::broker::Broker;
-use crate::cluster;
-use crate::cluster::admin::call_url;
-use crate::report::Report;
-use crate::run::is_installed;
-use crate::workspace::Workspace;
+mod pulsar_reader;
+
+use super::cluster;
+use crate::support::admin::call_url;
+use crate::support::broker::{self, Broker};
+use crate::support::offload::{self, LARGE, Messages, Topic, hold_upload, wait_for_objects};
 use anyhow::{Context, Result, anyhow, ensure};
 use hulse_test_servers::{MetadataKind, Minio, Proxy, Storage};
 use serde_json::json;
 use std::path::PathBuf;
+use xtask::prepare::minio_binary;
+use xtask::report::Report;
+use xtask::run::is_installed;
+use xtask::workspace::Workspace;
 
 const SMALL: Messages = Messages {
     count: 60,
     bytes: 50_000,
 };
 
-/// Options of `cargo xtask offload-test`.
-#[derive(Default, clap::Args)]
+/// Options of `cargo xtask test offload`.
+#[derive(clap::Args)]
 pub struct Options {
-    /// Test two brokers on ZooKeeper and bookies instead, as `cluster-test` also does.
+    /// Test two brokers on ZooKeeper and bookies instead, as the stage `cluster` also does.
     #[arg(long)]
     cluster: bool,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 type Scenario = fn(&mut Setup<'_>) -> Result<()>;
@@ -42,7 +42,7 @@ const SCENARIOS: [(&str, Scenario); 6] = [
 
 /// Runs all scenarios, up to the first that fails.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     let minio = match minio_binary() {
         Ok(binary) => binary,
         Err(reason) => {
@@ -97,8 +97,8 @@ impl Setup<'_> {
     /// Kills the broker and starts it again, with empty caches.
     fn restart_broker(&mut self) -> Result<()> {
         self.broker = None;
-        let mut command = crate::broker::on_free_ports(&self.hulse, &self.directory.join("data"));
-        let mut settings = super::settings(self.proxy.address());
+        let mut command = broker::on_free_ports(&self.hulse, &self.directory.join("data"));
+        let mut settings = offload::settings(self.proxy.address());
         settings.push(format!(
             "hulse.offloadAllowedEndpoints={}",
             self.minio.url()

@@ -1,25 +1,27 @@
-//! `cargo xtask oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
+//! `cargo xtask test oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
 //! match the recorded responses. Hulse must too, except for the differences listed in
-//! `docs/reference/differences.md`. Then [`crate::pulsar_admin_clients`] compares the two through real admin
+//! `docs/reference/differences.md`. Then [`admin_clients`] compares the two through real admin
 //! clients, and [`schema_verdicts`] on generated schema changes.
 //!
 //! The script in `oracle/` fetches Pulsar's jars with Maven once. They are only a reference and are
 //! not part of the product.
 
-use crate::broker::Broker;
-use crate::pulsar::{self, Endpoints, Pulsar};
-use crate::pulsar_admin_clients;
-use crate::report::Report;
-use crate::run::run_checked;
-use crate::workspace::Workspace;
+mod admin_clients;
+
+use crate::support::broker::Broker;
+use crate::support::pulsar::{self, Endpoints, SharedPulsar};
 use anyhow::{Context, Result, anyhow, ensure};
 use hulse_admin_compare::protocol::{self, Transcript};
-use hulse_admin_compare::schema_verdicts;
-use hulse_admin_compare::{AdminClient, Differences, Response, Row, Table, mismatches, normalize};
+use hulse_admin_compare::{
+    AdminClient, Differences, Response, Row, Table, mismatches, normalize, schema_verdicts,
+};
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
+use xtask::report::Report;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 /// Admin requests with Pulsar's responses.
 const TABLE: &str = "app/hulse/tests/data/admin-of-pulsar-4.0.8.tsv";
@@ -39,15 +41,17 @@ const SCHEMA_PAIRS: usize = 320;
 /// Timeout of a `hulse` command.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The options of `cargo xtask oracle`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test oracle`.
+///
+/// `--long` adds the admin clients and generated schema changes.
+#[derive(clap::Args)]
 pub struct Options {
+    #[arg(from_global)]
+    long: bool,
+
     /// Records Pulsar's responses instead of comparing.
     #[arg(long)]
     write: bool,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
     /// Use this running Pulsar standalone instead of starting one. It gets only the admin clients'
     /// calls, in new tenants; the recorded requests need an empty broker and go to Hulse alone.
     #[arg(long, num_args = 2, value_names = ["SERVICE_URL", "WEB_URL"], conflicts_with = "write")]
@@ -55,66 +59,47 @@ pub struct Options {
     /// Compare only schema verdicts, on this many generated changes.
     #[arg(long, conflicts_with = "write")]
     schema_pairs: Option<usize>,
-    /// Leave out the admin clients and the generated schema changes.
-    #[arg(long, conflicts_with_all = ["write", "schema_pairs"])]
+    /// Undoes the `--long` that the alias `cargo xtask oracle` implies.
+    #[arg(long, hide = true, conflicts_with_all = ["write", "schema_pairs"])]
     short: bool,
 }
 
-impl Options {
-    /// The options of a test tier.
-    pub fn of_tier(is_long: bool) -> Options {
-        Options {
-            short: !is_long,
-            ..Options::default()
-        }
-    }
-}
-
-/// Compares the brokers, or records Pulsar's responses. Returns the Pulsar that it started, for a
-/// later stage to use.
-pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Result<Option<Pulsar>> {
+/// Compares the brokers, or records Pulsar's responses.
+pub fn run(
+    workspace: &Workspace,
+    options: &Options,
+    shared: &mut SharedPulsar,
+    report: &mut Report,
+) -> Result<()> {
     if !pulsar::can_run("oracle", report) {
-        return Ok(None);
+        return Ok(());
     }
-    let tool = workspace.hulse(options.hulse.as_deref())?;
-    let mut started = None;
-    let mut reference = match &options.reference[..] {
-        [url, web] => Some(Endpoints::new(url, web)),
-        _ => None,
-    };
+    let tool = workspace.hulse()?;
+    let pulsar = shared.endpoints(workspace, &options.reference)?;
     let compare_schemas = |pulsar: &Endpoints, pairs: usize, report: &mut Report| {
         report.step("schema changes get the same verdicts from both", || {
             compare_schema_verdicts(workspace, pulsar, &start_hulse(workspace, &tool)?, pairs)
         });
     };
     if let Some(pairs) = options.schema_pairs {
-        let pulsar = match reference {
-            Some(running) => running,
-            None => {
-                let pulsar = started.insert(Pulsar::start(workspace, &[])?);
-                Endpoints::new(&pulsar.url, &pulsar.web)
-            }
-        };
         compare_schemas(&pulsar, pairs, report);
-        return Ok(started);
+        return Ok(());
     }
     report.step("Hulse's responses match Apache Pulsar's", || {
         let mut recordings = Recordings::read(workspace, &tool)?;
         let mut problems = Vec::new();
-        if reference.is_none() {
-            let pulsar = started.insert(Pulsar::start(workspace, &[])?);
-            let pulsar = reference.insert(Endpoints::new(&pulsar.url, &pulsar.web));
+        if options.reference.is_empty() {
             if options.write {
-                return recordings.record(workspace, pulsar);
+                return recordings.record(workspace, &pulsar);
             }
-            let found = recordings.replay(pulsar, &Differences::default())?;
+            let found = recordings.replay(&pulsar, &Differences::default())?;
             problems.extend(found.iter().map(|one| format!("Pulsar itself: {one}")));
         }
         let page = std::fs::read_to_string(workspace.root.join(DIFFERENCES))?;
         let differences =
             Differences::parse(&page).map_err(|reason| anyhow!("{DIFFERENCES}: {reason}"))?;
         let hulse = start_hulse(workspace, &tool)?;
-        problems.extend(recordings.replay(&Endpoints::new(&hulse.url, &hulse.http), &differences)?);
+        problems.extend(recordings.replay(&hulse.endpoints(), &differences)?);
         ensure!(
             problems.is_empty(),
             "{} fields differ (fix them, or give the reason in {DIFFERENCES}):\n{}",
@@ -123,18 +108,18 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
         );
         Ok(())
     });
-    if let Some(pulsar) = reference.filter(|_| !options.write) {
-        if !options.short {
+    if !options.write {
+        if options.long && !options.short {
             report.step("the admin clients get the same results from both", || {
                 let hulse = start_hulse(workspace, &tool)?;
-                let endpoints = Endpoints::new(&hulse.url, &hulse.http);
-                pulsar_admin_clients::compare(workspace, &pulsar, &endpoints)
+                let endpoints = hulse.endpoints();
+                admin_clients::compare(workspace, &pulsar, &endpoints)
             });
             compare_schemas(&pulsar, SCHEMA_PAIRS, report);
         }
-        crate::lens_test::against(workspace, &tool, &pulsar, report);
+        super::lens::against(workspace, &tool, &pulsar, report);
     }
-    Ok(started)
+    Ok(())
 }
 
 fn compare_schema_verdicts(
@@ -143,7 +128,7 @@ fn compare_schema_verdicts(
     hulse: &Broker,
     pairs: usize,
 ) -> Result<()> {
-    let hulse = Endpoints::new(&hulse.url, &hulse.http);
+    let hulse = hulse.endpoints();
     // A reference that is already running keeps the tenants of earlier runs.
     let tenant = format!("schemas{}", SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
     let mut comparison = schema_verdicts::Comparison::new(&pulsar.web, &hulse.web, &tenant)?;

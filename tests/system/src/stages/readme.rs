@@ -4,15 +4,15 @@
 //! block that starts the broker runs the built binary in the background instead.
 //! A `text` block lists lines that the preceding block must print in order (`…` matches any text).
 
-use crate::broker::Broker;
-use crate::client_setup;
-use crate::report::Report;
-use crate::run::run_captured;
-use crate::workspace::Workspace;
+use crate::support::broker::Broker;
 use anyhow::{Context, Result, bail};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use xtask::client_setup;
+use xtask::report::Report;
+use xtask::run::run_captured;
+use xtask::workspace::Workspace;
 
 /// One fenced block.
 pub struct Block {
@@ -23,14 +23,16 @@ pub struct Block {
 /// The pages that have a tour.
 const PAGES: [&str; 2] = ["README.md", "docs/operate/security.md"];
 
-/// Runs the tours of `pages`, or of all pages if there are none. `hulse` replaces the built binary.
-pub fn tour(
-    workspace: &Workspace,
-    hulse: Option<&Path>,
-    pages: &[String],
-    report: &mut Report,
-) -> Result<()> {
-    let hulse = std::path::absolute(workspace.hulse(hulse)?)?;
+/// Options of `cargo xtask test readme`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Only the tours of these pages.
+    pages: Vec<String>,
+}
+
+/// Runs the tours.
+pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    let hulse = workspace.hulse()?;
     let python = match client_setup::python(workspace, "python-new") {
         Ok(python) => python,
         Err(reason) => {
@@ -38,7 +40,7 @@ pub fn tour(
             return Ok(());
         }
     };
-    let pages = match pages {
+    let pages = match &options.pages[..] {
         [] => PAGES.to_vec(),
         given => given.iter().map(String::as_str).collect(),
     };

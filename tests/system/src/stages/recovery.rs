@@ -1,24 +1,26 @@
-//! `cargo xtask recovery-test`: destroys the disks of bookies, one after another, and reads every
+//! `cargo xtask test recovery`: destroys the disks of bookies, one after another, and reads every
 //! message again after each step.
 //!
 //! All ledgers start with two copies on the first two bookies, so messages survive the loss of both
 //! only if they were copied.
 
-use super::java::{self, FAST_START, Program};
-use super::operators::{
-    Mix, bit_rot, moved_bookies, restored_bookie, restored_bookies, restored_store,
-};
-use super::{Store, admin, eventually, full_stores, initialize};
-use crate::prepare;
-use crate::report::Report;
-use crate::run::{run_captured, run_checked};
-use crate::workspace::Workspace;
-use anyhow::{Context, Result, anyhow, ensure};
+mod full_stores;
+mod operators;
+
+use crate::support::cluster::{Store, initialize};
+use crate::support::java::{self, FAST_START, Program};
+use crate::support::{admin, eventually};
+use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Broker, Metadata, MetadataKind, Server, free_port};
+use operators::{Mix, bit_rot, moved_bookies, restored_bookie, restored_bookies, restored_store};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use xtask::prepare;
+use xtask::report::Report;
+use xtask::run::{run_captured, run_checked};
+use xtask::workspace::Workspace;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 const TOPICS: [&str; 2] = ["public/kept/a", "public/kept/b"];
@@ -38,18 +40,20 @@ const BROKER_SETTINGS: [&str; 4] = [
     "brokerDeleteInactiveTopicsEnabled=false",
 ];
 
-/// Options of `cargo xtask recovery-test`.
+/// Options of `cargo xtask test recovery`.
+///
+/// `--long` adds the parts with Apache's servers.
 #[derive(clap::Args)]
 pub struct Options {
+    #[arg(from_global)]
+    long: bool,
+
     /// Only these parts.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
     /// Only the scenarios whose names contain this text.
     #[arg(long)]
     name: Option<String>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -96,39 +100,22 @@ const SCENARIOS: [(Part, &str, Scenario); 15] = [
     (Part::ApacheOperators, "a restored ZooKeeper over Apache's bookies", |it, _| restored_store(it, Mix::ApacheBookies)),
 ];
 
-impl Options {
-    /// The options of `cargo xtask test`.
-    pub fn of_tier(with_apache: bool) -> Options {
-        Options {
-            only: match with_apache {
-                true => Vec::new(),
-                false => Part::WITHOUT_JAVA.into(),
-            },
-            name: None,
-            hulse: None,
-        }
-    }
-}
-
 /// Runs the selected scenarios. They mostly wait, so those without a JVM run at the same time.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let hulse = &workspace.hulse(options.hulse.as_deref())?;
+    let hulse = &workspace.hulse()?;
     let selected = SCENARIOS.iter().filter(|(part, name, _)| {
-        (options.only.is_empty() || options.only.contains(part))
+        let is_default = options.long || Part::WITHOUT_JAVA.contains(part);
+        (options.only.is_empty() && is_default || options.only.contains(part))
             && options.name.as_ref().is_none_or(|it| name.contains(it))
     });
     let (light, heavy): (Vec<_>, Vec<_>) =
         selected.partition(|it| Part::WITHOUT_JAVA.contains(&it.0));
+    ensure!(light.len() + heavy.len() > 0, "no scenario is selected");
     let tools = &prepare::etcd().and_then(|()| prepare::etcdctl().map(drop));
     for group in light.chunks(3).chain(heavy.chunks(1)) {
-        std::thread::scope(|scope| {
-            let start =
-                |scenario| scope.spawn(move || run_scenario(workspace, hulse, scenario, tools));
-            for thread in group.iter().copied().map(start).collect::<Vec<_>>() {
-                report.merge(thread.join().map_err(|_| anyhow!("a test panicked"))?);
-            }
-            anyhow::Ok(())
-        })?;
+        report.in_parallel(group, |scenario, report| {
+            run_scenario(workspace, hulse, scenario, tools, report)
+        });
     }
     Ok(())
 }
@@ -138,8 +125,9 @@ fn run_scenario(
     hulse: &Path,
     (part, name, scenario): &(Part, &str, Scenario),
     tools: &Result<()>,
-) -> Report {
-    let (mut report, name) = (Report::default(), format!("recovery: {name}"));
+    report: &mut Report,
+) {
+    let name = format!("recovery: {name}");
     let (kind, java) = match Part::WITHOUT_JAVA.contains(part) {
         true => (MetadataKind::Etcd, Ok(())),
         false => (MetadataKind::ZooKeeper, Store::Zookeeper.check_programs()),
@@ -153,7 +141,6 @@ fn run_scenario(
             result.with_context(|| format!("the servers' logs are in {}", logs.display()))
         }),
     }
-    report
 }
 
 fn without_a_jvm(cluster: &mut Cluster) -> Result<()> {

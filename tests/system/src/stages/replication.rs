@@ -1,49 +1,37 @@
-//! `cargo xtask replication-test`: geo-replication with Apache Pulsar and with a cluster.
+//! `cargo xtask test replication`: geo-replication with Apache Pulsar and with a cluster.
 //!
-//! The scenarios are the ignored tests in `app/hulse/tests/process/replication.rs`.
+//! The scenarios are the ignored tests in `app/hulse/tests/it/process/replication.rs`.
 
-pub mod bench;
-mod delay_proxy;
-
-use crate::pulsar::{self, Endpoints, Pulsar};
-use crate::report::Report;
-use crate::run::run_cargo;
-use crate::workspace::Workspace;
+use crate::support::pulsar::{self, SharedPulsar};
 use anyhow::Result;
+use xtask::artifacts::Tests;
+use xtask::report::Report;
+use xtask::workspace::Workspace;
 
-/// The options of `cargo xtask replication-test`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test replication`.
+///
+/// `--long` also kills Apache Pulsar, and moves bundles in a cluster.
+#[derive(clap::Args)]
 pub struct Options {
-    /// Also kills Apache Pulsar, and moves bundles in a cluster.
-    #[arg(long)]
+    #[arg(from_global)]
     long: bool,
+
     /// Use this running Pulsar standalone instead of starting one.
     #[arg(long, num_args = 2, value_names = ["SERVICE_URL", "WEB_URL"])]
     reference: Vec<String>,
 }
 
-impl Options {
-    /// The options of a test tier, which may have a running Pulsar.
-    pub fn of_tier(long: bool, pulsar: Option<&Pulsar>) -> Options {
-        let reference = pulsar.map(|pulsar| vec![pulsar.url.clone(), pulsar.web.clone()]);
-        let reference = reference.unwrap_or_default();
-        Options { long, reference }
-    }
-}
-
 /// Runs the scenarios.
-pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+pub fn run(
+    workspace: &Workspace,
+    options: &Options,
+    shared: &mut SharedPulsar,
+    report: &mut Report,
+) -> Result<()> {
     if !pulsar::can_run("replication with Apache Pulsar", report) {
         return Ok(());
     }
-    let (started, pulsar) = match &options.reference[..] {
-        [url, web] => (None, Endpoints::new(url, web)),
-        _ => {
-            let started = Pulsar::start(workspace, &[])?;
-            let endpoints = Endpoints::new(&started.url, &started.web);
-            (Some(started), endpoints)
-        }
-    };
+    let pulsar = shared.endpoints(workspace, &options.reference)?;
     report.step("replication with Apache Pulsar", || {
         let environment = [
             ("HULSE_TEST_SERVICE_URL", &pulsar.url[..]),
@@ -52,8 +40,9 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         // These tests mostly wait.
         run_tests(workspace, "replication::apache_", "6", &environment)
     });
-    drop(started);
     if options.long {
+        // These tests start their own servers.
+        drop(std::mem::take(shared));
         report.step("replication with a killed Pulsar and a cluster", || {
             run_tests(workspace, "replication::long_", "1", &[])
         });
@@ -67,8 +56,11 @@ fn run_tests(
     threads: &str,
     environment: &[(&str, &str)],
 ) -> Result<()> {
-    // Selecting only the package would change features and compile everything again.
-    let test = ["test", "--locked", "--workspace", "--test", "process"];
-    let selection = ["--", "--ignored", filter, "--test-threads", threads];
-    run_cargo(workspace, &[test, selection].concat(), environment)
+    workspace.test_build()?.run(&Tests {
+        packages: &["hulse"],
+        module: "process::",
+        filters: &[filter],
+        options: &["--ignored", "--test-threads", threads],
+        environment,
+    })
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask security-test`: real clients over TLS, with each authentication method.
+//! `cargo xtask test security`: real clients over TLS, with each authentication method.
 //!
 //! A client program takes the service URL, the directory of [`Secrets`] and scenario names. It uses
 //! the topic `CLIENT-SCENARIO` and prints `ok SCENARIO` or `FAILED SCENARIO: REASON` for each.
@@ -13,65 +13,60 @@
 mod clients;
 mod cluster;
 mod issuer;
-mod secrets;
 
-use crate::broker::Broker;
-use crate::pulsar;
-use crate::report::Report;
-use crate::run::run_checked;
-use crate::workspace::Workspace;
+use crate::support::broker::{self, Broker};
+use crate::support::secrets::{self, Secrets};
+use crate::support::{java, pulsar};
 use anyhow::{Context, Result, ensure};
 use clients::Client;
 use hulse_test_servers::free_port;
 use issuer::Issuer;
-pub use secrets::Secrets;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use xtask::report::Report;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 /// Timeout of one client program.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Options of `cargo xtask security-test`.
-#[derive(clap::Args, Default)]
+/// Options of `cargo xtask test security`.
+///
+/// `--long` implies `--pulsar-admin` and `--rust-oauth2`.
+#[derive(clap::Args)]
 pub struct Options {
+    #[arg(from_global)]
+    long: bool,
+
     /// Only these parts.
     #[arg(long, value_delimiter = ',', value_parser = ["java", "python", "go", "rust", "pulsar-admin", "cluster"])]
     only: Vec<String>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
     /// Also test the Rust client with OAuth 2.0, for which it builds 100 more crates.
     #[arg(long)]
-    pub rust_oauth2: bool,
+    rust_oauth2: bool,
+    /// Also run `pulsar-admin` with each plugin. The part `cluster` runs it with a token.
+    #[arg(long)]
+    pulsar_admin: bool,
 }
 
 impl Options {
-    /// The options of `cargo xtask test`. The cluster part also runs `pulsar-admin`, with a token.
-    pub fn of_tier(is_long: bool) -> Options {
-        let short = clients::NAMES.into_iter().chain(["cluster"]);
-        Options {
-            only: short.filter(|_| !is_long).map(str::to_owned).collect(),
-            hulse: None,
-            rust_oauth2: is_long,
-        }
-    }
-
     fn includes(&self, part: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|name| name == part)
+        let is_default = part != "pulsar-admin" || self.long || self.pulsar_admin;
+        self.only.is_empty() && is_default || self.only.iter().any(|name| name == part)
     }
 }
 
 /// Runs the selected parts. The logs stay in `target/xtask/security`.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let hulse = workspace.hulse()?;
     let secrets = Secrets::new(&workspace.scratch("security")?)?;
     let mut clients = Vec::new();
     for name in clients::NAMES {
         if options.includes(name) || (name == "java" && options.includes("cluster")) {
-            match Client::prepare(workspace, name, options.rust_oauth2) {
+            match Client::prepare(workspace, name, options.long || options.rust_oauth2) {
                 Ok(Some(client)) => clients.push(client),
                 Ok(None) => report.skip(&format!("security: {name}"), "it is not on the PATH"),
                 Err(error) => report.fail(&format!("security: {name}"), &format!("{error:#}")),
@@ -137,7 +132,7 @@ impl<'a> Standalone<'a> {
             "openIDRequireIssuersUseHttps=false".to_owned(),
             "authenticationRefreshCheckSeconds=2".to_owned(),
         ]);
-        let mut command = crate::broker::on_free_ports(hulse, Path::new(&secrets.path("data")));
+        let mut command = broker::on_free_ports(hulse, Path::new(&secrets.path("data")));
         command.args(settings.iter().flat_map(|setting| ["--set", setting]));
         let broker =
             Broker::start_logged(&mut command, Path::new(&secrets.path("standalone.log")))?;
@@ -240,7 +235,7 @@ fn pulsar_admin(
     let mut command = Command::new(workspace.root.join("oracle/pulsar"));
     command
         .env("WEB", web)
-        .env("JDK_JAVA_OPTIONS", crate::cluster::FAST_START.join(" "))
+        .env("JDK_JAVA_OPTIONS", java::FAST_START.join(" "))
         .args(["admin", &secrets.path("pulsar-admin")])
         .args([
             "--tls-trust-cert-path",

@@ -5,24 +5,23 @@
 //! and socket writes. A complete `fdatasync` of the segment must lie between an entry's write and
 //! its receipt.
 
-use crate::broker::Broker;
-use crate::report::Report;
-use crate::run::{is_installed, run_checked};
-use crate::workspace::Workspace;
+use crate::support::broker::{Broker, on_free_ports};
 use anyhow::{Context, Result, bail, ensure};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use xtask::report::Report;
+use xtask::run::{is_installed, run_checked};
+use xtask::workspace::Workspace;
 
 const MESSAGES: usize = 30;
 
 /// Runs both strace checks.
-pub fn receipts_after_syncs(workspace: &Workspace, report: &mut Report) -> Result<()> {
+pub fn run(workspace: &Workspace, report: &mut Report) -> Result<()> {
     if !is_installed("strace") {
         report.skip("strace", "strace is not on the PATH");
         return Ok(());
     }
-    workspace.build_binaries()?;
     report.step("each receipt after its sync (strace)", || {
         check_receipt_order(workspace)
     });
@@ -62,7 +61,7 @@ fn check_receipt_order(workspace: &Workspace) -> Result<()> {
 /// message exactly once after a restart.
 fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
     let folder = workspace.scratch("strace-failed-sync")?;
-    let (hulse, data) = (workspace.binary("hulse"), folder.join("data"));
+    let (hulse, data) = (workspace.hulse()?, folder.join("data"));
     let first = data.join("log/segments/0000000000000001.seg");
     let mut command = Command::new("strace");
     command.args([
@@ -98,27 +97,16 @@ fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
 
 /// Starts a broker under the strace `command`, with its trace and data in `folder`.
 fn start_under(workspace: &Workspace, command: &mut Command, folder: &Path) -> Result<Broker> {
-    command
-        .arg("-o")
-        .arg(folder.join("trace"))
-        .arg(workspace.binary("hulse"))
-        .arg("standalone");
-    command.arg("--data-dir").arg(folder.join("data"));
-    for setting in [
-        "brokerServicePort=0",
-        "webServicePort=0",
-        "bindAddress=127.0.0.1",
-        "advertisedAddress=127.0.0.1",
-    ] {
-        command.args(["--set", setting]);
-    }
+    let hulse = on_free_ports(&workspace.hulse()?, &folder.join("data"));
+    command.arg("-o").arg(folder.join("trace"));
+    command.arg(hulse.get_program()).args(hulse.get_args());
     Broker::start_under(command, &folder.join("said"))
 }
 
 /// Publishes one message at a time.
 fn publish(workspace: &Workspace, broker: &Broker) -> Result<()> {
     for at in 0..MESSAGES {
-        let mut produce = Command::new(workspace.binary("hulse"));
+        let mut produce = Command::new(workspace.hulse()?);
         produce.args([
             "produce",
             "strace",

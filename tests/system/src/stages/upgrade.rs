@@ -1,38 +1,34 @@
-//! `cargo xtask upgrade-test`: a rolling upgrade from the last release and back, under the load of
+//! `cargo xtask test upgrade`: a rolling upgrade from the last release and back, under the load of
 //! the fault test.
 
-use super::{Cluster, Store, admin, eventually, faults, initialize, java};
-use crate::report::Report;
-use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, run_checked};
-use crate::workspace::{Workspace, cargo};
+use super::cluster::faults;
+use crate::support::cluster::{Cluster, Store, initialize};
+use crate::support::{admin, eventually, java};
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Metadata, MetadataKind};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use xtask::report::Report;
+use xtask::run::{BUILD_TIMEOUT, LONG_TIMEOUT, cargo, run_checked};
+use xtask::workspace::Workspace;
 
 /// The commit of the last release with a cluster.
 const RELEASE: &str = "94fa7a3f";
 
 const BOOKIE_SETTINGS: [&str; 3] = ["zkTimeout=4000", "gcWaitTime=2000", "hulse.segmentSizeMb=1"];
 
-/// Options of `cargo xtask upgrade-test`.
-#[derive(Default, clap::Args)]
+/// Options of `cargo xtask test upgrade`.
+#[derive(clap::Args)]
 pub struct Options {
     /// Use this binary instead of building the release from the repository's history.
     #[arg(long)]
     released: Option<PathBuf>,
-    /// Use this binary instead of a release build.
-    #[arg(long)]
-    hulse: Option<PathBuf>,
 }
 
 /// Runs the test.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let (new, name) = (
-        workspace.hulse(options.hulse.as_deref())?,
-        "a rolling upgrade and back",
-    );
+    let (new, name) = (workspace.hulse()?, "a rolling upgrade and back");
     let old = Store::Etcd
         .check_programs()
         .and_then(|()| match &options.released {
@@ -41,13 +37,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         });
     match old {
         Err(reason) => report.skip(name, &format!("{reason:#}")),
-        Ok(old) => report.step(name, || {
-            roll(
-                workspace,
-                &std::path::absolute(old)?,
-                &std::path::absolute(new)?,
-            )
-        }),
+        Ok(old) => report.step(name, || roll(workspace, &std::path::absolute(old)?, &new)),
     }
     Ok(())
 }
@@ -67,7 +57,7 @@ fn build_release(workspace: &Workspace) -> Result<PathBuf> {
             LONG_TIMEOUT,
         )
         .with_context(|| format!("this clone lacks the commit {RELEASE}"))?;
-        let mut build = Command::new(cargo());
+        let mut build = cargo();
         build.args(["build", "--locked", "--target-dir", "target"]);
         run_checked(build.current_dir(&directory), BUILD_TIMEOUT)?;
     }

@@ -1,9 +1,11 @@
-//! Admin calls to a cluster of Hulse or Apache Pulsar brokers.
+//! Admin calls to Hulse or Apache Pulsar brokers.
 
 use super::eventually;
+use super::pulsar::Endpoints;
 use anyhow::{Context, Result, bail, ensure};
 use hulse_test_servers::{Broker, CLUSTER_NAME};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -107,4 +109,49 @@ pub fn split(broker: &Broker, topic: &str, unload: bool) -> Result<()> {
         ensure!(bundle_path(broker, topic)? != bundle, "{bundle} is whole");
         Ok(())
     })
+}
+
+/// Sends a GET request and returns the status and body.
+pub fn get(http: &str, path: &str) -> Result<(u16, String)> {
+    let request = ureq::get(format!("{http}{path}"))
+        .config()
+        .proxy(None)
+        .http_status_as_error(false)
+        .timeout_global(Some(Duration::from_secs(60)))
+        .build();
+    let mut response = request
+        .call()
+        .with_context(|| format!("GET {http}{path} failed"))?;
+    let body = response.body_mut().with_config().read_to_vec()?;
+    Ok((
+        response.status().as_u16(),
+        String::from_utf8_lossy(&body).into_owned(),
+    ))
+}
+
+/// Calls `/admin/v2/PATH`. A status other than 2xx is an error.
+pub fn call_v2(broker: &Endpoints, method: &str, path: &str, body: &str) -> Result<Value> {
+    let path = format!("/admin/v2/{path}");
+    let response = hulse_admin_compare::http::call(&broker.web, method, &path, body)
+        .with_context(|| format!("{method} {path}"))?;
+    let (status, body) = (response.status, response.body);
+    ensure!(status / 100 == 2, "{method} {path}: {status} {body}");
+    Ok(serde_json::from_str(&body).unwrap_or_default())
+}
+
+/// Creates `persistent://public/default/NAME` with subscriptions and returns its full name.
+pub fn create_topic(
+    broker: &Endpoints,
+    name: &str,
+    partitions: u64,
+    subscriptions: &[&str],
+) -> Result<String> {
+    let path = format!("persistent/public/default/{name}");
+    let count = partitions.to_string();
+    call_v2(broker, "PUT", &format!("{path}/partitions"), &count)?;
+    for subscription in subscriptions {
+        let path = format!("{path}/subscription/{subscription}");
+        call_v2(broker, "PUT", &path, "")?;
+    }
+    Ok(format!("persistent://public/default/{name}"))
 }

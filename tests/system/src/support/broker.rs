@@ -1,16 +1,16 @@
 //! Runs a broker process for a test.
 
-use crate::run::drain;
+use super::pulsar::Endpoints;
 use anyhow::{Context, Result, bail};
-use std::io::{BufRead, BufReader};
+use hulse_test_servers::{Process, first_line, signal};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
 
 /// A running `hulse standalone` on free ports; killed when dropped.
 pub struct Broker {
-    child: Child,
-    /// The broker's process id. `child` may be a wrapper such as strace.
+    process: Process,
+    /// The broker's process id. `process` may be a wrapper such as strace.
     pid: u32,
     /// `pulsar://127.0.0.1:PORT`
     pub url: String,
@@ -67,20 +67,8 @@ impl Broker {
 
     /// Starts a broker with a prepared command that also says where stderr goes.
     pub fn spawn(command: &mut Command) -> Result<Broker> {
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .with_context(|| {
-                format!(
-                    "{} could not be started",
-                    command.get_program().to_string_lossy()
-                )
-            })?;
-        let mut out = BufReader::new(child.stdout.take().context("no standard output")?);
-        let mut line = String::new();
-        out.read_line(&mut line)?;
-        let output = Some(drain(Some(out)));
+        let mut process = Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::piped()))?;
+        let (line, output) = first_line(process.child.stdout.take())?;
         let url = |scheme: &str| {
             line.split_whitespace()
                 .find(|word| word.starts_with(scheme))
@@ -88,17 +76,21 @@ impl Broker {
         };
         match (url("pulsar"), url("http")) {
             (Some(pulsar), Some(http)) => Ok(Broker {
-                pid: child.id(),
-                child,
+                pid: process.pid(),
+                process,
                 url: pulsar,
                 http,
-                output,
+                output: Some(output),
             }),
             _ => {
-                child.kill().ok();
                 bail!("expected the broker's ready line, got {line:?}")
             }
         }
+    }
+
+    /// Its addresses.
+    pub fn endpoints(&self) -> Endpoints {
+        Endpoints::new(&self.url, &self.http)
     }
 
     /// Its process id.
@@ -113,11 +105,8 @@ impl Broker {
 
     /// Like [`Broker::stop`], and returns what the broker printed after its ready line.
     pub fn stop_with_output(mut self) -> Result<String> {
-        Command::new("kill")
-            .arg(self.pid().to_string())
-            .status()
-            .context("kill could not be run")?;
-        let status = self.child.wait()?;
+        signal(self.pid, "TERM")?;
+        let status = self.process.wait()?;
         if !status.success() {
             bail!("the broker ended with {status} after SIGTERM");
         }
@@ -128,12 +117,9 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        if self.pid != self.child.id() && matches!(self.child.try_wait(), Ok(None)) {
-            let mut kill = Command::new("kill");
-            kill.args(["-KILL", &self.pid.to_string()]).status().ok();
+        if self.pid != self.process.pid() && self.process.is_running() {
+            signal(self.pid, "KILL").ok();
         }
-        self.child.kill().ok();
-        self.child.wait().ok();
     }
 }
 
@@ -149,5 +135,12 @@ pub fn on_free_ports(binary: &Path, data: &Path) -> Command {
     ] {
         command.args(["--set", setting]);
     }
+    command
+}
+
+/// `hulse standalone` with its data at `url`. It must not create `directory/data`.
+pub fn on_nats(hulse: &Path, directory: &Path, url: &str) -> Command {
+    let mut command = on_free_ports(hulse, &directory.join("data"));
+    command.args(["--set", &format!("hulse.storage={url}")]);
     command
 }

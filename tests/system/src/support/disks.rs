@@ -1,10 +1,10 @@
 //! What happens to the data directories of Hulse's bookies.
 
-use crate::run::{LONG_TIMEOUT, run_checked};
 use anyhow::Result;
 use hulse_test_servers::Server;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
+use xtask::run::{LONG_TIMEOUT, run_checked};
 
 /// Copies the directory of a running bookie, as of one moment.
 pub fn back_up(bookie: &Server) -> Result<()> {

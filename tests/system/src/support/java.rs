@@ -3,12 +3,13 @@
 //! A program reads one command per line and answers each with one line: `ok RESULT` or `FAILED
 //! REASON`. It sets its own timeouts, and exits at the end of its input.
 
-use crate::client_setup;
-use crate::run::{LONG_TIMEOUT, run_checked};
-use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
+use hulse_test_servers::Process;
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::{ChildStdout, Command, ExitStatus, Stdio};
+use xtask::client_setup;
+use xtask::run::{LONG_TIMEOUT, run_checked};
+use xtask::workspace::Workspace;
 
 /// Makes a JVM cheaper to start and slower at its peak.
 pub const FAST_START: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
@@ -30,7 +31,7 @@ pub fn build(workspace: &Workspace) -> Result<String> {
 
 /// A running program; killed on drop.
 pub struct Program {
-    child: Child,
+    process: Process,
     output: BufReader<ChildStdout>,
 }
 
@@ -43,18 +44,19 @@ impl Program {
 
     /// Starts any program that answers commands in this way.
     pub fn spawn(command: &mut Command) -> Result<Program> {
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .with_context(|| format!("{} could not be started", command.get_program().display()))?;
-        let output = BufReader::new(child.stdout.take().context("no standard output")?);
-        Ok(Program { child, output })
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let output = BufReader::new(process.child.stdout.take().context("no standard output")?);
+        Ok(Program { process, output })
     }
 
     /// Sends a command and returns its result.
     pub fn request(&mut self, command: &str) -> Result<String> {
-        let input = self.child.stdin.as_mut().context("no standard input")?;
+        let input = self
+            .process
+            .child
+            .stdin
+            .as_mut()
+            .context("no standard input")?;
         writeln!(input, "{command}").context("the client has exited")?;
         let mut line = String::new();
         self.output.read_line(&mut line)?;
@@ -67,18 +69,11 @@ impl Program {
 
     /// Its process id.
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid()
     }
 
     /// Ends its input and waits for it to exit.
     pub fn finish(mut self) -> Result<ExitStatus> {
-        Ok(self.child.wait()?)
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        self.child.kill().ok();
-        self.child.wait().ok();
+        self.process.wait()
     }
 }

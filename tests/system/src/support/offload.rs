@@ -1,19 +1,14 @@
 //! Tests and benchmarks of tiered storage against a real MinIO: what they share.
 
-pub mod bench;
-mod pulsar_reader;
-pub mod tests;
-
-use crate::cluster::admin::call_url;
-use crate::cluster::eventually;
-use crate::pulsar;
-use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, is_installed, run_checked};
+use super::admin::call_url;
+use super::eventually;
 use anyhow::{Context, Result, ensure};
-use hulse_test_servers::{Minio, Proxy};
+use hulse_test_servers::{Minio, Process, Proxy};
 use serde_json::Value;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use xtask::run::{LONG_TIMEOUT, run_checked};
 
 /// The messages of a ledger that is uploaded in three parts.
 pub const LARGE: Messages = Messages {
@@ -23,29 +18,6 @@ pub const LARGE: Messages = Messages {
 
 /// The bytes after which an upload of [`LARGE`] is held: more than a part, and less than all.
 const HOLD_AFTER_BYTES: usize = 12_000_000;
-
-/// MinIO from the PATH, or else conda-forge's, which is installed into the cache of `oracle/`.
-pub fn minio_binary() -> Result<PathBuf> {
-    if is_installed("minio") {
-        return Ok("minio".into());
-    }
-    let prefix = pulsar::cache()?.join("minio");
-    let binary = prefix.join("bin/minio");
-    if !is_installed(&binary) {
-        let mut command = Command::new("micromamba");
-        command.args(["create", "--yes", "--quiet", "--prefix"]);
-        command.arg(&prefix);
-        command.args([
-            "--override-channels",
-            "--channel",
-            "conda-forge",
-            "minio-server",
-        ]);
-        run_checked(&mut command, BUILD_TIMEOUT)
-            .context("minio is not on the PATH, and micromamba could not install minio-server")?;
-    }
-    Ok(binary)
-}
 
 /// Broker settings for a store at `address`. The explicit credentials keep the broker from looking
 /// for others.
@@ -157,11 +129,8 @@ impl Topic {
     /// Publishes the messages and seals their ledger.
     pub fn fill(&self, messages: Messages) -> Result<()> {
         let mut command = self.command("produce");
-        let mut producer = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()?;
-        let mut input = BufWriter::new(producer.stdin.take().context("no standard input")?);
+        let mut producer = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::null()))?;
+        let mut input = BufWriter::new(producer.child.stdin.take().context("no standard input")?);
         (messages.lines()).try_for_each(|line| input.write_all(line.as_bytes()))?;
         input.flush()?;
         drop(input);

@@ -1,14 +1,14 @@
 //! Builds the program that runs each client. All take a service URL and the commands of
 //! `tests/client-driver`.
 
-use crate::client_setup;
-use crate::cluster::java::{FAST_START, Program};
-use crate::pulsar::{self, Endpoints};
-use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
-use crate::workspace::Workspace;
+use super::java::{FAST_START, Program};
+use super::pulsar::Endpoints;
 use anyhow::{Context, Result};
 use std::ffi::OsString;
 use std::process::Command;
+use xtask::run::{LONG_TIMEOUT, run_checked};
+use xtask::workspace::Workspace;
+use xtask::{client_setup, prepare};
 
 /// A command line without the service URL.
 pub struct CommandLine(pub Vec<OsString>);
@@ -24,15 +24,9 @@ impl CommandLine {
 
 /// `hulse-client`.
 pub fn hulse_client(workspace: &Workspace) -> Result<CommandLine> {
-    const NAME: &str = "hulse-client-driver";
-    let selection = match workspace.uses_test_build {
-        // With the tests selected, the dependencies have the features of the test build.
-        true => ["--workspace", "--tests", "--bin", NAME],
-        false => ["--release", "--bins", "--package", NAME],
-    };
-    let build = [&["build", "--locked", "--quiet"], &selection[..]].concat();
-    run_cargo(workspace, &build, &[])?;
-    Ok(CommandLine(vec![workspace.binary(NAME).into()]))
+    Ok(CommandLine(vec![
+        workspace.program("hulse-client-driver")?.into(),
+    ]))
 }
 
 /// The `pulsar` crate.
@@ -59,7 +53,7 @@ pub fn go(workspace: &Workspace) -> Result<CommandLine> {
 /// The Java client, with the JVM's optimizing compiler or with a fast start.
 pub fn java(workspace: &Workspace, is_optimized: bool) -> Result<CommandLine> {
     // The client leaves Protobuf to the application.
-    let mut jars = std::fs::read_dir(pulsar::jars(workspace)?)?.flatten();
+    let mut jars = std::fs::read_dir(prepare::pulsar_jars(workspace)?)?.flatten();
     let protobuf = jars
         .find(|jar| {
             jar.file_name()

@@ -1,13 +1,13 @@
 //! Runs the reference Apache Pulsar with the script in `oracle/`.
 
-use crate::report::Report;
-use crate::run::{is_installed, run_checked};
-use crate::workspace::Workspace;
 use anyhow::{Context, Result};
-use std::net::TcpListener;
+use hulse_test_servers::free_port;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use xtask::report::Report;
+use xtask::run::{is_installed, run_checked};
+use xtask::workspace::Workspace;
 
 /// Allows for downloading about 330 MB of jars.
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
@@ -49,6 +49,21 @@ pub struct Pulsar {
     pub web: String,
 }
 
+/// A Pulsar with the default settings that successive stages use. The first one starts it.
+#[derive(Default)]
+pub struct SharedPulsar(Option<Pulsar>);
+
+impl SharedPulsar {
+    /// The Pulsar whose two URLs the user gave as `reference`, or else the shared one.
+    pub fn endpoints(&mut self, workspace: &Workspace, reference: &[String]) -> Result<Endpoints> {
+        Ok(match (reference, &self.0) {
+            ([url, web], _) => Endpoints::new(url, web),
+            (_, Some(pulsar)) => pulsar.endpoints(),
+            (_, None) => self.0.insert(Pulsar::start(workspace, &[])?).endpoints(),
+        })
+    }
+}
+
 /// Whether Pulsar can run here; if not, the report says why `what` is skipped.
 pub fn can_run(what: &str, report: &mut Report) -> bool {
     let missing = ["java", "mvn", "curl", "bc"]
@@ -80,6 +95,11 @@ impl Pulsar {
             .context("Apache Pulsar did not start")?;
         println!("Apache Pulsar 4.0.8: {}", output.trim());
         Ok(pulsar)
+    }
+
+    /// Its addresses.
+    pub fn endpoints(&self) -> Endpoints {
+        Endpoints::new(&self.url, &self.web)
     }
 
     /// Pulsar's process id.
@@ -114,40 +134,8 @@ impl Drop for Pulsar {
     }
 }
 
-/// Fetches the jars if they are missing. The script does that for any task, and `stop` on an empty
-/// directory is the cheapest.
-pub fn fetch(workspace: &Workspace) -> Result<()> {
-    let directory = workspace.scratch("oracle-fetching")?;
-    let mut command = script(&workspace.root.join("oracle/pulsar"), "stop", &directory);
-    run_checked(&mut command, LONG_TIMEOUT).map(drop)
-}
-
-/// Fetches the jars and returns the directory in which the script keeps them.
-pub fn jars(workspace: &Workspace) -> Result<PathBuf> {
-    fetch(workspace)?;
-    Ok(cache()?.join("lib-4.0.8"))
-}
-
-/// The directory in which the scripts in `oracle/` keep their downloads.
-pub fn cache() -> Result<PathBuf> {
-    Ok(
-        match std::env::var_os("ORACLE_CACHE").filter(|path| !path.is_empty()) {
-            Some(cache) => PathBuf::from(cache),
-            None => std::env::home_dir()
-                .context("there is no home directory")?
-                .join(".cache/pulsar-oracle"),
-        },
-    )
-}
-
 fn script(script: &Path, task: &str, directory: &Path) -> Command {
     let mut command = Command::new(script);
     command.arg(task).arg(directory);
     command
-}
-
-/// A port that is currently free.
-pub fn free_port() -> Result<u16> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    Ok(listener.local_addr()?.port())
 }

@@ -1,13 +1,13 @@
 //! The certificates, keys and tokens of a secured broker and its clients, as files in one directory.
 
-use crate::run::run_checked;
 use anyhow::{Context, Result, ensure};
 use hulse_tls::test_certificates::TestCa;
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
+use xtask::run::run_checked;
 
 /// The package of the broker's authentication providers.
 pub const PROVIDERS: &str = "org.apache.pulsar.broker.authentication";
@@ -18,6 +18,7 @@ pub const PLUGINS: &str = "org.apache.pulsar.client.impl.auth";
 /// `myName` with `myPassword`, the example in the Apache HTTP Server's manual.
 const HTPASSWD: &str = "myName:rqXexS6ZhobKA\n";
 
+const TIMEOUT: Duration = Duration::from_secs(180);
 const SHORT_TOKEN_SECONDS: u64 = 6;
 
 /// The superuser is `admin`. `app` and `myName` get permissions, `stranger` does not.
@@ -168,7 +169,7 @@ impl Secrets {
         if !body.is_empty() {
             curl.args(["-d", body]);
         }
-        let output = run_checked(&mut curl, super::TIMEOUT)?;
+        let output = run_checked(&mut curl, TIMEOUT)?;
         let (body, end) = output.rsplit_once('\n').context("curl printed no status")?;
         let (status, location) = end.split_once(' ').unwrap_or((end, ""));
         ensure!(

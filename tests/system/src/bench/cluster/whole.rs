@@ -1,20 +1,21 @@
-//! `cargo xtask cluster-bench --whole-cluster`: `pulsar-perf` against ZooKeeper, three Apache bookies
+//! `cargo xtask bench cluster --whole-cluster`: `pulsar-perf` against ZooKeeper, three Apache bookies
 //! and Apache's broker, and then against etcd, three Hulse bookies and Hulse's broker.
 //!
 //! Both sync every entry and use a 3/3/2 quorum. The first round is a warm-up, and the medians of
 //! the others are reported.
 
-use super::bench::resident_mib;
-use super::{BookieKind, Store, admin, initialize};
-use crate::pulsar_bench::Measurement;
-use crate::pulsar_bench::monitor::Monitor;
-use crate::pulsar_bench::results::Results;
-use crate::run::{LONG_TIMEOUT, run_checked};
-use crate::workspace::Workspace;
+use super::Options;
+use crate::bench::monitor::{Monitor, memory_mib};
+use crate::bench::runner::{PULSAR_AND_HULSE, Round, Runner, WARM_UP};
+use crate::bench::syncs;
+use crate::support::admin;
+use crate::support::cluster::{BookieKind, Store, initialize};
 use anyhow::{Context, Result};
 use hulse_test_servers::{Broker, Metadata, Server};
 use std::path::Path;
 use std::process::Command;
+use xtask::run::{LONG_TIMEOUT, run_checked};
+use xtask::workspace::Workspace;
 
 const BROKER_SETTINGS: [&str; 4] = [
     "managedLedgerDefaultEnsembleSize=3",
@@ -26,10 +27,18 @@ const BROKER_SETTINGS: [&str; 4] = [
 /// The rate, in messages per second, at which latency is measured, and the seconds of that run.
 const LATENCY_LOAD: (u64, u64) = (1000, 8);
 
-/// Measures both clusters and prints a table.
-pub fn run(workspace: &Workspace, hulse: &Path, rounds: u32, messages: u64) -> Result<()> {
+/// Measures both clusters.
+pub fn run(
+    workspace: &Workspace,
+    hulse: &Path,
+    options: &Options,
+    runner: &mut Runner,
+) -> Result<()> {
     Store::Etcd.check_programs()?;
-    let mut results = Results::default();
+    let Options {
+        rounds, messages, ..
+    } = *options;
+    let rounds = if rounds == 0 { 1..=1 } else { WARM_UP..=rounds };
     let sides = [
         (Store::Zookeeper, BookieKind::Apache),
         (Store::Etcd, BookieKind::Hulse),
@@ -47,7 +56,13 @@ pub fn run(workspace: &Workspace, hulse: &Path, rounds: u32, messages: u64) -> R
             BookieKind::Hulse => metadata.start_hulse_broker(hulse, &BROKER_SETTINGS)?,
             _ => metadata.start_apache_broker(&BROKER_SETTINGS)?,
         };
-        let pids = |servers: &[Server]| servers.iter().map(Server::pid).collect();
+        let pids = |servers: &[Server]| Vec::from_iter(servers.iter().map(Server::pid));
+        syncs::verify_broker(
+            PULSAR_AND_HULSE[side],
+            &pids(&bookies),
+            hulse,
+            &["--url", &broker.url],
+        )?;
         let cluster = Cluster {
             workspace,
             roles: [
@@ -57,17 +72,10 @@ pub fn run(workspace: &Workspace, hulse: &Path, rounds: u32, messages: u64) -> R
             ],
             broker,
         };
-        for round in 0..=rounds {
-            for measurement in cluster.measure(round, messages)? {
-                let (name, value, unit) = &measurement;
-                println!("{}, round {round}: {name}: {value:.1} {unit}", store.name());
-                if round > 0 || rounds == 0 {
-                    results.add(side, measurement);
-                }
-            }
-        }
+        runner.alone(side, rounds.clone(), |round| {
+            cluster.measure(round, messages)
+        })?;
     }
-    print!("{}", results.table());
     Ok(())
 }
 
@@ -94,8 +102,8 @@ impl Cluster<'_> {
         )
     }
 
-    fn measure(&self, round: u32, messages: u64) -> Result<Vec<Measurement>> {
-        let topic = format!("whole-{round}");
+    fn measure(&self, round: &mut Round<'_>, messages: u64) -> Result<()> {
+        let topic = format!("whole-{}", round.number);
         // Messages without a subscription need not be retained.
         let path = format!("/admin/v2/persistent/public/default/{topic}");
         admin::call(&self.broker, "PUT", &path, "")?;
@@ -111,9 +119,6 @@ impl Cluster<'_> {
         let consume = [
             "consume", "-ss", "s", "-sp", "Earliest", "-st", "Shared", "-n", "2",
         ];
-        let mut all = Vec::new();
-        let mut add =
-            |name: String, value: f64, unit: &str| all.push((name, value, unit.to_owned()));
         for (task, arguments) in [("publish", produce), ("consume + ack", consume)] {
             let start = |pids: &[u32]| pids.iter().map(|pid| Monitor::start(*pid)).collect();
             let monitors: Vec<Vec<Monitor>> =
@@ -123,33 +128,33 @@ impl Cluster<'_> {
             for ((role, _), monitors) in self.roles.iter().zip(monitors) {
                 let mut cpu = 0.0;
                 for usage in monitors.into_iter().map(Monitor::finish) {
-                    cpu += usage.server.as_secs_f64() * 1e6 / messages as f64;
+                    cpu += usage.micros_each(messages);
                     share = usage.share_per_second;
                 }
-                add(format!("{task}: CPU of the {role}"), cpu, "µs/message");
+                round.add(&format!("{task}: CPU of the {role}"), cpu, "µs/message");
                 total += cpu;
             }
-            add(format!("{task}: CPU of all servers"), total, "µs/message");
+            round.add(&format!("{task}: CPU of all servers"), total, "µs/message");
             // pulsar-perf's own rate includes its wait for the next report.
-            add(
-                format!("{task}: rate"),
+            round.add(
+                &format!("{task}: rate"),
                 messages as f64 * share,
                 "messages/s",
             );
         }
         let mut total = 0.0;
         for (role, pids) in &self.roles {
-            let memory = pids.iter().map(|pid| resident_mib(*pid));
+            let memory = pids.iter().map(|pid| memory_mib(*pid, "VmRSS:"));
             let memory = memory.sum::<Result<f64>>()?;
-            add(format!("memory of the {role}"), memory, "MiB");
+            round.add(&format!("memory of the {role}"), memory, "MiB");
             total += memory;
         }
-        add("memory of all servers".to_owned(), total, "MiB");
+        round.add("memory of all servers", total, "MiB");
         let (rate, seconds) = LATENCY_LOAD;
         let paced = ["produce", "-r", &rate.to_string(), "-s", "1024", "-db"];
         let output = self.perf(
             &paced,
-            &format!("paced-{round}"),
+            &format!("paced-{}", round.number),
             messages.min(rate * seconds),
         )?;
         let summary = output
@@ -162,12 +167,12 @@ impl Cluster<'_> {
                 .skip_while(|it| *it != label)
                 .nth(1);
             let value = value.with_context(|| format!("no {label} in {summary}"))?;
-            add(
-                format!("unbatched, {rate}/s: receipt {name}"),
+            round.add(
+                &format!("unbatched, {rate}/s: receipt {name}"),
                 value.parse()?,
                 "ms",
             );
         }
-        Ok(all)
+        Ok(())
     }
 }

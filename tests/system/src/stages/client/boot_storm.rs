@@ -3,14 +3,15 @@
 //! The application holds a tenth of the limit and handles only 100 messages a second until its queues
 //! are full. 1,000 prefetched messages for each partition are 1.65 times the limit.
 
+use super::Options;
 use super::memory_limit::MemoryLimit;
 use super::plot::{self, Series};
-use super::programs::{self, CommandLine};
-use super::{Options, admin, create_topic};
-use crate::pulsar::Endpoints;
-use crate::workspace::Workspace;
+use crate::support::admin::{call_v2, create_topic};
+use crate::support::programs::{self, CommandLine};
+use crate::support::pulsar::Endpoints;
 use anyhow::{Result, anyhow, ensure};
 use std::time::{Duration, Instant};
+use xtask::workspace::Workspace;
 
 const TOPICS: [(&str, u64); 4] = [
     ("storm-a", 6),
@@ -81,7 +82,7 @@ pub fn run(workspace: &Workspace, broker: &Endpoints, options: &Options) -> Resu
     ensure!(staged.peak < PEAK_MAX, "the staged consumer used too much");
     for (name, _) in TOPICS {
         let path = format!("persistent/public/default/{name}/partitioned-stats");
-        let backlog = &admin(broker, "GET", &path, "")?["subscriptions"]["staged"]["msgBacklog"];
+        let backlog = &call_v2(broker, "GET", &path, "")?["subscriptions"]["staged"]["msgBacklog"];
         ensure!(backlog == 0, "{name} still has a backlog of {backlog}");
     }
     if let Some(other) = other.filter(|_| options.write) {

@@ -3,13 +3,14 @@
 //! The expected result is what Java reads of Java's messages: value, key, ordering key, properties,
 //! event time, partition and batch index.
 
-use super::{admin, programs};
-use crate::cluster::java::Program;
-use crate::pulsar::Endpoints;
-use crate::workspace::Workspace;
+use crate::support::admin::call_v2;
+use crate::support::java::Program;
+use crate::support::programs;
+use crate::support::pulsar::Endpoints;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::time::UNIX_EPOCH;
+use xtask::workspace::Workspace;
 
 /// Partitions (0 for none), messages, their size, and the producer's options.
 type Case = (u32, u32, u32, &'static str);
@@ -69,7 +70,7 @@ pub fn run(workspace: &Workspace, brokers: &[(&str, &Endpoints)]) -> Result<()> 
         let namespace = format!("public/exchange-{}", UNIX_EPOCH.elapsed()?.as_millis());
         let retention = json!({"retentionTimeInMinutes": 60, "retentionSizeInMB": -1});
         let policies = json!({ "retention_policies": retention }).to_string();
-        admin(broker, "PUT", &format!("namespaces/{namespace}"), &policies)?;
+        call_v2(broker, "PUT", &format!("namespaces/{namespace}"), &policies)?;
         let mut pair = Pair {
             broker,
             namespace,
@@ -99,7 +100,7 @@ impl Pair<'_> {
         for (topic, sender) in topics.iter().zip([&mut self.java, &mut self.rust]) {
             if partitions > 0 {
                 let path = format!("persistent/{topic}/partitions");
-                admin(self.broker, "PUT", &path, &partitions.to_string())?;
+                call_v2(self.broker, "PUT", &path, &partitions.to_string())?;
             }
             sender.request(&format!(
                 "send persistent://{topic} {count} {size} {options}"

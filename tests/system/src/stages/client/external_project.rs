@@ -1,12 +1,12 @@
 //! Builds the example of `hulse-client`'s README as a project outside the checkout, and runs it.
 //! Outside, no other package of the workspace enables features for it.
 
-use crate::pulsar::Endpoints;
-use crate::run::{BUILD_TIMEOUT, run_checked};
-use crate::workspace::{Workspace, cargo};
+use crate::support::pulsar::Endpoints;
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::process::Command;
+use xtask::run::{BUILD_TIMEOUT, cargo, run_checked};
+use xtask::workspace::Workspace;
 
 /// What the README has in place of the repository's URL.
 const PLACEHOLDER: &str = "\"REPOSITORY_URL\"";
@@ -27,7 +27,7 @@ pub fn run(workspace: &Workspace, broker: &Endpoints) -> Result<()> {
         let manifest =
             format!("[package]\nname = \"example\"\nedition = \"2024\"\n\n{dependencies}");
         fs::write(project.path().join("Cargo.toml"), manifest)?;
-        let mut command = Command::new(cargo());
+        let mut command = cargo();
         command.current_dir(project.path()).arg("--quiet");
         Ok(command)
     };

@@ -1,7 +1,7 @@
 //! Runs a process under a memory limit: a child of xtask's own cgroup where one can be created, else
 //! `RLIMIT_DATA`. No existing cgroup is changed.
 
-use super::programs::CommandLine;
+use crate::support::programs::CommandLine;
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};

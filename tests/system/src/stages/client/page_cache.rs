@@ -1,11 +1,13 @@
 //! An application reads a file twice, which puts it on the kernel's active list, and then starts a
 //! staged consumer. The kernel would reclaim those pages, so they are no pressure.
 
+use super::Options;
 use super::memory_limit::MemoryLimit;
-use super::{Options, create_topic, programs};
-use crate::pulsar::Endpoints;
-use crate::workspace::Workspace;
+use crate::support::admin::create_topic;
+use crate::support::programs;
+use crate::support::pulsar::Endpoints;
 use anyhow::{Result, ensure};
+use xtask::workspace::Workspace;
 
 const LIMIT: u64 = 128 << 20;
 const PARTITIONS: u64 = 18;

@@ -3,9 +3,10 @@
 //! A round injects one fault and repairs it. Where the other servers can take over, messages must
 //! flow before the repair. The seed selects the order of the faults, their targets and their timing.
 
-use super::java::{FAST_START, Program};
 use super::operator_faults::{self, ACTIONS, Action};
-use super::{Cluster, admin, eventually, service_url};
+use crate::support::cluster::{Cluster, service_url};
+use crate::support::java::{FAST_START, Program};
+use crate::support::{admin, eventually};
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Proxy, Server};
 use serde_json::json;

@@ -2,13 +2,14 @@
 //!
 //! `MoveScenarios.java` builds the state in a namespace of one bundle and checks it after the move.
 
-use super::java::{FAST_START, Program};
-use super::{Cluster, admin, service_url};
-use crate::run::run_checked;
+use crate::support::admin;
+use crate::support::cluster::{Cluster, service_url};
+use crate::support::java::{FAST_START, Program};
 use anyhow::{Result, ensure};
 use serde_json::json;
 use std::process::Command;
 use std::time::Duration;
+use xtask::run::run_checked;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -1,8 +1,8 @@
 //! Tiered storage in a cluster: an upload is interrupted by a bundle move, and by the owner's death.
 
-use super::admin::{call, create_namespace, owner, transfer};
-use super::eventually;
-use crate::offload::{self, LARGE, Topic, hold_upload, wait_for_objects};
+use crate::support::admin::{self, call, create_namespace, owner, transfer};
+use crate::support::eventually;
+use crate::support::offload::{self, LARGE, Topic, hold_upload, wait_for_objects};
 use anyhow::Result;
 use hulse_test_servers::{Broker, CLUSTER_NAME, Metadata, Minio, Proxy};
 use serde_json::json;
@@ -17,7 +17,7 @@ pub fn run(metadata: &Metadata, hulse: &Path, minio: &Path) -> Result<()> {
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
     let start = || metadata.start_hulse_broker(hulse, &settings);
     let mut brokers = vec![start()?, start()?];
-    super::admin::wait_until_joined(&brokers)?;
+    admin::wait_until_joined(&brokers)?;
     let tenant = format!("offload-{}", std::process::id());
     let clusters = json!({"allowedClusters": [CLUSTER_NAME]}).to_string();
     call(

@@ -2,11 +2,11 @@
 //! may lose a message, so a restore of the metadata store is left to `operators`.
 
 use super::faults::LONG_OUTAGE;
-use super::full_stores::set_no_space_alarm;
-use super::{Cluster, disks, eventually, service_url};
-use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::support::cluster::{Cluster, service_url, set_no_space_alarm};
+use crate::support::{disks, eventually};
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
+use xtask::run::{LONG_TIMEOUT, run_checked};
 
 /// What an operator does, or fails to prevent.
 #[derive(Clone, Copy, Debug)]

@@ -2,9 +2,7 @@
 //! and its own `0.0.0.0` and `127.0.0.1`. Ports are replaced with free ones, and volumes with a
 //! temporary directory.
 
-use crate::cluster::eventually;
-use crate::pulsar;
-use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::support::eventually;
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Server, free_port};
 use serde_json::Value;
@@ -13,6 +11,8 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use xtask::prepare;
+use xtask::run::{LONG_TIMEOUT, run_checked};
 
 /// The ports that the files in `deploy/` use.
 const PORTS: [&str; 8] = [
@@ -192,7 +192,7 @@ impl Network<'_> {
         };
         let directories = [
             self.hulse.parent().context("no directory")?.to_owned(),
-            pulsar::cache()?.join("etcd-server/usr/bin"),
+            prepare::cache()?.join("etcd-server/usr/bin"),
         ];
         let inherited = std::env::var_os("PATH").unwrap_or_default();
         let path = directories

@@ -1,11 +1,11 @@
 //! Lints the client scenarios that no other stage lints when it builds them.
 
-use crate::client_setup;
-use crate::report::Report;
-use crate::run::{LONG_TIMEOUT, run_checked};
-use crate::workspace::Workspace;
 use anyhow::Result;
 use std::process::Command;
+use xtask::client_setup;
+use xtask::report::Report;
+use xtask::run::{LONG_TIMEOUT, run_checked};
+use xtask::workspace::Workspace;
 
 /// Runs ruff, mypy, `javac -Xlint`, clippy and `go vet`. Needs the clients in those languages.
 pub fn run(workspace: &Workspace, report: &mut Report) {

@@ -1,13 +1,13 @@
 //! Generates the compatibility matrix in docs/reference/clients.md from the output of the client tests.
 
-use crate::client_setup::{CLIENTS, JAVA_VERSION};
-use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+use xtask::client_setup::{CLIENTS, JAVA_VERSION};
+use xtask::workspace::Workspace;
 
 #[cfg(test)]
-mod clients_tests;
+mod tests;
 
 /// The matrix rows and their scenarios. Every client must run each scenario or report it as a gap.
 const ROWS: [(&str, &str); 31] = [
@@ -91,10 +91,10 @@ impl ScenarioResults {
 }
 
 /// Checks the page against the results, or rewrites it if `write` is set.
-pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Result<()> {
+pub fn check(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Result<()> {
     let titles = CLIENTS.map(|client| Ok((client, title(workspace, client)?)));
     let titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
-    let generated = text(&titles, results)? + &crate::check_client::section(workspace)?;
+    let generated = text(&titles, results)? + &crate::stages::check_client::section(workspace)?;
     let path = workspace.root.join("docs/reference/clients.md");
     if write {
         return std::fs::write(&path, generated)
@@ -103,7 +103,7 @@ pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Re
     let current = std::fs::read_to_string(&path).unwrap_or_default();
     if current != generated {
         bail!(
-            "the page is out of date; 'cargo xtask guests --write' regenerates it as:\n{generated}"
+            "the page is out of date; 'cargo xtask test guests --write' regenerates it as:\n{generated}"
         );
     }
     Ok(())
@@ -112,7 +112,7 @@ pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Re
 fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<String> {
     let mut out = String::from(
         "# Clients\n\nTest results of unmodified Pulsar clients against Hulse. `cargo xtask \
-         guests --write` generates this page by running\nevery scenario in `guests/`; every test \
+         test guests --write` generates this page by running\nevery scenario in `guests/`; every test \
          run repeats them and compares. A gap is a feature that the client itself\nlacks, with \
          Apache Pulsar too.\n\n| |",
     );

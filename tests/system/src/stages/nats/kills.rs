@@ -1,17 +1,17 @@
 //! Kills NATS and Hulse while a producer sends numbered messages. With deduplication, a consumer
 //! must then receive each number once and in order.
 
-use crate::broker::Broker;
-use crate::cluster::admin::call_url;
-use crate::cluster::eventually;
-use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::support::admin::call_url;
+use crate::support::broker::{self, Broker};
+use crate::support::eventually;
 use anyhow::{Context, Result, anyhow, ensure};
-use hulse_test_servers::{Nats, free_port};
+use hulse_test_servers::{Nats, Process, free_port};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use xtask::run::{LONG_TIMEOUT, run_checked};
 
 const TOPIC: &str = "/admin/v2/persistent/public/default/t";
 
@@ -88,7 +88,7 @@ struct Setup {
 impl Setup {
     fn start(hulse: &Path, directory: &Path, url: &str, replicas: u32) -> Result<Setup> {
         let (port, web_port) = (free_port()?, free_port()?);
-        let mut command = super::standalone(hulse, directory, url);
+        let mut command = broker::on_nats(hulse, directory, url);
         for setting in [
             format!("brokerServicePort={port}"),
             format!("webServicePort={web_port}"),
@@ -142,8 +142,8 @@ impl Setup {
     fn produce_during(&mut self, faults: impl FnOnce(&mut Setup) -> Result<()>) -> Result<usize> {
         let mut command = Command::new(&self.hulse);
         command.args(["produce", "t", "--url", &self.url]);
-        let mut producer = command.stdin(Stdio::piped()).spawn()?;
-        let mut input = producer.stdin.take().context("no standard input")?;
+        let mut producer = Process::spawn(command.stdin(Stdio::piped()))?;
+        let mut input = producer.child.stdin.take().context("no standard input")?;
         let is_over = &AtomicBool::new(false);
         std::thread::scope(|scope| {
             let feeder = scope.spawn(move || {
@@ -161,11 +161,8 @@ impl Setup {
                 .and_then(|()| faults(self))
                 .and_then(|()| self.wait_for_progress());
             is_over.store(true, Ordering::Relaxed);
-            let status = result.and_then(|()| {
-                eventually(|| producer.try_wait()?.context("the producer still runs"))
-            });
-            producer.kill().ok();
-            producer.wait()?;
+            let status = result.and_then(|()| producer.wait());
+            drop(producer);
             ensure!(status?.success(), "the producer failed");
             feeder.join().map_err(|_| anyhow!("the feeder panicked"))
         })

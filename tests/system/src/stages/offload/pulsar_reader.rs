@@ -1,22 +1,22 @@
 //! Runs the reader of Apache Pulsar's `tiered-storage-jcloud` on objects that Hulse wrote.
 
-use crate::pulsar;
-use crate::run::{LONG_TIMEOUT, once, run_checked};
-use crate::workspace::Workspace;
 use anyhow::Result;
 use hulse_test_servers::Minio;
 use std::process::Command;
+use xtask::prepare;
+use xtask::run::{LONG_TIMEOUT, once, run_checked};
+use xtask::workspace::Workspace;
 
 const ARTIFACT: &str = "org.apache.pulsar:tiered-storage-jcloud:4.0.8";
 
 /// The payloads of the ledger whose data object has this key, a line each.
 pub fn read(workspace: &Workspace, minio: &Minio, key: &str) -> Result<String> {
     let (jars, scratch) = (
-        pulsar::jars(workspace)?,
+        prepare::pulsar_jars(workspace)?,
         workspace.scratch("offload-reader")?,
     );
     // The jar holds its dependencies as jars, so it is unpacked.
-    let offloader = pulsar::cache()?.join("tiered-storage-jcloud-4.0.8");
+    let offloader = prepare::cache()?.join("tiered-storage-jcloud-4.0.8");
     once(&offloader.join(".complete"), || {
         let mut command = Command::new("mvn");
         command.args([

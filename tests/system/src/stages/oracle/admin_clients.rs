@@ -1,9 +1,7 @@
 //! Runs the same scenarios against Apache Pulsar and Hulse through Pulsar's Java admin client and
 //! the Go admin library, and compares what the clients return.
 
-use crate::pulsar::{self, Endpoints};
-use crate::run::{LONG_TIMEOUT, is_installed, run_checked};
-use crate::workspace::Workspace;
+use crate::support::pulsar::Endpoints;
 use anyhow::{Context, Result, anyhow, ensure};
 use hulse_admin_compare::{ClientOutput, Differences};
 use std::collections::BTreeSet;
@@ -11,6 +9,9 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
+use xtask::prepare;
+use xtask::run::{LONG_TIMEOUT, is_installed, run_checked};
+use xtask::workspace::Workspace;
 
 /// The accepted differences, with their reasons.
 const ACCEPTED: &str = "tests/admin-compare/accepted-differences.md";
@@ -88,7 +89,7 @@ impl Program {
 
 /// Compiles the Java scenario against the reference's jars, with all lints as errors.
 fn build_java(workspace: &Workspace) -> Result<Program> {
-    let jars = format!("{}/*", pulsar::jars(workspace)?.display());
+    let jars = format!("{}/*", prepare::pulsar_jars(workspace)?.display());
     let classes = workspace.scratch("oracle-java-admin")?;
     let mut javac = Command::new("javac");
     javac

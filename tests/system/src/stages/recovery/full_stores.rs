@@ -1,16 +1,17 @@
-//! The part `full-stores` of `cargo xtask recovery-test`: fills the bookies and frees them again
+//! The part `full-stores` of `cargo xtask test recovery`: fills the bookies and frees them again
 //! without a writable ledger, then does what a full etcd still allows.
 
-use super::recovery::Cluster;
-use super::{admin, eventually};
-use crate::run::{Outcome, run_captured, run_checked};
+use super::Cluster;
+use crate::support::cluster::set_no_space_alarm;
+use crate::support::{admin, eventually};
 use anyhow::{Context, Result, ensure};
-use hulse_test_servers::{Metadata, free_port};
+use hulse_test_servers::{Process, free_port};
 use serde_json::{Value, json};
 use std::io::{Seek, Write};
 use std::ops::Range;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
+use xtask::run::{Outcome, run_captured, run_checked};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const NAMESPACE: &str = "public/full";
@@ -166,11 +167,7 @@ fn full_bookies(cluster: &mut Cluster) -> Result<()> {
     let received = receive(cluster, "large", "sub", FILLERS)?;
     let numbers = received.lines().map(|line| line.trim().parse().ok());
     ensure!(numbers.eq((0..FILLERS).map(Some)), "messages are missing");
-    eventually(|| {
-        let exit = filler.process.try_wait()?.context("it still sends")?;
-        ensure!(exit.success(), "the producer has failed");
-        Ok(())
-    })?;
+    ensure!(filler.process.wait()?.success(), "the producer has failed");
     wait_until_unblocked(cluster, "large")
 }
 
@@ -203,18 +200,9 @@ fn full_metadata_store(cluster: &mut Cluster) -> Result<()> {
     consume(cluster, "open", "sub", 8..10)
 }
 
-/// Puts etcd into the state that it enters when it exceeds `--quota-backend-bytes`, or out of it.
-pub(super) fn set_no_space_alarm(metadata: &Metadata, is_full: bool) -> Result<()> {
-    let address = metadata.servers[0].address();
-    let action = if is_full { "ACTIVATE" } else { "DEACTIVATE" };
-    let body = json!({"action": action, "alarm": "NOSPACE"}).to_string();
-    let url = format!("http://{address}/v3/maintenance/alarm");
-    admin::call_url(url, "POST", &body).map(drop)
-}
-
 /// A producer of the topic `large`, which runs in the background.
 struct Filler {
-    process: Child,
+    process: Process,
     errors: tempfile::NamedTempFile,
 }
 
@@ -228,15 +216,8 @@ impl Filler {
         input.rewind()?;
         let mut command = client(cluster, "produce", "large")?;
         command.stdin(input).stdout(Stdio::null());
-        let process = command.stderr(errors.reopen()?).spawn()?;
+        let process = Process::spawn(command.stderr(errors.reopen()?))?;
         Ok(Filler { process, errors })
-    }
-}
-
-impl Drop for Filler {
-    fn drop(&mut self) {
-        _ = self.process.kill();
-        _ = self.process.wait();
     }
 }
 

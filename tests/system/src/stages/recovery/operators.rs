@@ -1,15 +1,15 @@
-//! The parts of `cargo xtask recovery-test` in which an operator moves bookies or restores backups,
+//! The parts of `cargo xtask test recovery` in which an operator moves bookies or restores backups,
 //! or a disk rots. Ledgers have Pulsar's default of two copies.
 
-use super::recovery::Cluster;
-use super::{admin, disks, eventually};
-use crate::prepare;
-use crate::run::{run_captured, run_checked};
+use super::Cluster;
+use crate::support::{admin, disks, eventually};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
+use xtask::prepare;
+use xtask::run::{run_captured, run_checked};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 const NAMESPACE: &str = "public/operated";

@@ -1,13 +1,14 @@
 //! Builds and runs the client programs.
 
-use super::{Secrets, TIMEOUT};
-use crate::client_setup;
-use crate::cluster::FAST_START;
-use crate::run::{LONG_TIMEOUT, is_installed, run_checked};
-use crate::workspace::Workspace;
+use super::TIMEOUT;
+use crate::support::java::FAST_START;
+use crate::support::secrets::Secrets;
 use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use std::process::Command;
+use xtask::client_setup;
+use xtask::run::{LONG_TIMEOUT, is_installed, run_checked};
+use xtask::workspace::Workspace;
 
 pub const NAMES: [&str; 4] = ["java", "python", "go", "rust"];
 

@@ -1,16 +1,17 @@
 //! Two brokers without plain ports, which also reach ZooKeeper and a bookie only over TLS.
 
 use super::clients::Client;
-use super::{Secrets, TIMEOUT, pulsar_admin};
-use crate::broker::Broker;
-use crate::run::run_checked;
-use crate::workspace::Workspace;
+use super::{TIMEOUT, pulsar_admin};
+use crate::support::broker::Broker;
+use crate::support::secrets::Secrets;
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Metadata, MetadataKind, free_port, pem_key_store};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use xtask::run::run_checked;
+use xtask::workspace::Workspace;
 
 const TOPICS: &str = "/admin/v2/persistent/public/default";
 

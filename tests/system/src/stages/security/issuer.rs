@@ -1,6 +1,6 @@
 //! An OpenID Connect issuer on loopback that gives every caller a token for the role `app`.
 
-use super::secrets::{Secrets, now};
+use crate::support::secrets::{Secrets, now};
 use anyhow::Result;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};

@@ -1,7 +1,6 @@
 use super::*;
 
-const WRITE: &str =
-    r#"21 1.1 pwritev(14</d/0001.seg>, [{iov_base="HuRe\1", iov_len=56}], 1) = 56"#;
+const WRITE: &str = r#"21 1.1 pwritev(14</d/0001.seg>, [{iov_base="HuRe\1", iov_len=56}], 1) = 56"#;
 const SYNC: &str = "21 1.2 fdatasync(14</d/0001.seg>) = 0";
 const SYNC_BEGINS: &str = "21 1.2 fdatasync(14</d/0001.seg> <unfinished ...>";
 const SYNC_ENDS: &str = "21 1.4 <... fdatasync resumed>) = 0";

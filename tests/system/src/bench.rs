@@ -1,0 +1,53 @@
+//! `cargo xtask bench`. [`runner`] has the rounds and the table, [`monitor`] the CPU time and memory,
+//! and [`syncs`] the check that both sides of a comparison sync.
+
+mod bookie;
+mod client;
+mod cluster;
+mod compaction;
+mod console;
+mod lens;
+mod monitor;
+mod nats;
+mod offload;
+mod pulsar;
+mod replication;
+mod runner;
+mod suspend;
+mod syncs;
+
+use anyhow::Result;
+use xtask::report::Report;
+use xtask::workspace::Workspace;
+
+/// A benchmark with its options. [`xtask::cli::names`] has the summaries.
+#[derive(clap::Parser)]
+#[command(bin_name = "cargo xtask bench", no_binary_name = true)]
+pub enum Benchmark {
+    Bookie(bookie::Options),
+    Client(client::Options),
+    Cluster(cluster::Options),
+    Compaction(compaction::Options),
+    Console(console::Options),
+    Lens(lens::Options),
+    Nats(nats::Options),
+    Offload(offload::Options),
+    Pulsar(pulsar::Options),
+    Replication(replication::Options),
+}
+
+/// Measures and prints the results.
+pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) -> Result<()> {
+    match benchmark {
+        Benchmark::Bookie(options) => bookie::measure(workspace, options, report),
+        Benchmark::Client(options) => client::measure(workspace, options),
+        Benchmark::Cluster(options) => cluster::measure(workspace, options, report),
+        Benchmark::Compaction(options) => compaction::measure(workspace, options, report),
+        Benchmark::Console(options) => console::measure(workspace, options),
+        Benchmark::Lens(options) => lens::measure(workspace, options),
+        Benchmark::Nats(options) => nats::measure(workspace, options),
+        Benchmark::Offload(options) => offload::measure(workspace, options),
+        Benchmark::Pulsar(options) => pulsar::measure(workspace, options, report),
+        Benchmark::Replication(options) => replication::measure(workspace, options, report),
+    }
+}

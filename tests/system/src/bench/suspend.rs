@@ -1,0 +1,24 @@
+//! Keeps a server from running.
+
+use anyhow::Result;
+use hulse_test_servers::signal;
+use std::process::Command;
+use xtask::run::{LONG_TIMEOUT, run_checked};
+
+/// Keeps a process suspended until dropped.
+pub struct SuspendGuard(u32);
+
+impl SuspendGuard {
+    /// Flushes the file systems first.
+    pub fn suspend(pid: u32) -> Result<SuspendGuard> {
+        run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
+        signal(pid, "STOP").map(|()| SuspendGuard(pid))
+    }
+}
+
+impl Drop for SuspendGuard {
+    fn drop(&mut self) {
+        // If the process has exited, the next request reports it.
+        signal(self.0, "CONT").ok();
+    }
+}

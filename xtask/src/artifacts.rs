@@ -1,0 +1,163 @@
+//! The test executables of a build. Running them directly needs no lock on the target directory.
+
+use crate::run::{LONG_TIMEOUT, run_checked};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The name of a crate's integration test.
+const INTEGRATION_TEST: &str = "it";
+
+/// What cargo has built.
+pub struct Artifacts {
+    /// Cargo's JSON messages.
+    pub messages: String,
+    /// The executables that `cargo test` would run.
+    pub tests: Vec<TestProgram>,
+}
+
+/// A test executable.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct TestProgram {
+    /// The name of its package.
+    pub package: String,
+    target: String,
+    path: PathBuf,
+    /// The directory of the package.
+    folder: PathBuf,
+}
+
+/// Some of the integration tests.
+#[derive(Default)]
+pub struct Tests<'a> {
+    /// The packages, each of which must have such tests; if empty, any that have them.
+    pub packages: &'a [&'a str],
+    /// The top-level module, followed by `::`.
+    pub module: &'a str,
+    /// The test harness's filters: parts of names, or `--skip` and a part.
+    pub filters: &'a [&'a str],
+    /// Its other options, such as `--ignored`.
+    pub options: &'a [&'a str],
+    /// Environment variables.
+    pub environment: &'a [(&'a str, &'a str)],
+}
+
+impl Artifacts {
+    /// Runs a cargo command that builds, with its diagnostics shown.
+    pub fn build(cargo: &mut Command) -> Result<Artifacts> {
+        cargo.arg("--message-format=json-render-diagnostics");
+        let output = cargo
+            .stderr(Stdio::inherit())
+            .output()
+            .context("cargo could not be run")?;
+        ensure!(
+            output.status.success(),
+            "cargo ended with {}",
+            output.status
+        );
+        Ok(Artifacts::parse(String::from_utf8(output.stdout)?))
+    }
+
+    /// Reads cargo's JSON messages.
+    pub fn parse(messages: String) -> Artifacts {
+        let mut tests = Vec::from_iter(messages.lines().filter_map(TestProgram::parse));
+        tests.sort();
+        Artifacts { messages, tests }
+    }
+
+    /// Runs all tests that are not ignored.
+    pub fn run_all(&self, environment: &[(&str, &str)]) -> Result<()> {
+        run_each(
+            self.tests.iter().map(|it| (it, it.command())).collect(),
+            environment,
+        )
+    }
+
+    /// Runs the selected tests. Fails if there are none.
+    pub fn run(&self, tests: &Tests<'_>) -> Result<()> {
+        let Tests {
+            packages,
+            module,
+            filters,
+            ..
+        } = tests;
+        let mut runs = Vec::new();
+        for program in self.tests.iter().filter(|it| it.target == INTEGRATION_TEST) {
+            if packages.is_empty() || packages.contains(&program.package.as_str()) {
+                runs.extend(program.select(tests)?.map(|command| (program, command)));
+            }
+        }
+        ensure!(
+            runs.len() >= packages.len().max(1),
+            "{module} has no test for the filters {filters:?} in one of {packages:?}"
+        );
+        run_each(runs, tests.environment)
+    }
+}
+
+/// Runs all commands, also after one has failed.
+fn run_each(runs: Vec<(&TestProgram, Command)>, environment: &[(&str, &str)]) -> Result<()> {
+    ensure!(!runs.is_empty(), "the build has no tests");
+    let mut failed = Vec::new();
+    for (program, mut command) in runs {
+        let name = format!("{} ({})", program.package, program.target);
+        println!("Running {name}");
+        if !command
+            .envs(environment.iter().copied())
+            .status()?
+            .success()
+        {
+            failed.push(name);
+        }
+    }
+    ensure!(failed.is_empty(), "tests failed in {}", failed.join(", "));
+    Ok(())
+}
+
+impl TestProgram {
+    fn parse(line: &str) -> Option<TestProgram> {
+        let message: Value = serde_json::from_str(line).ok()?;
+        // `--all-targets` also builds benchmarks and targets with `test = false` as tests.
+        if message["profile"]["test"] != true || message["target"]["test"] != true {
+            return None;
+        }
+        // `URL#NAME@VERSION`, or `URL#VERSION` if the URL ends with the name.
+        let (url, rest) = message["package_id"].as_str()?.rsplit_once('#')?;
+        let package = rest
+            .split_once('@')
+            .map_or(url.rsplit('/').next()?, |(name, _)| name);
+        Some(TestProgram {
+            package: package.to_owned(),
+            target: message["target"]["name"].as_str()?.to_owned(),
+            path: message["executable"].as_str()?.into(),
+            folder: Path::new(message["manifest_path"].as_str()?)
+                .parent()?
+                .to_owned(),
+        })
+    }
+
+    /// A command that runs it where cargo would.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        command
+            .current_dir(&self.folder)
+            .env("CARGO_MANIFEST_DIR", &self.folder);
+        command
+    }
+
+    /// Names each test, because a filter would match the module's name anywhere.
+    fn select(&self, tests: &Tests<'_>) -> Result<Option<Command>> {
+        let mut list = self.command();
+        list.arg("--list").args(tests.options).args(tests.filters);
+        let list = run_checked(&mut list, LONG_TIMEOUT)?;
+        let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
+        let names = Vec::from_iter(names.filter(|name| name.starts_with(tests.module)));
+        let mut command = self.command();
+        command.args(tests.options).arg("--exact").args(&names);
+        Ok((!names.is_empty()).then_some(command))
+    }
+}
+
+#[cfg(test)]
+mod tests;

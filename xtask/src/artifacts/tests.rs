@@ -1,0 +1,43 @@
+use super::*;
+use serde_json::json;
+
+/// A build whose only executable is this one.
+fn artifacts(id: &str, is_test: bool) -> Artifacts {
+    let message = json!({
+        "package_id": id,
+        "manifest_path": env!("CARGO_MANIFEST_PATH"),
+        "target": {"name": "it", "test": is_test},
+        "profile": {"test": true},
+        "executable": std::env::current_exe().unwrap(),
+    });
+    Artifacts::parse(message.to_string())
+}
+
+#[test]
+fn messages_name_the_package() {
+    for (id, name) in [
+        ("path+file:///a/b#c@1.0.0", "c"),
+        ("path+file:///a/b#1.0.0", "b"),
+    ] {
+        assert_eq!(artifacts(id, true).tests[0].package, name);
+        assert!(artifacts(id, false).tests.is_empty());
+    }
+}
+
+#[test]
+fn a_selection_without_tests_fails() {
+    let run = |packages, module, options| {
+        let tests = Tests {
+            packages,
+            module,
+            options,
+            filters: &["messages_name"],
+            environment: &[],
+        };
+        artifacts("path+file:///a#1.0.0", true).run(&tests)
+    };
+    run(&["a"], "artifacts::", &[]).unwrap();
+    assert!(run(&[], "tests::", &[]).is_err());
+    assert!(run(&[], "artifacts::", &["--ignored"]).is_err());
+    assert!(run(&["a", "b"], "artifacts::", &[]).is_err());
+}

@@ -1,0 +1,73 @@
+//! The stages and benchmarks, listed here so that `--help` need not build them.
+
+/// The name and summary of each stage.
+#[rustfmt::skip]
+pub const STAGES: [(&str, &str); 26] = [
+    ("check", "The checks of `cargo xtask check`"),
+    ("rust", "The tests and doc tests of all crates"),
+    ("cuts", "Recovery from simulated power cuts"),
+    ("sim", "The simulator with one broker, a cluster and regions"),
+    ("strace", "Each receipt is sent after the fsync that covers it"),
+    ("guests", "Real Pulsar clients in five languages"),
+    ("check-client", "`hulse lens check-client` finds the recorded faults of real clients"),
+    ("oracle", "Apache Pulsar and Hulse give the same responses"),
+    ("client", "hulse-client under a memory limit, with the Java client and with Apache Pulsar"),
+    ("replication", "Geo-replication with Apache Pulsar"),
+    ("authorization", "Apache Pulsar allows and denies calls as recorded"),
+    ("security", "Real clients over TLS with each authentication method"),
+    ("kills", "The broker is killed repeatedly under load"),
+    ("readme", "The tours in the README and the security page"),
+    ("lessons", "Every block of the lessons"),
+    ("console", "The console in headless Chromium"),
+    ("lens", "`hulse record` and `hulse lens` with Apache Pulsar"),
+    ("nats", "Storage in NATS JetStream, with either process killed"),
+    ("offload", "Tiered storage with MinIO and Apache Pulsar's reader"),
+    ("deploy", "The compose file and the Helm chart, as local processes"),
+    ("recovery", "A cluster's stores are destroyed, filled, moved and restored"),
+    ("etcd", "The crates' etcd tests on etcd 3.5 and 3.6"),
+    ("upgrade", "A rolling upgrade from the last release and back"),
+    ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
+    ("dist", "A broker runs from each package"),
+    ("mutants", "The tests detect injected bugs"),
+];
+
+/// The stages that the short tier leaves out.
+pub const LONG_ONLY: [&str; 5] = ["authorization", "lens", "etcd", "upgrade", "mutants"];
+
+/// The name and summary of each benchmark.
+#[rustfmt::skip]
+pub const BENCHMARKS: [(&str, &str); 10] = [
+    ("pulsar", "Apache Pulsar and Hulse under the same clients"),
+    ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
+    ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
+    ("client", "CPU time per message of hulse-client and three other clients"),
+    ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
+    ("bookie", "Apache's bookie and Hulse's under the same adds"),
+    ("offload", "Memory while offloading, and reading beside a plain download"),
+    ("nats", "Publishing through Hulse beside a native JetStream client"),
+    ("lens", "The proxy beside a direct connection, and explaining a large recording"),
+    ("console", "The console's idle memory and its list of many topics"),
+];
+
+/// Whether a list has this name.
+pub fn contains(list: &[(&str, &str)], name: &str) -> bool {
+    list.iter().any(|(known, _)| *known == name)
+}
+
+pub(super) fn stage_help() -> String {
+    format!(
+        "Stages:\n{}The short tier leaves out: {}.\n",
+        rows(&STAGES),
+        LONG_ONLY.join(", ")
+    )
+}
+
+pub(super) fn benchmark_help() -> String {
+    format!("Benchmarks:\n{}", rows(&BENCHMARKS))
+}
+
+fn rows(list: &[(&str, &str)]) -> String {
+    list.iter()
+        .map(|(name, summary)| format!("  {name:<15}{summary}\n"))
+        .collect()
+}

@@ -1,0 +1,67 @@
+use super::*;
+
+fn parse(line: &str) -> Result<Arguments, clap::Error> {
+    Arguments::of(line.split(' ').map(str::to_owned))
+}
+
+fn select(line: &str) -> Result<String> {
+    let Arguments {
+        task: Task::Test { words },
+        long,
+        ..
+    } = parse(line)?
+    else {
+        panic!("{line} is no test");
+    };
+    let Selection {
+        stages, options, ..
+    } = Selection::new(&words, long)?;
+    Ok(format!("{}; {}", stages.join(" "), options.join(" ")))
+}
+
+#[test]
+fn only_a_single_stage_takes_options() {
+    assert_eq!(
+        select("test nats --hulse h offload").unwrap(),
+        "nats offload; "
+    );
+    assert_eq!(
+        select("test security --only cluster --long").unwrap(),
+        "security; --only cluster"
+    );
+    assert_eq!(select("test cluster --help").unwrap(), "cluster; --help");
+    assert!(select("test nats offload --cluster").is_err());
+    assert!(select("test nothing").is_err());
+    assert!(parse("bench nothing").is_err());
+}
+
+#[test]
+fn the_long_tier_has_more_stages() {
+    for stage in LONG_ONLY {
+        assert!(!select("test").unwrap().contains(stage));
+        assert!(select("test --long").unwrap().contains(stage));
+    }
+}
+
+#[test]
+fn stages_use_the_test_build_and_their_aliases_do_not() {
+    for line in [
+        "test",
+        "test nats",
+        "test nats --long",
+        "--test-build kills",
+        "beside --test-build",
+    ] {
+        assert!(parse(line).unwrap().uses_test_build(), "{line}");
+    }
+    for line in [
+        "test --long",
+        "test nats --release",
+        "kills",
+        "bench nats",
+        "sim",
+        "dist --test",
+    ] {
+        assert!(!parse(line).unwrap().uses_test_build(), "{line}");
+    }
+}
