@@ -19,12 +19,9 @@ fn broken_rule(files: &Files, path: &str, text: &str) -> Option<&'static str> {
             .then_some(ONE_BINARY);
     }
     let module = path.strip_suffix(".rs")?;
-    let has_line = |is_wrong: fn(&str) -> bool| text.lines().map(str::trim).any(is_wrong);
     if module.ends_with("/mod") {
         Some("a module is name.rs beside name/")
-    } else if has_line(|line| line.starts_with("#[path")) {
-        Some("a module has no #[path]")
-    } else if module.ends_with("_tests") || has_line(is_inline_tests) {
+    } else if module.ends_with("_tests") || text.lines().map(str::trim).any(is_inline_tests) {
         Some("unit tests are in name/tests.rs")
     } else {
         let (package, name) = module.rsplit_once("/tests/")?;

@@ -92,7 +92,6 @@ fn modules_and_tests_have_one_layout() {
         ("core/a/src/b/mod.rs", "", 1),
         ("core/a/src/b_tests.rs", "", 1),
         ("core/a/src/b.rs", "mod tests {\n}", 1),
-        ("core/a/src/b.rs", "#[path = \"c.rs\"]\nmod c;", 1),
         ("core/a/tests/b.rs", "", 1),
         ("core/a/tests/b/main.rs", "", 1),
         ("core/a/Cargo.toml", "[[test]]\nname = \"b\"", 1),
