@@ -6,9 +6,13 @@ use hulse_test_servers::{Process, first_line};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 use xtask::run::{LONG_TIMEOUT, run_checked};
 
 const SENDS: usize = 50;
+/// Without `journalSyncData`, Apache's bookie still syncs about once a second. The sends must be too
+/// quick for those syncs to be enough.
+const TIME_MAX: Duration = Duration::from_secs(20);
 
 /// [`verify`] for the processes that store a broker's messages. `connection` has the options with
 /// which `hulse produce` reaches the broker.
@@ -28,16 +32,22 @@ pub fn verify(name: &str, pids: &[u32], mut send: impl FnMut() -> Result<()>) ->
     // The first message also creates metadata, whose syncs must not count.
     send()?;
     let tracers: Vec<_> = pids.iter().map(|pid| attach(*pid)).collect::<Result<_>>()?;
+    let started = Instant::now();
     (0..SENDS).try_for_each(|_| send())?;
+    let time = started.elapsed();
     let mut counts = Vec::new();
     for (mut strace, trace) in tracers {
         strace.terminate()?;
         counts.push(count_syncs(&trace.join().unwrap_or_default()));
     }
-    let seen = format!("{counts:?} syncs for {SENDS} sequential sends");
+    let seen = format!("{counts:?} syncs for {SENDS} sequential sends in {time:.1?}");
     ensure!(
         are_enough(&counts),
         "{name} does not sync each message: {seen}"
+    );
+    ensure!(
+        time < TIME_MAX,
+        "{name} is too slow to rule out syncs by a timer: {seen}"
     );
     println!("{name}: {seen}");
     Ok(())
