@@ -1,0 +1,141 @@
+//! Runs the reference Apache Pulsar with the script in `oracle/`.
+
+use anyhow::{Context, Result};
+use hulse_test_servers::free_port;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use xtask::report::Report;
+use xtask::run::{is_installed, run_checked};
+use xtask::workspace::Workspace;
+
+/// Allows for downloading about 330 MB of jars.
+const LONG_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Timeout for killing Pulsar.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The addresses of a running broker.
+#[derive(Clone)]
+pub struct Endpoints {
+    /// `pulsar://HOST:PORT`
+    pub url: String,
+    /// `HOST:PORT` of the admin API.
+    pub web: String,
+}
+
+impl Endpoints {
+    /// `web` may begin with `http://`.
+    pub fn new(url: &str, web: &str) -> Endpoints {
+        Endpoints {
+            url: url.to_owned(),
+            web: web.trim_start_matches("http://").to_owned(),
+        }
+    }
+
+    /// `HOST:PORT` of the binary protocol.
+    pub fn binary(&self) -> &str {
+        self.url.trim_start_matches("pulsar://")
+    }
+}
+
+/// A running Pulsar standalone, killed on drop.
+pub struct Pulsar {
+    script: PathBuf,
+    directory: PathBuf,
+    /// `pulsar://127.0.0.1:PORT`
+    pub url: String,
+    /// `127.0.0.1:PORT`
+    pub web: String,
+}
+
+/// A Pulsar with the default settings that successive stages use. The first one starts it.
+#[derive(Default)]
+pub struct SharedPulsar(Option<Pulsar>);
+
+impl SharedPulsar {
+    /// The Pulsar whose two URLs the user gave as `reference`, or else the shared one.
+    pub fn endpoints(&mut self, workspace: &Workspace, reference: &[String]) -> Result<Endpoints> {
+        Ok(match (reference, &self.0) {
+            ([url, web], _) => Endpoints::new(url, web),
+            (_, Some(pulsar)) => pulsar.endpoints(),
+            (_, None) => self.0.insert(Pulsar::start(workspace, &[])?).endpoints(),
+        })
+    }
+}
+
+/// Whether Pulsar can run here; if not, the report says why `what` is skipped.
+pub fn can_run(what: &str, report: &mut Report) -> bool {
+    let missing = ["java", "mvn", "curl", "bc"]
+        .into_iter()
+        .find(|program| !is_installed(program));
+    if let Some(program) = missing {
+        let reason = format!("{program} is needed to run Apache Pulsar and is not on the PATH");
+        report.skip(what, &reason);
+    }
+    missing.is_none()
+}
+
+impl Pulsar {
+    /// Starts Pulsar. `settings` override `oracle/standalone.conf`.
+    pub fn start(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
+        let [binary, web] = [free_port()?, free_port()?];
+        let pulsar = Pulsar {
+            script: workspace.root.join("oracle/pulsar"),
+            directory: workspace.scratch("oracle-pulsar")?,
+            url: format!("pulsar://127.0.0.1:{binary}"),
+            web: format!("127.0.0.1:{web}"),
+        };
+        let ports = [
+            format!("brokerServicePort={binary}"),
+            format!("webServicePort={web}"),
+        ];
+        let mut command = script(&pulsar.script, "start", &pulsar.directory);
+        let output = run_checked(command.args(ports).args(settings), LONG_TIMEOUT)
+            .context("Apache Pulsar did not start")?;
+        println!("Apache Pulsar 4.0.8: {}", output.trim());
+        Ok(pulsar)
+    }
+
+    /// Its addresses.
+    pub fn endpoints(&self) -> Endpoints {
+        Endpoints::new(&self.url, &self.web)
+    }
+
+    /// Pulsar's process id.
+    pub fn pid(&self) -> Result<u32> {
+        let file = self.directory.join("pid");
+        let text = std::fs::read_to_string(&file)
+            .with_context(|| format!("{} cannot be read", file.display()))?;
+        Ok(text.trim().parse()?)
+    }
+
+    /// A `pulsar-perf` command for the given broker.
+    pub fn perf(&self, url: &str, web: &str) -> Command {
+        let mut command = script(&self.script, "perf", &self.directory);
+        command.env("URL", url).env("WEB", format!("http://{web}"));
+        // The histograms and four producers' pending messages can exceed the script's default 512
+        // MB heap.
+        command.env("HEAP", "2g");
+        command
+    }
+}
+
+impl Drop for Pulsar {
+    fn drop(&mut self) {
+        // The data is disposable, so skip the graceful shutdown.
+        let mut command = script(&self.script, "kill", &self.directory);
+        if let Err(error) = run_checked(&mut command, SHORT_TIMEOUT) {
+            eprintln!(
+                "Apache Pulsar in {} did not stop: {error:#}",
+                self.directory.display()
+            );
+        }
+    }
+}
+
+fn script(script: &Path, task: &str, directory: &Path) -> Command {
+    let mut command = Command::new(script);
+    command.arg(task).arg(directory);
+    command
+}

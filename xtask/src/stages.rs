@@ -1,0 +1,128 @@
+//! `cargo xtask test`: the stages that start no server, and their order around those that do.
+
+use crate::cli::Selection;
+use crate::report::Report;
+use crate::run::run_cargo;
+use crate::workspace::Workspace;
+use crate::{check, mutants, prepare, simulator, system};
+use anyhow::Result;
+use clap::Subcommand;
+use std::time::Instant;
+
+/// A stage that is not in `tests/system`.
+#[derive(Subcommand)]
+pub enum Stage {
+    /// The checks. With `--long`, every packaged crate is built too.
+    Check,
+    /// The tests and doc tests of all crates.
+    Rust,
+    /// Simulated power cuts.
+    Cuts {
+        /// Number of power cuts [default: 2000, or 20000 with --long]
+        #[arg(long)]
+        count: Option<u64>,
+    },
+    /// The simulator in each mode. `cargo xtask sim` selects modes and seeds.
+    Sim,
+    /// Enables one injected bug at a time and shows what detects it.
+    Mutants {
+        /// Only these, by the names in xtask/mutants.
+        names: Vec<String>,
+        /// Writes the results to docs/internals/mutants.md.
+        #[arg(long)]
+        write: bool,
+    },
+}
+
+/// Runs the selected stages.
+pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report) -> Result<()> {
+    let (own, with_servers): (Vec<&str>, Vec<&str>) = selection
+        .stages
+        .iter()
+        .partition(|name| Stage::has_subcommand(name));
+    let parse = |name: &&str| selection.parse(name).unwrap_or_else(|error| error.exit());
+    let stages: Vec<Stage> = own.iter().map(parse).collect();
+    let (checks, tests, long) = (
+        own.contains(&"check"),
+        own.contains(&"rust"),
+        selection.long,
+    );
+
+    // Clippy locks the target directory later, so everything that needs cargo comes first.
+    let mut build = || {
+        if checks {
+            check::without_compiling(workspace, report);
+        }
+        if tests || checks && selection.stages.len() > 1 {
+            let started = Instant::now();
+            workspace.test_build()?;
+            report.record_time("the test build", started);
+        }
+        if tests {
+            let doc = ["test", "--locked", "--workspace", "--no-fail-fast", "--doc"];
+            report.step("doc tests", || run_cargo(workspace, &doc, &[]));
+        }
+        anyhow::Ok(Instant::now())
+    };
+    if selection.is_tier {
+        prepare::install_system_tools();
+        let finished = prepare::in_background(workspace, build)?;
+        report.record_time("waiting for downloads", finished);
+        // A release build must not compete with tests that have timeouts.
+        workspace.program("hulse")?;
+        workspace.program(simulator::PROGRAM)?;
+    } else {
+        build()?;
+    }
+
+    // Lints and simulations only compute. At their low priority they get the time that tests wait.
+    let lint = |report: &mut Report| {
+        if checks {
+            check::clippy(workspace, report);
+        }
+        if checks && (long || !selection.is_tier) {
+            check::rustdoc(workspace, report);
+        }
+    };
+    let simulate = |report: &mut Report| {
+        for stage in &stages {
+            match stage {
+                Stage::Cuts { count } => {
+                    let count = count.unwrap_or(if long { 20_000 } else { 2000 });
+                    simulator::power_cuts(workspace, count, report);
+                }
+                Stage::Sim => simulator::each_mode(workspace, long, report),
+                _ => {}
+            }
+        }
+    };
+    let test = |report: &mut Report| {
+        if tests {
+            let seeds = [("HULSE_STAGING_SEEDS", if long { "100" } else { "2" })];
+            report.step("the crates' tests", || {
+                workspace.test_build()?.run_all(&seeds)
+            });
+        }
+        if !with_servers.is_empty()
+            && let Err(error) = system::run(workspace, report)
+        {
+            report.fail(system::PACKAGE, &format!("{error:#}"));
+        }
+    };
+    let lanes: [&(dyn Fn(&mut Report) + Sync); 3] = [&test, &lint, &simulate];
+    report.in_parallel(lanes, |lane, report| lane(report));
+
+    if checks && long {
+        report.step("every packaged crate builds", || {
+            check::package(workspace, &[])
+        });
+    }
+    for stage in &stages {
+        if let Stage::Mutants { names, write } = stage {
+            let started = Instant::now();
+            mutants::run(workspace, names, *write, report)?;
+            report.record_time("mutants", started);
+        }
+    }
+    Ok(())
+}
