@@ -24,6 +24,7 @@ type Files = BTreeMap<String, String>;
 /// `cargo xtask check`.
 pub fn all(workspace: &Workspace, report: &mut Report) {
     without_compiling(workspace, report);
+    protobuf(workspace, report);
     clippy(workspace, report);
     rustdoc(workspace, report);
 }
@@ -67,6 +68,13 @@ fn check_files(workspace: &Workspace, problems: fn(&Files) -> Vec<String>) -> Re
     let problems = problems(&workspace.files()?.into_iter().map(read).collect());
     ensure!(problems.is_empty(), "\n{}", problems.join("\n"));
     Ok(())
+}
+
+/// Compares the committed protobuf code with what the proto files generate.
+pub fn protobuf(workspace: &Workspace, report: &mut Report) {
+    report.step("the protobuf code is up to date", || {
+        crate::generate::protobuf(workspace, &["--check"])
+    });
 }
 
 /// Runs clippy at low priority.

@@ -75,7 +75,12 @@ pub fn build(workspace: &Workspace) -> Result<Packages> {
 fn tarball(root: &Path, hulse: &Path, name: &str) -> Result<Vec<u8>> {
     let mut files = Archive::default();
     files.copy(format!("{name}/hulse"), EXECUTABLE, hulse)?;
-    for file in ["README.md", "CHANGELOG.md", "LICENSE"] {
+    for file in [
+        "README.md",
+        "CHANGELOG.md",
+        "LICENSE",
+        "docs/operate/upgrading.md",
+    ] {
         files.copy(format!("{name}/{file}"), REGULAR, &root.join(file))?;
     }
     gzip(&files.to_tar()?)

@@ -2,15 +2,19 @@
 
 pub mod configuration;
 mod status;
+mod workspace_hack;
 
 use crate::report::Report;
+use crate::run::{run_cargo, run_shown};
 use crate::workspace::Workspace;
 use anyhow::{Result, ensure};
+use std::process::Command;
 
 /// The path of a generated file and its generator.
 type Generated = (&'static str, fn(&Workspace) -> Result<String>);
 
-const FILES: [Generated; 2] = [
+const FILES: [Generated; 3] = [
+    (workspace_hack::MANIFEST, workspace_hack::manifest),
     ("docs/reference/status.md", status::page),
     ("docs/reference/configuration.md", configuration::page),
 ];
@@ -25,6 +29,20 @@ pub fn write(workspace: &Workspace, report: &mut Report) {
             )?)
         });
     }
+    report.step("the protobuf code is written", || protobuf(workspace, &[]));
+}
+
+/// Runs `xtask/codegen`, from the test build if there is one.
+pub fn protobuf(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    const PROGRAM: &str = "hulse-codegen";
+    if workspace.finished_test_build().is_none() {
+        run_cargo(
+            workspace,
+            &["build", "--all-targets", "--package", PROGRAM],
+            &[],
+        )?;
+    }
+    run_shown(Command::new(workspace.target.join("debug").join(PROGRAM)).args(arguments))
 }
 
 /// Checks that the files match their sources.

@@ -78,6 +78,7 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
     // Lints and simulations only compute. At their low priority they get the time that tests wait.
     let lint = |report: &mut Report| {
         if checks {
+            check::protobuf(workspace, report);
             check::clippy(workspace, report);
         }
         if checks && (long || !selection.is_tier) {

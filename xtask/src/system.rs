@@ -22,7 +22,12 @@ pub fn run(workspace: &Workspace, report: &mut Report) -> Result<()> {
             std::fs::write(&artifacts, &build.messages)?;
             command.env(TEST_BUILD_VARIABLE, artifacts);
         }
-        None => run_cargo(workspace, &["build", "--locked", "--package", PACKAGE], &[])?,
+        // With its tests, it has the features of the test build.
+        None => run_cargo(
+            workspace,
+            &["build", "--locked", "--all-targets", "--package", PACKAGE],
+            &[],
+        )?,
     }
     command.args(std::env::args_os().skip(1));
     let status = command.env(REPORT_VARIABLE, &results).status()?;

@@ -6,7 +6,7 @@
 //!
 //! To support a key, give it the class `works` (or `partly` with a note) and its bounds in
 //! `keys.tsv`, add it to `setters.rs`, and remove it from `guards/tests.rs` if present. Then run
-//! `cargo xtask status` and, for the snapshots in `tests/data/config`, `HULSE_WRITE_GOLDEN=1 cargo
+//! `cargo xtask generate` and, for the snapshots in `tests/data/config`, `HULSE_WRITE_GOLDEN=1 cargo
 //! test -p hulse config`. A key that only `hulse broker` supports goes into `broker-keys.tsv` and
 //! `cluster.rs`.
 

@@ -57,7 +57,7 @@ enum Command {
     Broker(broker::BrokerArguments),
     /// Run one bookie: a storage node of a cluster, with BookKeeper's protocol
     Bookie(bookie::BookieArguments),
-    /// Show the state of a cluster, and remove or rebuild its bookies
+    /// Show, check and restore a cluster, and remove or rebuild its bookies
     Cluster(cluster::ClusterArguments),
     /// Create the metadata of a new cluster, before its bookies and brokers first start
     InitializeClusterMetadata(Box<initialize::InitializeArguments>),

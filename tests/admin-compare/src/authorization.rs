@@ -67,7 +67,7 @@ impl Matrix<'_> {
         let rows: BTreeMap<&str, Vec<&str>> = rows.map(|cells| (cells[0], cells)).collect();
         let row_of = |call: &str| {
             let missing =
-                format!("{call} is not recorded: run `cargo xtask authorization --write`");
+                format!("{call} is not recorded: run `cargo xtask test authorization --write`");
             let row = rows.get(call).filter(|row| row.len() == CALLERS.len() + 2);
             row.ok_or_else(|| io::Error::other(missing))
         };

@@ -1,4 +1,4 @@
-//! The native load that `cargo xtask nats-bench` compares with.
+//! The native load that `cargo xtask bench nats` compares with.
 
 use anyhow::Result;
 use async_nats::jetstream::{self, stream};

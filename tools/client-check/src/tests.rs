@@ -1,4 +1,4 @@
-//! The checker against a small client with injected bugs. `cargo xtask check-client` runs it
+//! The checker against a small client with injected bugs. `cargo xtask test check-client` runs it
 //! against real clients.
 
 mod client;

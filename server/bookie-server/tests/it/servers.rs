@@ -37,7 +37,7 @@ async fn apaches_client_uses_every_operation() {
     }
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/servers/ApacheClient.java"
+        "/tests/it/servers/ApacheClient.java"
     );
     let environment = [
         ("BOOKIES", &addresses.join(",")[..]),

@@ -99,7 +99,7 @@ fn read_apaches_ledgers(metadata: &Metadata) {
     let before = session.create().unwrap().id;
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/servers/WriteLedgers.java"
+        "/tests/it/servers/WriteLedgers.java"
     );
     let output = metadata.run_bookkeeper_program(source).unwrap();
     let ids = output

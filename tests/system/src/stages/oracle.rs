@@ -1,6 +1,6 @@
 //! `cargo xtask test oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
 //! match the recorded responses. Hulse must too, except for the differences listed in
-//! `docs/reference/differences.md`. Then [`admin_clients`] compares the two through real admin
+//! `docs/reference/differences`. Then [`admin_clients`] compares the two through real admin
 //! clients, and [`schema_verdicts`] on generated schema changes.
 //!
 //! The script in `oracle/` fetches Pulsar's jars with Maven once. They are only a reference and are
@@ -29,8 +29,8 @@ const TABLE: &str = "app/hulse/tests/data/admin-of-pulsar-4.0.8.tsv";
 /// Protocol transcripts with Pulsar's responses.
 const TRANSCRIPTS: &str = "conversations/oracle/pulsar-4.0.8.txt";
 
-/// The list of known differences.
-const DIFFERENCES: &str = "docs/reference/differences.md";
+/// The folder with the tables of known differences.
+const DIFFERENCES: &str = "docs/reference/differences";
 
 /// Avro schema changes with their verdicts.
 const SCHEMA_CASES: &str = "core/schema-registry/src/avro/cases.tsv";
@@ -95,9 +95,12 @@ pub fn run(
             let found = recordings.replay(&pulsar, &Differences::default())?;
             problems.extend(found.iter().map(|one| format!("Pulsar itself: {one}")));
         }
-        let page = std::fs::read_to_string(workspace.root.join(DIFFERENCES))?;
-        let differences =
-            Differences::parse(&page).map_err(|reason| anyhow!("{DIFFERENCES}: {reason}"))?;
+        let mut differences = Differences::default();
+        for file in ["admin.tsv", "protocol.tsv"] {
+            let table = std::fs::read_to_string(workspace.root.join(DIFFERENCES).join(file))?;
+            let known = Differences::parse(&table).map_err(|reason| anyhow!("{file}: {reason}"))?;
+            differences.all.extend(known.all);
+        }
         let hulse = start_hulse(workspace, &tool)?;
         problems.extend(recordings.replay(&hulse.endpoints(), &differences)?);
         ensure!(

@@ -1,4 +1,4 @@
-//! Custom and key-value schemas. `cargo xtask client-test` compares the formats with Java's.
+//! Custom and key-value schemas. `cargo xtask test client` compares the formats with Java's.
 
 use crate::client::support::*;
 use hulse_client::schema::{

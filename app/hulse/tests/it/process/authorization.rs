@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::io::Read;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PRODUCER: &str = r#"PRODUCER topic="t/n/a" producer_id=1 request_id=1"#;
 const SUBSCRIBE: &str =
@@ -388,11 +388,7 @@ fn a_dead_letter_policy_needs_the_permissions_on_its_target() {
 
 #[track_caller]
 fn eventually(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    hulse_test_servers::wait_until(Duration::from_secs(30), condition).unwrap();
 }
 
 #[test]

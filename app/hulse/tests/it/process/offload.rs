@@ -1,9 +1,9 @@
-//! Tiered storage in a directory. `cargo xtask offload-test` covers S3 and failures.
+//! Tiered storage in a directory. `cargo xtask test offload` covers S3 and failures.
 
 use crate::support::{Broker, hulse, run, text};
 use hulse_admin_compare::http::call;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 const NAMESPACE: &str = "/admin/v2/namespaces/public/default";
@@ -39,12 +39,8 @@ fn of_topic(broker: &Broker, route: &str) -> Value {
 }
 
 #[track_caller]
-fn wait_until(mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition never held");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+fn wait_until(condition: impl FnMut() -> bool) {
+    hulse_test_servers::wait_until(Duration::from_secs(60), condition).unwrap();
 }
 
 fn add_ledger(broker: &Broker, messages: &[&str]) {

@@ -9,7 +9,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A generous timeout that only a failing test reaches.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,15 +35,9 @@ pub fn wait_for<T: PartialEq<E> + std::fmt::Debug, E: std::fmt::Debug>(
     mut observe: impl FnMut() -> T,
     expected: E,
 ) {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let found = observe();
-        if found == expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{found:?} is not {expected:?}");
-        std::thread::sleep(Duration::from_millis(25));
-    }
+    let mut found = None;
+    let waited = hulse_test_servers::wait_until(TIMEOUT, || *found.insert(observe()) == expected);
+    assert!(waited.is_ok(), "{found:?} is not {expected:?}");
 }
 
 /// Calls the REST API, which must succeed without a warning.

@@ -1,4 +1,4 @@
-//! Geo-replication and replicated subscriptions between real brokers. `cargo xtask replication-test`
+//! Geo-replication and replicated subscriptions between real brokers. `cargo xtask test replication`
 //! runs the ignored tests.
 
 mod apache_edge;

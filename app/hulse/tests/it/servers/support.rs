@@ -4,7 +4,7 @@ use hulse_test_servers::{Broker, Metadata, Server, free_port};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub const HULSE: &str = env!("CARGO_BIN_EXE_hulse");
 
@@ -78,10 +78,6 @@ pub fn assert_delivers(broker: &Broker, topic: &str) {
 }
 
 #[track_caller]
-pub fn eventually(mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < Duration::from_secs(60), "timed out");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+pub fn eventually(holds: impl FnMut() -> bool) {
+    hulse_test_servers::wait_until(Duration::from_secs(60), holds).unwrap();
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask client-test` checks the format against the Java client.
+//! `cargo xtask test client` checks the format against the Java client.
 
 use super::*;
 use crate::Keys;

@@ -1,4 +1,4 @@
-//! `cargo xtask client-test` checks a derived schema against the matching Java class.
+//! `cargo xtask test client` checks a derived schema against the matching Java class.
 
 use crate::schema::{Json, Schema};
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! `cargo xtask oracle` checks that Apache Pulsar accepts exactly the rows of `cases.tsv` that are
+//! `cargo xtask test oracle` checks that Apache Pulsar accepts exactly the rows of `cases.tsv` that are
 //! `ok`.
 
 use crate::avro::{can_read, validate};

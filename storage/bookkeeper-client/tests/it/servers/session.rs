@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hulse_bookkeeper_client::{Settings, start_with_tls};
@@ -29,12 +29,8 @@ pub fn body(entry: i64, size: usize) -> Bytes {
     bytes.into()
 }
 
-pub fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_done() {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        std::thread::sleep(POLL_INTERVAL);
-    }
+pub fn wait_until(what: &str, is_done: impl FnMut() -> bool) {
+    hulse_test_servers::wait_until_every(POLL_INTERVAL, TIMEOUT, is_done).expect(what);
 }
 
 pub fn connect_metadata(metadata: &Metadata) -> Arc<dyn MetadataStore> {

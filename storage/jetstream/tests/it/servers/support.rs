@@ -13,7 +13,7 @@ use hulse_test_servers::Nats;
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
 /// Only a failing test reaches it.
@@ -251,10 +251,6 @@ pub fn state(nats: &Nats, field: &str) -> u64 {
     info["state"][field].as_u64().unwrap()
 }
 
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "timed out until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+pub fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    hulse_test_servers::wait_until(TIMEOUT, holds).expect(what);
 }

@@ -14,7 +14,7 @@ use xtask::run::{LONG_TIMEOUT, is_installed, run_checked};
 use xtask::workspace::Workspace;
 
 /// The accepted differences, with their reasons.
-const ACCEPTED: &str = "tests/admin-compare/accepted-differences.md";
+const ACCEPTED: &str = "docs/reference/differences/admin-clients.tsv";
 
 /// Timeout of one scenario against one broker.
 const SCENARIO_TIMEOUT: Duration = Duration::from_secs(300);
@@ -28,8 +28,8 @@ struct Program {
 
 /// Fails on a difference that is not accepted, and on an accepted one that no longer exists.
 pub fn compare(workspace: &Workspace, pulsar: &Endpoints, hulse: &Endpoints) -> Result<()> {
-    let page = std::fs::read_to_string(workspace.root.join(ACCEPTED))?;
-    let accepted = Differences::parse(&page).map_err(|reason| anyhow!("{ACCEPTED}: {reason}"))?;
+    let table = std::fs::read_to_string(workspace.root.join(ACCEPTED))?;
+    let accepted = Differences::parse(&table).map_err(|reason| anyhow!("{ACCEPTED}: {reason}"))?;
     let outputs = workspace.scratch("oracle-admin-clients")?;
     // A reference that is already running keeps the tenants of earlier runs.
     let run = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();

@@ -6,7 +6,7 @@ use hulse_admin_compare::http::call;
 use hulse_test_servers::{CLUSTER_NAME, MetadataKind, Proxy, Storage, free_port};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// A generous timeout that only a failing test reaches. Apache Pulsar waits up to a minute between
@@ -17,15 +17,8 @@ const FREQUENT_SNAPSHOTS: &str = "replicatedSubscriptionsSnapshotFrequencyMillis
 
 /// Polls until `condition` holds.
 #[track_caller]
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "timed out waiting until {what}"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+pub fn wait_until(what: &str, condition: impl FnMut() -> bool) {
+    hulse_test_servers::wait_until(TIMEOUT, condition).expect(what);
 }
 
 fn unique_name(prefix: &str) -> String {
