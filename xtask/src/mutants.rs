@@ -98,9 +98,12 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
         command
             .current_dir(copy)
             .env("CARGO_TARGET_DIR", &workspace.target);
+        // The libraries are shared with the test build. With equal settings, the mutated crates would
+        // replace the real ones there.
+        command.arg("--config=profile.dev.codegen-units=4");
         command
     };
-    run_shown(cargo().args(["build", "--package", "hulse-simulator"]))?;
+    run_shown(cargo().args(["build", "--all-targets", "--package", "hulse-simulator"]))?;
     // Copy the binary, because other builds overwrite it.
     let simulator = workspace.scratch("mutants")?.join("hulse-simulator");
     std::fs::copy(workspace.target.join("debug/hulse-simulator"), &simulator)

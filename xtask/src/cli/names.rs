@@ -32,7 +32,7 @@ pub const STAGES: [(&str, &str); 26] = [
 ];
 
 /// The stages that the short tier leaves out.
-pub const LONG_ONLY: [&str; 5] = ["authorization", "lens", "etcd", "upgrade", "mutants"];
+pub const LONG_ONLY: [&str; 4] = ["authorization", "etcd", "upgrade", "mutants"];
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]

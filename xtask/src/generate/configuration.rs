@@ -86,7 +86,7 @@ Later layers win:
 **Files** have the syntax of Java's properties: `key=value`, `key: value` or `key value`; `#` and `!` begin a comment
 line; a backslash at the end continues a line; `\uXXXX`, `\t`, `\n`, `\\` are escapes. White space around values is
 ignored. An empty value means the default, except for a list (then it is empty) and for the two listening
-ports (then it is rejected). If a file repeats a key, the last value is used and a warning names both lines. Files are UTF-8.
+ports (then only the TLS port is open). If a file repeats a key, the last value is used and a warning names both lines. Files are UTF-8.
 
 **Environment**: Pulsar's `apply-config-from-env.py` also applies a variable that has the name of a key in the file
 (`clusterName=...`). Hulse reads only `PULSAR_PREFIX_...`, so that no other program's variable becomes a setting. If

@@ -68,7 +68,7 @@ fn patch_manifest(mut text: String) -> Result<String> {
             "[workspace.lints.rust]",
             "[workspace.lints.rust]\nwarnings = \"allow\"",
         ),
-        // A different profile keeps the copy's artifacts separate from the workspace's.
+        // No backtrace is read.
         (
             "[profile.dev]\ndebug = \"line-tables-only\"",
             "[profile.dev]\ndebug = false",

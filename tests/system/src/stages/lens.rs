@@ -45,7 +45,7 @@ pub fn run(
 }
 
 /// Runs the test in new topics of a running Pulsar.
-pub fn against(workspace: &Workspace, hulse: &Path, pulsar: &Endpoints, report: &mut Report) {
+fn against(workspace: &Workspace, hulse: &Path, pulsar: &Endpoints, report: &mut Report) {
     report.step(
         "record, explain, replay and sql work with Apache Pulsar",
         || {

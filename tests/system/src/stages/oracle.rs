@@ -111,16 +111,13 @@ pub fn run(
         );
         Ok(())
     });
-    if !options.write {
-        if options.long && !options.short {
-            report.step("the admin clients get the same results from both", || {
-                let hulse = start_hulse(workspace, &tool)?;
-                let endpoints = hulse.endpoints();
-                admin_clients::compare(workspace, &pulsar, &endpoints)
-            });
-            compare_schemas(&pulsar, SCHEMA_PAIRS, report);
-        }
-        super::lens::against(workspace, &tool, &pulsar, report);
+    if !options.write && options.long && !options.short {
+        report.step("the admin clients get the same results from both", || {
+            let hulse = start_hulse(workspace, &tool)?;
+            let endpoints = hulse.endpoints();
+            admin_clients::compare(workspace, &pulsar, &endpoints)
+        });
+        compare_schemas(&pulsar, SCHEMA_PAIRS, report);
     }
     Ok(())
 }
