@@ -28,6 +28,9 @@ use std::time::{Duration, Instant};
 /// of space.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How long after the last write the log gets a sync marker.
+const SYNC_MARKER_DELAY: Duration = Duration::from_secs(1);
+
 /// Ledgers of a compacted segment that are applied per iteration.
 const LEDGERS_PER_ITERATION: usize = 500;
 
@@ -142,6 +145,7 @@ impl<S: Store> Journal<S> {
             on_commit: Box::new(on_commit),
             supervisor: supervisor.clone(),
             last_cleanup: Instant::now(),
+            sync_marker_at: None,
             has_many_spares: false,
         };
         threads.push(supervisor.spawn("hulse-journal", move || thread.run())?);
@@ -219,6 +223,7 @@ struct JournalThread<S: Store> {
     on_commit: Box<dyn Fn(Duration) + Send>,
     supervisor: Supervisor,
     last_cleanup: Instant,
+    sync_marker_at: Option<Instant>,
     has_many_spares: bool,
 }
 
@@ -227,7 +232,7 @@ impl<S: Store> JournalThread<S> {
         let mut waiting = Vec::new();
         self.request_preallocation();
         let work = Arc::clone(&self.handle.work);
-        while work.take(&mut waiting, self.cleanup_deadline()) == QueueStatus::Open {
+        while work.take(&mut waiting, self.deadline()) == QueueStatus::Open {
             if self.last_cleanup.elapsed() >= CLEANUP_INTERVAL {
                 self.last_cleanup = Instant::now();
                 self.store.bookie().retry_cleanup();
@@ -245,9 +250,10 @@ impl<S: Store> JournalThread<S> {
     }
 
     /// Cleanup needs its own timer because no publish wakes the thread when the disk is full.
-    fn cleanup_deadline(&mut self) -> Option<Instant> {
+    fn deadline(&mut self) -> Option<Instant> {
         let is_wanted = self.store.bookie().has_pending_cleanup();
-        is_wanted.then(|| self.last_cleanup + CLEANUP_INTERVAL)
+        let cleanup = is_wanted.then(|| self.last_cleanup + CLEANUP_INTERVAL);
+        cleanup.into_iter().chain(self.sync_marker_at).min()
     }
 
     fn step(&mut self, waiting: impl Iterator<Item = JournalRequest<S>>) {
@@ -262,10 +268,22 @@ impl<S: Store> JournalThread<S> {
                 JournalRequest::Ping(on_alive) => pings.push(on_alive),
             }
         }
+        if batch.bytes == 0
+            && self
+                .sync_marker_at
+                .take_if(|at| *at <= Instant::now())
+                .is_some()
+        {
+            self.store.bookie().mark_synced();
+        }
         if !batch.requests.is_empty() {
             let started = Instant::now();
             let replies = self.store.step(std::mem::take(&mut batch.requests));
-            (self.on_commit)(started.elapsed());
+            let ended = Instant::now();
+            (self.on_commit)(ended - started);
+            if batch.bytes > 0 {
+                self.sync_marker_at = Some(ended + SYNC_MARKER_DELAY);
+            }
             self.handle
                 .backlog_bytes
                 .fetch_sub(batch.bytes, Ordering::Relaxed);

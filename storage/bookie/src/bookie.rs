@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hulse_disk_log::{
-    DiskLog, LogError, LogKind, LogSettings, Record, RecoveredSegment, Recovery, SealedSegment,
-    Segment, SparePool,
+    CommitResult, DiskLog, LogError, LogKind, LogSettings, Record, RecoveredSegment, Recovery,
+    SealedSegment, Segment, SparePool,
 };
 use hulse_io::Disk;
 use hulse_ledger_store::LedgerError;
@@ -127,6 +127,18 @@ impl Bookie {
     /// order.
     pub fn commit(&mut self) -> Vec<Appended> {
         let done = self.log.commit();
+        self.apply_commit(done)
+    }
+
+    /// See [`DiskLog::mark_synced`]. Does nothing while entries are queued.
+    pub fn mark_synced(&mut self) {
+        if self.queued.is_empty() {
+            let done = self.log.mark_synced();
+            self.apply_commit(done);
+        }
+    }
+
+    fn apply_commit(&mut self, done: CommitResult) -> Vec<Appended> {
         self.next_entries.clear();
         let failure = done.failed.map(ledger_error);
         let mut located = done.located.into_iter();

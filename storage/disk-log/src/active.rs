@@ -8,7 +8,7 @@ use crate::error::LogError;
 use crate::footer::FooterBuilder;
 use crate::group::Group;
 use crate::log::SealedSegment;
-use crate::record::{Location, RECORD_HEADER_BYTES, Record, align};
+use crate::record::{Location, RECORD_HEADER_BYTES, Record, align, encode_sync_marker};
 use crate::segment::Segment;
 
 /// Page size of the page cache.
@@ -26,6 +26,8 @@ pub(crate) struct ActiveSegment {
     pub size: u32,
     pub end: u32,
     pub footer: FooterBuilder,
+    /// Whether nothing follows the last entries to prove that they were synced.
+    pub is_unproven: bool,
 }
 
 impl ActiveSegment {
@@ -43,21 +45,41 @@ impl ActiveSegment {
     pub fn write_group(&mut self, group: &[Record]) -> Result<Vec<Location>, LogError> {
         let start = self.end;
         let layout = Group::new(group, self.segment.seed(), start, start);
-        // Pad to the page boundary, so that the kernel does not need to read the page first.
-        let end = align(layout.end);
-        let page_end = end.next_multiple_of(PAGE_BYTES);
-        let padding = (page_end.min(u64::from(self.size)).max(end) - layout.end) as usize;
-        let slices = layout.slices(&ZEROS[..padding]);
-        let written = self
-            .file
-            .write_at(&slices, u64::from(start))
-            .and_then(|()| self.file.sync_data());
-        written.map_err(|error| LogError::Io(error.to_string()))?;
-        self.end = end as u32;
+        self.write_and_sync(&layout.slices(self.padding(layout.end)), layout.end)?;
+        self.is_unproven = true;
         for (record, location) in group.iter().zip(&layout.locations) {
             self.footer.add(record.ledger, record.entry, *location);
         }
         Ok(layout.locations)
+    }
+
+    /// Writes and syncs a sync marker. Returns false if it does not fit.
+    pub fn write_sync_marker(&mut self) -> Result<bool, LogError> {
+        let end = u64::from(self.end) + RECORD_HEADER_BYTES as u64;
+        if end + self.footer.bytes() as u64 > u64::from(self.size) {
+            return Ok(false);
+        }
+        let marker = encode_sync_marker(self.segment.seed(), self.end);
+        self.write_and_sync(&[&marker, self.padding(end)], end)?;
+        self.is_unproven = false;
+        Ok(true)
+    }
+
+    /// Zeros from `end` to the page boundary, so that the kernel need not read the page first.
+    fn padding(&self, end: u64) -> &'static [u8] {
+        let page_end = end.next_multiple_of(PAGE_BYTES).min(u64::from(self.size));
+        &ZEROS[..(page_end.max(align(end)) - end) as usize]
+    }
+
+    /// Appends records that end at `end`.
+    fn write_and_sync(&mut self, slices: &[&[u8]], end: u64) -> Result<(), LogError> {
+        let written = self
+            .file
+            .write_at(slices, u64::from(self.end))
+            .and_then(|()| self.file.sync_data());
+        written.map_err(|error| LogError::Io(error.to_string()))?;
+        self.end = align(end) as u32;
+        Ok(())
     }
 
     /// Writes the footer at the end of the preallocated file and syncs it.

@@ -33,7 +33,8 @@
 //! data: that entry returns an error and all others stay readable. Otherwise `x` is in the last
 //! group of the last segment, which is treated as unconfirmed, and the log is truncated at `x`. (If
 //! nothing was written after a confirmed group, bit rot in it cannot be distinguished from a torn
-//! write.) Records of that group after `x` are dropped too, so that no ledger has a gap.
+//! write. An idle log therefore gets a sync marker, [`DiskLog::mark_synced`].) Records of that group
+//! after `x` are dropped too, so that no ledger has a gap.
 //!
 //! **The unproven tail.** The retained part of the last group may exist only in the page cache: the
 //! process crashed, or its sync failed, which a later sync does not repair. Recovery rewrites these

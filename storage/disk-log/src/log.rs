@@ -126,6 +126,31 @@ impl DiskLog {
         done
     }
 
+    /// Proves that the last group was synced, so that recovery takes damage in it for corruption and
+    /// not for a torn write. The next group does the same, so call this when none follows.
+    pub fn mark_synced(&mut self) -> CommitResult {
+        let mut done = CommitResult::default();
+        let outcome = match self.write_sync_marker(&mut done) {
+            // The poison marker is a proof too.
+            Err(LogError::Io(reason)) => self.poison_active(reason, &mut done),
+            outcome => outcome,
+        };
+        done.failed = outcome.err().map(|error| self.poison_on_io_error(error));
+        done
+    }
+
+    fn write_sync_marker(&mut self, done: &mut CommitResult) -> Result<(), LogError> {
+        self.check_poison()?;
+        if let Some(active) = &mut self.active
+            && active.is_unproven
+            && !active.write_sync_marker()?
+        {
+            done.sealed
+                .extend(self.seal_active(ActiveSegment::seal_full)?);
+        }
+        Ok(())
+    }
+
     /// Seals the active segment, so that the next startup needs no scan. A later commit starts a
     /// new segment.
     ///
@@ -378,6 +403,7 @@ impl DiskLog {
             size: self.settings.segment_bytes,
             end: HEADER_BYTES,
             footer: FooterBuilder::new(self.settings.kind),
+            is_unproven: false,
         })
     }
 

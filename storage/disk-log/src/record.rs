@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0   4  magic "HuRe"
-//! 4   1  kind; 1: an entry
+//! 4   1  kind; 1: an entry; 2: a sync marker, which has zeros from 20 on and no body
 //! 5   3  zeros
 //! 8   4  size of the stored entry (36 + body size)
 //! 12  4  start offset of this record's group
@@ -36,6 +36,7 @@ pub const ENTRY_HEADER_BYTES: usize = 36;
 pub const MAGIC: &[u8; 4] = b"HuRe";
 
 const KIND_ENTRY: u8 = 1;
+const KIND_SYNC_MARKER: u8 = 2;
 const FRAME_BYTES: usize = RECORD_HEADER_BYTES - ENTRY_HEADER_BYTES;
 
 /// An entry to append.
@@ -182,7 +183,7 @@ impl RecordHeader {
         .filter(|header| header.bytes as usize >= RECORD_HEADER_BYTES)
     }
 
-    /// Whether this is an entry rather than a record kind from a later version.
+    /// Whether this is an entry rather than a sync marker or a record kind from a later version.
     pub fn is_entry(&self) -> bool {
         self.kind == KIND_ENTRY
     }
@@ -213,6 +214,18 @@ pub fn encode_record_header(
     header[44..52].copy_from_slice(&record.length.to_be_bytes());
     let digest = digest(&header[20..52], &record.body);
     header[52..].copy_from_slice(&digest.to_be_bytes());
+    let crc = seed.record_crc(offset, &header);
+    header[16..20].copy_from_slice(&crc.to_be_bytes());
+    header
+}
+
+/// Encodes a group without entries, which proves that everything before `offset` was synced.
+pub(crate) fn encode_sync_marker(seed: &ChecksumSeed, offset: u32) -> [u8; RECORD_HEADER_BYTES] {
+    let mut header = [0; RECORD_HEADER_BYTES];
+    header[..4].copy_from_slice(MAGIC);
+    header[4] = KIND_SYNC_MARKER;
+    header[8..12].copy_from_slice(&(ENTRY_HEADER_BYTES as u32).to_be_bytes());
+    header[12..16].copy_from_slice(&offset.to_be_bytes());
     let crc = seed.record_crc(offset, &header);
     header[16..20].copy_from_slice(&crc.to_be_bytes());
     header

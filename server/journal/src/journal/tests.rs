@@ -176,3 +176,24 @@ async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
     );
     journal.close();
 }
+
+#[test]
+fn an_idle_log_gets_a_sync_marker() {
+    let (disk, inbox) = (SimDisk::new(), Arc::<Inbox>::default());
+    let journal = Journal::start(
+        &Supervisor::default(),
+        bookie(&disk),
+        journal_settings(1),
+        |_| {},
+        || {},
+    )
+    .unwrap();
+    journal.handle().send(vec![append(1, 0)], inbox.clone());
+    replies(&inbox, 1);
+    let has_marker = || {
+        let bytes = disk.bytes_of("log/segments/0000000000000001.seg").unwrap();
+        bytes.windows(5).any(|it| it == b"HuRe\x02")
+    };
+    hulse_test_servers::wait_until(std::time::Duration::from_secs(60), has_marker).unwrap();
+    journal.close();
+}

@@ -540,3 +540,38 @@ fn log_opens_after_a_crash_during_creation() {
         open(&disk);
     }
 }
+
+#[test]
+fn damage_before_a_sync_marker_is_no_torn_write() {
+    // The largest entries leave no room for a marker.
+    let largest = settings().body_bytes_max();
+    for bytes in [1, 100].into_iter().chain(largest - 64..=largest) {
+        let disk = SimDisk::new();
+        let (mut log, _) = open(&disk);
+        let body = vec![1; bytes].into();
+        log.append(Record { body, ..record(0) }).unwrap();
+        let (segment, location) = log.commit().located.remove(0);
+        assert_eq!(log.mark_synced().failed, None);
+        let marked = disk.bytes_of(segment.path());
+        log.mark_synced();
+        assert_eq!(disk.bytes_of(segment.path()), marked);
+        disk.kill();
+        overwrite(
+            &disk,
+            segment.path(),
+            location.offset + location.bytes - 1,
+            &[0],
+        );
+        let (_, recovery) = open(&disk);
+        assert!(!recovery.tail_truncated, "{bytes} bytes");
+        let recovered = &recovery.segments[0];
+        assert_eq!(recovered.runs[0].count, 1);
+        assert!(
+            recovered
+                .segment
+                .read(1, 0, &[location], usize::MAX)
+                .1
+                .is_some()
+        );
+    }
+}

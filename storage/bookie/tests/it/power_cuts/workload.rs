@@ -206,6 +206,9 @@ fn run(disk: &SimDisk, seed: u64, model: &mut Model) {
                 model.confirmed.insert(done.ledger, done.entry);
             }
         }
+        if rng.chance(1, 3) {
+            bookie.mark_synced();
+        }
         if bookie.poison_reason().is_some() || disk.is_off() {
             return;
         }
