@@ -54,6 +54,21 @@ pub async fn take_ledger_id(store: &Store) -> Result<i64, Error> {
     Ok(number << 32 | i64::from(low.filter(|low| *low >= 0).unwrap_or(i32::MAX)))
 }
 
+/// Makes the pending acceptance move the ids beyond `ledger`, which may be deleted everywhere.
+pub async fn note_used_id(store: &Store, ledger: i64) -> Result<(), Error> {
+    match ledger >> 32 {
+        ..=0 => Ok(()),
+        number => add_generator(store, number).await,
+    }
+}
+
+async fn add_generator(store: &Store, number: i64) -> Result<(), Error> {
+    for path in [long_ids(store.root()), generator_path(store.root(), number)] {
+        store.write(&path, Bytes::new(), Expect::Absent).await?;
+    }
+    Ok(())
+}
+
 /// Gives up what the survey has found lost, and resumes the cluster. Nothing may refer to the
 /// ledgers of [`Survey::unusable`], or beyond [`Survey::ends`], any more. Returns the next ledger id.
 ///
@@ -82,9 +97,7 @@ pub async fn accept(store: &Store, survey: &Survey) -> Result<i64, Error> {
             "no ledger ids are left after {highest}"
         )));
     }
-    for path in [long_ids(store.root()), generator_path(store.root(), number)] {
-        store.write(&path, Bytes::new(), Expect::Absent).await?;
-    }
+    add_generator(store, number).await?;
     let acceptance = marks::now_ms();
     for (id, _) in Bookies::read(store).await?.iter() {
         let path = generation_path(store.root(), id);

@@ -164,6 +164,7 @@ impl Witness {
         let newest = checks(handle).gate().newest().map(|(ledger, _)| ledger);
         if keys.is_restore_pending {
             mode.change(|it| it.is_suspended = true);
+            restore::note_used_id(&self.store, generation.highest_ledger()).await?;
             return Ok(true);
         }
         match self.verify(&generation, &keys, handle).await? {
@@ -186,6 +187,7 @@ impl Witness {
                 // An acceptance that was written since the read must not be undone.
                 let unchanged = Condition::Key(self.path(), keys.expect);
                 restore::suspend(&self.store, &evidence, Some(unchanged)).await?;
+                restore::note_used_id(&self.store, generation.highest_ledger()).await?;
                 return Ok(true);
             }
         }

@@ -133,6 +133,12 @@ impl Generation {
         ledger < self.ledgers_end
     }
 
+    /// The highest id that it [covers](Generation::covers), or -1.
+    #[must_use]
+    pub fn highest_ledger(&self) -> i64 {
+        self.ledgers_end - 1
+    }
+
     /// Begins a raise. Save this, and then write the result over `stored`. `origin` identifies the
     /// file, and is 0 if the bookie has stopped.
     pub fn attempt(&mut self, stored: StoredGeneration, origin: u64) -> StoredGeneration {

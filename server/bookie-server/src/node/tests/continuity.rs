@@ -314,3 +314,32 @@ async fn the_scrub_finds_a_flipped_bit_that_nobody_reads() {
     assert_eq!(a.read(intact, 1).await, Ok(()));
     a.node.stop().await;
 }
+
+#[tokio::test]
+async fn restoring_one_backup_twice_does_not_reuse_the_ids_of_deleted_ledgers() {
+    let mut cluster = Cluster::new();
+    cluster.start("a", "a").await.unwrap().node.stop().await;
+    let mut last = 0;
+    for backup in [cluster.keys.back_up(), cluster.keys.back_up()] {
+        cluster.keys.restore(backup);
+        restore::suspend(&cluster.store, "test", None)
+            .await
+            .unwrap();
+        let a = cluster.start("a", "a").await.unwrap();
+        let handle = a.node.server.handle();
+        handle.delete_ledgers(handle.ledgers()).await;
+        assert_eq!(cluster.accept_restore().await, []);
+        wait_until(async || !handle.context().mode.is_suspended()).await;
+        let ledger = cluster.fill(&[("a", &a)], 1).await;
+        assert!(ledger >> 32 > last >> 32, "{ledger} after {last}");
+        last = ledger;
+        // Garbage collection waits for the same.
+        let witness = &a.node.witness;
+        wait_until(async || {
+            (witness.confirm_deletion(vec![ledger], &handle).await).is_ok_and(|it| it == [ledger])
+        })
+        .await;
+        drop(handle);
+        a.node.stop().await;
+    }
+}
