@@ -119,6 +119,12 @@ pub async fn run(
         Copier::new(store, settings, Arc::default())?,
         Bookies::read(store).await?,
     );
+    // These entries have been counted.
+    let mut ignore = |_| {};
+    let mut checker = Checker {
+        on_progress: &mut ignore,
+        ..checker
+    };
     for damage in damaged {
         match checker.check(damage.ledger).await? {
             None => report.repaired.push(damage),

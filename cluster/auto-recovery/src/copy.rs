@@ -206,7 +206,8 @@ impl Copier {
     }
 
     /// Gives `target` the entries of a replica, durably. If it is the replica's own
-    /// bookie, all entries are read from it, and only those that it lacks are copied.
+    /// bookie, all entries are read from it, and only those that it lacks are copied, also
+    /// beyond an entry that is lost everywhere.
     pub(crate) async fn fill(
         &mut self,
         bookies: &Bookies,
@@ -217,10 +218,11 @@ impl Copier {
     ) -> Result<(), CopyError> {
         let is_in_place = target == ledger.bookie(replica);
         let (mut remaining, mut pace) = (ledger.entries(replica, extent.last), Pace::new());
+        let mut result = Ok(());
         loop {
             let mut entries: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
             if entries.is_empty() {
-                return Ok(());
+                return result;
             }
             let mut sizes = Vec::new();
             if is_in_place {
@@ -232,9 +234,24 @@ impl Copier {
                 });
                 entries = missing.map(|(entry, _)| *entry).collect();
             }
-            let copies = self
-                .fetch(bookies, ledger, replica, target, &entries)
-                .await?;
+            let fetched = self.fetch(bookies, ledger, replica, target, &entries).await;
+            // A replacement counts only when it is complete, and a bookie that is down may return.
+            let answers = |id: &String| {
+                bookies.get(id).is_some_and(|it| it.address.is_some())
+                    && self.connections.recent_failure(id).is_none()
+            };
+            let goes_on = is_in_place && ledger.ensemble(replica.fragment).iter().all(answers);
+            let mut copies = Vec::new();
+            for (entry, copy) in std::mem::take(&mut entries).into_iter().zip(fetched) {
+                match copy {
+                    Ok(copy) => {
+                        entries.push(entry);
+                        copies.push(copy);
+                    }
+                    Err(error) if goes_on => result = result.and(Err(error)),
+                    Err(error) => return result.and(Err(error)),
+                }
+            }
             sizes.extend(copies.iter().map(Bytes::len));
             let added = self.add(bookies, target, ledger, copies, is_in_place).await;
             added.map_err(CopyError::Target)?;
@@ -275,7 +292,7 @@ impl Copier {
         replica: Replica,
         target: &str,
         entries: &[i64],
-    ) -> Result<Vec<Bytes>, CopyError> {
+    ) -> Vec<Result<Bytes, CopyError>> {
         let ensemble = ledger.ensemble(replica.fragment);
         let mut sources: Vec<usize> = (0..ensemble.len()).collect();
         sources.retain(|at| ensemble[*at] != target);

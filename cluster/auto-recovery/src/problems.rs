@@ -149,8 +149,9 @@ pub async fn others(
     }
     let count = marks::list(store).await?.len();
     if count > 0 {
-        let message =
-            format!("{count} ledgers have lost or damaged copies that are not repaired yet");
+        let message = format!(
+            "ledgers with lost or damaged copies: {count}; `hulse cluster check` has the details"
+        );
         add("underReplicated", message);
     }
     Ok(found)

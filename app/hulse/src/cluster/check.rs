@@ -103,10 +103,12 @@ fn describe_progress(progress: Progress) -> String {
 fn describe_damage(damage: &Damage) -> Vec<String> {
     let mut lines = vec![format!("  {}", ledger_name(damage.ledger, &damage.label))];
     let copies = damage.bookies.values();
-    lines.extend(copies.map(|(count, reason)| format!("    {count} entries on {reason}")));
+    lines.extend(copies.map(|(count, reason)| format!("    bad copies: {count} ({reason})")));
     if damage.unreadable_entries > 0 {
         let count = damage.unreadable_entries;
-        lines.push(format!("    {count} entries have no readable copy"));
+        lines.push(format!(
+            "    entries found readable on none of their bookies: {count}"
+        ));
     }
     lines.extend(damage.error.iter().map(|error| format!("    {error}")));
     lines

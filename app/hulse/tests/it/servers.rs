@@ -1,5 +1,6 @@
 //! Brokers and bookies on real metadata stores, set up in the ways that operators do it.
 
+mod check;
 mod etcd;
 mod racks;
 mod restore;

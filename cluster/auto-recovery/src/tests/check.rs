@@ -101,3 +101,14 @@ async fn a_repair_does_not_count_on_another_bookie_at_the_replacements_address()
         );
     }
 }
+
+#[tokio::test]
+async fn a_repair_goes_on_after_an_entry_that_is_lost_everywhere() {
+    let cluster = Cluster::start(2).await;
+    cluster.write_closed(1, &[(&[0, 1], 30)]);
+    (0..30).for_each(|id| cluster.replace_entry(0, 1, id, None));
+    flip(&cluster, 1, 1, 5);
+    assert_eq!(run(&cluster, true).await.damaged[0].unreadable_entries, 1);
+    assert_eq!(cluster.entries(0, 1), Vec::from_iter((0..5).chain(6..30)));
+    assert_eq!(cluster.marked().await, [1]);
+}

@@ -342,7 +342,7 @@ fn lint_bookie_client(workspace: &Workspace) -> Result<()> {
     javac
         .arg("-d")
         .arg(workspace.scratch("bookie-client-lints")?);
-    let source = "server/bookie-server/tests/servers/ApacheClient.java";
+    let source = "server/bookie-server/tests/it/servers/ApacheClient.java";
     run_checked(javac.arg(workspace.root.join(source)), LONG_TIMEOUT).map(drop)
 }
 

@@ -38,6 +38,13 @@ fn check_placement(metadata: &Metadata, url: &str, uri: &str) {
         );
         let body = json!({ "rack": rack }).to_string();
         assert_eq!(http(&broker.http, "POST", &path, &body).0, 204);
+        let problems = &status(&["--set", &store, "--set", &ledgers])["problems"];
+        let is_last = bookie.address() == bookies[3].address();
+        assert_eq!(
+            problems.to_string().contains("bookieWithoutRack"),
+            !is_last,
+            "{problems}"
+        );
     }
     let copies = |arguments: &[&str]| {
         let status = status(&[arguments, &["--ledgers", "--set", &ledgers]].concat());
