@@ -12,7 +12,7 @@ use workload::{CRASH_MODES, is_opening, operations_of, violation_after_cut};
 #[test]
 fn confirmed_entries_survive_every_power_cut() {
     let mut cuts = 0;
-    for seed in 0..20 {
+    for seed in 0..workload::FIRST_SEED_WITH_MARKERS + 8 {
         for ending in CRASH_MODES {
             for operation in 1..=operations_of(seed) {
                 let violation = violation_after_cut(seed, operation, seed, ending, None);

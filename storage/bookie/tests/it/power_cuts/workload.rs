@@ -180,6 +180,9 @@ fn open(disk: &SimDisk, seed: u64) -> Result<Bookie, String> {
     opened.map_err(|error| format!("cannot open: {error}"))
 }
 
+/// The workloads from this seed on also write sync markers.
+pub const FIRST_SEED_WITH_MARKERS: u64 = 20;
+
 /// Appends, commits, deletes, closes and reopens until done or the disk fails.
 fn run(disk: &SimDisk, seed: u64, model: &mut Model) {
     let mut rng = SimRng::new(seed);
@@ -206,7 +209,7 @@ fn run(disk: &SimDisk, seed: u64, model: &mut Model) {
                 model.confirmed.insert(done.ledger, done.entry);
             }
         }
-        if rng.chance(1, 3) {
+        if seed >= FIRST_SEED_WITH_MARKERS && rng.chance(1, 3) {
             bookie.mark_synced();
         }
         if bookie.poison_reason().is_some() || disk.is_off() {
