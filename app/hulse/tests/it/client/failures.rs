@@ -207,7 +207,8 @@ async fn poison_a_batch(
 fn only_the_poison_message_of_a_batch_is_redelivered_and_becomes_a_dead_letter() {
     for retries in [0, 2] {
         run(async |it| {
-            let (counts, dead) = poison_a_batch(it, 1, retries, SOON / 10).await;
+            // The batch takes longer than a nack waits for messages that the application holds.
+            let (counts, dead) = poison_a_batch(it, 1, retries, SOON / 2).await;
             let expected = (0..100).map(|number| if number == 7 { retries + 1 } else { 1 });
             assert_eq!((counts, dead), (expected.collect(), vec![7]));
         });

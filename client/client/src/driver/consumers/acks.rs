@@ -162,12 +162,16 @@ impl State {
             return;
         };
         let (now, mut positions) = (self.now.instant, Vec::new());
-        for (nack, latest) in nacks {
+        for (nack, mut latest) in nacks {
             if nack.generation != slot.partition.generation() {
                 continue;
             }
             // The broker redelivers all messages of the batch that it has no ack for.
             let batch = nack.batch.upgrade();
+            if batch.as_ref().is_some_and(|it| it.is_unpacking()) {
+                // The last message needs time too. On Apache Pulsar, its ack would reset the count.
+                latest = latest.max(now.after(BATCH_PATIENCE_MIN));
+            }
             if batch.is_some_and(|it| it.is_unpacking() || !it.is_settled() && now < latest) {
                 let due = now.after(NACK_RESOLUTION);
                 self.consumers.outbox.add_nack(id, due, (nack, latest));
