@@ -17,10 +17,10 @@ pub struct Arguments {
     /// What to do.
     #[command(subcommand)]
     pub task: Task,
-    /// Tests with the counts and parts of the long tier.
+    /// For `test`: the counts and parts of the long tier.
     #[arg(long, global = true)]
     pub long: bool,
-    /// Tests a release build instead of the test build, as the whole long tier does.
+    /// For `test`: a release build instead of the test build, as the whole long tier does.
     #[arg(long, global = true)]
     release: bool,
     /// Uses the test build where the default is a release build.
@@ -100,6 +100,18 @@ impl Arguments {
                     "there is no benchmark '{}'\n\n{}",
                     words[0],
                     names::benchmark_help()
+                );
+                Err(clap::Error::raw(clap::error::ErrorKind::InvalidValue, text))
+            }
+            Task::Test { words }
+                if words
+                    .first()
+                    .is_some_and(|it| !names::contains(&STAGES, it)) =>
+            {
+                let text = format!(
+                    "there is no stage '{}'\n\n{}",
+                    words[0],
+                    names::stage_help()
                 );
                 Err(clap::Error::raw(clap::error::ErrorKind::InvalidValue, text))
             }
