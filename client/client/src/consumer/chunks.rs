@@ -26,6 +26,9 @@ const INCOMPLETE_MAX: usize = 10_000;
 /// No further partition starts a message while this many make progress.
 const PROGRESSING_MAX: usize = 1000;
 
+/// Assemblies may use this much of a small budget.
+const ASSEMBLY_BYTES_MIN: u64 = 4 * 1024 * 1024;
+
 /// The completed and the redelivered messages that are remembered.
 const REMEMBERED_MAX: usize = 1000;
 
@@ -124,8 +127,14 @@ impl Chunks {
         }
         let progressing = || self.incomplete.iter().filter(|it| it.is_progressing());
         let (count, budget) = (progressing().count(), &self.queue.budget);
+        // Chunks are copied on another thread than they arrived on, and the allocator keeps the
+        // queue's memory. Assemblies therefore add to a full queue, and get a quarter of the budget.
+        let assembling = progressing().map(|it| it.assembly.bytes()).sum();
+        let room = (budget.limit() / 4)
+            .max(ASSEMBLY_BYTES_MIN)
+            .saturating_sub(assembling);
         count == 0
-            || count < PROGRESSING_MAX && declared_size(metadata) <= budget.free()
+            || count < PROGRESSING_MAX && declared_size(metadata) <= room.min(budget.free())
             || progressing().any(|it| it.partition.id == id)
     }
 
