@@ -56,7 +56,7 @@ pub(crate) struct Settings {
     pub prefer_service_url: bool,
 }
 
-enum Command {
+pub(crate) enum Command {
     Send(ProducerId, EncodedEntry, PendingSend),
     Run(Box<dyn FnOnce(&mut State) + Send>),
 }
@@ -157,7 +157,7 @@ pub(crate) fn start(settings: Settings) -> (DriverHandle, impl Future<Output = R
     (handle, async move { result.await.unwrap_or_else(closed) })
 }
 
-fn channel() -> (
+pub(crate) fn channel() -> (
     DriverHandle,
     mpsc::UnboundedReceiver<Command>,
     watch::Sender<()>,

@@ -387,3 +387,6 @@ impl Chunks {
         is_shared
     }
 }
+
+#[cfg(test)]
+mod tests;
