@@ -95,7 +95,7 @@ pub fn run(
     }
     if options.includes(Part::ExternalProject) {
         report.step("hulse-client: a project that depends on it by git", || {
-            external_project::run(workspace, &hulse)
+            external_project::run(workspace)
         });
     }
     drop(broker);
