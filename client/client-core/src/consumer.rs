@@ -280,12 +280,13 @@ impl Consumer {
         (window > 0).then(|| (self.flow_threshold() - self.free_permits()).unsigned_abs())
     }
 
-    /// Grants one more permit, unless `most` beyond the window are outstanding. Later grants make up
-    /// for it.
-    pub fn grant_extra_permit(&mut self, ctx: &mut Context<'_>, most: u32) {
-        if self.lifecycle.is_open() && -self.free_permits() < i64::from(most) {
-            self.outstanding += 1;
-            send_flow(ctx, self.options.consumer_id, 1);
+    /// Grants up to `count` more permits, until `most` beyond the window are outstanding. Later
+    /// grants make up for them.
+    pub fn grant_extra_permits(&mut self, ctx: &mut Context<'_>, count: u32, most: u32) {
+        let permits = (self.free_permits() + i64::from(most)).clamp(0, count.into());
+        if self.lifecycle.is_open() && permits > 0 {
+            self.outstanding += permits;
+            send_flow(ctx, self.options.consumer_id, permits as u32);
         }
     }
 

@@ -77,6 +77,8 @@ struct World {
     unpacker: Unpacker,
     /// The broker's count for the current incarnation, if there is one.
     balance: Option<i64>,
+    /// The entries that were asked for again.
+    requested: i64,
     epoch: u64,
     next_entry: i64,
 }
@@ -124,6 +126,7 @@ impl World {
             partition: Partition::new(1, topic, options.clone(), queue.clone(), driver),
             unpacker: Unpacker::new(queue, options, None, mailbox),
             balance: None,
+            requested: 0,
             epoch: 0,
             next_entry: 0,
         };
@@ -203,6 +206,7 @@ impl World {
                 *balance += i64::from(flow.message_permits());
             }
             Cmd::RedeliverUnacknowledgedMessages(it) => {
+                self.requested += it.message_ids.len() as i64;
                 self.epoch = it.consumer_epoch.unwrap_or(self.epoch);
             }
             Cmd::Ack(_) => {}
@@ -382,6 +386,30 @@ fn a_redelivery_after_the_window_has_shrunk_does_not_stall() {
     assert_eq!(world.balance, Some(2));
 }
 
+#[test]
+fn redelivered_chunks_leave_apache_pulsar_the_permits_that_it_had() {
+    for (is_hulse, extra) in [(false, 3), (true, 0)] {
+        let mut world = World::new(Setup {
+            sends_permit_count: is_hulse,
+            is_shared: true,
+            is_reader: false,
+            discards: false,
+            has_byte_budget: false,
+        });
+        for index in 0..3 {
+            world.deliver(Content::Chunk(index), None, 0);
+            world.exchange();
+        }
+        let message = world.unpacker.take().unwrap().unwrap();
+        world.act(Action::RunDriver);
+        let before = world.balance.unwrap();
+        message.nack();
+        world.act(Action::RunDriver);
+        world.act(Action::Wait);
+        assert_eq!(world.balance, Some(before + extra));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 500,
@@ -404,7 +432,8 @@ proptest! {
                 limit = new;
             }
             world.act(action);
-            prop_assert!(world.balance <= Some(WINDOW_MAX.into()), "{:?}", world.balance);
+            let most = i64::from(WINDOW_MAX) + if sends_permit_count { 0 } else { world.requested };
+            prop_assert!(world.balance <= Some(most), "{:?}", world.balance);
         }
         // Once the application has taken everything, only its wake-ups must get the broker going.
         world.act(Action::Wait);

@@ -69,8 +69,9 @@ fn a_key_moves_to_a_new_consumer_in_the_middle_of_a_message() {
         };
         let first = consumer().prefetch_messages(1).subscribe().await.unwrap();
         let mut consumers = vec![first];
-        publish_padded(chunked(it, 100), 0..10, |_| 300).await;
-        eventually(|| it.subscription("t")["msgOutCounter"] == 1).await;
+        publish_padded(chunked(it, 100), 0..10, |_| 700).await;
+        // On Apache Pulsar, a consumer that waits grants up to four more permits.
+        eventually(|| it.subscription("t")["msgOutCounter"].as_u64() > Some(0)).await;
         for _ in 0..8 {
             consumers.push(consumer().subscribe().await.unwrap());
         }

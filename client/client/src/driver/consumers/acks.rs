@@ -13,6 +13,9 @@ use std::time::Duration;
 /// Message ids in one ACK or redelivery request.
 const IDS_PER_COMMAND_MAX: usize = 1000;
 
+/// The most permits beyond the window; see `Intake::needs_redelivery_permits`.
+const REDELIVERY_PERMITS_MAX: u32 = 64;
+
 /// Redelivery times are rounded up to a multiple of this, so that nacks share a request.
 const NACK_RESOLUTION: Duration = Duration::from_millis(10);
 
@@ -192,6 +195,13 @@ impl State {
     }
 
     pub(super) fn redeliver(&mut self, id: ConsumerId, positions: &[Position]) {
+        let slot = self.consumers.slots.get(&id).filter(|it| !it.is_draining);
+        if slot.is_some_and(|it| it.intake.needs_redelivery_permits()) {
+            let count = positions.len().try_into().unwrap_or(u32::MAX);
+            self.pool.with_consumer(self.now, id, |consumer, ctx, _| {
+                consumer.grant_extra_permits(ctx, count, REDELIVERY_PERMITS_MAX);
+            });
+        }
         for positions in positions.chunks(IDS_PER_COMMAND_MAX) {
             self.request_redelivery(id, positions.to_vec());
         }

@@ -247,6 +247,12 @@ impl Intake {
         self.is_within_message
     }
 
+    /// Whether a redelivery needs permits of its own. If it uses up those for which Apache Pulsar
+    /// before 4.0.9 is reading chunks, a Shared subscription skips these until the topic is unloaded.
+    pub fn needs_redelivery_permits(&self) -> bool {
+        self.has_chunks && !self.is_hulse
+    }
+
     /// Whether closing now could leave a Shared subscription within a chunked message.
     pub fn expects_chunk(&self, now: Instant) -> bool {
         self.is_within_message || self.has_chunks && !self.is_quiet(now)

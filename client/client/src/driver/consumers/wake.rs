@@ -59,7 +59,7 @@ impl State {
             // The first check may come right after a FLOW.
             if count > 1 {
                 self.pool.with_consumer(now, id, |consumer, ctx, _| {
-                    consumer.grant_extra_permit(ctx, EXTRA_PERMITS);
+                    consumer.grant_extra_permits(ctx, 1, EXTRA_PERMITS);
                 });
             }
             if count <= EXTRA_PERMITS {
