@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 const BATCH_SIZE_MAX: u32 = 16 * 1024 * 1024;
 
 /// How long a partition that closes waits for the end of a chunked message, and how often it looks.
-const LAST_CHUNK_TIMEOUT: Duration = Duration::from_secs(2);
+const LAST_CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_CHUNK_TICK: Duration = Duration::from_millis(20);
 
 pub(crate) struct Subscription {
@@ -204,7 +204,7 @@ impl Subscription {
         driver.run(move |state| state.drain(id));
         let confirmed = async {
             while started.elapsed() < LAST_CHUNK_TIMEOUT.min(timeout / 2)
-                && (driver.ask(move |state, reply| reply.send(Ok(state.expects_chunk(id))))).await?
+                && (driver.ask(move |state, reply| reply.send(Ok(state.finish_chunks(id))))).await?
             {
                 sleep(LAST_CHUNK_TICK).await;
             }

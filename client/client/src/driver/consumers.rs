@@ -1,6 +1,7 @@
 //! The driver's side of each partition's consumer: opening, activating and closing it.
 
 mod acks;
+mod assignments;
 mod flow;
 mod intake;
 mod seek;
@@ -126,10 +127,17 @@ impl State {
         }
     }
 
-    /// Whether a drained consumer should not close yet; see `Intake::expects_chunk`.
-    pub fn expects_chunk(&self, id: ConsumerId) -> bool {
-        let slot = self.consumers.slots.get(&id).filter(|_| self.is_open(id));
-        slot.is_some_and(|slot| slot.intake.expects_chunk(self.now.instant))
+    /// Asks for the chunks that a drained consumer must receive before it closes, and returns whether
+    /// it expects any.
+    pub fn finish_chunks(&mut self, id: ConsumerId) -> bool {
+        let (is_open, now) = (self.is_open(id), self.now.instant);
+        let Some(slot) = self.consumers.slots.get_mut(&id).filter(|_| is_open) else {
+            return false;
+        };
+        let positions = slot.intake.take_assigned(now);
+        let expects_chunk = slot.intake.expects_chunk(now);
+        self.redeliver(id, &positions);
+        expects_chunk
     }
 
     pub(super) fn handle_subscribed(&mut self, id: ConsumerId, incarnation: u64) {

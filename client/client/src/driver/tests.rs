@@ -410,6 +410,27 @@ fn redelivered_chunks_leave_apache_pulsar_the_permits_that_it_had() {
     }
 }
 
+#[test]
+fn a_closing_consumer_asks_again_for_a_last_chunk_that_preceded_the_first() {
+    for (indexes, requested) in [([2, 0, 1], 1), ([0, 1, 2], 0)] {
+        let mut world = World::new(Setup {
+            sends_permit_count: false,
+            is_shared: true,
+            is_reader: false,
+            discards: false,
+            has_byte_budget: false,
+        });
+        for index in indexes {
+            world.deliver(Content::Chunk(index), None, 0);
+            world.exchange();
+        }
+        world.state.drain(1);
+        world.state.finish_chunks(1);
+        world.exchange();
+        assert_eq!(world.requested, requested);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 500,

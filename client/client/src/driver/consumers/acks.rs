@@ -195,7 +195,7 @@ impl State {
     }
 
     pub(super) fn redeliver(&mut self, id: ConsumerId, positions: &[Position]) {
-        let slot = self.consumers.slots.get(&id).filter(|it| !it.is_draining);
+        let slot = self.consumers.slots.get(&id);
         if slot.is_some_and(|it| it.intake.needs_redelivery_permits()) {
             let count = positions.len().try_into().unwrap_or(u32::MAX);
             self.pool.with_consumer(self.now, id, |consumer, ctx, _| {

@@ -122,7 +122,7 @@ impl State {
         let has_room = budget.admits(partition.queued_bytes() + bytes) || slot.needs_chunk();
         let lease = Lease::new(credit, permits, bytes);
         slot.window.record(permits, bytes);
-        slot.intake.observe(now, received.as_deref());
+        slot.intake.observe(now, position, received.as_deref());
         (slot.has_turn, slot.promise) = (false, None);
         if !std::mem::replace(&mut slot.has_arrivals, true) {
             self.consumers.with_arrivals.push(id);

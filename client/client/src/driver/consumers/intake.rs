@@ -8,6 +8,7 @@
 //! Failover consumer may continue from where the previous one was. An entry from such a read, and
 //! every activation, therefore open a gap too.
 
+use super::assignments::Assignments;
 use crate::SubscriptionType;
 use crate::consumer::{DRAIN_TIMEOUT, Partition};
 use hulse_client_core::Received;
@@ -71,6 +72,7 @@ pub(super) struct Intake {
     next_rewind: Instant,
     has_chunks: bool,
     is_within_message: bool,
+    assignments: Assignments,
 }
 
 impl Intake {
@@ -98,6 +100,7 @@ impl Intake {
             next_rewind: Instant(0),
             has_chunks: false,
             is_within_message: false,
+            assignments: Assignments::default(),
         }
     }
 
@@ -124,7 +127,7 @@ impl Intake {
     }
 
     /// Notes an arrival, whatever becomes of it.
-    pub fn observe(&mut self, now: Instant, received: Option<&Received>) {
+    pub fn observe(&mut self, now: Instant, position: Position, received: Option<&Received>) {
         self.last_arrived_at = now;
         if self.subscription_type == SubscriptionType::Shared
             && let Some(Received { metadata, .. }) = received
@@ -132,6 +135,9 @@ impl Intake {
             let count = metadata.num_chunks_from_msg();
             self.has_chunks |= count > 1;
             self.is_within_message = count > 1 && metadata.chunk_id() < count - 1;
+            if count > 1 && !self.is_hulse {
+                self.assignments.observe(position, metadata);
+            }
         }
     }
 
@@ -251,6 +257,15 @@ impl Intake {
     /// before 4.0.9 is reading chunks, a Shared subscription skips these until the topic is unloaded.
     pub fn needs_redelivery_permits(&self) -> bool {
         self.has_chunks && !self.is_hulse
+    }
+
+    /// The chunks to ask for before a close. It then expects them.
+    pub fn take_assigned(&mut self, now: Instant) -> Vec<Position> {
+        let positions = self.assignments.take_assigned();
+        if !positions.is_empty() {
+            self.last_arrived_at = now;
+        }
+        positions
     }
 
     /// Whether closing now could leave a Shared subscription within a chunked message.
