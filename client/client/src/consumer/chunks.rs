@@ -38,8 +38,11 @@ const EVICTION_BYTES_MIN: u64 = 16 * 1024 * 1024;
 /// A message has stalled if the broker could have sent a chunk for this long.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
-/// The same for a Shared subscription on Apache Pulsar, which stalls often when windows are small.
-const PULSAR_STALL_TIME: Duration = Duration::from_millis(200);
+/// The bounds of that time for a Shared subscription on Apache Pulsar. It stalls often when windows
+/// are small, but asking a broker that is only slow can make it skip chunks. The time therefore falls
+/// only while the requests prove necessary.
+const PULSAR_STALL_TIME: (Duration, Duration) =
+    (Duration::from_millis(200), Duration::from_secs(3));
 
 /// The wait before a stalled message is asked for again doubles up to this.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
@@ -52,6 +55,7 @@ pub(super) struct Chunks {
     completed: VecDeque<(ConsumerId, String, u64, Position)>,
     /// Messages that were asked for again, by their first entry.
     requested: BTreeMap<(ConsumerId, Position), Requested>,
+    pulsar_stall_time: Duration,
     /// Notified when there is an incomplete message.
     started: Arc<Notify>,
 }
@@ -110,6 +114,7 @@ impl Chunks {
             incomplete: Vec::new(),
             completed: VecDeque::new(),
             requested: BTreeMap::new(),
+            pulsar_stall_time: PULSAR_STALL_TIME.1,
             started: Arc::default(),
         }
     }
@@ -238,6 +243,12 @@ impl Chunks {
             self.queue.end(Error::new(ErrorKind::Corrupt, text));
         }
         self.started.notify_one();
+        if metadata.chunk_id() > 0 {
+            // It was on its way when the earlier chunks were asked for again.
+            self.pulsar_stall_time = (self.pulsar_stall_time * 4).min(PULSAR_STALL_TIME.1);
+        } else if self.requested.contains_key(&(partition.id, chunk.position)) {
+            self.pulsar_stall_time = (self.pulsar_stall_time / 2).max(PULSAR_STALL_TIME.0);
+        }
         let expiry = partition.options.chunk_expiry;
         let expiry = expiry.filter(|_| metadata.replicated_from.is_none());
         let millis = expiry.and_then(|it| u64::try_from(it.as_millis()).ok());
@@ -358,7 +369,9 @@ impl Chunks {
         let earlier = self.requested.get(&message.key()).map(|it| it.idle);
         let (earlier, is_shared) = (earlier.unwrap_or_default(), partition.options.is_shared());
         let first_delay = match partition.options.subscription_type {
-            SubscriptionType::Shared if !partition.is_on_hulse.load(Relaxed) => PULSAR_STALL_TIME,
+            SubscriptionType::Shared if !partition.is_on_hulse.load(Relaxed) => {
+                self.pulsar_stall_time
+            }
             _ => STALL_TIME,
         };
         if message.idle < earlier.clamp(first_delay, RETRY_DELAY_MAX) {

@@ -417,6 +417,9 @@ fn key_shared_consumers_with_small_windows_get_the_whole_backlog() {
         it.publish("t", 0..2400, 1).await;
         consumers.iter().for_each(Consumer::resume);
         let numbers = consume_together(&consumers, 2400, Duration::ZERO).await;
-        assert_eq!(sorted(numbers), all(0..2400));
+        let mut numbers = sorted(numbers);
+        // Apache Pulsar sometimes dispatches an entry twice.
+        numbers.dedup_by(|a, b| a == b && !it.is_hulse);
+        assert_eq!(numbers, all(0..2400));
     });
 }

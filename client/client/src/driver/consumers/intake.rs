@@ -34,6 +34,9 @@ const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time without an entry, none is taken to be on its way.
 const QUIET_TIME: Duration = Duration::from_millis(200);
 
+/// The same before a close, where a mistake makes Apache Pulsar strand a chunked message.
+const CLOSING_QUIET_TIME: Duration = Duration::from_secs(1);
+
 /// How to get dropped entries again.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Recovery {
@@ -270,7 +273,8 @@ impl Intake {
 
     /// Whether closing now could leave a Shared subscription within a chunked message.
     pub fn expects_chunk(&self, now: Instant) -> bool {
-        self.is_within_message || self.has_chunks && !self.is_quiet(now)
+        let is_quiet = self.is_hulse || now.since(self.last_arrived_at) >= CLOSING_QUIET_TIME;
+        self.is_within_message || self.has_chunks && !is_quiet
     }
 
     fn is_ordered(&self) -> bool {
