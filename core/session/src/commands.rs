@@ -130,3 +130,8 @@ pub(crate) fn size_of_pairs(pairs: &[hulse_pulsar_wire::proto::KeyValue]) -> usi
         |pair: &hulse_pulsar_wire::proto::KeyValue| pair.key().len() + pair.value().len();
     pairs.iter().map(|pair| pair_len(pair) + PAIR_BYTES).sum()
 }
+
+/// A number that Java clients and Pulsar treat as signed, unless it is negative.
+fn non_negative(number: u64) -> Option<u64> {
+    (number.cast_signed() >= 0).then_some(number)
+}

@@ -157,12 +157,13 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         request_id: op_id,
         producer_id: command.producer_id(),
         user_provided_name: command.user_provided_producer_name(),
-        epoch: command.epoch(),
+        epoch: super::non_negative(command.epoch()).unwrap_or(0),
         access_mode,
         // `Expectation:` the Go client sends epoch 0 in Shared mode, where the epoch is
         // meaningless.
         topic_epoch: command
             .topic_epoch
+            .map(|epoch| super::non_negative(epoch).unwrap_or(0))
             .filter(|_| access_mode != AccessMode::Shared),
         encrypted: command.encrypted(),
         is_schema_checked: carries_dead_letters,

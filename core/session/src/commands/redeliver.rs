@@ -26,7 +26,7 @@ pub(crate) fn handle(
     let topic_command = TopicCommand::Redeliver {
         consumer_id,
         positions: positions.collect(),
-        epoch: command.consumer_epoch.filter(|epoch| *epoch != u64::MAX),
+        epoch: command.consumer_epoch.and_then(super::non_negative),
     };
     session.send_to_topic(ctx, &consumer.topic, topic_command);
 }

@@ -1,7 +1,7 @@
 //! SEEK. Response: CLOSE_CONSUMER to each disconnected consumer and then SUCCESS, or ERROR.
 
-use super::authorized_consumer;
 use super::subscribe::ack_set;
+use super::{authorized_consumer, non_negative};
 use crate::authorization::Action;
 use crate::pending::PendingRequest;
 use crate::session::{Context, Session};
@@ -16,7 +16,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Com
         let position = Position::from_wire(id.ledger_id(), id.entry_id());
         SeekTarget::Id(position, ack_set(id))
     });
-    let Some(target) = by_id.or(command.message_publish_time.map(SeekTarget::Time)) else {
+    let by_time = |time| SeekTarget::Time(non_negative(time).unwrap_or(0));
+    let Some(target) = by_id.or(command.message_publish_time.map(by_time)) else {
         let text = "Message id and message publish time were not present";
         let error = BrokerError::new(ErrorCode::MetadataError, text);
         return session.send_error(ctx, request_id, error);

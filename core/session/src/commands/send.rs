@@ -139,7 +139,7 @@ fn publish(
         sequence_id: command.sequence_id(),
         highest_sequence_id: command
             .highest_sequence_id
-            .filter(|highest| *highest >= command.sequence_id()),
+            .filter(|highest| highest.cast_signed() >= command.sequence_id().cast_signed()),
         messages,
         deliver_at_ms: metadata
             .deliver_at_time_ms

@@ -234,7 +234,8 @@ fn add_consumer(
         // -1 means no epoch.
         epoch: command
             .consumer_epoch
-            .filter(|epoch| has_epochs && *epoch != u64::MAX),
+            .and_then(super::non_negative)
+            .filter(|_| has_epochs),
         read_compacted: command.read_compacted(),
         is_replicated: command.replicate_subscription_state(),
         uses_auto_consume: false,

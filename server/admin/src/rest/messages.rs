@@ -128,7 +128,7 @@ async fn find_by_time(
     PersistentTopic(topic): PersistentTopic,
     target: Target,
 ) -> ApiResult<Json<MessageId>> {
-    let time_ms = target.number("timestamp")?;
+    let time_ms = target.number::<i64>("timestamp")?.max(0).unsigned_abs();
     let reason = "Get message ID by timestamp on a partitioned topic is not allowed, please try do \
                   it on specific topic partition";
     broker.require_non_partitioned(&topic, reason).await?;
