@@ -32,6 +32,7 @@ mod single_active;
 mod snapshots;
 mod state;
 pub(crate) mod stats;
+mod trimmed_acks;
 mod unacked;
 mod why;
 
@@ -264,7 +265,7 @@ impl Dispatcher {
             self.take_head(source);
             return true;
         }
-        let remaining = self.remaining(position);
+        let remaining = self.delivered_ack_set(position);
         let hasher = self.key_hasher();
         match compute_cost(&entry.body, remaining, hasher) {
             Disposition::Marker | Disposition::FullyAcked => {

@@ -69,6 +69,7 @@ impl BacklogManager<'_> {
         self.subscriptions.delete_acked_buckets(ctx);
         let up_to = self.view().trim_position(self.publisher);
         let no_subscription = !self.view().has_durable_subscription()
+            && self.subscriptions.compaction_subscription().is_none()
             && self.view().dead_letters_retained_after().is_none();
         if (up_to, no_subscription) != self.state.trimmed_to {
             let positions = self

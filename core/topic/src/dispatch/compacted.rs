@@ -7,7 +7,7 @@
 
 use super::reader::ReadType;
 use super::resume_point::ResumePoint;
-use super::{Dispatcher, TopicView};
+use super::{Dispatcher, TopicView, trimmed_acks};
 use crate::context::Context;
 use crate::ledgers::time_search::publish_time;
 use bytes::Bytes;
@@ -39,19 +39,27 @@ impl CompactedReader {
         }
     }
 
-    /// Acknowledges the messages of an entry that are not in `remaining`.
-    pub(super) fn ack(&mut self, position: Position, remaining: Option<&AckSet>) {
+    /// Acknowledges the messages of an entry that are not in `remaining`. Returns whether that
+    /// completes a tracked entry.
+    pub(super) fn ack(&mut self, position: Position, remaining: Option<&AckSet>) -> bool {
         let Some(left) = self.unacked.get_mut(&position) else {
-            return;
+            return false;
         };
         let left = remaining.map(|remaining| {
             let left = left.get_or_insert_with(|| remaining.clone());
             left.intersect(remaining);
             left
         });
-        if left.is_none_or(|left| left.is_empty()) {
-            self.unacked.remove(&position);
-        }
+        left.is_none_or(|left| left.is_empty()) && self.unacked.remove(&position).is_some()
+    }
+
+    /// The acknowledged range around a completed entry: the entry before it, and its last.
+    fn acked_around(&self, position: Position, read_to: Position) -> (Position, Position) {
+        let previous = self.unacked.range(..position).next_back().map(|it| *it.0);
+        let previous = previous.or(self.untracked.map(|(_, last)| last));
+        let next = self.unacked.range(position..).next();
+        let last = next.map_or(read_to, |it| it.0.before());
+        (previous.unwrap_or(Position::EARLIEST), last)
     }
 
     fn ack_to(&mut self, up_to: Position) {
@@ -100,7 +108,9 @@ impl Dispatcher {
     /// Whether the active consumer has acknowledged the whole entry.
     pub(super) fn is_acked(&self, position: Position, view: &TopicView<'_>) -> bool {
         match self.resume_point() {
-            Some(point) if view.is_trimmed(position) => position <= point.after,
+            Some(point) if view.is_trimmed(position) => {
+                position <= point.after || trimmed_acks::is_acked(&self.cursor, position)
+            }
             _ => self.cursor.is_acked(position),
         }
     }
@@ -109,13 +119,33 @@ impl Dispatcher {
     pub(super) fn remaining(&self, position: Position) -> Option<AckSet> {
         let tracked = self.compacted.as_ref();
         let tracked = tracked.and_then(|reader| reader.unacked.get(&position)?.clone());
-        match (tracked, self.cursor.remaining(position)) {
+        match (tracked, self.unacked_messages(position)) {
             (Some(mut tracked), Some(unacked)) => {
-                tracked.intersect(unacked);
+                tracked.intersect(&unacked);
                 Some(tracked)
             }
-            (tracked, unacked) => tracked.or_else(|| unacked.cloned()),
+            (tracked, unacked) => tracked.or(unacked),
         }
+    }
+
+    fn unacked_messages(&self, position: Position) -> Option<AckSet> {
+        let trimmed = || {
+            self.resume_point()
+                .and_then(|_| trimmed_acks::remaining(&self.cursor, position))
+        };
+        self.cursor.remaining(position).cloned().or_else(trimmed)
+    }
+
+    /// The ack set to deliver a batch with.
+    ///
+    /// Expectation: the C++ and Go clients acknowledge a batch only once they have returned all its
+    /// messages. Removed ones are therefore masked only for readers, which need no ack.
+    pub(super) fn delivered_ack_set(&self, position: Position) -> Option<AckSet> {
+        let remaining = self.remaining(position)?;
+        let is_masked = !self.cursor.is_durable()
+            || remaining.is_empty()
+            || self.unacked_messages(position).is_some();
+        is_masked.then_some(remaining)
     }
 
     /// Whether the next entries must come from the compacted ledger.
@@ -213,8 +243,17 @@ impl Dispatcher {
                 && let Some(reader) = &mut self.compacted
             {
                 reader.track(position, record.kept);
+                self.track_stored_acks(position);
                 self.reader.buffer.extend([StoredEntry { position, body }]);
             }
+        }
+    }
+
+    /// A client's ack set does not repeat the acks of earlier deliveries.
+    fn track_stored_acks(&mut self, position: Position) {
+        if let (remaining @ Some(_), Some(reader)) = (self.remaining(position), &mut self.compacted)
+        {
+            reader.track(position, remaining);
         }
     }
 
@@ -227,6 +266,38 @@ impl Dispatcher {
         }
     }
 
+    /// Stores what the cursor cannot know: that only removed messages are left of a batch, or the
+    /// ack of a trimmed entry.
+    fn ack_compacted(
+        &mut self,
+        position: Position,
+        remaining: Option<&AckSet>,
+        view: &TopicView<'_>,
+    ) {
+        let is_acked = self.is_acked(position, view);
+        let Some(reader) = &mut self.compacted else {
+            return;
+        };
+        let is_complete = reader.ack(position, remaining.filter(|_| !is_acked));
+        let cursor = &mut self.cursor;
+        if is_acked || !cursor.is_durable() {
+            return;
+        }
+        match (view.is_trimmed(position), is_complete, remaining) {
+            // The entry was read, so this cannot fail.
+            (false, true, _) => _ = cursor.ack(view.entry_ranges, position, None, None),
+            (true, true, _) => {
+                let (after, last) = reader.acked_around(position, self.reader.read_to);
+                trimmed_acks::ack_range(cursor, after, last);
+            }
+            (true, false, None) => trimmed_acks::ack_range(cursor, position.before(), position),
+            (true, false, Some(left)) if view.settings.batch_index_acks => {
+                trimmed_acks::ack_partly(cursor, position, left.clone());
+            }
+            _ => {}
+        }
+    }
+
     /// Call after the cursor has taken a consumer's acks.
     pub(super) fn pass_compacted_out(
         &mut self,
@@ -235,23 +306,26 @@ impl Dispatcher {
         view: &TopicView<'_>,
     ) {
         let (mut acked_to, point) = (self.acked_to(), ResumePoint::of(&self.cursor));
-        let Some(reader) = &mut self.compacted else {
+        if self.compacted.is_none() {
             if point.is_some() {
                 ResumePoint::store(None, &mut self.cursor);
             }
             return;
-        };
+        }
         for AckId {
             position,
             remaining,
         } in ids
         {
             let remaining = remaining.as_ref().filter(|set| !set.is_empty());
-            reader.ack(*position, remaining);
+            self.ack_compacted(*position, remaining, view);
             if kind == AckKind::Cumulative && *position <= view.entry_ranges.end() {
                 acked_to = acked_to.max(remaining.map_or(*position, |_| position.before()));
             }
         }
+        let Some(reader) = &mut self.compacted else {
+            return;
+        };
         reader.ack_to(acked_to);
         let untracked = reader.untracked.map(|(first, _)| first);
         let first = untracked.or_else(|| reader.unacked.keys().next().copied());

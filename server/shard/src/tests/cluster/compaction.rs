@@ -364,6 +364,72 @@ fn a_durable_subscription_resumes_among_trimmed_entries() {
 }
 
 #[test]
+fn acks_of_compacted_batches_hold_in_any_order_and_without_the_originals() {
+    for is_trimmed in [false, true] {
+        let mut cluster = cluster();
+        let [first] = cluster.put(["x=1"]);
+        let batches = [
+            ["a", "b", "a", "c"],
+            ["d", "e", "d", "f"],
+            ["g", "h", "g", "i"],
+        ];
+        let [whole, by_index, partly] = batches.map(|keys| cluster.put_batch(&keys));
+        cluster.compact(A);
+        if is_trimmed {
+            assert_eq!(cluster.trim_all(A), 0);
+        }
+        let reload = |cluster: &mut Cluster| {
+            cluster.admin_op(A, AdminOp::Unload);
+            cluster.attach(A, consumer());
+            let events = cluster.send(A, flow(2));
+            Vec::from_iter(
+                delivered(&events)
+                    .iter()
+                    .map(|it| (it.position, it.ack_set.clone())),
+            )
+        };
+        let ack_except = |position, bits| TopicCommand::Ack {
+            consumer_id: 2,
+            request_id: Some(9),
+            kind: hulse_events::AckKind::Individual,
+            ids: FromIterator::from_iter([hulse_events::AckId {
+                position,
+                remaining: Some(AckSet::from_wire(&[bits])),
+            }]),
+        };
+        let all = [first, whole, by_index, partly].map(|it| (it, None));
+        assert_eq!(reload(&mut cluster), all);
+        cluster.send(A, ack(&[whole], Some(9)));
+        cluster.send(A, ack_except(by_index, 0b0001));
+        cluster.send(A, ack_except(partly, 0b1101));
+        assert_eq!(cluster.backlog_of("sub"), if is_trimmed { 0 } else { 2 });
+        let left = Some(AckSet::from_wire(&[0b1100]));
+        assert_eq!(reload(&mut cluster), [(first, None), (partly, left)]);
+        cluster.send(A, ack_except(partly, 0b0011));
+        assert_eq!(reload(&mut cluster), [(first, None)]);
+        let (subscription, target) = ("sub".to_owned(), SeekTarget::Time(0));
+        cluster.admin_op(
+            A,
+            AdminOp::Seek {
+                subscription,
+                target,
+            },
+        );
+        assert_eq!(reload(&mut cluster), all);
+    }
+}
+
+#[test]
+fn compaction_frees_the_originals_without_another_subscription() {
+    let mut cluster = cluster();
+    cluster.put(["a=1"; 12]);
+    cluster.compact(A);
+    let topic = cluster.brokers[A].shard.manager().topic(&cluster.topic);
+    assert!(topic.unwrap().details().entries <= 2);
+    assert_eq!(cluster.table(A).len(), 1);
+}
+
+#[test]
 fn a_slow_reader_continues_across_a_compaction_and_a_trim() {
     let mut cluster = cluster();
     let all = cluster.put(["a=1", "b=1", "c=1", "d=1", "e=1"]);
