@@ -207,8 +207,8 @@ impl LoadedTopic {
         self.redirect_producers(ctx);
         self.disconnect_unencrypted_producers(ctx);
         self.check_deduplication(ctx);
-        self.backlog_manager(ctx.config).schedule_expiry_check(ctx);
         if self.is_open() {
+            self.backlog_manager(ctx.config).expire_now(ctx);
             self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
         }
     }

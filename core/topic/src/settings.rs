@@ -148,6 +148,9 @@ pub struct TopicSettings {
     /// `activeConsumerFailoverDelayTimeMillis`: how long a new active Failover consumer waits for
     /// acks of the old one.
     pub failover_delay: Duration,
+    /// `activeConsumerFailoverConsistentHashing`: a partition chooses its active consumer by hash, as
+    /// a non-partitioned topic does, instead of by its index.
+    pub failover_consistent_hashing: bool,
     /// How long an ack without a receipt may stay unpersisted. Much shorter than Pulsar's one
     /// minute.
     pub ack_save_delay: Duration,
@@ -319,6 +322,7 @@ impl Default for TopicSettings {
             round_robin_entries_max: 20,
             key_shared: KeySharedSettings::default(),
             failover_delay: Duration::from_millis(1000),
+            failover_consistent_hashing: false,
             ack_save_delay: Duration::from_millis(500),
             idle_timeout: Duration::from_secs(60),
             idle_timeout_after_write: Duration::from_secs(60),

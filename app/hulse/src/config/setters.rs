@@ -84,6 +84,9 @@ const SETTERS: &[(&str, Setter)] = &[
     ("activeConsumerFailoverDelayTimeMillis", |s, v| {
         set(&mut s.topics.failover_delay, millis(v))
     }),
+    ("activeConsumerFailoverConsistentHashing", |s, v| {
+        set(&mut s.topics.failover_consistent_hashing, boolean(v))
+    }),
     ("brokerMaxConnections", |s, v| {
         set(&mut s.connections_max, number(v))
     }),

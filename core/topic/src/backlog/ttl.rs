@@ -2,8 +2,8 @@
 //! unacknowledged for too long.
 //!
 //! As in Pulsar, the check runs every few minutes, so a message can outlive its TTL by that
-//! interval. A topic is also checked when it is opened. It stays loaded while messages can still
-//! expire, unless very many topics are loaded.
+//! interval. A topic is also checked when it is opened and when its policies change. It stays
+//! loaded while messages can still expire, unless very many topics are loaded.
 
 use super::BacklogManager;
 use super::age_search::AgeLimit;
@@ -16,7 +16,7 @@ impl BacklogManager<'_> {
         !self.view().effective_ttl().is_zero() && !self.config.is_non_persistent()
     }
 
-    /// Call when the backlog grows or the settings change.
+    /// Call when the backlog grows.
     pub(crate) fn schedule_expiry_check(&mut self, ctx: &Context<'_>) {
         self.state.expiry_due = match (self.has_ttl(), self.state.expiry_due) {
             (false, _) => None,
@@ -29,8 +29,8 @@ impl BacklogManager<'_> {
         };
     }
 
-    /// Immediately expires messages that aged out while the topic was unloaded.
-    pub(crate) fn expire_on_open(&mut self, ctx: &mut Context<'_>) {
+    /// Expires messages without waiting for the next check.
+    pub(crate) fn expire_now(&mut self, ctx: &mut Context<'_>) {
         self.state.expiry_due = self.has_ttl().then_some(ctx.now.instant);
         self.expire_if_due(ctx);
     }

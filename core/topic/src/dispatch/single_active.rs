@@ -9,14 +9,15 @@ use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, TopicName};
 use std::time::Duration;
 
-/// Hash ring points per Failover consumer on a non-partitioned topic.
+/// Hash ring points per Failover consumer.
 const RING_POINTS: u32 = 100;
 
 /// The active consumer.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveConsumer {
     pub client_key: Option<ClientKey>,
-    /// Delivery waits until then, because acks from the previous consumer may still be in flight.
+    /// Delivery waits until then: the previous consumer may have acks in flight, and others may be
+    /// about to join.
     pub starts_at: Option<Instant>,
     /// When to notify consumers that have not been sent their active state yet.
     pub notify_at: Option<Instant>,
@@ -48,18 +49,17 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
-        let chosen = self.candidate(view.topic);
+        let chosen = self.candidate(view);
         if chosen == self.active.client_key {
             if let Some(added) = added {
                 self.send_active_state(added, ctx);
             }
             return;
         }
-        let before = std::mem::replace(&mut self.active.client_key, chosen);
+        self.active.client_key = chosen;
         self.rewind();
         let delay = view.settings.failover_delay;
-        let waits =
-            before.is_some() && chosen.is_some() && self.kind == Some(SubscriptionType::Failover);
+        let waits = chosen.is_some() && self.kind == Some(SubscriptionType::Failover);
         if waits && !delay.is_zero() {
             // As in Pulsar, further changes do not extend the delay: nothing has been delivered
             // since the first one.
@@ -152,13 +152,14 @@ impl Dispatcher {
 
     /// The consumer that should be active. Consumers are sorted by priority level, then name; only
     /// the highest priority is eligible.
-    fn candidate(&self, topic: &TopicName) -> Option<ClientKey> {
+    fn candidate(&self, view: &TopicView<'_>) -> Option<ClientKey> {
         let best = self.consumers.first()?.priority_level;
         let count = self
             .consumers
             .partition_point(|consumer| consumer.priority_level == best);
         let candidates = self.consumers.get(..count)?;
-        let chosen = match topic.partition() {
+        let partition = view.topic.partition();
+        let chosen = match partition.filter(|_| !view.settings.failover_consistent_hashing) {
             Some(partition) => candidates.get(partition as usize % count),
             // The later candidate wins a collision.
             None => {

@@ -72,7 +72,7 @@ impl LoadedTopic {
         );
         self.sync_replicators(ctx);
         self.on_deduplication_change(change, ctx);
-        self.backlog_manager(ctx.config).expire_on_open(ctx);
+        self.backlog_manager(ctx.config).expire_now(ctx);
         if next_quota_check(ctx).is_some() {
             self.check_backlog(ctx);
         }
