@@ -58,6 +58,9 @@ pub enum SessionEvent {
         /// Whether the topic has no entries, producers or consumers. AUTO_CONSUME consumers do not
         /// count.
         is_unused: Result<bool, BrokerError>,
+        /// A policy refuses messages without a schema if the topic has one.
+        #[serde(default)]
+        schema_validation_enforced: bool,
         /// Clients may not register a schema.
         #[serde(default)]
         schema_updates_disabled: bool,

@@ -30,6 +30,7 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             request_id,
             is_unused,
             schema_updates_disabled,
+            schema_validation_enforced,
             schema_strategy,
         } => schema::on_prepared(
             session,
@@ -37,6 +38,7 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             request_id,
             is_unused,
             !schema_updates_disabled,
+            schema_validation_enforced,
             schema_strategy,
         ),
         SessionEvent::SchemaCheckRequired(add) => schema::on_check_required(session, ctx, add),

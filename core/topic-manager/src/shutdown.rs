@@ -34,6 +34,7 @@ pub fn rejection(command: &TopicCommand, error: BrokerError) -> Option<SessionEv
         TopicCommand::Prepare { request_id, .. } => SessionEvent::Prepared {
             request_id,
             schema_updates_disabled: false,
+            schema_validation_enforced: false,
             schema_strategy: None,
             is_unused: Err(error),
         },

@@ -172,6 +172,7 @@ impl PendingAdmission {
                 request_id,
                 is_unused: Err(error),
                 schema_updates_disabled: false,
+                schema_validation_enforced: false,
                 schema_strategy: None,
             },
             AdmissionRequest::Admin { request_id, .. } => SessionEvent::AdminDone {

@@ -30,8 +30,8 @@ pub(crate) enum SchemaCheck {
     /// A producer without a schema (`None`) is rejected if the topic has one.
     Producer(TopicName, Box<AddProducer>, Option<SchemaData>),
     Consumer(TopicName, Box<AddConsumer>, SchemaData),
-    /// GET_OR_CREATE_SCHEMA.
-    Create(TopicName, SchemaData),
+    /// GET_OR_CREATE_SCHEMA, for raw bytes if `None`.
+    Create(TopicName, Option<SchemaData>),
 }
 
 impl SchemaCheck {
@@ -45,8 +45,8 @@ impl SchemaCheck {
 
     fn schema(&self) -> Option<&SchemaData> {
         match self {
-            SchemaCheck::Producer(_, _, schema) => schema.as_ref(),
-            SchemaCheck::Consumer(_, _, schema) | SchemaCheck::Create(_, schema) => Some(schema),
+            SchemaCheck::Producer(_, _, schema) | SchemaCheck::Create(_, schema) => schema.as_ref(),
+            SchemaCheck::Consumer(_, _, schema) => Some(schema),
         }
     }
 
@@ -115,13 +115,14 @@ pub(crate) fn on_prepared(
     op_id: OpId,
     is_unused: Result<bool, BrokerError>,
     may_register: bool,
+    is_enforced: bool,
     strategy: Option<CompatibilityStrategy>,
 ) {
     let Some(check) = session.schema_checks.get(&op_id) else {
         return session.counters.events_dropped += 1;
     };
-    // The Java client sends this for raw bytes, and expects no version.
-    if matches!(check, SchemaCheck::Create(_, schema) if schema.kind == NONE) {
+    let is_enforced = is_enforced || session.settings.schema_validation_enforced;
+    if matches!(check, SchemaCheck::Create(_, None)) && !is_enforced {
         return respond_to_get_or_create(session, ctx, op_id, is_unused.map(|_| None));
     }
     let schema_topic = schema_owner(check.topic());
@@ -166,8 +167,8 @@ pub(crate) fn on_registry_response(
     let Some(check) = session.take_schema_check(op_id) else {
         return respond_to_get(session, ctx, op_id, result);
     };
-    let result = match (&check, result) {
-        (SchemaCheck::Producer(_, _, None), Ok(Some(_))) => Err(incompatible(
+    let result = match (check.schema(), result) {
+        (None, Ok(Some(_))) => Err(incompatible(
             "Producers cannot connect or send message without a schema to topics with a schema \
              when SchemaValidationEnforced is enabled",
         )),
@@ -330,7 +331,8 @@ pub(crate) fn handle_get_or_create(
         }
     };
     let request_id = command.request_id();
-    let schema = from_wire(command.schema.take()).unwrap_or_default();
+    // The Java client sends this type for raw bytes, and expects no version.
+    let schema = from_wire(command.schema.take()).filter(|schema| schema.kind != NONE);
     let op_id = session.add_pending(PendingRequest::CreateSchema { request_id });
     begin_check(session, ctx, op_id, SchemaCheck::Create(topic, schema));
 }

@@ -52,6 +52,7 @@ impl LoadedTopic {
             SessionEvent::Prepared {
                 request_id,
                 is_unused,
+                schema_validation_enforced: ctx.config.settings.schema_validation_enforced,
                 schema_updates_disabled: !ctx.config.settings.schema_updates_allowed,
                 schema_strategy: Some(ctx.config.settings.schema_strategy),
             },
