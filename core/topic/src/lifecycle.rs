@@ -98,9 +98,9 @@ impl Lifecycle {
             || self.loaded().is_some_and(|loaded| !loaded.is_open())
     }
 
-    /// Whether this is a non-persistent topic that currently exists.
+    /// Whether this is a non-persistent topic that currently exists. It does until it is unloaded.
     pub(crate) fn is_live_non_persistent(&self, config: &TopicConfig) -> bool {
-        config.is_non_persistent() && self.loaded().is_some_and(LoadedTopic::is_live)
+        config.is_non_persistent() && self.is_open()
     }
 
     /// Runs a read-only query. A topic that is not loaded has no entries, subscriptions or clients.

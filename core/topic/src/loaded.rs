@@ -39,6 +39,7 @@ pub(crate) struct LoadedTopic {
     subscriptions: Subscriptions,
     backlog: Backlog,
     compaction: Compaction,
+    replicator_pause: replicators::Pause,
     properties: TopicProperties,
     termination: Termination,
     last_message_lookup: LastMessageLookup,
@@ -66,6 +67,7 @@ impl LoadedTopic {
             subscriptions: Subscriptions::default(),
             backlog: Backlog::new(topic),
             compaction: Compaction::default(),
+            replicator_pause: replicators::Pause::No,
             properties: TopicProperties::default(),
             termination: Termination::default(),
             last_message_lookup: LastMessageLookup::default(),
@@ -86,6 +88,14 @@ impl LoadedTopic {
     /// Whether the inactive topic policy applies. Retained dead letters and compacted messages
     /// count as a backlog.
     pub(crate) fn is_inactive(&self, config: &TopicConfig) -> bool {
+        !self.has_clients() && self.is_locally_inactive(config)
+    }
+
+    /// Whether it would apply without the replicators of other clusters.
+    fn is_locally_inactive(&self, config: &TopicConfig) -> bool {
+        if self.subscriptions.has_consumers() || self.publisher.has_local_producer() {
+            return false;
+        }
         let matches_mode = match config.settings.inactive_topics.mode {
             InactiveTopicMode::NoSubscriptions => !self.subscriptions.has_any_but_replicators(),
             InactiveTopicMode::SubscriptionsCaughtUp => {
@@ -96,7 +106,6 @@ impl LoadedTopic {
         let compacted = self.ledgers.compacted();
         matches_mode
             && compacted.is_none_or(|compacted| compacted.summary.entries == 0)
-            && !self.has_clients()
             && !self.publisher.has_pending_appends()
             && !self.backlog(config).has_backlog()
     }
@@ -109,12 +118,6 @@ impl LoadedTopic {
     /// The connected producers and consumers, including a producer that is being granted access.
     pub(crate) fn client_count(&self) -> usize {
         self.publisher.user_count() + self.subscriptions.consumer_count()
-    }
-
-    /// Whether a non-persistent topic is in use: it has producers or subscriptions.
-    pub(crate) fn is_live(&self) -> bool {
-        self.is_open()
-            && (self.publisher.producer_count() > 0 || self.subscriptions.has_any_but_replicators())
     }
 
     /// Whether this producer is being granted exclusive access.
@@ -169,6 +172,7 @@ impl LoadedTopic {
             self.subscriptions
                 .maintain_delayed_index(&self.ledgers, ctx);
             self.compaction.check_threshold(&self.ledgers, ctx);
+            self.pause_replicators_if_inactive(ctx);
         }
         self.write_subscription_updates(ctx);
         self.redirect_caught_up_consumers(ctx);
@@ -184,6 +188,7 @@ impl LoadedTopic {
             // Nothing can expire or be written while the log is closing, so these timers would fire
             // endlessly.
             self.backlog.expiry_deadline().filter(|_| self.is_open()),
+            self.replicator_pause.deadline().filter(|_| self.is_open()),
             self.compaction.next_deadline().filter(|_| self.is_open()),
             self.subscriptions
                 .bucket_retry_deadline()

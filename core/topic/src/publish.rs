@@ -29,6 +29,11 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
+    /// Whether any producer is not the replicator of another cluster.
+    pub(crate) fn has_local_producer(&self) -> bool {
+        self.producers.iter().any(|it| it.replicator.is_none())
+    }
+
     /// The number of connected producers.
     pub(crate) fn producer_count(&self) -> usize {
         self.producers.len()

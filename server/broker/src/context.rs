@@ -99,8 +99,8 @@ impl BrokerContext {
         matches!(timeout(PING_TIMEOUT, receiver).await, Ok(Ok(())))
     }
 
-    /// The sorted non-persistent topics of a namespace that have producers or consumers. Returns
-    /// `None` if a shard times out.
+    /// The sorted non-persistent topics of a namespace that are loaded. Returns `None` if
+    /// a shard times out.
     pub async fn non_persistent_topics(&self, namespace: &NamespaceName) -> Option<Vec<String>> {
         let mut names = Vec::new();
         for inbox in &self.inboxes {

@@ -11,7 +11,47 @@ use std::time::Duration;
 /// How soon a topic that was closed with entries to replicate is loaded again.
 const RELOAD_DELAY: Duration = Duration::from_secs(1);
 
+/// An inactive topic pauses its replicators. They are producers of the remote topics, so the copies
+/// would otherwise keep each other from being deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pause {
+    No,
+    At(Instant),
+    Paused,
+}
+
+impl Pause {
+    pub fn deadline(self) -> Option<Instant> {
+        match self {
+            Pause::At(at) => Some(at),
+            Pause::No | Pause::Paused => None,
+        }
+    }
+}
+
 impl LoadedTopic {
+    /// Call after each input.
+    pub(super) fn pause_replicators_if_inactive(&mut self, ctx: &mut Context<'_>) {
+        let (settings, now) = (&ctx.config.settings, ctx.now.instant);
+        let is_inactive =
+            settings.inactive_topics.is_enabled && self.is_locally_inactive(ctx.config);
+        match (self.replicator_pause, is_inactive) {
+            (Pause::No, true) if self.subscriptions.replicators().next().is_some() => {
+                self.replicator_pause = Pause::At(now.after(settings.inactive_duration_min));
+            }
+            (Pause::At(at), true) if at <= now => {
+                self.replicator_pause = Pause::Paused;
+                self.subscriptions.stop_replicators(ctx);
+            }
+            (Pause::At(_), false) => self.replicator_pause = Pause::No,
+            (Pause::Paused, false) => {
+                self.replicator_pause = Pause::No;
+                self.run_replicators(ctx);
+            }
+            _ => {}
+        }
+    }
+
     /// Creates and deletes replicators' cursors as the settings say, and runs the replicators.
     pub(super) fn sync_replicators(&mut self, ctx: &mut Context<'_>) {
         if !self.may_replicate(ctx.config) {
@@ -33,12 +73,12 @@ impl LoadedTopic {
             }
         }
         (self.subscriptions).delete_removed_replicators(&self.ledgers, ctx);
-        self.subscriptions.run_replicators(ctx);
+        self.run_replicators(ctx);
     }
 
     /// Starts the replicators whose cursors have become usable.
     pub(super) fn run_replicators(&mut self, ctx: &mut Context<'_>) {
-        if self.may_replicate(ctx.config) {
+        if self.may_replicate(ctx.config) && self.replicator_pause != Pause::Paused {
             self.subscriptions.run_replicators(ctx);
         }
     }

@@ -70,6 +70,10 @@ impl LoadedTopic {
             dedup_cursors.first(),
             ctx,
         );
+        if retained.inactive_since().is_some() {
+            // They would create the remote topics again.
+            self.replicator_pause = super::replicators::Pause::Paused;
+        }
         self.sync_replicators(ctx);
         self.on_deduplication_change(change, ctx);
         self.backlog_manager(ctx.config).expire_now(ctx);

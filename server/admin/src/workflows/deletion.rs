@@ -124,12 +124,8 @@ impl LeasedTopic {
         };
         let marked = self.metadata(mark(true)).await;
         let marked: Marked = marked.map_err(DeleteError::NotStarted)?;
-        // Non-persistent partitions disappear with their last client.
-        let stored = topic.partitions(match topic.domain() {
-            Domain::Persistent => marked.partitions,
-            Domain::NonPersistent => 0,
-        });
-        match self.delete_partitions(stored.collect(), force).await {
+        let partitions = topic.partitions(marked.partitions).collect();
+        match self.delete_partitions(partitions, force).await {
             Ok(()) => {}
             Err(DeleteError::NotStarted(error)) if !marked.was_marked => {
                 if let Err(failure) = self.update_metadata(mark(false)).await {
