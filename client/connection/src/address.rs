@@ -13,6 +13,17 @@ pub fn is_tls(url: &str) -> bool {
     url.starts_with("pulsar+ssl://")
 }
 
+/// One URL for each host of `scheme://a,b/path`. Like Java's, the list may use semicolons.
+pub fn split_hosts(url: &str) -> Vec<String> {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let rest = rest.replace(&format!("{scheme}://"), "");
+    let (hosts, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (hosts, path) = (hosts.split([',', ';']), path.trim_end_matches('/'));
+    hosts
+        .map(|host| format!("{scheme}://{}{path}", host.trim()))
+        .collect()
+}
+
 /// Returns the `host:port` of a service URL.
 pub fn parse_service_url(url: &str) -> Result<String, ConnectionError> {
     let bad = || ConnectionError::BadUrl(url.to_owned());

@@ -3,7 +3,7 @@
 
 mod address;
 
-pub use address::{is_tls, parse_service_url};
+pub use address::{is_tls, parse_service_url, split_hosts};
 use bytes::{BufMut, BytesMut};
 use hulse_client_core::{
     AuthData, Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest,

@@ -8,6 +8,7 @@ mod cluster;
 mod forwarding;
 mod keyed_limiter;
 mod metadata;
+mod replication;
 mod shards;
 mod topic_requests;
 mod topics;

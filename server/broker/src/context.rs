@@ -66,6 +66,7 @@ pub struct BrokerContext {
     pub cluster: Option<ClusterHandle>,
     /// Starts TLS on connections to other brokers.
     pub tls_connector: hulse_tls::Connector,
+    pub(crate) remotes: Arc<crate::replication::Endpoints>,
     pub(crate) refusals: RefusalLog,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// The driver of the object stores.
@@ -127,6 +128,16 @@ impl BrokerContext {
         self.resources
             .auto_create_partitioned(topic, partitions, max)
             .await
+    }
+
+    /// Gives the topic of a partition the local partition count on another cluster.
+    pub async fn replicate_partitions(
+        &self,
+        remote: &str,
+        partition: &TopicName,
+    ) -> Result<(), String> {
+        crate::replication::create_topic(&self.remotes, remote, partition, false).await?;
+        crate::replication::create_topic(&self.remotes, remote, partition, true).await
     }
 
     /// The index of the shard that owns a topic, fixed for the life of the process.

@@ -11,6 +11,7 @@ pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
 pub use crate::sockets::Port;
 pub use crate::topic_admin_client::{LastMessage, NewMessage, TopicAdminClient};
+pub use hulse_connection::split_hosts;
 pub use hulse_ledger_store::ReplicationStats;
 pub use hulse_managed_ledger::offload::OffloadSettings;
 pub use hulse_offload::Counters as OffloadCounters;

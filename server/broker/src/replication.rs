@@ -8,6 +8,7 @@ mod topic_creation;
 
 pub use endpoint::EdgeEndpoint;
 pub(crate) use endpoint::Endpoints;
+pub(crate) use topic_creation::create as create_topic;
 
 use crate::threads::shard_inbox::ShardInbox;
 use hulse_replicator::{LinkId, NetworkEvent, NetworkRequest, ReplicationInput};

@@ -164,6 +164,7 @@ impl Broker {
             };
             initial::initialize(&metadata, &settings.cluster, &urls).await?;
         }
+        let remotes = Arc::new(Endpoints::new(&settings, metadata.clone())?);
         let policies = PolicyNotifier::start(&metadata, &settings, inboxes.clone()).await?;
         let memory = Arc::new(MemoryManager::new(settings.publish_buffer_bytes));
         let registry = Arc::new(SessionRegistry::new(Arc::clone(&memory)));
@@ -208,6 +209,7 @@ impl Broker {
             tls_connector,
             authenticator,
             broker_credentials,
+            remotes,
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             offloader: components::new_offloader(&settings, &storage),
@@ -349,8 +351,6 @@ fn start_shards(
     storage: &Storage,
     supervisor: &Supervisor,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
-    let endpoints = Arc::new(Endpoints::new(&context.settings, metadata)?);
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
         let mut shard = components::new_shard(
             &context.settings,
@@ -378,7 +378,7 @@ fn start_shards(
             .map(|cluster| cluster::dead_letters::start(cluster, peers, Arc::clone(inbox)));
         let shard_context = ShardContext {
             remote_dead_letters,
-            replication: replication::start(Arc::clone(&endpoints), Arc::clone(inbox)),
+            replication: replication::start(Arc::clone(&context.remotes), Arc::clone(inbox)),
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),
             registry: Arc::clone(&context.registry),

@@ -94,6 +94,20 @@ impl BrokerFacade {
         }
     }
 
+    /// A namespace's partitioned topics in one domain.
+    pub async fn partitioned_topics(
+        &self,
+        namespace: &NamespaceName,
+        persistent: bool,
+    ) -> ApiResult<Vec<TopicName>> {
+        let namespace = namespace.clone();
+        self.metadata(ResourceRequest::PartitionedTopics {
+            namespace,
+            persistent,
+        })
+        .await
+    }
+
     /// The names of a namespace's persistent topics and partitions, sorted.
     pub async fn persistent_topics(
         &self,

@@ -8,6 +8,7 @@ use axum::http::{Extensions, HeaderMap, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use hulse_broker::handle::Urls;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 const PARAMETER: &str = "authoritative=";
 
@@ -60,8 +61,10 @@ pub fn to(urls: &Urls, over_tls: OverTls, uri: &Uri, authoritative: bool) -> Api
     })?;
     let others = parameters(uri).filter(|parameter| !parameter.starts_with(PARAMETER));
     let others: String = others.flat_map(|parameter| [parameter, "&"]).collect();
-    // A cluster's service URL may end with a slash, or list several hosts.
-    let url = url.split(',').next().unwrap_or(url).trim_end_matches('/');
+    // A cluster's hosts take turns, so that a client's next attempt can pass one that is down.
+    static TURN: AtomicUsize = AtomicUsize::new(0);
+    let urls = hulse_broker::handle::split_hosts(url);
+    let url = &urls[TURN.fetch_add(usize::from(urls.len() > 1), Relaxed) % urls.len()];
     let location = format!("{url}{}?{others}{PARAMETER}{authoritative}", uri.path());
     Ok(Redirect::temporary(&location).into_response())
 }

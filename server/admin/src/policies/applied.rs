@@ -169,3 +169,22 @@ fn resolve_config(settings: &BrokerSettings, template: &Value) -> Value {
         other => other.clone(),
     }
 }
+
+/// The value of a policy that applies to a topic, or null.
+pub async fn applied_field(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    field: &str,
+) -> ApiResult<Value> {
+    let Some(policy) = Policy::by_field(field) else {
+        return Ok(Value::Null);
+    };
+    let stored = match broker.settings().topic_policies_enabled {
+        true => broker.topic_policies(topic).await?,
+        false => Value::Null,
+    };
+    let entry = PolicyEntry::new(policy, broker.settings());
+    Ok(applied_policy(broker, topic, &entry, &stored)
+        .await?
+        .unwrap_or_default())
+}

@@ -93,7 +93,11 @@ async fn set(
     JsonBody(value): JsonBody<Value>,
 ) -> ApiResult<Warned<Empty>> {
     let value = validate_namespace_policy(&broker, &namespace, policy, value).await?;
-    store(&broker, namespace, policy, value).await
+    let stored = store(&broker, namespace.clone(), policy, value).await?;
+    if policy.field == "replication_clusters" {
+        broker.replicate_partitions_in(&namespace).await?;
+    }
+    Ok(stored)
 }
 
 async fn remove(

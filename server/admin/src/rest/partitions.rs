@@ -3,7 +3,6 @@
 use super::prelude::*;
 use crate::facade::PartitionedTopicMetadata;
 use crate::http::json;
-use hulse_events::AdminOp;
 use hulse_model::{Domain, TopicName};
 use hulse_resources::TOPIC_EXISTS;
 use serde_json::{Value, json};
@@ -104,22 +103,9 @@ async fn create(
     };
     broker.update_metadata(request).await?;
     if !query.create_local_topic_only.is_true() {
-        start_replicators(&broker, &topic, body.count()).await;
+        broker.replicate_partitions(vec![topic]).await;
     }
     Ok(Empty::NoContent)
-}
-
-/// Loads the last partition in a replicated namespace, so that its replicators create the
-/// partitions on the other clusters. If that fails, they do so when it is first used.
-async fn start_replicators(broker: &BrokerFacade, topic: &TopicName, count: u32) {
-    let clusters = broker.namespace_policy(topic.namespace(), "replication_clusters");
-    let clusters: Value = clusters.await.unwrap_or_default();
-    if let (Some(_), Ok(last)) = (
-        clusters.get(1),
-        topic.partition_name(count.saturating_sub(1)),
-    ) {
-        drop(broker.execute(&last, AdminOp::Open).await);
-    }
 }
 
 async fn expand(
@@ -131,7 +117,7 @@ async fn expand(
     let count = PartitionsBody::parse(body)?.count();
     api.workflows.expand_partitions(&topic, count).await?;
     if !query.update_local_topic_only.is_true() {
-        start_replicators(&api.broker, &topic, count).await;
+        api.broker.replicate_partitions(vec![topic]).await;
     }
     Ok(Empty::NoContent)
 }

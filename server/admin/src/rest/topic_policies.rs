@@ -145,13 +145,17 @@ async fn set(
     }
     let warning = warn_if_unenforced(broker.settings(), &topic, &[entry.field], &value);
     let request = ResourceRequest::SetTopicPolicy {
-        topic,
+        topic: topic.clone(),
         is_global: query.is_global.is_true(),
         field: entry.field,
         key: entry.key,
         value,
     };
-    Ok(Warned(broker.update_metadata(request).await?, warning))
+    broker.update_metadata(request).await?;
+    if policy.field == "replication_clusters" {
+        broker.replicate_partitions(vec![topic]).await;
+    }
+    Ok(Warned(Empty::NoContent, warning))
 }
 
 fn addressed_entry(broker: &BrokerFacade, policy: &'static Policy, target: &Target) -> PolicyEntry {

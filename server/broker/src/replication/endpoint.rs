@@ -3,7 +3,7 @@
 use crate::metadata::MetadataClient;
 use crate::{BrokerSettings, StartError};
 use bytes::Bytes;
-use hulse_connection::{is_tls, parse_service_url};
+use hulse_connection::{is_tls, parse_service_url, split_hosts};
 use hulse_credentials::{Credentials, Secret};
 use hulse_events::replication::EDGE_REMOTE;
 use hulse_metadata_store::{SessionState, Watcher};
@@ -92,9 +92,9 @@ impl Endpoint {
 }
 
 fn addresses_of(url: &str) -> Result<Vec<String>, String> {
-    let (scheme, hosts) = url.split_once("://").unwrap_or(("", url));
-    let hosts = hosts.split(',');
-    let addresses = hosts.map(|host| parse_service_url(&format!("{scheme}://{host}")).ok());
+    let addresses = split_hosts(url)
+        .into_iter()
+        .map(|url| parse_service_url(&url).ok());
     let addresses: Option<Vec<String>> = addresses.collect();
     addresses.ok_or_else(|| format!("{url:?} is not of the form pulsar[+ssl]://host:port"))
 }

@@ -12,10 +12,13 @@ use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// After this time the next host is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
 const REDIRECTS_MAX: usize = 5;
 
 /// Creates the topic, or gives its partitioned topic the local number of partitions.
-pub(super) async fn create(
+pub(crate) async fn create(
     endpoints: &Endpoints,
     remote: &str,
     topic: &TopicName,
@@ -45,28 +48,33 @@ pub(super) async fn create(
         }
     };
     let endpoint = endpoints.get(remote).await?;
-    send(&endpoint, method, &path, body).await.map_err(|error| {
+    let urls = endpoint.web_url.as_deref();
+    let urls = urls.ok_or("its record has no serviceUrl (with TLS, serviceUrlTls)")?;
+    let mut failures = Vec::new();
+    for url in hulse_connection::split_hosts(urls) {
+        let Err(error) = send(&endpoint, &method, &format!("{url}{path}"), &body).await else {
+            return Ok(());
+        };
         let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
-        causes.last().map(ToString::to_string).unwrap_or_default()
-    })
+        failures.extend(causes.last().map(ToString::to_string));
+    }
+    Err(failures.join("; "))
 }
 
 async fn send(
     endpoint: &Endpoint,
-    method: Method,
-    path: &str,
-    body: String,
+    method: &Method,
+    url: &str,
+    body: &str,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let urls = endpoint.web_url.as_deref();
-    let urls = urls.ok_or("its record has no serviceUrl (with TLS, serviceUrlTls)")?;
-    let first = urls.split(',').next().unwrap_or(urls);
-    let mut url = Url::parse(&format!("{}{path}", first.trim_end_matches('/')))?;
+    let mut url = Url::parse(url)?;
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(Arc::unwrap_or_clone(endpoint.connector.config()))
         .no_proxy()
         // The built-in policy drops the credentials when a broker redirects to another.
         .redirect(reqwest::redirect::Policy::none())
         .timeout(REQUEST_TIMEOUT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .build()?;
     let headers = endpoint.credentials.http_headers().await?;
     for _ in 0..=REDIRECTS_MAX {
@@ -75,7 +83,7 @@ async fn send(
             request = request.header(*name, value);
         }
         let request = request.header(CONTENT_TYPE, "application/json");
-        let mut response = request.body(body.clone()).send().await?;
+        let mut response = request.body(body.to_owned()).send().await?;
         let status = response.status();
         // Another partition's replicator may have been faster.
         if status.is_success() || status == StatusCode::CONFLICT {
