@@ -5,11 +5,12 @@
 //! another later.
 
 mod acceptance;
+mod schema_history;
 mod sending;
 
 use crate::links::{Links, RETRY_DELAY_MAX, failure, partition_count, refused};
 use crate::{Context, NetworkRequest, ReplicationEffect};
-use hulse_client_core::{ClientError, ClientEvent, ClientRequest, CreateProducer, Stage};
+use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, Stage};
 use hulse_events::SessionEvent;
 use hulse_events::replication::{
     EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorOptions, ReplicatorUpdate,
@@ -167,13 +168,13 @@ impl Replicator {
                     address: links.address.clone(),
                 };
                 self.update(links, update, ctx);
-                Ok(())
+                self.copy_schemas(0, links, ctx)
             }
             (ClientEvent::ProducerFailed { error, .. }, Step::Opening { has_schema: false })
                 if error.code == Some(ServerError::IncompatibleSchema) =>
             {
+                self.step = Step::FetchingSchema;
                 self.fetch_remote_schema(links, ctx)
-                    .map_err(|it| it.message)
             }
             (
                 ClientEvent::ProducerFailed { error, .. }
@@ -251,19 +252,15 @@ impl Replicator {
         Ok(())
     }
 
-    fn fetch_remote_schema(
-        &mut self,
-        links: &mut Links,
-        ctx: &Context<'_>,
-    ) -> Result<(), ClientError> {
-        self.step = Step::FetchingSchema;
-        links.pool.call(ctx.now, None, self.id, |request_id| {
+    fn fetch_remote_schema(&mut self, links: &mut Links, ctx: &Context<'_>) -> Result<(), String> {
+        let called = links.pool.call(ctx.now, None, self.id, |request_id| {
             Cmd::GetSchema(CommandGetSchema {
                 request_id: Some(request_id),
                 topic: Some(self.target.to_string()),
                 schema_version: None,
             })
-        })
+        });
+        called.map_err(|error| error.message)
     }
 
     fn open(&mut self, schema: Option<Schema>, links: &mut Links, ctx: &Context<'_>) {

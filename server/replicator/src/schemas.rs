@@ -36,6 +36,11 @@ impl SchemaVersions {
         self.requested.is_some()
     }
 
+    /// Forgets the requested version, so that it is requested again.
+    pub fn cancel(&mut self) {
+        self.requested = None;
+    }
+
     /// Records the target's version for the requested one.
     pub fn resolve(&mut self, version: Option<Bytes>) {
         if let Some(requested) = self.requested.take() {

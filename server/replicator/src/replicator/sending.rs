@@ -1,21 +1,21 @@
 //! A replicator with an open producer: which entries it sends, and in what form.
 
+mod registration;
+
 use super::acceptance::{Acceptance, Demands};
+use super::schema_history::SchemaHistory;
 use super::{Replicator, Step};
 use crate::Context;
 use crate::entry::{Changes, Entry, sequence_id_of};
-use crate::links::{Links, failure, refused};
-use crate::schemas::{SchemaVersions, to_wire};
+use crate::links::{Links, refused};
+use crate::schemas::SchemaVersions;
 use bytes::Bytes;
-use hulse_client_core::{ClientError, EncodedEntry, Origin};
+use hulse_client_core::{EncodedEntry, Origin};
+use hulse_events::Delivery;
 use hulse_events::replication::{EDGE_REMOTE, ReplicatorProgress, ReplicatorUpdate};
-use hulse_events::{
-    BrokerError, Delivery, SchemaRequest, TopicCommand, VersionedSchema, schema_owner,
-};
 use hulse_model::{Domain, Position};
 use hulse_pulsar_wire::frame::max_frame_size;
-use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{CommandGetOrCreateSchema, CommandSendError};
+use hulse_pulsar_wire::proto::CommandSendError;
 use hulse_pulsar_wire::replication::is_replication_marker;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -32,6 +32,7 @@ pub(super) struct Sending {
     queue: VecDeque<Delivery>,
     pending: VecDeque<Pending>,
     schemas: SchemaVersions,
+    history: SchemaHistory,
     sent: u64,
     acceptance: Acceptance,
     /// See [`Disposition::AlreadySent`].
@@ -167,60 +168,6 @@ impl Replicator {
         }
     }
 
-    pub(super) fn on_local_schema(
-        &mut self,
-        result: Result<Option<VersionedSchema>, BrokerError>,
-        links: &mut Links,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), String> {
-        let found = result.map_err(|it| format!("cannot read a schema: {}", it.message))?;
-        let Some(found) = found else {
-            // It was deleted, and its version could mean another schema on the remote.
-            return self.resolve_schema(None, links, ctx);
-        };
-        let request = CommandGetOrCreateSchema {
-            request_id: None,
-            topic: Some(self.target.to_string()),
-            schema: Some(to_wire(&self.target, found.schema)),
-            producer_name: self.sending().map(|it| it.producer_name.clone()),
-        };
-        let build = |request_id| {
-            Cmd::GetOrCreateSchema(CommandGetOrCreateSchema {
-                request_id: Some(request_id),
-                ..request
-            })
-        };
-        let called = (links.pool).call_for_producer(ctx.now, self.id, self.id, build);
-        called.map_err(|error| error.message)
-    }
-
-    pub(super) fn on_remote_schema(
-        &mut self,
-        result: Result<Box<Cmd>, ClientError>,
-        links: &mut Links,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), String> {
-        match result.map(|response| *response) {
-            Ok(Cmd::GetOrCreateSchemaResponse(response)) => match response.error_code {
-                None => self.resolve_schema(response.schema_version, links, ctx),
-                Some(_) => Err(refused("a schema", response.error_message())),
-            },
-            other => Err(failure("a schema", other)),
-        }
-    }
-
-    fn resolve_schema(
-        &mut self,
-        version: Option<Bytes>,
-        links: &mut Links,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), String> {
-        if let Some(sending) = self.sending() {
-            sending.schemas.resolve(version);
-        }
-        self.send_queued(links, ctx)
-    }
-
     fn send_queued(&mut self, links: &mut Links, ctx: &mut Context<'_>) -> Result<(), String> {
         let Step::Sending(sending) = &mut self.step else {
             return Ok(());
@@ -229,6 +176,7 @@ impl Replicator {
         let size_max = links.pool.producer(self.id).map(|it| it.max_message_size());
         let size_max = size_max.unwrap_or_default();
         while !sending.schemas.is_waiting()
+            && !sending.history.is_running()
             && (sending.pending.back()).is_none_or(|last| Some(last.position) != self.rejected)
             && let Some(next) = sending.queue.pop_front()
         {
@@ -262,13 +210,10 @@ impl Replicator {
                 }
                 Disposition::NeedsSchema(version) => {
                     sending.queue.push_front(next);
-                    let command = TopicCommand::Schema {
-                        request_id: self.id,
-                        request: SchemaRequest::Get {
-                            version: Some(version),
-                        },
+                    return match sending.history.covers(version) || links.remote == EDGE_REMOTE {
+                        true => self.read_schema(Some(version), ctx),
+                        false => self.copy_schemas(version, links, ctx),
                     };
-                    ctx.command(schema_owner(topic).map_err(|it| it.to_string())?, command);
                 }
                 // The remote would close the connection, which other topics use too.
                 Disposition::Send(entry, ..)
