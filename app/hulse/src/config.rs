@@ -17,6 +17,7 @@ pub mod bookie;
 mod check;
 mod cluster;
 mod compaction;
+mod dynamic;
 mod error;
 mod kind;
 mod layers;
@@ -35,6 +36,7 @@ mod tls;
 
 pub use check::{ValidConfig, check};
 pub use cluster::StoreSettings;
+pub use dynamic::parser as dynamic_parser;
 pub use error::{ConfigError, ConfigErrors};
 pub use layers::{Origin, RawConfig};
 pub use listing::{KeySelection, Row, as_json, as_text, rows, values};

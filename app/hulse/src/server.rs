@@ -28,6 +28,7 @@ pub fn validate(config: Result<RawConfig, ConfigErrors>) -> Result<ValidConfig, 
     let checked = config.and_then(|config| {
         let mut checked = check(&config)?;
         checked.settings.configuration = values(&config);
+        checked.settings.dynamic = crate::config::dynamic_parser(config.deployment());
         Ok(checked)
     });
     let checked = checked.map_err(|errors| exit::with_errors(exit::USAGE, &errors.0))?;

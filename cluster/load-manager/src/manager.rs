@@ -37,6 +37,11 @@ impl LoadManager {
         }
     }
 
+    /// Replaces the settings.
+    pub fn change_settings(&mut self, settings: Settings) {
+        self.settings = settings;
+    }
+
     /// Adds a broker or replaces its report.
     pub fn update_broker(&mut self, now: Instant, id: &str, report: &LoadReport) {
         let broker = self.brokers.entry(id.to_owned()).or_default();

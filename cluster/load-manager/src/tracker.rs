@@ -75,6 +75,11 @@ impl LoadTracker {
         }
     }
 
+    /// Replaces the settings.
+    pub fn change_settings(&mut self, settings: Settings) {
+        self.settings = settings;
+    }
+
     /// Records the counters of all owned bundles, and forgets the others.
     pub fn sample(
         &mut self,

@@ -63,6 +63,21 @@ pub struct Ownership {
     pub(crate) counters: ClusterCounters,
 }
 
+/// Each job with its interval and its first run.
+fn schedule_jobs(settings: &Settings, now: Now) -> [(Job, Duration, Instant); 4] {
+    let jobs = [
+        (Job::Measure, settings.load.report_interval),
+        (Job::Split, settings.load.split_interval),
+        (Job::Shed, settings.load.shedding_interval),
+        (Job::Sweep, SWEEP_INTERVAL),
+    ];
+    jobs.map(|(job, interval)| {
+        // An interval of zero must not keep the broker busy.
+        let interval = interval.max(Duration::from_millis(100));
+        (job, interval, now.instant.after(interval))
+    })
+}
+
 /// The time and effect buffer of one `handle` call.
 pub(crate) struct Context<'a> {
     pub now: Now,
@@ -84,12 +99,6 @@ impl Ownership {
         let mut report = LoadReport::new(&address.id, &web_url, &binary_url);
         report.start_timestamp = now.wall.0;
         report.broker_version_string = env!("CARGO_PKG_VERSION").to_owned();
-        let jobs = [
-            (Job::Measure, settings.load.report_interval),
-            (Job::Split, settings.load.split_interval),
-            (Job::Shed, settings.load.shedding_interval),
-            (Job::Sweep, SWEEP_INTERVAL),
-        ];
         let mut mirror = Mirror::default();
         mirror.reload();
         Ownership {
@@ -103,11 +112,7 @@ impl Ownership {
             dirty: BTreeSet::new(),
             is_all_dirty: false,
             timers: BTreeSet::new(),
-            jobs: jobs.map(|(job, interval)| {
-                // An interval of zero must not keep the broker busy.
-                let interval = interval.max(Duration::from_millis(100));
-                (job, interval, now.instant.after(interval))
-            }),
+            jobs: schedule_jobs(&settings, now),
             holdings: BTreeMap::new(),
             checks: BTreeMap::new(),
             last_serial: 0,
@@ -121,6 +126,16 @@ impl Ownership {
             counters: ClusterCounters::default(),
             settings,
         }
+    }
+
+    /// Replaces the settings. No job is postponed.
+    pub fn change_settings(&mut self, now: Now, settings: Settings) {
+        for (job, (_, interval, due)) in self.jobs.iter_mut().zip(schedule_jobs(&settings, now)) {
+            (job.1, job.2) = (interval, job.2.min(due));
+        }
+        self.load_manager.change_settings(settings.load.clone());
+        self.load_tracker.change_settings(settings.load.clone());
+        self.settings = settings;
     }
 
     /// Handles one input and appends the resulting effects.

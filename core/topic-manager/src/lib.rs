@@ -323,6 +323,12 @@ impl TopicManager {
         self.topics.get(name).map(|loaded| loaded.topic.as_ref())
     }
 
+    /// The settings that policies override.
+    #[must_use]
+    pub fn broker_settings(&self) -> &TopicSettings {
+        self.hierarchy.broker()
+    }
+
     /// The settings of a topic, loaded or not.
     #[must_use]
     pub fn settings_for(&self, name: &TopicName) -> Arc<TopicSettings> {

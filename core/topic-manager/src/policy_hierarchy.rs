@@ -35,6 +35,10 @@ impl PolicyHierarchy {
         }
     }
 
+    pub fn broker(&self) -> &TopicSettings {
+        &self.broker
+    }
+
     /// Replaces the broker's settings.
     pub fn set_broker(&mut self, broker: TopicSettings) {
         for (policies, settings) in self.namespaces.values_mut() {

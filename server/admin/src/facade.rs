@@ -78,6 +78,16 @@ impl BrokerFacade {
         self.0.context.authenticator.as_ref()
     }
 
+    /// The settings with the dynamic configuration that this broker has seen.
+    pub fn current_settings(&self) -> Arc<BrokerSettings> {
+        self.0.context.current_settings()
+    }
+
+    pub fn watch_settings(&self) -> tokio::sync::watch::Receiver<Arc<BrokerSettings>> {
+        self.0.context.watch_settings()
+    }
+
+    /// The settings at the start, for the keys that are not dynamic.
     pub fn settings(&self) -> &BrokerSettings {
         &self.0.context.settings
     }

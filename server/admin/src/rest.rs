@@ -9,6 +9,7 @@ mod brokers;
 mod clusters;
 mod compaction;
 mod console;
+mod dynamic_configuration;
 mod failure_domains;
 mod forwarded;
 mod isolation_policies;
@@ -55,6 +56,7 @@ pub fn routes() -> Vec<Route> {
         clusters::declare,
         compaction::declare,
         console::declare,
+        dynamic_configuration::declare,
         failure_domains::declare,
         forwarded::declare,
         isolation_policies::declare,

@@ -69,7 +69,10 @@ impl AuthorizationService {
     ) -> Result<Arc<AuthorizationService>, MetadataError> {
         let service = Arc::new(AuthorizationService {
             settings: settings.clone(),
-            permissions: RwLock::default(),
+            permissions: RwLock::new(Permissions {
+                superusers: settings.superuser_roles.clone(),
+                ..Permissions::default()
+            }),
             changes: Arc::default(),
             recheck_sessions: Box::new(recheck_sessions),
         });

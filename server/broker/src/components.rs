@@ -86,6 +86,12 @@ pub(crate) fn new_offloader(settings: &BrokerSettings, storage: &Storage) -> Arc
     Arc::new(Offloader::new(own, locations, Arc::clone(&storage.ledgers)))
 }
 
+/// A shard's part of the entry cache.
+pub(crate) fn cache_bytes(settings: &BrokerSettings) -> usize {
+    let bytes = settings.tail_cache_bytes / u64::from(settings.shards.max(1));
+    usize::try_from(bytes).unwrap_or(usize::MAX)
+}
+
 /// Creates shard `index`. `instance` must be unique to this start.
 pub fn new_shard(
     settings: &BrokerSettings,
@@ -112,7 +118,7 @@ pub fn new_shard(
                 }),
                 ..settings.ledgers.clone()
             },
-            cache_bytes: usize::try_from(settings.tail_cache_bytes / shards).unwrap_or(usize::MAX),
+            cache_bytes: cache_bytes(settings),
         },
         requires_leases,
         cluster: settings.cluster.clone(),

@@ -21,7 +21,7 @@ use hulse_session::SessionSettings;
 use hulse_shard::{ShardRequest, ShardResponse};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,8 +46,9 @@ impl Services {
 
 /// State shared by all connections and HTTP handlers. It contains no topic logic.
 pub struct BrokerContext {
-    /// The broker settings.
+    /// The settings at the start. Read a dynamic key from [`BrokerContext::current_settings`].
     pub settings: BrokerSettings,
+    pub(crate) current_settings: watch::Sender<Arc<BrokerSettings>>,
     /// The settings for new sessions.
     pub session_settings: Arc<SessionSettings>,
     /// Checks credentials. `None` if authentication is disabled.
@@ -82,6 +83,16 @@ pub struct BrokerContext {
 }
 
 impl BrokerContext {
+    /// The settings with the dynamic configuration applied.
+    pub fn current_settings(&self) -> Arc<BrokerSettings> {
+        self.current_settings.borrow().clone()
+    }
+
+    /// Follows [`BrokerContext::current_settings`].
+    pub fn watch_settings(&self) -> watch::Receiver<Arc<BrokerSettings>> {
+        self.current_settings.subscribe()
+    }
+
     /// The current monotonic and wall-clock time.
     pub fn now(&self) -> Now {
         read_clock(&self.clock)
@@ -124,7 +135,7 @@ impl BrokerContext {
         topic: TopicName,
         partitions: u32,
     ) -> Result<u32, BrokerError> {
-        let max = self.settings.partitions_per_topic_max;
+        let max = self.current_settings().partitions_per_topic_max;
         self.resources
             .auto_create_partitioned(topic, partitions, max)
             .await

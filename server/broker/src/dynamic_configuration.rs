@@ -2,82 +2,75 @@
 //! every broker, and namespace and topic policies override them in turn.
 
 use crate::BrokerSettings;
-use crate::components::topic_settings;
+use crate::components::{cache_bytes, topic_settings};
 use crate::context::BrokerContext;
+use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::Changes;
+use hulse_credentials::Credentials;
 use hulse_metadata_store::MetadataError;
-use hulse_resources::{ResourceRequest, partitions_max};
+use hulse_model::paths;
+use hulse_resources::ResourceRequest;
 use hulse_shard::ShardInput;
-use hulse_topic::TopicSettings;
 use serde_json::Value;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// What a key accepts, and where its value goes.
-enum Setter {
-    Flag(fn(&mut BrokerSettings, bool)),
-    /// Zero or less means no limit.
-    Limit(fn(&mut BrokerSettings, u64)),
-    /// From 1 to the hard limit on partitions.
-    Count(fn(&mut BrokerSettings, u32)),
-    /// Receives whether the type is `partitioned`.
-    TopicType(fn(&mut BrokerSettings, bool)),
-}
-
-use Setter::{Count, Flag, Limit, TopicType};
-
-#[rustfmt::skip]
-const KEYS: &[(&str, Setter)] = &[
-    ("allowAutoSubscriptionCreation", Flag(|s, v| s.topics.auto_create_subscriptions = v)),
-    ("allowAutoTopicCreation", Flag(|s, v| s.topics.auto_create_topics = v)),
-    ("allowAutoTopicCreationType", TopicType(|s, v| s.auto_topics_are_partitioned = v)),
-    ("defaultNumPartitions", Count(|s, v| s.auto_partitions = v)),
-    ("dispatchThrottlingRatePerSubscriptionInByte", Limit(|s, v| s.topics.subscription_dispatch_rate.bytes = v)),
-    ("dispatchThrottlingRatePerSubscriptionInMsg", Limit(|s, v| s.topics.subscription_dispatch_rate.messages = v)),
-    ("dispatchThrottlingRatePerTopicInByte", Limit(|s, v| s.topics.dispatch_rate.bytes = v)),
-    ("dispatchThrottlingRatePerTopicInMsg", Limit(|s, v| s.topics.dispatch_rate.messages = v)),
-    ("maxPublishRatePerTopicInBytes", Limit(|s, v| s.topics.publish_rate.bytes = v)),
-    ("maxPublishRatePerTopicInMessages", Limit(|s, v| s.topics.publish_rate.messages = v)),
-    ("maxTopicsPerNamespace", Limit(|s, v| s.topics.topics_per_namespace_max = v as usize)),
-    ("subscribeRatePeriodPerConsumerInSecond", Count(|s, v| s.topics.subscribe_rate.period = Duration::from_secs(v.into()))),
-    ("subscribeThrottlingRatePerConsumer", Limit(|s, v| s.topics.subscribe_rate.messages = v)),
+/// The keys whose stored values a broker reads only when it starts.
+pub const READ_AT_START: [&str; 4] = [
+    "brokerClientAuthenticationParameters",
+    "brokerClientAuthenticationPlugin",
+    "brokerClientTlsEnabled",
+    "loadManagerClassName",
 ];
 
-/// The keys that can change at runtime, sorted.
-pub fn keys() -> impl Iterator<Item = &'static str> {
-    KEYS.iter().map(|(key, _)| *key)
+/// The application's knowledge of the keys. The default has none.
+#[derive(Clone, Copy, Debug)]
+pub struct Parser {
+    /// One name a line, sorted.
+    pub keys: &'static str,
+    /// Sets a key to a value, or tells why that is invalid.
+    pub set: fn(&mut BrokerSettings, &str, &str) -> Result<Accepted, String>,
+}
+
+/// A valid value.
+pub struct Accepted {
+    /// The value, masked if it is a secret.
+    pub shown: String,
+    /// False if it asks for something that this broker does not have.
+    pub has_effect: bool,
+}
+
+impl Parser {
+    /// Whether a key is dynamic.
+    pub fn contains(&self, key: &str) -> bool {
+        self.keys.lines().any(|it| it == key)
+    }
+}
+
+impl Default for Parser {
+    fn default() -> Parser {
+        Parser {
+            keys: "",
+            set: |_, key, _| Err(format!("{key} is unknown")),
+        }
+    }
+}
+
+impl PartialEq for Parser {
+    fn eq(&self, other: &Parser) -> bool {
+        self.keys == other.keys
+    }
 }
 
 /// Sets a key, or returns the reason why it or its value is not accepted.
-pub fn set(settings: &mut BrokerSettings, key: &str, value: &str) -> Result<(), String> {
-    let Some((_, setter)) = KEYS.iter().find(|(name, _)| *name == key) else {
+pub fn set(settings: &mut BrokerSettings, key: &str, value: &str) -> Result<Accepted, String> {
+    if !settings.dynamic.contains(key) {
         return Err("Can't update non-dynamic configuration".to_owned());
-    };
-    let invalid =
-        |expected: &str| format!("Invalid dynamic-config value: {key} must be {expected}");
-    let max = partitions_max(0);
-    match (setter, value.to_ascii_lowercase().as_str()) {
-        (Flag(set), text) => set(
-            settings,
-            text.parse().map_err(|_| invalid("true or false"))?,
-        ),
-        (Limit(set), text) => {
-            let limit: i64 = text.parse().map_err(|_| invalid("an integer"))?;
-            set(settings, limit.max(0).unsigned_abs());
-        }
-        (Count(set), text) => match text.parse() {
-            Ok(count) if (1..=max).contains(&count) => set(settings, count),
-            _ => return Err(invalid(&format!("an integer from 1 to {max}"))),
-        },
-        (TopicType(set), "partitioned") => set(settings, true),
-        (TopicType(set), "non-partitioned") => set(settings, false),
-        (TopicType(_), _) => return Err(invalid("partitioned or non-partitioned")),
     }
+    let accepted = (settings.dynamic.set)(settings, key, value.trim());
+    let accepted = accepted.map_err(|reason| format!("Invalid dynamic-config value: {reason}"))?;
     settings.configuration.retain(|(name, _)| name != key);
-    settings
-        .configuration
-        .push((key.to_owned(), value.to_owned()));
-    Ok(())
+    (settings.configuration).push((key.to_owned(), accepted.shown.clone()));
+    Ok(accepted)
 }
 
 /// The settings with the stored values applied, and the stored keys that had to be ignored.
@@ -91,18 +84,51 @@ pub fn apply<'a>(configured: &BrokerSettings, stored: &'a Value) -> (BrokerSetti
     (settings, ignored)
 }
 
-/// Applies the stored values, then follows their changes.
-pub(crate) async fn start(broker: Arc<BrokerContext>) -> Result<(), MetadataError> {
+/// Returns the stored values, and applies those of [`READ_AT_START`]. Unusable credentials do not
+/// prevent the start, since only a running broker can remove them.
+pub(crate) async fn read(
+    settings: &mut BrokerSettings,
+    metadata: &MetadataClient,
+) -> Result<Value, MetadataError> {
+    let stored = metadata.get(paths::DYNAMIC_CONFIGURATION).await?;
+    let stored = stored.and_then(|(value, _)| serde_json::from_slice(&value).ok());
+    let stored: Value = stored.unwrap_or_default();
+    let at_start = READ_AT_START
+        .into_iter()
+        .filter_map(|key| Some((key, stored.get(key)?.clone())));
+    let (changed, _) = apply(settings, &at_start.collect());
+    if changed != *settings {
+        match check_credentials(&changed) {
+            Ok(()) => *settings = changed,
+            Err(error) => {
+                tracing::warn!("ignoring the dynamic values of {READ_AT_START:?}: {error}")
+            }
+        }
+    }
+    Ok(stored)
+}
+
+fn check_credentials(settings: &BrokerSettings) -> Result<(), Box<dyn std::error::Error>> {
+    let (own, mut tls) = (&settings.authentication, settings.tls.broker_client());
+    let credentials = Credentials::from_plugin(
+        &own.broker_client_plugin,
+        own.broker_client_parameters.expose(),
+    )?;
+    if let Some((certificate, key)) = credentials.client_certificate() {
+        (tls.certificate, tls.key) = (Some(certificate.to_owned()), Some(key.to_owned()));
+    }
+    Ok(hulse_tls::Connector::new(&tls).map(drop)?)
+}
+
+/// Applies the values that [`read`] returned, then follows their changes.
+pub(crate) async fn start(broker: Arc<BrokerContext>, stored: &Value) -> Result<(), MetadataError> {
     let feed = broker.resources.watch_configuration()?;
-    let mut current = topic_settings(&broker.settings);
-    broker
-        .resources
-        .set_default_topics_max(current.topics_per_namespace_max);
-    let mut failed = reload(&broker, &mut current).await;
+    distribute(&broker, apply(&broker.settings, stored).0);
+    let mut failed = reload(&broker).await;
     tokio::spawn(async move {
         loop {
             let (_, count) = feed.next(failed).await;
-            failed = reload(&broker, &mut current).await;
+            failed = reload(&broker).await;
             feed.mark_handled(count);
         }
     });
@@ -110,7 +136,7 @@ pub(crate) async fn start(broker: Arc<BrokerContext>) -> Result<(), MetadataErro
 }
 
 /// Keeps the current settings if the stored ones cannot be read, and asks for a retry.
-async fn reload(broker: &BrokerContext, current: &mut TopicSettings) -> Changes {
+async fn reload(broker: &BrokerContext) -> Changes {
     let stored = match broker
         .resources
         .request(ResourceRequest::DynamicConfiguration)
@@ -129,15 +155,33 @@ async fn reload(broker: &BrokerContext, current: &mut TopicSettings) -> Changes 
     if !ignored.is_empty() {
         tracing::warn!("ignoring unsupported or invalid dynamic configuration: {ignored:?}");
     }
-    let settings = topic_settings(&settings);
-    if settings != *current {
-        broker
-            .resources
-            .set_default_topics_max(settings.topics_per_namespace_max);
-        for inbox in &broker.inboxes {
-            inbox.push([ShardInput::SettingsChanged(Box::new(settings.clone()))]);
-        }
-        *current = settings;
-    }
+    distribute(broker, settings);
     Changes::default()
+}
+
+/// Tells every component that keeps a setting of its own.
+fn distribute(broker: &BrokerContext, settings: BrokerSettings) {
+    let (topics, cache_bytes) = (topic_settings(&settings), cache_bytes(&settings));
+    (broker.resources).set_default_topics_max(topics.topics_per_namespace_max);
+    let before = broker.current_settings();
+    if settings == *before {
+        return;
+    }
+    broker
+        .memory
+        .set_publish_buffer(settings.publish_buffer_bytes);
+    (broker.authorization).set_superusers(&settings.authorization.superuser_roles);
+    if let Some(cluster) = &broker.cluster {
+        cluster.change_settings(&settings.cluster_settings.ownership);
+    }
+    if topics != topic_settings(&before) || settings.tail_cache_bytes != before.tail_cache_bytes {
+        for inbox in &broker.inboxes {
+            let topics = Box::new(topics.clone());
+            inbox.push([ShardInput::SettingsChanged {
+                topics,
+                cache_bytes,
+            }]);
+        }
+    }
+    broker.current_settings.send_replace(Arc::new(settings));
 }

@@ -85,7 +85,8 @@ pub struct MemoryManager {
     waiters: AtomicU32,
     /// Total over all connections.
     pending_publish_bytes: AtomicU64,
-    pending_publish_bytes_max: u64,
+    /// 0 means unlimited.
+    pending_publish_bytes_max: AtomicU64,
     outbound_bytes: AtomicU64,
     /// Notified when outbound bytes cross a limit in either direction, or pending publishes fall
     /// below theirs.
@@ -108,10 +109,7 @@ impl MemoryManager {
             inbound: Arc::new(Semaphore::new(INBOUND_BYTES_MAX as usize)),
             waiters: AtomicU32::new(0),
             pending_publish_bytes: AtomicU64::new(0),
-            pending_publish_bytes_max: match pending_publish_bytes_max {
-                0 => u64::MAX,
-                max => max,
-            },
+            pending_publish_bytes_max: pending_publish_bytes_max.into(),
             outbound_bytes: AtomicU64::new(0),
             changed: Notify::new(),
         }
@@ -146,7 +144,7 @@ impl MemoryManager {
         let from = self
             .pending_publish_bytes
             .fetch_sub(before, Ordering::Relaxed);
-        if from >= self.pending_publish_bytes_max && !self.is_publish_buffer_full() {
+        if self.fills_publish_buffer(from) && !self.is_publish_buffer_full() {
             self.changed.notify_waiters();
         }
     }
@@ -166,7 +164,17 @@ impl MemoryManager {
 
     /// Whether pending publishes have reached the limit.
     pub fn is_publish_buffer_full(&self) -> bool {
-        self.pending_publish_bytes.load(Ordering::Relaxed) >= self.pending_publish_bytes_max
+        self.fills_publish_buffer(self.pending_publish_bytes.load(Ordering::Relaxed))
+    }
+
+    fn fills_publish_buffer(&self, bytes: u64) -> bool {
+        (1..=bytes).contains(&self.pending_publish_bytes_max.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_publish_buffer(&self, bytes: u64) {
+        self.pending_publish_bytes_max
+            .store(bytes, Ordering::Relaxed);
+        self.changed.notify_waiters();
     }
 
     /// Applies a change in one connection's outbound bytes.

@@ -147,6 +147,8 @@ impl Broker {
 
         let inboxes: Vec<Arc<ShardInbox>> = (0..settings.shards).map(|_| Arc::default()).collect();
         let storage = open_storage(&settings, &services, &inboxes)?;
+        let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
+        let dynamic = crate::dynamic_configuration::read(&mut settings, &metadata).await?;
         let broker_credentials = match storage.is_shared {
             true => authentication::broker_credentials(&mut settings)?,
             false => hulse_credentials::Credentials::none(),
@@ -156,7 +158,6 @@ impl Broker {
                 .map_err(|error| StartError::Tls("connections to other brokers", error))?,
             false => hulse_tls::Connector::default(),
         };
-        let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
         if !storage.is_shared {
             let urls = ClusterUrls {
                 web: web_urls.clone(),
@@ -210,6 +211,7 @@ impl Broker {
             authenticator,
             broker_credentials,
             remotes,
+            current_settings: watch::Sender::new(Arc::new(settings.clone())),
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             offloader: components::new_offloader(&settings, &storage),
@@ -220,7 +222,7 @@ impl Broker {
             clock: services.clock,
             settings,
         });
-        crate::dynamic_configuration::start(Arc::clone(&context)).await?;
+        crate::dynamic_configuration::start(Arc::clone(&context), &dynamic).await?;
         let shard_threads = start_shards(&context, &storage, &services.supervisor)?;
         if let Some(cluster) = &context.cluster {
             let started = timeout(JOIN_TIMEOUT, cluster.started()).await;
@@ -297,7 +299,7 @@ impl Broker {
     /// Stops accepting connections, notifies clients and saves all state. In a cluster it first
     /// hands its bundles to other brokers, in at most half the shutdown timeout.
     pub async fn stop(self) -> ShutdownOutcome {
-        let timeout = self.context.settings.shutdown_timeout;
+        let timeout = self.context.current_settings().shutdown_timeout;
         let started = Instant::now();
         if let Some(cluster) = &self.context.cluster
             && (timeout_at(started + timeout / 2, cluster.drain()).await).is_err()

@@ -133,6 +133,8 @@ pub struct BrokerSettings {
     pub status_file: PathBuf,
     /// All configuration keys and values with secrets hidden, for the admin API.
     pub configuration: Vec<(String, String)>,
+    /// The keys that can change at runtime.
+    pub dynamic: crate::dynamic_configuration::Parser,
     /// How long shutdown may take before the process exits anyway (`brokerShutdownTimeoutMs`).
     pub shutdown_timeout: Duration,
 }
@@ -246,6 +248,7 @@ impl Default for BrokerSettings {
             message_permits: true,
             status_file: PathBuf::new(),
             configuration: Vec::new(),
+            dynamic: Default::default(),
             shutdown_timeout: Duration::from_secs(60),
         }
     }

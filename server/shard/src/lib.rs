@@ -83,8 +83,13 @@ pub enum ShardInput {
         /// The new policies.
         policies: Box<Policies>,
     },
-    /// Replaces the broker's topic settings, which policies override.
-    SettingsChanged(Box<TopicSettings>),
+    /// Replaces the broker's settings.
+    SettingsChanged {
+        /// The defaults that policies override.
+        topics: Box<TopicSettings>,
+        /// The size of this shard's entry cache.
+        cache_bytes: usize,
+    },
     /// This broker now owns a bundle. Sent to every shard.
     BundleAcquired {
         /// The bundle. Where it overlaps another owned bundle, the newer lease applies.
@@ -271,11 +276,10 @@ impl Shard {
                 ShardInput::BundleAcquired { bundle, lease } => {
                     self.acquire_bundle(now, bundle, lease, outputs)
                 }
-                ShardInput::SettingsChanged(mut settings) => {
-                    settings.compaction.memory_bytes /= self.shard_index.1;
-                    let input = ManagerInput::SettingsChanged(settings);
-                    self.work.push_back(Work::Manager(input));
-                }
+                ShardInput::SettingsChanged {
+                    topics,
+                    cache_bytes,
+                } => self.change_settings(now, topics, cache_bytes, outputs),
                 ShardInput::ReclaimSpace => self
                     .work
                     .push_back(Work::Manager(ManagerInput::ReclaimSpace)),

@@ -5,6 +5,7 @@ use crate::policy_loader::{Load, PolicyChange, PolicyLoader, refresh};
 use crate::{Shard, ShardOutputs, Work};
 use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest};
 use hulse_model::{BundleRange, NamespaceName, Now, TopicName, paths};
+use hulse_topic::TopicSettings;
 use hulse_topic_log::RetentionScope;
 use hulse_topic_manager::ManagerInput;
 
@@ -82,6 +83,29 @@ impl Shard {
             None => self.resume_log_request(now, topic, request, outputs),
         }
         None
+    }
+
+    pub(crate) fn change_settings(
+        &mut self,
+        now: Now,
+        mut topics: Box<TopicSettings>,
+        cache_bytes: usize,
+        outputs: &mut ShardOutputs,
+    ) {
+        topics.compaction.memory_bytes /= self.shard_index.1;
+        // Unloaded topics without data have no timer.
+        if topics.inactive_topics != self.manager.broker_settings().inactive_topics {
+            if !self.requires_leases {
+                self.scan.rescan_all(now);
+            }
+            for (bundle, _) in self.leases.iter() {
+                (self.scan).rescan(now, &bundle.namespace, None, &[bundle.range]);
+            }
+        }
+        let skips = topics.skip_unreadable_entries;
+        (self.logs).change_settings(now, cache_bytes, skips, &mut self.log_effects);
+        self.route_log_effects(outputs);
+        (self.work).push_back(Work::Manager(ManagerInput::SettingsChanged(topics)));
     }
 
     fn apply_policies(&mut self, now: Now, change: PolicyChange, outputs: &mut ShardOutputs) {

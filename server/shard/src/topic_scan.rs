@@ -131,6 +131,16 @@ impl TopicScan {
             Some(queued) => queued.ranges.extend(ranges),
             None => self.directories.push(Directory { path, only, ranges }),
         }
+        self.wake(now);
+    }
+
+    /// Scans all topics again.
+    pub(crate) fn rescan_all(&mut self, now: Now) {
+        self.directories = vec![Directory::whole(MANAGED_LEDGERS.to_owned())];
+        self.wake(now);
+    }
+
+    fn wake(&mut self, now: Now) {
         if self.in_flight == 0 && self.due.is_none() {
             self.due = Some(now.instant.after(READ_BATCH_DELAY));
         }

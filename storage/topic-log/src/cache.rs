@@ -40,7 +40,7 @@ pub struct TailCache {
     pub(crate) misses: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct EvictionQueue {
     budget_bytes: usize,
     bytes: usize,
@@ -51,19 +51,27 @@ impl TailCache {
     /// Creates an empty cache limited to about `budget_bytes`.
     #[must_use]
     pub fn new(budget_bytes: usize) -> TailCache {
-        let read = budget_bytes / 4;
-        let queue = |budget_bytes| EvictionQueue {
-            budget_bytes,
-            bytes: 0,
-            order: VecDeque::new(),
-        };
-        TailCache {
+        let mut cache = TailCache {
             entries: HashMap::with_hasher(FixedState::default()),
-            appended: queue(budget_bytes - read),
-            read: queue(read),
+            appended: EvictionQueue::default(),
+            read: EvictionQueue::default(),
             now: Instant(0),
             hits: 0,
             misses: 0,
+        };
+        cache.resize(budget_bytes);
+        cache
+    }
+
+    /// Changes the limit, and evicts what exceeds it.
+    pub fn resize(&mut self, budget_bytes: usize) {
+        let read = budget_bytes / 4;
+        for (queue, bytes) in [
+            (&mut self.read, read),
+            (&mut self.appended, budget_bytes - read),
+        ] {
+            queue.budget_bytes = bytes;
+            queue.evict_excess(&mut self.entries);
         }
     }
 
@@ -158,6 +166,10 @@ impl EvictionQueue {
         entries.insert(key, body);
         self.order.push_back((now, key, cost));
         self.bytes += cost;
+        self.evict_excess(entries);
+    }
+
+    fn evict_excess(&mut self, entries: &mut HashMap<Key, Bytes, FixedState>) {
         while self.bytes > self.budget_bytes && !self.order.is_empty() {
             self.evict_oldest(entries);
         }

@@ -146,13 +146,32 @@ impl TopicLogs {
         policies: &Policies,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.retentions.set(scope, policies) {
-            return;
+        if self.retentions.set(scope, policies) {
+            self.apply_settings(now, |topic| scope.contains(topic), effects);
         }
-        let affected = self
-            .logs
-            .iter()
-            .filter(|(_, log)| scope.contains(&log.topic));
+    }
+
+    /// Changes the size of the cache, and `autoSkipNonRecoverableData`.
+    pub fn change_settings(
+        &mut self,
+        now: Now,
+        cache_bytes: usize,
+        skip_missing_entries: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.cache.resize(cache_bytes);
+        self.retentions
+            .set_skip_missing_entries(skip_missing_entries);
+        self.apply_settings(now, |_| true, effects);
+    }
+
+    fn apply_settings(
+        &mut self,
+        now: Now,
+        is_affected: impl Fn(&TopicName) -> bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let affected = self.logs.iter().filter(|(_, log)| is_affected(&log.topic));
         let affected =
             affected.map(|(number, log)| (*number, self.retentions.for_topic(&log.topic)));
         let affected: BTreeMap<u32, Arc<hulse_managed_ledger::Settings>> = affected.collect();

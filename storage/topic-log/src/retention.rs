@@ -54,7 +54,7 @@ impl LogPolicies {
 #[derive(Debug)]
 pub(crate) struct RetentionPolicies {
     broker: Arc<Settings>,
-    /// Never iterated.
+    /// The order never matters.
     namespaces: HashMap<NamespaceName, Arc<Settings>, FixedState>,
     /// By full name without a partition suffix. Never iterated.
     topics: HashMap<String, LogPolicies, FixedState>,
@@ -66,6 +66,12 @@ impl RetentionPolicies {
             broker: Arc::new(broker),
             namespaces: HashMap::with_hasher(FixedState::default()),
             topics: HashMap::with_hasher(FixedState::default()),
+        }
+    }
+
+    pub fn set_skip_missing_entries(&mut self, skips: bool) {
+        for settings in self.namespaces.values_mut().chain([&mut self.broker]) {
+            Arc::make_mut(settings).skip_missing_entries = skips;
         }
     }
 

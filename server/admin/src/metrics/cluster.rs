@@ -33,7 +33,7 @@ pub async fn add_cluster_metrics(
         samples.add("hulse_cluster_brokers", Gauge, snapshot.brokers.len());
         add_counters(&snapshot.counters, samples);
         let report = serde_json::from_value(snapshot.load_report).unwrap_or_default();
-        let settings = &broker.settings().cluster_settings;
+        let settings = &broker.current_settings().cluster_settings;
         add_load(&report, settings.bundle_metrics, samples);
     }
 }

@@ -45,9 +45,10 @@ pub async fn validate_namespace_policy(
         "allowedClusters" => check_tenant_allows(broker, namespace, &value)
             .await
             .and(Ok(value)),
-        "autoTopicCreation" => {
-            auto_topic_creation::normalize(value, broker.settings().partitions_per_topic_max)
-        }
+        "autoTopicCreation" => auto_topic_creation::normalize(
+            value,
+            broker.current_settings().partitions_per_topic_max,
+        ),
         "offloadPolicies" => super::offload::validate(&value).and(Ok(value)),
         "replication" => check_may_replicate(broker, namespace, &value)
             .await

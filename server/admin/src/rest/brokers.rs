@@ -4,7 +4,6 @@
 use super::prelude::*;
 use crate::http::redirect;
 use axum::http::{StatusCode, Uri};
-use hulse_broker::dynamic_configuration;
 use hulse_broker::handle::Urls;
 use hulse_model::Bundle;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,12 +23,7 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/ready", Authenticated, AnyBroker, ready)
         .route(GET, "/version", Authenticated, AnyBroker, async || env!("CARGO_PKG_VERSION"))
         .route(GET, "/backlog-quota-check", Superuser, AnyBroker, check_backlog_quotas)
-        .route(GET, "/internal-configuration", Superuser, AnyBroker, internal_configuration)
-        .route(GET, "/configuration/runtime", Superuser, AnyBroker, runtime_configuration)
-        .route(GET, "/configuration", Superuser, AnyBroker, dynamic_keys)
-        .route(GET, "/configuration/values", Superuser, AnyBroker, dynamic_values)
-        .route(POST, "/configuration/{configName}/{configValue}", Superuser, AnyBroker, update_dynamic)
-        .route(DELETE, "/configuration/{configName}", Superuser, AnyBroker, delete_dynamic);
+        .route(GET, "/internal-configuration", Superuser, AnyBroker, internal_configuration);
 }
 
 #[derive(Serialize)]
@@ -227,46 +221,4 @@ async fn internal_configuration(broker: BrokerFacade) -> Json<InternalConfigurat
         metadata_store_url: store.clone(),
         zookeeper_servers: store,
     })
-}
-
-/// The effective configuration, with secrets hidden.
-async fn runtime_configuration(broker: BrokerFacade) -> ApiResult<Json<BTreeMap<String, String>>> {
-    let settings = broker.runtime_settings().await?;
-    Ok(Json(settings.configuration.into_iter().collect()))
-}
-
-async fn dynamic_keys() -> Json<Vec<&'static str>> {
-    Json(dynamic_configuration::keys().collect())
-}
-
-/// Leaves out the keys that other programs stored, which have no effect and may be secrets.
-async fn dynamic_values(broker: BrokerFacade) -> ApiResult<Json<Properties>> {
-    let mut values: Properties = broker
-        .metadata(ResourceRequest::DynamicConfiguration)
-        .await?;
-    values.retain(|key, _| is_dynamic(key));
-    Ok(Json(values))
-}
-
-async fn update_dynamic(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
-    let key = target.parameter("configName").to_owned();
-    let value = target.parameter("configValue");
-    let checked = dynamic_configuration::set(&mut broker.settings().clone(), &key, value);
-    checked.map_err(|reason| ApiError::new(412, reason))?;
-    let value = Some(value.to_owned());
-    let request = ResourceRequest::SetDynamicConfiguration { key, value };
-    broker.update_metadata(request).await.and(Ok(Empty::Ok))
-}
-
-async fn delete_dynamic(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
-    let key = target.parameter("configName").to_owned();
-    if !is_dynamic(&key) {
-        return Err(ApiError::new(412, "Can't delete non-dynamic configuration"));
-    }
-    let request = ResourceRequest::SetDynamicConfiguration { key, value: None };
-    broker.update_metadata(request).await.and(Ok(Empty::Ok))
-}
-
-fn is_dynamic(key: &str) -> bool {
-    dynamic_configuration::keys().any(|dynamic| dynamic == key)
 }

@@ -77,7 +77,8 @@ async fn get(
             let is_set: Option<bool> = broker
                 .namespace_policy(&namespace, AUTO_UPDATE_IS_SET)
                 .await?;
-            value = (is_set.is_some() || broker.settings().topics.schema_updates_allowed).into();
+            value = (is_set.is_some() || broker.current_settings().topics.schema_updates_allowed)
+                .into();
         }
         // The Java client reads this one as a primitive.
         "maxTopicsPerNamespace" if value.is_null() => value = 0.into(),
@@ -151,7 +152,7 @@ async fn set_field(
     field: &'static str,
     value: Value,
 ) -> ApiResult<Warned<Empty>> {
-    let warning = warn_if_unenforced(broker.settings(), &namespace, &[field], &value);
+    let warning = warn_if_unenforced(&broker.current_settings(), &namespace, &[field], &value);
     let request = ResourceRequest::SetPolicy {
         namespace,
         field,
@@ -168,7 +169,7 @@ pub(super) async fn set_entries(
     key: &str,
     value: Value,
 ) -> ApiResult<Warned<Empty>> {
-    let warning = warn_if_unenforced(broker.settings(), &namespace, fields, &value);
+    let warning = warn_if_unenforced(&broker.current_settings(), &namespace, fields, &value);
     let request = ResourceRequest::SetPolicyEntries {
         namespace,
         fields: fields.to_vec(),

@@ -39,7 +39,7 @@ async fn create(
     Namespace(namespace): Namespace,
     JsonBody(policies): JsonBody<Value>,
 ) -> ApiResult<Warned<Empty>> {
-    let settings = broker.settings();
+    let settings = &broker.current_settings();
     let max = settings.partitions_per_topic_max;
     let policies = normalize_initial_policies(&namespace, policies, max)?;
     // Expectation: pulsar-admin sends every policy, including those with default values.

@@ -96,7 +96,7 @@ async fn create(
     let request = ResourceRequest::CreatePartitioned {
         topic: topic.clone(),
         partitions: body.count(),
-        limit: broker.settings().partitions_per_topic_max,
+        limit: broker.current_settings().partitions_per_topic_max,
         properties: json!(body.properties),
         // Apache Pulsar's replicator can open a producer on a partition before this call arrives.
         adopts_partitions: query.create_local_topic_only.is_true(),

@@ -143,7 +143,7 @@ async fn set(
             _ => {}
         }
     }
-    let warning = warn_if_unenforced(broker.settings(), &topic, &[entry.field], &value);
+    let warning = warn_if_unenforced(&broker.current_settings(), &topic, &[entry.field], &value);
     let request = ResourceRequest::SetTopicPolicy {
         topic: topic.clone(),
         is_global: query.is_global.is_true(),

@@ -10,7 +10,7 @@ impl Workflows {
     /// Adds partitions and copies the first partition's subscriptions to them. The copies start at
     /// the earliest position because consumers may discover new partitions later than producers.
     pub async fn expand_partitions(&self, topic: &TopicName, partitions: u32) -> ApiResult<()> {
-        let max = self.broker.settings().partitions_per_topic_max;
+        let max = self.broker.current_settings().partitions_per_topic_max;
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;
         let result = leased.expand(partitions, max).await;
         leased.release().await;

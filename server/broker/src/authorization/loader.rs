@@ -43,6 +43,13 @@ impl Watcher for AuthorizationService {
 }
 
 impl AuthorizationService {
+    pub(crate) fn set_superusers(&self, roles: &std::collections::BTreeSet<String>) {
+        let before = std::mem::replace(&mut self.lock().superusers, roles.clone());
+        if !before.is_subset(roles) {
+            (self.recheck_sessions)();
+        }
+    }
+
     fn record_gap(&self) {
         self.lock().gaps += 1;
         (self.recheck_sessions)();

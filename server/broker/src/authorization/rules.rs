@@ -61,6 +61,8 @@ impl Denial {
 /// The stored permissions by tenant and namespace name. `None` if a node could not be read.
 #[derive(Default)]
 pub(super) struct Permissions {
+    /// The current value of `superUserRoles`.
+    pub superusers: std::collections::BTreeSet<String>,
     pub tenants: BTreeMap<String, Option<TenantGrants>>,
     pub namespaces: BTreeMap<String, Option<NamespaceGrants>>,
     /// How often changes may have been missed.
@@ -76,7 +78,7 @@ impl Permissions {
         role: &str,
         access: Access<'_>,
     ) -> Result<(), Denial> {
-        if settings.superuser_roles.contains(role) {
+        if self.superusers.contains(role) {
             return Ok(());
         }
         let forbidden = |reason| Err(Denial::Forbidden(reason));

@@ -27,6 +27,7 @@ pub(super) enum Command {
     Input(Input),
     Request(Request, oneshot::Sender<Result<Response, ClusterError>>),
     Inspect(Box<dyn FnOnce(&Ownership) + Send>),
+    SettingsChanged,
     Stop,
 }
 
@@ -96,7 +97,7 @@ pub(crate) fn start(
     let (status, status_receiver) = watch::channel(ClusterStatus::default());
     let handle = ClusterHandle(Arc::new(Shared {
         id: address.id.clone(),
-        settings: cluster.ownership.clone(),
+        settings: watch::Sender::new(cluster.ownership.clone()),
         commands,
         status: status_receiver,
         prober: Prober::new(cluster.session_timeout),
@@ -156,6 +157,10 @@ impl Driver {
                     self.handle_input(Input::Request { id, request });
                 }
                 Command::Inspect(inspect) => inspect(&self.ownership),
+                Command::SettingsChanged => {
+                    let settings = self.handle.0.settings.borrow().clone();
+                    (self.ownership).change_settings(read_clock(&self.services.clock), settings);
+                }
                 Command::Stop => return false,
             }
         }
@@ -242,7 +247,7 @@ impl Driver {
     fn split(&self, bundle: Bundle) {
         let handle = self.handle.clone();
         tokio::spawn(async move {
-            let unload = handle.0.settings.load.unload_split_bundles;
+            let unload = handle.0.settings.borrow().load.unload_split_bundles;
             if let Err(error) = handle.split(bundle.clone(), None, Vec::new(), unload).await {
                 tracing::warn!("cannot split bundle {bundle}: {error}");
             }

@@ -23,7 +23,7 @@ pub struct ClusterHandle(pub(super) Arc<Shared>);
 
 pub(super) struct Shared {
     pub id: String,
-    pub settings: hulse_ownership::Settings,
+    pub settings: watch::Sender<hulse_ownership::Settings>,
     pub commands: UnboundedSender<Command>,
     pub status: watch::Receiver<ClusterStatus>,
     pub prober: Prober,
@@ -76,6 +76,11 @@ impl ClusterHandle {
         self.0.status.borrow().is_joined
     }
 
+    pub(crate) fn change_settings(&self, settings: &hulse_ownership::Settings) {
+        self.0.settings.send_replace(settings.clone());
+        self.send(Command::SettingsChanged);
+    }
+
     /// Whether this broker is the leader.
     pub fn is_leader(&self) -> bool {
         self.0.status.borrow().is_leader
@@ -110,7 +115,7 @@ impl ClusterHandle {
         target: Target,
         assign: Assign,
     ) -> Result<Route, ClusterError> {
-        let deadline = Instant::now() + self.0.settings.lookup_timeout;
+        let deadline = Instant::now() + self.0.settings.borrow().lookup_timeout;
         let mut dead: Option<Arc<BrokerAddress>> = None;
         loop {
             let response = self.request(Request::Lookup(target.clone(), assign));
@@ -174,7 +179,7 @@ impl ClusterHandle {
         positions: Vec<u32>,
         unload: bool,
     ) -> Result<(), ClusterError> {
-        let settings = &self.0.settings.load;
+        let settings = self.0.settings.borrow().load.clone();
         let algorithm = match algorithm {
             None => settings.split_algorithm,
             Some(name) => SplitAlgorithm::parse(name).ok_or_else(|| {
@@ -185,7 +190,7 @@ impl ClusterHandle {
         let measured = bundle_load::measure(&self.0.shard_client, &self.0.inboxes).await;
         let no_response = || ClusterError::Unavailable("A shard did not respond".to_owned());
         let (_, topics) = (measured.ok_or_else(no_response)?.remove(&bundle)).unwrap_or_default();
-        let boundaries = split_boundaries(algorithm, bundle.range, &topics, &positions, settings)
+        let boundaries = split_boundaries(algorithm, bundle.range, &topics, &positions, &settings)
             .map_err(|error| ClusterError::Precondition(error.to_string()))?;
         if boundaries.is_empty() {
             return Ok(());
