@@ -136,6 +136,7 @@ async fn serve<E: Display + Send + 'static>(
         biased;
         error = broker.failed() => return exit::with_error(exit::FAILED, &error),
         name = signals.next() => name,
+        () = broker.shutdown_requested() => "a shutdown request",
     };
     tracing::info!(
         "received {name}: closing clients and saving cursors; signal again after one second to \

@@ -103,6 +103,15 @@ impl BrokerFacade {
             .map_or("", |(_, value)| value)
     }
 
+    /// The process may exit within a millisecond, so the response gets a head start.
+    pub fn request_shutdown(&self) {
+        let context = Arc::clone(&self.0.context);
+        tokio::spawn(async move {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            context.shutdown_request.notify_one();
+        });
+    }
+
     pub fn now(&self) -> Now {
         self.0.context.now()
     }

@@ -22,7 +22,6 @@ mod namespace_policies;
 mod namespace_properties;
 mod namespace_subscriptions;
 mod namespaces;
-mod not_implemented;
 mod offload;
 mod partitions;
 mod peek;
@@ -69,7 +68,6 @@ pub fn routes() -> Vec<Route> {
         namespace_properties::declare,
         namespace_subscriptions::declare,
         namespaces::declare,
-        not_implemented::declare,
         offload::declare,
         partitions::declare,
         peek::declare,

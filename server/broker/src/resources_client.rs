@@ -118,6 +118,15 @@ impl ResourcesClient {
         }
     }
 
+    /// The value of a key.
+    pub async fn value(&self, path: &str) -> Result<Option<bytes::Bytes>, String> {
+        let found = timeout(STORE_TIMEOUT, self.metadata.get(path)).await;
+        let found = found.map_err(|_| "the metadata store did not respond in time")?;
+        Ok(found
+            .map_err(|error| error.to_string())?
+            .map(|(value, _)| value))
+    }
+
     /// The names and values of a key's children. A child without a value has an empty one.
     pub async fn children(&self, parent: &str) -> Result<Vec<(String, bytes::Bytes)>, String> {
         let read = async {

@@ -212,6 +212,7 @@ impl Broker {
             broker_credentials,
             remotes,
             current_settings: watch::Sender::new(Arc::new(settings.clone())),
+            shutdown_request: Default::default(),
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             offloader: components::new_offloader(&settings, &storage),
@@ -294,6 +295,11 @@ impl Broker {
     /// without [`Broker::stop`].
     pub async fn failed(&self) -> String {
         self.supervisor.failed().await
+    }
+
+    /// Waits until an admin asks the broker to stop.
+    pub async fn shutdown_requested(&self) {
+        self.context.shutdown_request.notified().await;
     }
 
     /// Stops accepting connections, notifies clients and saves all state. In a cluster it first

@@ -43,6 +43,12 @@ impl BrokerFacade {
         }
     }
 
+    /// The value of a metadata key.
+    pub async fn metadata_value(&self, path: &str) -> ApiResult<Option<bytes::Bytes>> {
+        let value = self.0.context.resources.value(path).await;
+        value.map_err(|reason| ApiError::new(503, reason))
+    }
+
     /// The names and values of a metadata key's children.
     pub async fn metadata_children(&self, parent: &str) -> ApiResult<Vec<(String, bytes::Bytes)>> {
         let children = self.0.context.resources.children(parent).await;

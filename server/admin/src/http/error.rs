@@ -7,6 +7,7 @@ use hulse_broker::handle::ClusterError;
 use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::TopicName;
 use hulse_resources::{ResourceError, ResourceErrorKind};
+use hyper::ext::ReasonPhrase;
 use serde::Serialize;
 use std::fmt;
 
@@ -50,6 +51,13 @@ impl ApiError {
 
     pub fn namespace_not_found() -> ApiError {
         ApiError::new(404, "Namespace not found")
+    }
+
+    pub fn shadow_topics() -> ApiError {
+        ApiError::new(
+            501,
+            "Shadow topics are not supported; subscribe to the source topic instead",
+        )
     }
 
     pub fn with_status(self, status: u16) -> ApiError {
@@ -153,7 +161,16 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status);
         let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        // The extension is for the request log.
-        (status, Extension(self.clone()), Json(self)).into_response()
+        // Expectation: the Java client's HTTP lookup reports only the status line.
+        let printable = |it: char| if matches!(it, ' '..='~') { it } else { '?' };
+        let phrase = ReasonPhrase::try_from(String::from_iter(self.reason.chars().map(printable)));
+        // The second extension is for the request log.
+        (
+            status,
+            phrase.ok().map(Extension),
+            Extension(self.clone()),
+            Json(self),
+        )
+            .into_response()
     }
 }

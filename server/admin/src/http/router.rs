@@ -109,7 +109,7 @@ async fn unmatched(routes: Arc<[Arc<Route>]>, method: Method, uri: Uri) -> Respo
     let same_path = routes.iter().filter(|route| matches(&route.path, path));
     let allowed: BTreeSet<&str> = same_path.map(|route| route.method.as_str()).collect();
     if allowed.is_empty() {
-        return not_served(method, uri).await.into_response();
+        return not_served(method, uri).into_response();
     }
     let allowed = Vec::from_iter(allowed).join(", ");
     let reason = format!("Method Not Allowed: {path} takes {allowed}, not {method}");
@@ -125,7 +125,7 @@ fn matches(template: &str, path: &str) -> bool {
 }
 
 /// The answer for a route that is not implemented.
-pub async fn not_served(method: Method, uri: Uri) -> ApiError {
+fn not_served(method: Method, uri: Uri) -> ApiError {
     let path = uri.path();
     match method {
         Method::GET | Method::HEAD => {

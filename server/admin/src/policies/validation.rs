@@ -86,7 +86,11 @@ pub async fn validate_topic_policy(
             }
         }
         "replication_clusters" => check_clusters(broker, topic, &value, scope).await?,
-        "shadow_topics" => check_shadows(broker, &value).await?,
+        "shadow_topics" => {
+            return check_shadows(broker, &value)
+                .await
+                .and(Err(ApiError::shadow_topics()));
+        }
         "retention_policies" => check_retention(broker, topic, &value, scope).await?,
         _ => {}
     }

@@ -6,12 +6,16 @@ use hulse_resources::PlacementRequest;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
-    routes.under("/admin/v2/namespaces")
-        .route(GET, "/{cluster}/antiAffinity/{group}", AdminOfNamedTenant, AnyBroker, members);
+    // Expectation: the Java admin client uses the v1 path, where the tenant is a `property`.
+    for prefix in ["/admin/namespaces", "/admin/v2/namespaces"] {
+        routes.under(prefix)
+            .route(GET, "/{cluster}/antiAffinity/{group}", AdminOfNamedTenant, AnyBroker, members);
+    }
 }
 
 #[derive(Deserialize)]
 struct MembersQuery {
+    #[serde(alias = "property")]
     tenant: Option<String>,
 }
 

@@ -22,6 +22,7 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/healthcheck", Superuser, AnyBroker, health)
         .route(GET, "/ready", Authenticated, AnyBroker, ready)
         .route(GET, "/version", Authenticated, AnyBroker, async || env!("CARGO_PKG_VERSION"))
+        .route(POST, "/shutdown", Superuser, AnyBroker, shut_down)
         .route(GET, "/backlog-quota-check", Superuser, AnyBroker, check_backlog_quotas)
         .route(GET, "/internal-configuration", Superuser, AnyBroker, internal_configuration);
 }
@@ -189,6 +190,24 @@ async fn health(
 
 async fn ready(broker: BrokerFacade) -> ApiResult<&'static str> {
     broker.check_joined().map(|()| "ok")
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ShutdownQuery {
+    max_concurrent_unload_per_sec: Option<i32>,
+}
+
+/// Stops the broker as a signal does.
+async fn shut_down(broker: BrokerFacade, Query(query): Query<ShutdownQuery>) -> ApiResult<Empty> {
+    if query.max_concurrent_unload_per_sec > Some(0) {
+        return Err(ApiError::new(
+            501,
+            "maxConcurrentUnloadPerSec is not supported; omit it",
+        ));
+    }
+    broker.request_shutdown();
+    Ok(Empty::NoContent)
 }
 
 async fn check_backlog_quotas(broker: BrokerFacade) -> Empty {

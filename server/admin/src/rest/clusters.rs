@@ -23,6 +23,16 @@ pub fn declare(routes: &mut Routes) {
 /// Pulsar's `ClusterData`. Its fields vary with Pulsar's version, so all are stored as given.
 type ClusterData = Value;
 
+/// Each URL's field, its name in Pulsar's error, and an example of each scheme that it may have.
+#[rustfmt::skip]
+const URLS: [(&str, &str, &[&str]); 5] = [
+    ("serviceUrl", "service", &["http://pulsar.example.com:8080"]),
+    ("serviceUrlTls", "service tls", &["https://pulsar.example.com:8443"]),
+    ("brokerServiceUrl", "broker service", &["pulsar://pulsar.example.com:6650"]),
+    ("brokerServiceUrlTls", "broker service tls", &["pulsar+ssl://pulsar.example.com:6651"]),
+    ("proxyServiceUrl", "proxy service", &["pulsar+ssl://ats-proxy.example.com:4443", "pulsar://ats-proxy.example.com:4080"]),
+];
+
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ClusterPolicies {
@@ -71,12 +81,35 @@ async fn put(
     target: Target,
     JsonBody(data): JsonBody<Option<ClusterData>>,
 ) -> ApiResult<Empty> {
+    let data = data.ok_or_else(|| ApiError::new(400, "cluster data is required"))?;
+    check_urls(&data)?;
     let request = ResourceRequest::PutCluster {
         cluster: cluster(&target),
-        data: data.ok_or_else(|| ApiError::new(400, "cluster data is required"))?,
+        data,
         must_be_new: method == PUT,
     };
     broker.update_metadata(request).await.and(Ok(Empty::Ok))
+}
+
+fn check_urls(data: &ClusterData) -> ApiResult<()> {
+    for (field, name, examples) in URLS {
+        let is_valid = |(scheme, rest): (&str, &str)| {
+            let is_illegal =
+                |it: char| it.is_whitespace() || it.is_control() || "\"<>\\^`{|}".contains(it);
+            examples
+                .iter()
+                .any(|it| it.starts_with(&format!("{scheme}://")))
+                && !rest.is_empty()
+                && !rest.contains(is_illegal)
+        };
+        let url = &data[field];
+        let parts = url.as_str().and_then(|url| url.split_once("://"));
+        if !(url.is_null() || url == "" || parts.is_some_and(is_valid)) {
+            let text = format!("Illegal {name} url, example: {}", examples.join(" or "));
+            return Err(ApiError::new(400, text));
+        }
+    }
+    Ok(())
 }
 
 async fn delete(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
@@ -119,6 +152,7 @@ async fn set_migration(
     if migrated && broker_urls.into_iter().flatten().all(String::is_empty) {
         return Err(ApiError::new(400, "Cluster url must not be empty"));
     }
+    check_urls(&json!(urls))?;
     let request = ResourceRequest::SetMigration {
         cluster: cluster(&target),
         policies: json!(ClusterPolicies {

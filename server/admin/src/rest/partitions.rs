@@ -85,6 +85,7 @@ async fn create(
     JsonBody(body): JsonBody<Value>,
 ) -> ApiResult<Empty> {
     let body = PartitionsBody::parse(body)?;
+    super::topic_properties::refuse_shadow(body.properties.as_ref())?;
     // The metadata store does not know the non-persistent topics that are in use.
     if topic.domain() == Domain::NonPersistent {
         let in_use = broker.non_persistent_topics(topic.namespace()).await?;

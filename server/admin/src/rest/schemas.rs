@@ -5,9 +5,14 @@ mod key_value;
 use super::prelude::*;
 use crate::policies::applied::applied_schema_strategy;
 use axum::http::StatusCode;
-use hulse_events::{ErrorCode, SchemaData, SchemaPurpose, SchemaRequest, VersionedSchema};
-use hulse_model::TopicName;
+use hulse_events::{
+    ErrorCode, SchemaData, SchemaPurpose, SchemaRequest, VersionedSchema, schema_owner,
+};
+use hulse_model::{TopicName, paths};
+use hulse_schema_registry::formats::Locator;
+use hulse_schema_registry::registry::schema_id;
 use hulse_schema_registry::{kind_name, kind_of};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 #[rustfmt::skip]
@@ -17,6 +22,7 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/schema", may_read, Forwardable, latest)
         .route(GET, "/schema/{version}", may_read, Forwardable, by_version)
         .route(GET, "/schemas", may_read, TopicOwner, all)
+        .route(GET, "/metadata", may_read, TopicOwner, metadata)
         .route(POST, "/schema", OnTopic(TopicOp::Produce), TopicOwner, upload)
         .route(DELETE, "/schema", TenantAdmin, TopicOwner, delete)
         .route(POST, "/compatibility", TenantAdmin, TopicOwner, test_compatibility)
@@ -68,6 +74,28 @@ struct IsCompatibilityResponse {
 
 async fn latest(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<GetSchemaResponse>> {
     get(&broker, &topic, None).await
+}
+
+/// Where each version is stored.
+async fn metadata(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<JsonOrEmpty<Value>> {
+    let owner = schema_owner(&topic).map_err(|error| ApiError::new(412, error.to_string()))?;
+    let Some(stored) = broker
+        .metadata_value(&paths::schema(&schema_id(&owner)))
+        .await?
+    else {
+        return Ok(JsonOrEmpty(None));
+    };
+    let locator =
+        Locator::decode(&stored).map_err(|error| ApiError::new(500, error.to_string()))?;
+    let index = Vec::from_iter(
+        locator
+            .locations
+            .iter()
+            .map(|it| json!({"ledgerId": it.ledger, "entryId": it.entry, "version": it.version})),
+    );
+    Ok(JsonOrEmpty(Some(
+        json!({"info": index.last(), "index": index}),
+    )))
 }
 
 async fn by_version(

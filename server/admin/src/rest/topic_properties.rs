@@ -47,6 +47,7 @@ async fn update(
     JsonBody(properties): JsonBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
     require_persistent(&topic, 406, NOT_PERSISTENT)?;
+    refuse_shadow(properties.as_ref())?;
     change_properties(&broker, topic, to_changes(properties)).await
 }
 
@@ -59,6 +60,14 @@ async fn remove(
     let missing = || ApiError::new(412, "specify the property with ?key=");
     let key = query.key.ok_or_else(missing)?;
     change_properties(&broker, topic, vec![(key, None)]).await
+}
+
+/// Pulsar makes a topic with this property a view of another.
+pub(super) fn refuse_shadow(properties: Option<&Properties>) -> ApiResult<()> {
+    match properties.is_some_and(|it| it.contains_key("PULSAR.SHADOW_SOURCE")) {
+        true => Err(ApiError::shadow_topics()),
+        false => Ok(()),
+    }
 }
 
 pub(super) fn to_changes(properties: Option<Properties>) -> Changes {

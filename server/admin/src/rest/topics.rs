@@ -1,7 +1,7 @@
 //! Lists topics, and creates and deletes non-partitioned ones.
 
 use super::prelude::*;
-use super::topic_properties::{change_properties, to_changes};
+use super::topic_properties::{change_properties, refuse_shadow, to_changes};
 use hulse_model::bundle::topic_hash;
 use hulse_model::{BundleRange, Domain};
 use hulse_resources::TOPIC_EXISTS;
@@ -49,6 +49,7 @@ async fn create(
     Topic(topic): Topic,
     JsonBody(properties): JsonBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
+    refuse_shadow(properties.as_ref())?;
     let mut changes = to_changes(properties);
     changes.retain(|(key, _)| !is_broker_property(key));
     validate_topic_properties(&changes).map_err(|reason| ApiError::new(412, reason))?;

@@ -46,9 +46,12 @@ const BODIES: [&str; 9] = [
     r#"{"ledgerId":1,"entryId":1}"#,
 ];
 
-/// The routes that Hulse serves.
+/// The routes that Hulse serves, except the one that would end the test.
 pub(super) fn served(table: &str) -> impl Iterator<Item = String> {
-    let rows = table.lines().skip(1);
+    let rows = table
+        .lines()
+        .skip(1)
+        .filter(|row| !row.contains("/brokers/shutdown"));
     rows.filter_map(|line| match Vec::from_iter(line.split('\t'))[..] {
         [method, path, status, ..] if status != "not yet" => Some(format!("{method} {path}")),
         _ => None,
