@@ -17,6 +17,8 @@ pub struct LogDetails {
     pub version: i64,
     /// The last position, if the log is terminated.
     pub terminated: Option<Position>,
+    /// The last entry, if the log has none left.
+    pub last_removed: Option<Position>,
 }
 
 /// A ledger of a log.
@@ -71,6 +73,7 @@ impl ManagedLedger {
                 .collect(),
             version: self.version,
             terminated: self.list.terminated,
+            last_removed: self.list.last_removed,
         }
     }
 }

@@ -62,6 +62,8 @@ pub struct LedgerList {
     pub owner: Option<String>,
     /// The highest id as of the last trim. Stored only if no listed ledger has reached it.
     pub highest_removed: Option<i64>,
+    /// The last sealed entry as of the last trim. Stored only if no listed ledger has it.
+    pub last_removed: Option<Position>,
     /// Offloaded copies whose objects are to be deleted.
     pub obsolete_copies: Vec<ObsoleteCopy>,
 }
@@ -149,6 +151,7 @@ impl LedgerList {
             properties,
             owner: info.hulse_owner,
             highest_removed: info.hulse_highest_ledger_id,
+            last_removed: info.hulse_last_entry.and_then(|it| read_position(it).ok()),
             obsolete_copies: (info.hulse_obsolete_copies.into_iter())
                 .map(ObsoleteCopy::decode)
                 .collect::<Result<_, _>>()?,
@@ -165,6 +168,12 @@ impl LedgerList {
     /// Call before ledgers with entries are removed.
     pub(crate) fn remember_highest(&mut self) {
         self.highest_removed = self.highest_ledger();
+        self.last_removed = self.last_removed.max(self.last_sealed_entry());
+    }
+
+    fn last_sealed_entry(&self) -> Option<Position> {
+        let last = self.ledgers.iter().rfind(|it| it.entries > 0)?;
+        Some(Position::new(last.ledger, last.last_entry()))
     }
 
     fn last_ledger(&self) -> Option<i64> {
@@ -194,10 +203,10 @@ impl LedgerList {
     pub fn encode(&self) -> Bytes {
         let mut info = ManagedLedgerInfo {
             ledger_info: self.ledgers.iter().map(write_ledger).collect(),
-            terminated_position: self.terminated.map(|position| NestedPositionInfo {
-                ledger_id: Some(position.ledger),
-                entry_id: Some(position.entry),
-            }),
+            terminated_position: self.terminated.map(write_position),
+            hulse_last_entry: (self.last_removed)
+                .filter(|_| self.last_removed > self.last_sealed_entry())
+                .map(write_position),
             properties: self.properties.iter().map(write_property).collect(),
             hulse_owner: self.owner.clone(),
             hulse_obsolete_copies: (self.obsolete_copies.iter().map(ObsoleteCopy::encode))
@@ -289,6 +298,13 @@ fn read_position(info: NestedPositionInfo) -> Result<Position, FormatError> {
     match (info.ledger_id, info.entry_id) {
         (Some(ledger), Some(entry)) => Ok(Position::new(ledger, entry)),
         _ => invalid("the terminated position is incomplete".to_owned()),
+    }
+}
+
+fn write_position(position: Position) -> NestedPositionInfo {
+    NestedPositionInfo {
+        ledger_id: Some(position.ledger),
+        entry_id: Some(position.entry),
     }
 }
 

@@ -59,6 +59,8 @@ pub struct ManagedLedgerInfo {
     pub hulse_highest_ledger_id: ::core::option::Option<i64>,
     #[prost(string, optional, tag = "1002")]
     pub hulse_owner: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "1003")]
+    pub hulse_last_entry: ::core::option::Option<NestedPositionInfo>,
     #[prost(message, repeated, tag = "1010")]
     pub hulse_obsolete_copies: ::prost::alloc::vec::Vec<managed_ledger_info::LedgerInfo>,
 }

@@ -120,7 +120,8 @@ impl InternalStatsJson {
         let cursors: BTreeMap<String, CursorStatsJson> = detailed
             .map(|(one, details)| (encoded(&one.name), cursor_json(one, details, stats, log)))
             .collect();
-        let last_confirmed = stats.last_position.unwrap_or(last_ledger_start(log));
+        let last_confirmed =
+            (stats.last_position.or(log.last_removed)).unwrap_or(last_ledger_start(log));
         InternalStatsJson {
             entries_added_counter: stats.entries_in,
             number_of_entries: details.entries,
