@@ -23,6 +23,7 @@ impl AddProducer {
             initial_subscription: None,
             carries_dead_letters: false,
             uses_source_positions: false,
+            is_aggregated_by_name: false,
             client_version: String::new(),
             address: String::new(),
         }

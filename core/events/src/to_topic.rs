@@ -218,6 +218,9 @@ pub struct AddProducer {
     /// its entries and receipts carry positions in the source cluster.
     #[serde(default)]
     pub uses_source_positions: bool,
+    /// Whether statistics match its partitions by its name.
+    #[serde(default)]
+    pub is_aggregated_by_name: bool,
     /// The client's version string, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.

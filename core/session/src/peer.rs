@@ -18,6 +18,8 @@ pub(crate) struct Peer {
     pub client_version: String,
     /// The feature `supports_repl_dedup_by_lid_and_eid`.
     pub uses_source_positions: bool,
+    /// A producer has one name on all partitions.
+    pub supports_partial_producer: bool,
 }
 
 impl Peer {
@@ -28,6 +30,7 @@ impl Peer {
             protocol_version: 0,
             client_version: String::new(),
             uses_source_positions: false,
+            supports_partial_producer: false,
         }
     }
 

@@ -60,6 +60,8 @@ pub struct SessionSettings {
     pub send_assigned_broker_url: bool,
     /// Whether topics with a schema reject producers without one: `isSchemaValidationEnforced`.
     pub schema_validation_enforced: bool,
+    /// `aggregatePublisherStatsByProducerName`.
+    pub aggregates_by_producer_name: bool,
     /// Whether MESSAGE includes its permit cost (PIP-491).
     pub message_permits_enabled: bool,
 }
@@ -96,6 +98,7 @@ impl SessionSettings {
             is_clustered: false,
             send_assigned_broker_url: false,
             schema_validation_enforced: false,
+            aggregates_by_producer_name: false,
             message_permits_enabled: true,
         }
     }

@@ -39,6 +39,7 @@ pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> Sess
         send_assigned_broker_url: settings.load_manager == EXTENSIBLE_LOAD_MANAGER
             && settings.multi_phase_unload,
         schema_validation_enforced: settings.schema_validation_enforced,
+        aggregates_by_producer_name: settings.aggregates_by_producer_name,
         message_permits_enabled: settings.message_permits,
         listeners,
         ..SessionSettings::with_service_urls(String::new(), None)

@@ -88,6 +88,9 @@ pub struct BrokerSettings {
     pub schema_validation_enforced: bool,
     /// Whether topic-level policies are enabled (`topicLevelPoliciesEnabled`).
     pub topic_policies_enabled: bool,
+    /// Whether a partitioned topic's statistics match producers by name
+    /// (`aggregatePublisherStatsByProducerName`).
+    pub aggregates_by_producer_name: bool,
     /// Topic defaults: auto-creation, limits and read sizes.
     pub topics: TopicSettings,
     /// The broker-wide limit on unacknowledged messages, 0 for none
@@ -227,6 +230,7 @@ impl Default for BrokerSettings {
             multi_phase_unload: true,
             schema_validation_enforced: false,
             topic_policies_enabled: true,
+            aggregates_by_producer_name: false,
             topics: TopicSettings::default(),
             unacked_max: (0, 0.16),
             allow_filter_override: false,

@@ -87,6 +87,9 @@ const SETTERS: &[(&str, Setter)] = &[
     ("activeConsumerFailoverConsistentHashing", |s, v| {
         set(&mut s.topics.failover_consistent_hashing, boolean(v))
     }),
+    ("aggregatePublisherStatsByProducerName", |s, v| {
+        set(&mut s.aggregates_by_producer_name, boolean(v))
+    }),
     ("brokerMaxConnections", |s, v| {
         set(&mut s.connections_max, number(v))
     }),

@@ -18,6 +18,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     session
         .peer
         .set_versions(command.client_version(), command.protocol_version());
+    session.peer.supports_partial_producer =
+        (command.feature_flags.as_ref()).is_some_and(FeatureFlags::supports_partial_producer);
     session.peer.uses_source_positions = (command.feature_flags.as_ref())
         .is_some_and(FeatureFlags::supports_repl_dedup_by_lid_and_eid);
     match session.settings.authentication {

@@ -172,6 +172,8 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         initial_subscription: non_empty(command.initial_subscription_name),
         carries_dead_letters,
         uses_source_positions: session.peer.uses_source_positions,
+        is_aggregated_by_name: session.settings.aggregates_by_producer_name
+            && session.peer.supports_partial_producer,
         client_version: session.peer.client_version.clone(),
         address: session.peer.address.clone(),
     }

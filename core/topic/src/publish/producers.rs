@@ -38,6 +38,7 @@ pub(super) struct Producer {
     /// would drop its retry, so they are rejected too. The link retries with a new producer.
     pub has_rejected_pull: bool,
     pub metadata: Vec<(String, String)>,
+    pub is_aggregated_by_name: bool,
     pub client_version: String,
     pub address: String,
     pub connected_since: WallTime,
@@ -68,6 +69,7 @@ impl Producer {
             encrypted: add.encrypted,
             has_rejected_pull: false,
             metadata: add.metadata,
+            is_aggregated_by_name: add.is_aggregated_by_name,
             client_version: add.client_version,
             address: add.address,
             connected_since,

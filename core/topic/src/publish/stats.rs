@@ -91,6 +91,7 @@ fn producer_stats(producer: &Producer) -> ProducerStats {
         messages_dropped: producer.messages_dropped,
         encrypted: producer.encrypted,
         metadata: producer.metadata.clone(),
+        is_aggregated_by_name: producer.is_aggregated_by_name,
         client_version: producer.client_version.clone(),
         address: producer.address.clone(),
         connected_since: producer.connected_since,

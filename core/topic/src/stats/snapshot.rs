@@ -95,6 +95,8 @@ pub struct ProducerStats {
     pub producer_id: ProducerId,
     pub name: String,
     pub user_provided_name: bool,
+    #[serde(default)]
+    pub is_aggregated_by_name: bool,
     pub epoch: u64,
     /// Shared or exclusive access.
     pub access_mode: AccessMode,

@@ -40,7 +40,7 @@ impl PublisherStatsJson {
             msg_drop_rate: (domain == Domain::NonPersistent)
                 .then(|| rate(producer.messages_dropped)),
             producer_id: producer.producer_id,
-            supports_partial_producer: false,
+            supports_partial_producer: producer.is_aggregated_by_name,
             producer_name: producer.name.clone(),
             address: producer.address.clone(),
             connected_since: format_timestamp(producer.connected_since),

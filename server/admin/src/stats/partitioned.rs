@@ -89,11 +89,21 @@ fn add(name: &str, sum: &mut Value, more: &Value) {
     }
 }
 
-/// Merges each client's per-partition stats. As in Pulsar, clients are matched by list index.
+/// Merges each client's per-partition stats. As in Pulsar, clients are matched by list index,
+/// except with `aggregatePublisherStatsByProducerName`.
 fn add_clients(sum: &mut Vec<Value>, more: &[Value], name: &str) {
     let mut more: Vec<&Value> = more.iter().collect();
     more.sort_by_key(|client| client.get(name).and_then(Value::as_str));
-    for (at, client) in more.into_iter().enumerate() {
+    let is_named = |client: &Value| client["supportsPartialProducer"] == true;
+    let mut unnamed = Vec::from_iter((0..sum.len()).rev().filter(|at| !is_named(&sum[*at])));
+    for client in more {
+        let at = match is_named(client) {
+            true => sum
+                .iter()
+                .position(|it| is_named(it) && it[name] == client[name]),
+            false => unnamed.pop(),
+        };
+        let at = at.unwrap_or(sum.len());
         if at == sum.len() {
             sum.push(Value::Null);
         }

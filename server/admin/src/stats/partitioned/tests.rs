@@ -65,3 +65,21 @@ fn average_message_size_is_weighted_by_rate() {
     let sum = sum(&[part(3.0, 300.0, 100.0), part(0.0, 0.0, 0.0)]);
     assert_eq!(sum["averageMsgSize"], 100.0);
 }
+
+#[test]
+fn partial_producers_are_matched_by_name_and_others_by_index() {
+    let producer = |name, is_partial| json!({"producerName": name, "supportsPartialProducer": is_partial, "msgRateIn": 1});
+    let mut sum = Vec::new();
+    for [partial, other] in [["a", "x"], ["b", "y"], ["b", "z"]] {
+        add_clients(
+            &mut sum,
+            &[producer(partial, true), producer(other, false)],
+            "producerName",
+        );
+    }
+    let rates = Value::from_iter(
+        sum.iter()
+            .map(|it| json!([it["producerName"], it["msgRateIn"]])),
+    );
+    assert_eq!(rates, json!([["a", 1], ["x", 3], ["b", 2]]));
+}
