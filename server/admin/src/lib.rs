@@ -96,6 +96,8 @@ async fn start_api(
         // After the timeout, recovery continues in the background.
         drop(timeout(RECOVERY_TIMEOUT, recovery).await);
     }
+    let workflows = Arc::clone(&api.workflows);
+    tokio::spawn(async move { workflows.delete_inactive_continuously().await });
     let router = http::router::build(rest::routes(), &api);
     tokio::spawn(http::server::serve(
         router,

@@ -3,7 +3,9 @@
 
 mod deletion;
 mod expansion;
+mod inactive;
 mod lease;
+mod namespace_deletion;
 mod recovery;
 
 pub(crate) use lease::LeasedTopic;

@@ -91,6 +91,15 @@ pub struct BrokerSettings {
     /// Whether a partitioned topic's statistics match producers by name
     /// (`aggregatePublisherStatsByProducerName`).
     pub aggregates_by_producer_name: bool,
+    /// Whether a namespace may be deleted with its topics
+    /// (`forceDeleteNamespaceAllowed`).
+    pub allows_forced_namespace_deletion: bool,
+    /// Whether a tenant may be deleted with its namespaces
+    /// (`forceDeleteTenantAllowed`).
+    pub allows_forced_tenant_deletion: bool,
+    /// Whether a partitioned topic is deleted after its inactive partitions
+    /// (`brokerDeleteInactivePartitionedTopicMetadataEnabled`).
+    pub deletes_inactive_partitioned: bool,
     /// Topic defaults: auto-creation, limits and read sizes.
     pub topics: TopicSettings,
     /// The broker-wide limit on unacknowledged messages, 0 for none
@@ -231,6 +240,9 @@ impl Default for BrokerSettings {
             schema_validation_enforced: false,
             topic_policies_enabled: true,
             aggregates_by_producer_name: false,
+            allows_forced_namespace_deletion: false,
+            allows_forced_tenant_deletion: false,
+            deletes_inactive_partitioned: false,
             topics: TopicSettings::default(),
             unacked_max: (0, 0.16),
             allow_filter_override: false,

@@ -104,6 +104,14 @@ pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Result
     let policies = read(&stored, cluster);
     Ok(Policies {
         migrated_to: migrated_to(&stored, &cluster_policies),
+        auto_topics: match stored.get("deleted") {
+            // Reconnecting clients must not undo a forced deletion.
+            Some(Value::Bool(true)) => Some(AutoTopics {
+                allowed: false,
+                partitions: 0,
+            }),
+            _ => policies.auto_topics,
+        },
         // Every namespace stores these switches, so their default values mean that they are unset.
         encryption_required: policies.encryption_required.filter(|is_on| *is_on),
         schema_validation_enforced: policies.schema_validation_enforced.filter(|is_on| *is_on),

@@ -10,6 +10,9 @@ use hulse_model::TopicName;
 use hulse_model::name::url_decode;
 use serde_json::{Value, json};
 
+/// The intent of a deletion for inactivity.
+pub(crate) const INACTIVE: &str = r#"{"inactive":true}"#;
+
 /// Lists the topics with an intent whose operation is not running. It reads no partition record, so a
 /// damaged one does not hold up the other topics.
 pub(crate) fn list_unleased(view: &mut View) -> Result<Outcome, Halt> {
@@ -28,16 +31,21 @@ pub(crate) fn list_unleased(view: &mut View) -> Result<Outcome, Halt> {
 }
 
 pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    if view.node(&paths::deletion(topic))?.is_none() {
+    let Some((value, _)) = view.node(&paths::deletion(topic))? else {
         return respond(Value::Null);
-    }
+    };
     let record = view.json(&paths::partitioned(topic))?;
     let record = record.map(|(record, _)| record);
     let is_marked = record.as_ref().map(topics::is_marked);
     let target = target_partitions(view, topic)?;
     let partitions = record.and_then(|record| record.get("partitions")?.as_u64());
     let partitions = partitions.map(|partitions| partitions.max(target.into()));
-    respond(json!({"topic": topic.as_str(), "isMarked": is_marked, "partitions": partitions}))
+    let mut intent =
+        json!({"topic": topic.as_str(), "isMarked": is_marked, "partitions": partitions});
+    if value == INACTIVE {
+        crate::policies::put_field(&mut intent, "isInactive", true.into());
+    }
+    respond(intent)
 }
 
 /// The target count of an unfinished partition increase, or 0 if there is none.
@@ -65,10 +73,14 @@ pub(crate) fn record_partitions(
 }
 
 /// Responds with whether the intent is new.
-pub(crate) fn record_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+pub(crate) fn record_deletion(
+    view: &mut View,
+    topic: &TopicName,
+    value: &'static str,
+) -> Result<Outcome, Halt> {
     let path = paths::deletion(topic);
     let is_new = view.node(&path)?.is_none();
-    let writes = is_new.then(|| Write::new(path, Bytes::new()));
+    let writes = is_new.then(|| Write::new(path, value.into()));
     Ok(Outcome {
         response: json!(is_new),
         ..change(writes.into_iter().collect())?

@@ -251,6 +251,9 @@ pub enum ResourceRequest {
     /// Records that a topic is about to be deleted. Returns `false` if an intent already exists: an
     /// interrupted operation then still has to be finished.
     RecordIntent { topic: TopicName },
+    /// The same for a partitioned topic that is kept if it has a partition. `Intent` then adds
+    /// `"isInactive": true`.
+    RecordInactiveIntent { topic: TopicName },
     /// Removes the intent of an operation that finished or never started.
     ClearIntent { topic: TopicName },
     /// Creates a topic's new partitions and records the target count. They stay unused until

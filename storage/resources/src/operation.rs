@@ -332,7 +332,10 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         }
         ResourceRequest::Intents => intents::list_unleased(view),
         ResourceRequest::Intent { topic } => intents::get(view, topic),
-        ResourceRequest::RecordIntent { topic } => intents::record_deletion(view, topic),
+        ResourceRequest::RecordIntent { topic } => intents::record_deletion(view, topic, ""),
+        ResourceRequest::RecordInactiveIntent { topic } => {
+            intents::record_deletion(view, topic, intents::INACTIVE)
+        }
         ResourceRequest::ClearIntent { topic } => intents::clear(view, topic),
         ResourceRequest::PreparePartitions {
             topic,

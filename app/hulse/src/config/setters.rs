@@ -90,6 +90,16 @@ const SETTERS: &[(&str, Setter)] = &[
     ("aggregatePublisherStatsByProducerName", |s, v| {
         set(&mut s.aggregates_by_producer_name, boolean(v))
     }),
+    ("forceDeleteNamespaceAllowed", |s, v| {
+        set(&mut s.allows_forced_namespace_deletion, boolean(v))
+    }),
+    ("forceDeleteTenantAllowed", |s, v| {
+        set(&mut s.allows_forced_tenant_deletion, boolean(v))
+    }),
+    (
+        "brokerDeleteInactivePartitionedTopicMetadataEnabled",
+        |s, v| set(&mut s.deletes_inactive_partitioned, boolean(v)),
+    ),
     ("brokerMaxConnections", |s, v| {
         set(&mut s.connections_max, number(v))
     }),

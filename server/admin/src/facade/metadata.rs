@@ -67,6 +67,17 @@ impl BrokerFacade {
         Ok(dynamic_configuration::apply(self.settings(), &stored).0)
     }
 
+    /// The namespaces of a tenant.
+    pub async fn namespaces(&self, tenant: String) -> ApiResult<Vec<NamespaceName>> {
+        let names: Vec<String> = self
+            .metadata(ResourceRequest::Namespaces { tenant })
+            .await?;
+        Ok(names
+            .iter()
+            .flat_map(|name| NamespaceName::parse(name))
+            .collect())
+    }
+
     /// All policies of a namespace.
     pub async fn namespace_policies(&self, namespace: &NamespaceName) -> ApiResult<Value> {
         let namespace = namespace.clone();

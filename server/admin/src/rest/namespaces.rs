@@ -58,28 +58,13 @@ async fn create(
 }
 
 async fn delete(
-    broker: BrokerFacade,
+    api: Api,
     Namespace(namespace): Namespace,
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Empty> {
-    if query.force.is_true() {
-        let reason = "Broker doesn't allow forced deletion of namespaces";
-        return Err(ApiError::new(405, reason));
-    }
-    // With a shared configuration store, the other clusters would lose it with their topics in it.
-    let policies = broker.namespace_policies(&namespace).await;
-    if policies.is_ok_and(|policies| policies["replication_clusters"].get(1).is_some()) {
-        let reason = format!(
-            "Cannot delete the global namespace {namespace}. There are still more than one replication clusters configured."
-        );
-        return Err(ApiError::new(412, reason));
-    }
-    // Non-persistent topics in use also make a namespace non-empty.
-    if !broker.non_persistent_topics(&namespace).await?.is_empty() {
-        return Err(ApiError::new(409, "Cannot delete non empty namespace"));
-    }
-    let request = ResourceRequest::DeleteNamespace { namespace };
-    broker.update_metadata(request).await
+    let force = query.force.is_true();
+    api.workflows.delete_namespace(&namespace, force).await?;
+    Ok(Empty::NoContent)
 }
 
 async fn topics(

@@ -46,16 +46,25 @@ async fn put(
     broker.update_metadata(request).await
 }
 
-async fn delete(
-    broker: BrokerFacade,
-    target: Target,
-    Query(query): Query<ForceQuery>,
-) -> ApiResult<Empty> {
+async fn delete(api: Api, target: Target, Query(query): Query<ForceQuery>) -> ApiResult<Empty> {
+    let (broker, tenant) = (&api.broker, target.parameter("tenant").to_owned());
     if query.force.is_true() {
-        let reason = "Broker doesn't allow forced deletion of tenants";
-        return Err(ApiError::new(405, reason));
+        if !broker.current_settings().allows_forced_tenant_deletion {
+            return Err(ApiError::new(
+                405,
+                "Broker doesn't allow forced deletion of tenants",
+            ));
+        }
+        let namespaces = broker.namespaces(tenant.clone()).await?;
+        for namespace in &namespaces {
+            api.workflows
+                .check_namespace_deletion(namespace, true)
+                .await?;
+        }
+        for namespace in &namespaces {
+            api.workflows.delete_namespace(namespace, true).await?;
+        }
     }
-    let tenant = target.parameter("tenant").to_owned();
     let request = ResourceRequest::DeleteTenant { tenant };
     broker.update_metadata(request).await
 }

@@ -12,8 +12,8 @@ use std::fmt::Display;
 /// The result of marking a partitioned topic as deleted.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Marked {
-    partitions: u32,
+pub(super) struct Marked {
+    pub partitions: u32,
     was_marked: bool,
 }
 
@@ -137,13 +137,7 @@ impl LeasedTopic {
                 }
                 return Err(DeleteError::NotStarted(error));
             }
-            Err(
-                DeleteError::NotStarted(error)
-                | DeleteError::NotFound(error)
-                | DeleteError::Incomplete(error),
-            ) => {
-                return Err(DeleteError::Incomplete(error));
-            }
+            Err(error) => return Err(DeleteError::Incomplete(error.into_inner())),
         }
         // Clean up while the marker still rejects new clients, so that their schemas and policies
         // cannot be deleted by mistake.
@@ -291,6 +285,13 @@ pub(super) enum DeleteError {
     NotFound(ApiError),
     /// The topic may be partially deleted.
     Incomplete(ApiError),
+}
+
+impl DeleteError {
+    pub fn into_inner(self) -> ApiError {
+        let (Self::NotStarted(error) | Self::NotFound(error) | Self::Incomplete(error)) = self;
+        error
+    }
 }
 
 fn to_delete_error(error: ApiError) -> DeleteError {

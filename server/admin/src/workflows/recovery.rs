@@ -27,6 +27,9 @@ struct Intent {
     /// Whether a partitioned topic is marked as deleted. `None` for a non-partitioned topic.
     is_marked: Option<bool>,
     partitions: Option<u32>,
+    /// Whether the topic is deleted only if it has no partition.
+    #[serde(default)]
+    is_inactive: bool,
 }
 
 impl Workflows {
@@ -91,6 +94,7 @@ impl LeasedTopic {
             intent.map_err(|error| format!("cannot read the intent of {topic}: {error}"))?;
         let Some(Intent {
             is_marked,
+            is_inactive,
             partitions,
             ..
         }) = intent
@@ -109,6 +113,9 @@ impl LeasedTopic {
                             "cannot create all partitions and subscriptions of {topic}: {error}"
                         )
                     });
+            }
+            Some(true) if is_inactive => {
+                return self.delete_unless_recreated().await.map_err(not_deleted);
             }
             Some(true) => match self.delete_partitioned(false).await {
                 Ok(()) | Err(DeleteError::NotFound(_)) => {}

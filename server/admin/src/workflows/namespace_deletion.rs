@@ -1,0 +1,126 @@
+//! Deletes a namespace, by force with all that it contains.
+
+use super::Workflows;
+use crate::http::error::{ApiError, ApiResult};
+use hulse_model::name::url_decode;
+use hulse_model::{NamespaceName, TopicName, paths};
+use hulse_resources::ResourceRequest;
+use std::time::Duration;
+
+/// Other brokers create topics until they have seen the namespace's `deleted` flag.
+const ATTEMPTS: usize = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+impl Workflows {
+    /// The checks that precede any change.
+    pub async fn check_namespace_deletion(
+        &self,
+        namespace: &NamespaceName,
+        force: bool,
+    ) -> ApiResult<()> {
+        let settings = self.broker.current_settings();
+        if force && !settings.allows_forced_namespace_deletion {
+            return Err(ApiError::new(
+                405,
+                "Broker doesn't allow forced deletion of namespaces",
+            ));
+        }
+        // With a shared configuration store, other clusters would lose it with their topics in it.
+        let clusters: Vec<String> = match self
+            .broker
+            .namespace_policy(namespace, "replication_clusters")
+            .await
+        {
+            Err(error) if force => return Err(error),
+            read => read.unwrap_or_default(),
+        };
+        let reason = match &clusters[..] {
+            [_, _, ..] => format!(
+                "Cannot delete the global namespace {namespace}. There are still more than one replication clusters configured."
+            ),
+            [other] if force && *other != settings.cluster => {
+                format!("Namespace {namespace} belongs to the cluster {other}; delete it there")
+            }
+            _ => return Ok(()),
+        };
+        Err(ApiError::new(412, reason))
+    }
+
+    pub async fn delete_namespace(&self, namespace: &NamespaceName, force: bool) -> ApiResult<()> {
+        self.check_namespace_deletion(namespace, force).await?;
+        if !force {
+            return self.delete_empty(namespace).await;
+        }
+        let mark = |deleted: bool| {
+            self.broker.update_metadata(ResourceRequest::SetPolicy {
+                namespace: namespace.clone(),
+                field: "deleted",
+                value: deleted.into(),
+            })
+        };
+        mark(true).await?;
+        let mut attempts = 1..ATTEMPTS;
+        while let Err(error) = self.delete_with_contents(namespace).await {
+            if !matches!(error.status(), 409 | 503) || attempts.next().is_none() {
+                drop(mark(false).await);
+                return Err(error);
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    async fn delete_with_contents(&self, namespace: &NamespaceName) -> ApiResult<()> {
+        let broker = &self.broker;
+        for persistent in [true, false] {
+            self.delete_all(
+                broker.partitioned_topics(namespace, persistent).await?,
+                true,
+            )
+            .await?;
+        }
+        let mut names = broker.persistent_topics(namespace, true).await?;
+        names.extend(broker.non_persistent_topics(namespace).await?);
+        // A schema can exist without its topic, and must not pass to the next owner of the name.
+        for (leaf, _) in broker
+            .metadata_children(&paths::schema(namespace.as_str()))
+            .await?
+        {
+            names
+                .extend(url_decode(&leaf).map(|local| format!("persistent://{namespace}/{local}")));
+        }
+        names.sort();
+        names.dedup();
+        let topics = names
+            .iter()
+            .flat_map(|name| TopicName::parse(name))
+            .collect();
+        self.delete_all(topics, false).await?;
+        self.delete_empty(namespace).await
+    }
+
+    async fn delete_all(&self, topics: Vec<TopicName>, are_partitioned: bool) -> ApiResult<()> {
+        let delete = |topic| async move {
+            match self.delete_topic(topic, are_partitioned, true).await {
+                Err(error) if error.is_not_found() => Ok(()),
+                result => result,
+            }
+        };
+        self.broker.try_each(&topics, delete).await.map(drop)
+    }
+
+    async fn delete_empty(&self, namespace: &NamespaceName) -> ApiResult<()> {
+        // The metadata store does not know the non-persistent topics that clients created.
+        if !self
+            .broker
+            .non_persistent_topics(namespace)
+            .await?
+            .is_empty()
+        {
+            return Err(ApiError::new(409, "Cannot delete non empty namespace"));
+        }
+        let namespace = namespace.clone();
+        let request = ResourceRequest::DeleteNamespace { namespace };
+        self.broker.update_metadata(request).await.map(drop)
+    }
+}
