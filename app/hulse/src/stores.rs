@@ -27,7 +27,7 @@ impl MetadataStores {
             (options.tls.clone(), options.credentials.clone());
         // The racks stay where `set-bookie-rack` writes them.
         let with_racks = Options {
-            configuration_paths: &[RACKS],
+            configuration_paths: &[RACKS, hulse_model::paths::LOCAL_POLICIES],
             ..options.clone()
         };
         if let Some(path) = &settings.configuration_file

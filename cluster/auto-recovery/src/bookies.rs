@@ -8,6 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use hulse_bookkeeper_wire::registration::{Address, Registration};
 use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
+use hulse_quorum::Affinity;
 use serde_json::Value;
 
 use crate::{Error, Store};
@@ -66,6 +67,8 @@ pub struct Bookie {
     pub read_only_reason: Option<String>,
     /// The rack from `pulsar-admin bookies set-bookie-rack`.
     pub rack: Option<String>,
+    /// The groups from that command.
+    pub groups: Vec<String>,
     /// Its ledgers are being moved to other bookies.
     pub is_decommissioning: bool,
     /// It copies its ledgers to a new disk, or will do so when it starts.
@@ -117,6 +120,14 @@ impl Bookies {
         let groups: BTreeMap<String, Value> = racks.unwrap_or_default();
         for (id, bookie) in &mut all {
             let address = bookie.address.as_ref().map(Address::to_string);
+            let is_in = |group: &Value| {
+                address
+                    .iter()
+                    .chain([id])
+                    .any(|name| group.get(name).is_some())
+            };
+            let own = groups.iter().filter(|(_, group)| is_in(group));
+            bookie.groups = own.map(|(name, _)| name.clone()).collect();
             let rack_of = |name: &str| groups.values().find_map(|in_| in_[name]["rack"].as_str());
             let rack = rack_of(id).or_else(|| rack_of(&address?));
             bookie.rack = rack.map(|rack| rack.trim().trim_start_matches('/').to_owned());
@@ -156,18 +167,27 @@ impl Bookies {
             .is_none_or(|bookie| bookie.state == State::Down || bookie.is_decommissioning)
     }
 
-    /// The bookies that can take over a position of an ensemble, best first: those in a rack that
-    /// the other members are not in, and otherwise in a random order.
-    pub(crate) fn replacements(&self, ensemble: &[String], position: usize) -> Vec<String> {
+    /// The bookies that can take over a position of an ensemble, best first: by their groups, then
+    /// those in a rack that the other members are not in, and otherwise in a random order.
+    pub(crate) fn replacements(
+        &self,
+        ensemble: &[String],
+        position: usize,
+        affinity: &Affinity,
+    ) -> Vec<String> {
+        let rank = |id: &str| affinity.rank(&self.get(id)?.groups);
         let rack = |id: &str| self.get(id).and_then(|bookie| bookie.rack.as_deref());
         let others = (0..ensemble.len()).filter(|at| *at != position);
         let used: BTreeSet<_> = others.map(|at| rack(&ensemble[at])).collect();
         let is_usable = |id: &&String| {
-            self.state(id) == State::Writable && !self.is_gone(id) && !ensemble.contains(id)
+            self.state(id) == State::Writable
+                && !self.is_gone(id)
+                && !ensemble.contains(id)
+                && rank(id).is_some()
         };
         let mut candidates: Vec<String> = self.0.keys().filter(is_usable).cloned().collect();
         let random = RandomState::new();
-        candidates.sort_by_key(|id| (used.contains(&rack(id)), random.hash_one(id)));
+        candidates.sort_by_key(|id| (rank(id), used.contains(&rack(id)), random.hash_one(id)));
         candidates
     }
 }

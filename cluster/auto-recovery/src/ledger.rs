@@ -209,6 +209,10 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
+    pub(crate) fn affinity(&self) -> hulse_quorum::Affinity {
+        hulse_quorum::Affinity::of_ledger(&self.metadata)
+    }
+
     pub(crate) fn is_open(&self) -> bool {
         self.metadata.state() == State::Open
     }

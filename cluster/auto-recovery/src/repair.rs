@@ -127,7 +127,8 @@ impl Repairer {
                 Err(error) => return Err(Error::Failed(error.to_string())),
             }
         }
-        for new in bookies.replacements(ledger.ensemble(replica.fragment), replica.position) {
+        let (ensemble, affinity) = (ledger.ensemble(replica.fragment), ledger.affinity());
+        for new in bookies.replacements(ensemble, replica.position, &affinity) {
             let Some(extent) = end.map(Extent::closed) else {
                 return Ok(Outcome::MustClose);
             };
@@ -152,6 +153,12 @@ impl Repairer {
             }
         }
         reasons.push("no further writable bookie is outside the ensemble".to_owned());
+        if !affinity.primary.is_empty() {
+            reasons.push(format!(
+                "the ledger is bound to the bookie groups {:?}",
+                affinity.primary
+            ));
+        }
         let reasons = reasons.join("; ");
         Err(Error::Failed(format!(
             "{old} cannot be replaced: {reasons}"

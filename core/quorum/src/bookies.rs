@@ -44,6 +44,7 @@ pub(crate) struct Bookie {
     identity: Option<String>,
     mode: Mode,
     rack: Option<String>,
+    groups: Vec<String>,
     last_error: String,
     backoff: Duration,
     retry_at: Instant,
@@ -68,6 +69,10 @@ impl Bookie {
 
     pub(crate) fn mode(&self) -> Mode {
         self.mode
+    }
+
+    pub(crate) fn groups(&self) -> &[String] {
+        &self.groups
     }
 
     pub(crate) fn rack(&self) -> Option<&str> {
@@ -138,6 +143,13 @@ impl Bookie {
     }
 }
 
+/// What `pulsar-admin bookies set-bookie-rack` has set.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Location {
+    pub(crate) rack: Option<String>,
+    pub(crate) groups: Vec<String>,
+}
+
 /// Every bookie that was ever registered or named by a ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Bookies {
@@ -169,12 +181,14 @@ impl Bookies {
     pub(crate) fn update(
         &mut self,
         modes: &BTreeMap<BookieIndex, Mode>,
-        racks: &BTreeMap<String, String>,
+        racks: &BTreeMap<String, Location>,
     ) {
         for (index, bookie) in (0..).map(BookieIndex).zip(&mut self.bookies) {
             bookie.mode = modes.get(&index).copied().unwrap_or_default();
             let by_address = || racks.get(&bookie.address.as_ref()?.to_string());
-            bookie.rack = racks.get(&bookie.id).or_else(by_address).cloned();
+            let location = racks.get(&bookie.id).or_else(by_address).cloned();
+            let Location { rack, groups } = location.unwrap_or_default();
+            (bookie.rack, bookie.groups) = (rack, groups);
         }
     }
 

@@ -13,7 +13,9 @@ use hulse_model::OpId;
 use hulse_model::ledger::{LedgerError, Quorum};
 use hulse_model::metadata::{Expect, KeyKind, MetadataError, MetadataReply};
 use hulse_model::paths::ledgers::{long_ids, short_ids};
+use hulse_model::paths::local_policies;
 
+use crate::affinity::{Affinity, namespace_of};
 use crate::bookies::BookieIndex;
 use crate::connections::{Connections, Failure};
 use crate::context::{Caller, Context, ledger_error};
@@ -44,6 +46,7 @@ pub(crate) enum Created {
 
 #[derive(Debug)]
 enum Step {
+    ReadingAffinity,
     ListingGenerators,
     /// The parent of the sequential keys must be persistent: removing it would reset the ids.
     CreatingGenerator(i64),
@@ -56,6 +59,7 @@ enum Step {
 pub(crate) struct Create {
     op_id: OpId,
     quorum: Quorum,
+    affinity: Affinity,
     ensemble: Vec<BookieIndex>,
     custom: Vec<(String, Vec<u8>)>,
     /// Tells this request's metadata from another client's.
@@ -75,18 +79,41 @@ impl Create {
     ) -> Result<Create, String> {
         let quorum = quorum.unwrap_or(ctx.settings.default_quorum);
         check_quorum(quorum)?;
-        let ensemble = placement::new_ensemble(ctx, quorum)?;
-        let generators = long_ids(&ctx.settings.ledgers_root);
-        ctx.children(Caller::Create(op_id), generators);
-        Ok(Create {
+        let has_groups = ctx.bookies.iter().any(|(_, it)| !it.groups().is_empty());
+        let mut create = Create {
             op_id,
             quorum,
-            ensemble,
+            affinity: ctx.settings.affinity.clone(),
+            ensemble: Vec::new(),
             custom,
-            token: (ctx.rng.next_u64() >> 1).cast_signed(),
+            token: 0,
             earlier: ids.highest,
-            step: Step::ListingGenerators,
-        })
+            step: Step::ReadingAffinity,
+        };
+        match namespace_of(&create.custom).filter(|_| has_groups) {
+            Some(namespace) => ctx.get(Caller::Create(op_id), local_policies(&namespace)),
+            None => create.place(ctx, &[])?,
+        }
+        Ok(create)
+    }
+
+    /// Chooses the ensemble, given the namespace's local policies.
+    fn place(&mut self, ctx: &mut Context, policies: &[u8]) -> Result<(), String> {
+        let unreadable = |error| format!("the namespace's local policies are invalid: {error}");
+        if !policies.is_empty()
+            && let Some(own) = Affinity::of_policies(policies).map_err(unreadable)?
+        {
+            self.affinity = own;
+        }
+        self.custom.extend(self.affinity.to_metadata());
+        self.ensemble = placement::new_ensemble(ctx, self.quorum, &self.affinity)?;
+        self.token = (ctx.rng.next_u64() >> 1).cast_signed();
+        ctx.children(
+            Caller::Create(self.op_id),
+            long_ids(&ctx.settings.ledgers_root),
+        );
+        self.step = Step::ListingGenerators;
+        Ok(())
     }
 
     /// Returns the outcome once there is one.
@@ -98,6 +125,15 @@ impl Create {
         reply: MetadataReply,
     ) -> Option<Created> {
         match (&self.step, reply) {
+            (Step::ReadingAffinity, MetadataReply::Got { result, .. }) => {
+                let placed = result
+                    .map_err(|error| ledger_error(&error))
+                    .and_then(|found| {
+                        let policies = found.map(|(value, _)| value).unwrap_or_default();
+                        self.place(ctx, &policies).map_err(LedgerError::Io)
+                    });
+                return placed.err().map(Created::Failed);
+            }
             (Step::Writing(update), reply) => {
                 return Some(match update.on_reply(ctx, reply)? {
                     Ok(ledger) if ledger.metadata.c_token == Some(self.token) => {
@@ -215,7 +251,9 @@ impl Create {
         }
         ids.highest = ids.highest.max(Some(ledger));
         let (key, ensemble) = ((self.op_id, ledger), std::mem::take(&mut self.ensemble));
-        self.step = Step::Checking(IdCheck::start(ctx, connections, key, self.quorum, ensemble));
+        let affinity = std::mem::take(&mut self.affinity);
+        let check = IdCheck::start(ctx, connections, key, self.quorum, affinity, ensemble);
+        self.step = Step::Checking(check);
         None
     }
 

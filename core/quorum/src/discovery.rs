@@ -9,7 +9,7 @@ use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_model::metadata::MetadataReply;
 use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
 
-use crate::bookies::{BookieIndex, Mode};
+use crate::bookies::{BookieIndex, Location, Mode};
 use crate::context::{Caller, Context};
 
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(crate) struct Discovery {
     /// Why the last or the running refresh failed.
     error: Option<String>,
     modes: BTreeMap<BookieIndex, Mode>,
-    racks: BTreeMap<String, String>,
+    racks: BTreeMap<String, Location>,
     /// The paths of the registrations that were read since their last change.
     known: BTreeSet<String>,
     /// Those that are being read because of a change.
@@ -183,19 +183,26 @@ impl Discovery {
     }
 }
 
-/// Parses `{"<group>": {"<bookie>": {"rack": "<rack>"}}}` into the rack of each bookie.
-fn parse_racks(value: &[u8]) -> serde_json::Result<BTreeMap<String, String>> {
+/// Parses `{"<group>": {"<bookie>": {"rack": "<rack>"}}}` into the location of each bookie.
+fn parse_racks(value: &[u8]) -> serde_json::Result<BTreeMap<String, Location>> {
     let groups: BTreeMap<String, BTreeMap<String, serde_json::Value>> = match value {
         [] => BTreeMap::new(),
         _ => serde_json::from_slice(value)?,
     };
-    let with_rack = |(bookie, info): (String, serde_json::Value)| {
-        let rack = info["rack"].as_str()?.trim().trim_start_matches('/');
-        (!rack.is_empty()).then(|| (bookie, rack.to_owned()))
-    };
-    Ok(groups
-        .into_values()
-        .flatten()
-        .filter_map(with_rack)
-        .collect())
+    let mut locations = BTreeMap::<String, Location>::new();
+    for (group, bookies) in groups {
+        for (bookie, info) in bookies {
+            let location = locations.entry(bookie).or_default();
+            location.groups.push(group.clone());
+            let rack = info["rack"]
+                .as_str()
+                .unwrap_or("")
+                .trim()
+                .trim_start_matches('/');
+            if !rack.is_empty() {
+                location.rack = Some(rack.to_owned());
+            }
+        }
+    }
+    Ok(locations)
 }

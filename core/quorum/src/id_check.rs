@@ -11,6 +11,7 @@ use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_model::ledger::Quorum;
 use hulse_model::{Instant, OpId};
 
+use crate::Affinity;
 use crate::bookies::{BookieIndex, Mode};
 use crate::connections::{Connections, Failure};
 use crate::context::Context;
@@ -32,6 +33,7 @@ pub(crate) struct IdCheck {
     op_id: OpId,
     ledger: i64,
     quorum: Quorum,
+    affinity: Affinity,
     ensemble: Vec<BookieIndex>,
     waiting: Vec<BookieIndex>,
     denied: Vec<BookieIndex>,
@@ -45,6 +47,7 @@ impl IdCheck {
         connections: &mut Connections,
         (op_id, ledger): (OpId, i64),
         quorum: Quorum,
+        affinity: Affinity,
         ensemble: Vec<BookieIndex>,
     ) -> IdCheck {
         let now = ctx.now.instant;
@@ -60,6 +63,7 @@ impl IdCheck {
             op_id,
             ledger,
             quorum,
+            affinity,
             ensemble,
             waiting,
             denied: Vec::new(),
@@ -101,7 +105,9 @@ impl IdCheck {
         };
         // Bookies after the ensemble's positions are only excluded.
         let taken = [&self.ensemble[..], &self.failed].concat();
-        if let Some(bookie) = placement::replacement(ctx, self.quorum, &taken, position) {
+        if let Some(bookie) =
+            placement::replacement(ctx, self.quorum, &self.affinity, &taken, position)
+        {
             self.ensemble[position] = bookie;
             if !self.waiting.contains(&bookie) && !self.denied.contains(&bookie) {
                 self.waiting.push(bookie);

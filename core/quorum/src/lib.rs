@@ -4,6 +4,7 @@
 //! Start with [`Client`], then `replication` (quorum writes and ensemble changes) and `recovery`.
 //! [`ModelBookie`] is an in-memory bookie for tests and simulations.
 
+mod affinity;
 mod bookies;
 mod client;
 mod connections;
@@ -26,6 +27,7 @@ mod settings;
 mod writer;
 mod writers;
 
+pub use affinity::Affinity;
 pub use client::Client;
 pub use create::{generator_number, generator_path};
 pub use interface::{ConnectionId, Effect, Input, append_cost};

@@ -1,10 +1,11 @@
-//! Chooses bookies: writable ones, healthy before quarantined, spread over racks, otherwise at
-//! random.
+//! Chooses bookies: writable ones of the ledger's groups, healthy before quarantined, spread over
+//! racks, otherwise at random.
 
 use std::collections::BTreeSet;
 
 use hulse_model::ledger::Quorum;
 
+use crate::Affinity;
 use crate::bookies::{BookieIndex, Bookies, Health, Mode};
 use crate::context::Context;
 use crate::schedule::{Positions, write_sets};
@@ -13,24 +14,35 @@ use crate::schedule::{Positions, write_sets};
 const ATTEMPTS: usize = 16;
 
 /// The ensemble of a new ledger, or why there is none.
-pub(crate) fn new_ensemble(ctx: &mut Context, quorum: Quorum) -> Result<Vec<BookieIndex>, String> {
+pub(crate) fn new_ensemble(
+    ctx: &mut Context,
+    quorum: Quorum,
+    affinity: &Affinity,
+) -> Result<Vec<BookieIndex>, String> {
     let size = quorum.ensemble as usize;
-    let candidates = candidates(ctx);
+    let candidates = candidates(ctx, affinity);
     let (available, racks) = (candidates.len(), racks_needed(ctx, quorum));
     if available < size {
         let kind = match enforces_racks(ctx) {
             true => "writable bookies with a rack",
             false => "writable bookies",
         };
+        let groups = match affinity.is_set() {
+            true => format!(
+                " for the groups {:?} and {:?}",
+                affinity.primary, affinity.secondary
+            ),
+            false => String::new(),
+        };
         return Err(format!(
-            "not enough bookies: ensemble size {size} needs {size} {kind}, found {available}"
+            "not enough bookies{groups}: ensemble size {size} needs {size} {kind}, found {available}"
         ));
     }
     let mut ensemble = Vec::new();
     for _ in 0..ATTEMPTS {
         let mut slots = vec![None; size];
         for position in 0..size {
-            slots[position] = choose(ctx, quorum, &slots, position, &candidates);
+            slots[position] = choose(ctx, quorum, affinity, &slots, position, &candidates);
         }
         ensemble = slots.iter().flatten().copied().collect();
         let spans_racks = |set: Positions| {
@@ -56,18 +68,21 @@ pub(crate) fn new_ensemble(ctx: &mut Context, quorum: Quorum) -> Result<Vec<Book
 pub(crate) fn replacement(
     ctx: &mut Context,
     quorum: Quorum,
+    affinity: &Affinity,
     ensemble: &[BookieIndex],
     position: usize,
 ) -> Option<BookieIndex> {
-    let mut candidates = candidates(ctx);
+    let mut candidates = candidates(ctx, affinity);
     candidates.retain(|bookie| ctx.bookies[*bookie].health(ctx.now.instant) < Health::BackingOff);
     let slots: Vec<_> = ensemble.iter().copied().map(Some).collect();
-    choose(ctx, quorum, &slots, position, &candidates)
+    choose(ctx, quorum, affinity, &slots, position, &candidates)
 }
 
-fn candidates(ctx: &Context) -> Vec<BookieIndex> {
+fn candidates(ctx: &Context, affinity: &Affinity) -> Vec<BookieIndex> {
     let usable = ctx.bookies.iter().filter(|(_, bookie)| {
-        bookie.mode() == Mode::Writable && (bookie.rack().is_some() || !enforces_racks(ctx))
+        bookie.mode() == Mode::Writable
+            && (bookie.rack().is_some() || !enforces_racks(ctx))
+            && affinity.rank(bookie.groups()).is_some()
     });
     usable.map(|(index, _)| index).collect()
 }
@@ -96,6 +111,7 @@ fn count_racks(bookies: &Bookies, members: impl Iterator<Item = BookieIndex>) ->
 fn choose(
     ctx: &mut Context,
     quorum: Quorum,
+    affinity: &Affinity,
     slots: &[Option<BookieIndex>],
     position: usize,
     candidates: &[BookieIndex],
@@ -115,7 +131,8 @@ fn choose(
         }
         if racks_missing == 0 || !is_enforced {
             let health = ctx.bookies[candidate].health(ctx.now.instant);
-            ranked.push((health, racks_missing, ctx.rng.next_u64(), candidate));
+            let rank = affinity.rank(ctx.bookies[candidate].groups());
+            ranked.push((rank, health, racks_missing, ctx.rng.next_u64(), candidate));
         }
     }
     ranked.into_iter().min().map(|(.., candidate)| candidate)

@@ -15,6 +15,7 @@ use hulse_bookkeeper_wire::{EncodedEntry, MasterKey};
 use hulse_model::Instant;
 use hulse_model::ledger::{LedgerError, Quorum};
 
+use crate::Affinity;
 use crate::bookies::{BookieIndex, Health, Mode};
 use crate::connections::{Channel, Connections};
 use crate::context::Context;
@@ -39,6 +40,7 @@ pub(crate) struct PendingEntry {
 pub(crate) struct Replication {
     ledger: i64,
     quorum: Quorum,
+    affinity: Affinity,
     master_key: MasterKey,
     channel: Channel,
     fragment: Fragment,
@@ -57,6 +59,7 @@ impl Replication {
         Replication {
             ledger: ledger.id,
             quorum: ledger.quorum,
+            affinity: Affinity::of_ledger(&ledger.metadata),
             master_key: ledger.master_key,
             channel,
             fragment: ledger.last_fragment().clone(),
@@ -196,7 +199,9 @@ impl Replication {
         position: usize,
     ) {
         let ensemble = &mut self.fragment.ensemble;
-        if let Some(bookie) = placement::replacement(ctx, self.quorum, ensemble, position) {
+        if let Some(bookie) =
+            placement::replacement(ctx, self.quorum, &self.affinity, ensemble, position)
+        {
             ensemble[position] = bookie;
             self.fragment.first = self.confirmed + 1;
             self.uncommitted.insert(position);

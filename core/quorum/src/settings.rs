@@ -27,6 +27,9 @@ pub struct Settings {
     pub speculative_read_timeout: Duration,
     /// `bookkeeperClientRackawarePolicyEnabled`.
     pub rack_aware: bool,
+    /// `bookkeeperClientIsolationGroups` and `...SecondaryIsolationGroups`: for namespaces without
+    /// groups of their own.
+    pub affinity: crate::Affinity,
     /// `bookkeeperClientMinNumRacksPerWriteQuorum`.
     pub min_racks_per_write_quorum: usize,
     /// `bookkeeperClientEnforceMinNumRacksPerWriteQuorum`.
@@ -65,6 +68,7 @@ impl Default for Settings {
             request_timeout: Duration::from_secs(30),
             speculative_read_timeout: Duration::ZERO,
             rack_aware: true,
+            affinity: crate::Affinity::default(),
             min_racks_per_write_quorum: 2,
             enforce_min_racks: false,
             health_check: true,

@@ -3,6 +3,7 @@
 
 mod anti_affinity;
 mod backlog_analysis;
+mod bookie_affinity;
 mod bookies;
 mod broker_stats;
 mod brokers;
@@ -49,6 +50,7 @@ pub fn routes() -> Vec<Route> {
     for declare in [
         anti_affinity::declare,
         backlog_analysis::declare,
+        bookie_affinity::declare,
         bookies::declare,
         broker_stats::declare,
         brokers::declare,

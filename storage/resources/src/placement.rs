@@ -16,6 +16,9 @@ const LOCAL_GROUP: &str = "namespaceAntiAffinityGroup";
 /// Its copy in the namespace's policies, which the admin API returns with the others.
 const GROUP: &str = "antiAffinityGroup";
 
+/// The bookie groups in the local policies.
+const BOOKIE_AFFINITY: &str = "bookieAffinityGroup";
+
 /// A request for placement metadata. The caller validates the values; `None` deletes one.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's doc explains its fields")]
@@ -50,6 +53,13 @@ pub enum PlacementRequest {
         cluster: String,
         tenant: String,
         group: String,
+    },
+    /// A namespace's `BookieAffinityGroupData`, or null.
+    BookieAffinity { namespace: NamespaceName },
+    /// Sets it; null removes it.
+    SetBookieAffinity {
+        namespace: NamespaceName,
+        groups: Value,
     },
     /// The resource quota at `path`, else the default quota, else null.
     Quota { path: String },
@@ -94,6 +104,16 @@ pub(crate) fn evaluate(request: &PlacementRequest, view: &mut View) -> Result<Ou
             tenant,
             group,
         } => group_members(view, cluster, tenant, group),
+        PlacementRequest::BookieAffinity { namespace } => {
+            policies::stored(view, namespace)?;
+            respond(object(view, &paths::local_policies(namespace))?.remove(BOOKIE_AFFINITY))
+        }
+        PlacementRequest::SetBookieAffinity { namespace, groups } => change(vec![set_local(
+            view,
+            namespace,
+            BOOKIE_AFFINITY,
+            groups.clone(),
+        )?]),
         PlacementRequest::Quota { path } => quota(view, path),
         PlacementRequest::SetQuota { path, quota } => set_quota(view, path, quota.as_ref()),
         PlacementRequest::Racks => respond(object(view, paths::ledgers::RACKS)?),
@@ -203,19 +223,31 @@ fn set_group(
     group: Option<&str>,
 ) -> Result<Outcome, Halt> {
     let (mut policies, version) = policies::stored(view, namespace)?;
+    put_field(&mut policies, GROUP, group.into());
+    let mut outcome = policies::write(namespace, &policies, version)?;
+    let local = set_local(view, namespace, LOCAL_GROUP, group.into())?;
+    outcome.writes.insert(0, local);
+    Ok(outcome)
+}
+
+/// The write that sets a field of a namespace's local policies.
+fn set_local(
+    view: &mut View,
+    namespace: &NamespaceName,
+    field: &str,
+    value: Value,
+) -> Result<Write, Halt> {
+    let (policies, _) = policies::stored(view, namespace)?;
     let path = paths::local_policies(namespace);
     let mut local = object(view, &path)?;
     // Local policies always hold the bundles.
     let initial = bundles::parse(&policies, ResourceErrorKind::Storage)?;
     local.entry(bundles::FIELD).or_insert(json!(initial));
     let mut local = Value::from(local);
-    put_field(&mut local, LOCAL_GROUP, group.into());
-    put_field(&mut policies, GROUP, group.into());
-    let mut outcome = policies::write(namespace, &policies, version)?;
+    put_field(&mut local, field, value);
     let mut write = store(view, path, &local)?;
     write.only_if = vec![view.unchanged(paths::policies(namespace))?];
-    outcome.writes.insert(0, write);
-    Ok(outcome)
+    Ok(write)
 }
 
 fn group_members(

@@ -158,6 +158,18 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("bookkeeperClientRackawarePolicyEnabled", |_, s, v| {
         set(&mut s.bookkeeper.rack_aware, boolean(v))
     }),
+    ("bookkeeperClientIsolationGroups", |_, s, v| {
+        set(
+            &mut s.bookkeeper.affinity.primary,
+            text(v).map(str::to_owned),
+        )
+    }),
+    ("bookkeeperClientSecondaryIsolationGroups", |_, s, v| {
+        set(
+            &mut s.bookkeeper.affinity.secondary,
+            text(v).map(str::to_owned),
+        )
+    }),
     ("bookkeeperClientMinNumRacksPerWriteQuorum", |_, s, v| {
         set(&mut s.bookkeeper.min_racks_per_write_quorum, number(v))
     }),
