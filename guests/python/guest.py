@@ -868,6 +868,17 @@ def compaction(place: Place) -> None:
         message = reader.read_next(RECEIVE_MS)
         got.append(f"{message.partition_key()}={message.value()}")
     equal(got, ["b=1", "d=1", "a=2", "e=1"], "the latest value of each key")
+    for attempt in ("first", "after the acks"):
+        consumer = client.subscribe(name, "s", schema=schema, is_read_compacted=True,
+                                    initial_position=pulsar.InitialPosition.Earliest)
+        send(f"d={attempt}")
+        keys = []
+        while not keys or message.value() != attempt:
+            message = consumer.receive(RECEIVE_MS)
+            consumer.acknowledge(message)
+            keys.append(message.partition_key())
+        equal("".join(keys), "bdaed" if attempt == "first" else "d", f"the keys, {attempt}")
+        consumer.close()
     if pulsar.__version__ != "3.5.0":
         send("b=2", "d=")
         view = client.create_table_view(name, schema=schema)

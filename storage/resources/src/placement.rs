@@ -106,7 +106,13 @@ pub(crate) fn evaluate(request: &PlacementRequest, view: &mut View) -> Result<Ou
         } => group_members(view, cluster, tenant, group),
         PlacementRequest::BookieAffinity { namespace } => {
             policies::stored(view, namespace)?;
-            respond(object(view, &paths::local_policies(namespace))?.remove(BOOKIE_AFFINITY))
+            match view.json(&paths::local_policies(namespace))? {
+                Some((local, _)) => respond(local.get(BOOKIE_AFFINITY).cloned()),
+                None => reject(
+                    ResourceErrorKind::NotFound,
+                    "Namespace local-policies does not exist",
+                ),
+            }
         }
         PlacementRequest::SetBookieAffinity { namespace, groups } => change(vec![set_local(
             view,

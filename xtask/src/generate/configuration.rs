@@ -81,7 +81,8 @@ Later layers win:
 1. the defaults in the tables below;
 2. the file given with `-c FILE`, or else the one named by `PULSAR_STANDALONE_CONF` (`PULSAR_BROKER_CONF` for `hulse broker`);
 3. the environment: `PULSAR_PREFIX_<key>=<value>`, as for Pulsar's container images;
-4. `--set key=value`, which may be repeated, then options such as `--data-dir` and `-a`.
+4. `--set key=value`, which may be repeated, then options such as `--data-dir` and `-a`;
+5. the [dynamic configuration](#dynamic-configuration), which `hulse config` does not see.
 
 **Files** have the syntax of Java's properties: `key=value`, `key: value` or `key value`; `#` and `!` begin a comment
 line; a backslash at the end continues a line; `\uXXXX`, `\t`, `\n`, `\\` are escapes. White space around values is
@@ -101,6 +102,19 @@ Hulse is stricter than Pulsar in one respect: Pulsar reads any word other than `
 another: the values of a choice are case-insensitive.
 
 Defaults are those of Pulsar 4.2. Those in parentheses are computed at startup by Pulsar.
+
+## Dynamic configuration
+
+`pulsar-admin brokers update-dynamic-config --config KEY --value VALUE` sets a key on every broker, at once and across restarts,
+until `delete-dynamic-config`. `list-dynamic-config` names the keys, which are those of Pulsar 4.0. Secrets are masked in listings,
+and stored as they are.
+
+| Keys | Exception |
+| --- | --- |
+| Those that are not supported or do not apply | Stored, with a `Warning` header |
+| Those that prevent startup | Refused with 412, like an invalid value |
+| `brokerClientAuthenticationPlugin`, `brokerClientAuthenticationParameters`, `brokerClientTlsEnabled`, `loadManagerClassName` | A broker reads them when it starts, and ignores all four if the credentials cannot be loaded. |
+| `superUserRoles` | Needs `authorizationEnabled`, and must include the caller's role. It replaces the roles in the file, so keep the brokers' own. |
 ";
 
 struct Row<'a> {

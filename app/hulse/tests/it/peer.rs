@@ -54,6 +54,14 @@ impl Peer {
         peer
     }
 
+    /// Sends a command whose response must contain a text.
+    #[track_caller]
+    pub fn expect(&mut self, command: &str, response: &str) {
+        self.send_text(command);
+        let received = self.receive_text();
+        assert!(received.contains(response), "{command}: {received}");
+    }
+
     /// Limits the kernel memory used for unread data, as if the client were on another machine.
     pub fn shrink_receive_buffer(&self) {
         rustix::net::sockopt::set_socket_recv_buffer_size(&self.socket, 32 * 1024).unwrap();

@@ -114,7 +114,8 @@ impl Broker {
         self.wait()
     }
 
-    fn wait(mut self) -> (Option<i32>, String) {
+    /// Waits for exit. Returns the exit code and the remaining stdout.
+    pub fn wait(mut self) -> (Option<i32>, String) {
         let mut rest = String::new();
         self.out.read_to_string(&mut rest).unwrap();
         (self.child.wait().unwrap().code(), rest)

@@ -222,3 +222,23 @@ async fn the_mark_of_a_deleted_ledger_is_removed_but_not_after_a_failed_read() {
     assert_eq!(cluster.attempt(1).await, Ok(Attempt::Done));
     assert!(cluster.marked().await.is_empty());
 }
+
+#[tokio::test]
+async fn the_replacement_is_never_a_bookie_of_another_group() {
+    use hulse_bookkeeper_wire::metadata;
+    let cluster = with_lost_bookie(4).await;
+    let (stored, _) = cluster.store.get(&ledger_path(1)).await.unwrap().unwrap();
+    let mut stored = metadata::decode(&stored).unwrap();
+    let config = stored.custom_metadata.push_mut(Default::default());
+    config.key = Some("EnsemblePlacementPolicyConfig".to_owned());
+    config.value = Some(r#"{"properties":{"isolationBookieGroups":"own"}}"#.into());
+    (cluster.keys).set(&ledger_path(1), Some(metadata::encode(&stored)));
+    (cluster.keys).set(
+        "/bookies",
+        Some(r#"{"other": {"b2": {}, "b3": {}}}"#.into()),
+    );
+    assert!(cluster.attempt(1).await.is_err());
+    (cluster.keys).set("/bookies", Some(r#"{"own": {"b3": {}}}"#.into()));
+    assert_eq!(cluster.attempt(1).await, Ok(Attempt::Done));
+    assert_eq!(cluster.ensembles(1), "b3 b1");
+}

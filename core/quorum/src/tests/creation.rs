@@ -236,3 +236,41 @@ fn a_bookie_that_keeps_failing_is_quarantined_but_used_if_needed() {
     cluster.tick(1800 * SECOND);
     assert_eq!(used_bookies(&mut cluster), [0, 1, 2].into());
 }
+
+#[test]
+fn a_ledger_and_its_replacements_keep_to_the_groups_of_its_namespace() {
+    let mut settings = Settings::default();
+    settings.affinity.primary = "rest".to_owned();
+    let mut cluster = Cluster::with(4, settings);
+    let groups = serde_json::json!({"own": {bookie_id(0): {}}, "spare": {bookie_id(1): {}}, "rest": {bookie_id(3): {}}});
+    cluster.write_key("/bookies", Some(groups.to_string().into()));
+    let policies = r#"{"bookieAffinityGroup":{"bookkeeperAffinityGroupPrimary":"x, own","bookkeeperAffinityGroupSecondary":"spare"}}"#;
+    cluster.write_key("/admin/local-policies/t/n", Some(policies.into()));
+    cluster.settle();
+    let mut create = |key: &str, owner: &str, size| {
+        let (quorum, custom) = (
+            Some(quorum(size, 1, 1)),
+            vec![(format!("pulsar/{key}"), owner.into())],
+        );
+        match cluster.call(0, |op_id| LedgerRequest::Create {
+            op_id,
+            quorum,
+            custom,
+        }) {
+            LedgerReply::Created { result, .. } => result.map(|it| (it, cluster.ensemble(it))),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(create("schemaId", "t/other/a", 2).unwrap().1, [3, 2]);
+    assert_eq!(
+        create("compactedTopic", "persistent://t/n/a", 3).unwrap().1,
+        [0, 1, 2]
+    );
+    assert_retryable(create("schemaId", "t/n/a", 4), "for the groups");
+    let (ledger, _) = create("managed-ledger", "t/n/persistent/a", 1).unwrap();
+    for bookie in 0..3 {
+        cluster.append_all(ledger, bookie as i64..bookie as i64 + 1);
+        assert_eq!(cluster.fragments(ledger).pop().unwrap().1, [bookie]);
+        cluster.conditions[bookie] = Condition::Down;
+    }
+}

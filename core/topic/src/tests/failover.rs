@@ -7,7 +7,15 @@ use hulse_events::TopicCommand;
 
 const NOTHING: [i64; 0] = [];
 
+/// The first consumer waits out its delay.
 fn join(fixture: &mut Fixture, session: u64, name: &str, priority_level: i32) {
+    join_now(fixture, session, name, priority_level);
+    if fixture.topic.stats().subscriptions[0].consumers.len() == 1 {
+        fixture.advance(1000);
+    }
+}
+
+fn join_now(fixture: &mut Fixture, session: u64, name: &str, priority_level: i32) {
     let mut add = subscribe(1, Failover);
     add.name = name.to_owned();
     add.priority_level = priority_level;
@@ -31,17 +39,6 @@ fn partition(index: u32) -> Fixture {
     );
     fixture.publish_many(2);
     fixture
-}
-
-#[test]
-fn the_first_consumer_is_active_at_once() {
-    let mut fixture = partition(0);
-    join(&mut fixture, 1, "a", 0);
-    assert_eq!(
-        fixture.topic.stats().subscriptions[0].active.unwrap().0.0,
-        1
-    );
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
 }
 
 #[test]
@@ -206,4 +203,31 @@ fn active_state_is_sent_on_first_flow_or_after_a_second() {
     fixture.flow(2, 1, 1);
     fixture.advance(5000);
     assert_eq!(active_changes(&mut fixture), [], "notified only once");
+}
+
+#[test]
+fn of_two_that_join_at_once_only_the_active_one_receives() {
+    let mut fixture = partition(1);
+    join_now(&mut fixture, 1, "a", 0);
+    assert_eq!(fixture.take_entry_ids(1), NOTHING);
+    join_now(&mut fixture, 2, "b", 0);
+    fixture.advance(1000);
+    assert_eq!(fixture.take_entry_ids(2), [0, 1]);
+    assert_eq!(fixture.take_entry_ids(1), NOTHING);
+}
+
+#[test]
+fn with_consistent_hashing_partitions_move_only_to_a_new_consumer() {
+    let has_moved = |index: &u32| {
+        let name = format!("persistent://public/default/t-partition-{index}");
+        let mut fixture = Fixture::named(&name, |it| it.failover_consistent_hashing = true);
+        let [_, before, after] = [(1, "a"), (2, "b"), (3, "c")].map(|(session, name)| {
+            join_now(&mut fixture, session, name, 0);
+            fixture.advance(1000);
+            fixture.topic.stats().subscriptions[0].active.unwrap().0.0
+        });
+        assert!(after == before || after == 3, "{index}");
+        after == 3
+    };
+    assert!((1..20).contains(&(0..30).filter(has_moved).count()));
 }

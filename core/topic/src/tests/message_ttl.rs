@@ -224,3 +224,13 @@ fn ttl_applies_after_seeking_back() {
     fixture.advance(30 * MINUTE_MS);
     assert_eq!(backlog(&fixture), 0);
 }
+
+#[test]
+fn a_shorter_ttl_acts_at_once() {
+    let mut fixture = with_five_messages();
+    fixture.advance(3000);
+    let mut settings = (*fixture.settings).clone();
+    settings.message_ttl = Duration::from_secs(1);
+    fixture.change_settings(Arc::new(settings));
+    assert_eq!(backlog(&fixture), 2);
+}

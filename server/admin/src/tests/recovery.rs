@@ -341,3 +341,35 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
     let (_, stat) = result.unwrap().unwrap();
     assert_eq!(stat.version, 0, "the metadata must be unmodified");
 }
+
+#[tokio::test]
+async fn an_interrupted_deletion_for_inactivity_spares_a_topic_with_a_new_partition() {
+    let folder = tempfile::tempdir().unwrap();
+    start_and_stop(folder.path()).await;
+    let mut left = vec![(log_path("back-partition-1"), "")];
+    for name in ["back", "gone"] {
+        let path = format!("/admin/partitioned-topics/public/default/persistent/{name}");
+        left.push((path, r#"{"partitions":2,"deleted":true}"#));
+        left.push((intent_path(name), r#"{"inactive":true}"#));
+    }
+    let put = |(path, value): (String, &'static str)| MetadataRequest::Put {
+        op_id: 0,
+        path,
+        value: value.into(),
+        expect: Expect::Absent,
+        kind: KeyKind::Persistent,
+    };
+    run_metadata(folder.path(), left.into_iter().map(put).collect());
+    let broker = start(folder.path()).await;
+    assert!(
+        call(&broker, "GET", "partitioned", "")
+            .await
+            .ends_with(r#"["persistent://public/default/back"]"#)
+    );
+    assert!(
+        call(&broker, "GET", "back/partitions", "")
+            .await
+            .contains(r#""partitions":2"#)
+    );
+    assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
+}

@@ -9,7 +9,6 @@ use crate::Context;
 use crate::entry::{Changes, Entry, sequence_id_of};
 use crate::links::{Links, refused};
 use crate::schemas::SchemaVersions;
-use bytes::Bytes;
 use hulse_client_core::{EncodedEntry, Origin};
 use hulse_events::Delivery;
 use hulse_events::replication::{EDGE_REMOTE, ReplicatorProgress, ReplicatorUpdate};

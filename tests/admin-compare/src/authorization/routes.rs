@@ -218,7 +218,11 @@ impl<'a> Routes<'a> {
         });
         let mut path = Vec::from_iter(segments).join("/");
         if template.contains("/antiAffinity/") {
-            path += "?tenant={tenant}";
+            path += if template.contains("/v2/") {
+                "?tenant={tenant}"
+            } else {
+                "?property={tenant}"
+            };
         } else if method == "DELETE" && template.ends_with("/properties") {
             path += "?key=a";
         }

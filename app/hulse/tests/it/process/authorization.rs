@@ -70,16 +70,9 @@ impl Secured {
         let mut peer = Peer::without_handshake(&self.0);
         let credentials = format!(r#"auth_method_name="token" auth_data="{}""#, token(role));
         let connect = format!(r#"CONNECT client_version="test" protocol_version=21 {credentials}"#);
-        expect(&mut peer, &connect, "CONNECTED");
+        peer.expect(&connect, "CONNECTED");
         peer
     }
-}
-
-#[track_caller]
-fn expect(peer: &mut Peer, command: &str, response: &str) {
-    peer.send_text(command);
-    let received = peer.receive_text();
-    assert!(received.contains(response), "{command}: {received}");
 }
 
 #[test]
@@ -109,23 +102,23 @@ fn revocation_closes_only_what_is_no_longer_permitted() {
     let mut stderr = broker.0.stderr();
     broker.change("POST", "namespaces/t/n/permissions/app", BOTH);
     let (mut app, mut admin) = (broker.connect("app"), broker.connect("t-admin"));
-    expect(&mut admin, WATCH, "WATCH_TOPIC_LIST_SUCCESS");
-    expect(&mut app, PRODUCER, "PRODUCER_SUCCESS");
+    admin.expect(WATCH, "WATCH_TOPIC_LIST_SUCCESS");
+    app.expect(PRODUCER, "PRODUCER_SUCCESS");
     for (path, restrict, restore) in [
         ("permissions/app", r#"["produce"]"#, BOTH),
         ("permissions/subscription/s", r#"["other"]"#, "[]"),
         ("subscriptionAuthMode", r#""Prefix""#, r#""None""#),
     ] {
-        expect(&mut app, SUBSCRIBE, "SUCCESS request_id=2");
+        app.expect(SUBSCRIBE, "SUCCESS request_id=2");
         broker.change("POST", &format!("namespaces/t/n/{path}"), restrict);
         assert!(app.receive_text().starts_with("CLOSE_CONSUMER"), "{path}");
-        expect(&mut app, SUBSCRIBE, "AuthorizationError");
+        app.expect(SUBSCRIBE, "AuthorizationError");
         broker.change("POST", &format!("namespaces/t/n/{path}"), restore);
     }
     broker.change("DELETE", "namespaces/t/n/permissions/app", "");
     assert!(app.receive_text().starts_with("CLOSE_PRODUCER"));
-    expect(&mut app, PRODUCER, "AuthorizationError");
-    expect(&mut admin, "PING", "PONG");
+    app.expect(PRODUCER, "AuthorizationError");
+    admin.expect("PING", "PONG");
     broker.change("POST", "tenants/t", r#"{"allowedClusters":["standalone"]}"#);
     assert_eq!(admin.receive_text(), "closed");
     assert_eq!(broker.call("t-admin", "GET", "namespaces/t", "").0, 401);
@@ -180,7 +173,7 @@ fn grants_are_listed_survive_a_restart_and_end_with_their_topic() {
     broker.0.kill();
 
     let broker = Secured::start(folder.path(), Stdio::null());
-    expect(&mut broker.connect("app"), PRODUCER, "PRODUCER_SUCCESS");
+    broker.connect("app").expect(PRODUCER, "PRODUCER_SUCCESS");
     assert_eq!(
         broker.get("namespaces/t/n/permissions/subscription"),
         json!({"s": ["y"]})
@@ -200,7 +193,7 @@ fn grants_are_listed_survive_a_restart_and_end_with_their_topic() {
     broker.change("DELETE", "persistent/t/n/a?force=true", "");
     broker.change("DELETE", "persistent/t/n/p/partitions", "");
     assert_eq!(on_topics(), json!({}));
-    expect(&mut broker.connect("app"), PRODUCER, "AuthorizationError");
+    broker.connect("app").expect(PRODUCER, "AuthorizationError");
 }
 
 #[test]
@@ -334,7 +327,7 @@ fn a_dead_letter_policy_needs_the_permissions_on_its_target() {
             .map(|(key, value)| format!(r#"{{key="{key}" value="{value}"}}"#));
         let pairs = Vec::from_iter(pairs).join(" ");
         let subscribe = format!("{SUBSCRIBE} subscription_properties=[{pairs}]");
-        expect(&mut app, &subscribe, "AuthorizationError");
+        app.expect(&subscribe, "AuthorizationError");
         let properties = Value::from_iter(policy.iter().copied());
         assert_eq!(
             broker.call("app", "PUT", path, &properties.to_string()).0,
@@ -357,8 +350,8 @@ fn a_dead_letter_policy_needs_the_permissions_on_its_target() {
     assert_eq!(broker.call("app", "PUT", path, &policy.to_string()).0, 204);
     assert_eq!(broker.get(path)["hulse.dead-letter-role"], "app");
     broker.change("DELETE", "namespaces/u/n/permissions/app", "");
-    expect(&mut app, SUBSCRIBE, "SUCCESS");
-    expect(&mut app, PRODUCER, "PRODUCER_SUCCESS");
+    app.expect(SUBSCRIBE, "SUCCESS");
+    app.expect(PRODUCER, "PRODUCER_SUCCESS");
     let metadata = MessageMetadata {
         producer_name: Some("p".to_owned()),
         sequence_id: Some(0),
@@ -372,7 +365,7 @@ fn a_dead_letter_policy_needs_the_permissions_on_its_target() {
     };
     app.publish(send, &encode_entry(&metadata, b"x"));
     assert!(matches!(app.receive(), Some(Cmd::SendReceipt(_))));
-    expect(&mut app, "FLOW consumer_id=1 messagePermits=10", "MESSAGE");
+    app.expect("FLOW consumer_id=1 messagePermits=10", "MESSAGE");
     app.send_text("REDELIVER_UNACKNOWLEDGED_MESSAGES consumer_id=1");
     let why = || {
         broker
@@ -410,5 +403,32 @@ fn authorization_that_cannot_be_enforced_stops_the_start() {
         );
         let (code, message) = failure(run(command.args(["--set", setting])));
         assert!(code != Some(0) && message.contains(reason), "{message}");
+    }
+}
+
+#[test]
+fn superusers_change_at_runtime_but_none_removes_itself() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Secured::with_tenants(folder.path(), Stdio::null());
+    let set = |role, roles: &str| {
+        broker
+            .call(
+                role,
+                "POST",
+                &format!("brokers/configuration/superUserRoles/{roles}"),
+                "",
+            )
+            .0
+    };
+    assert_eq!([set("new", "new"), set(SUPERUSER, "new")], [401, 412]);
+    assert_eq!(set(SUPERUSER, &format!("{SUPERUSER},new")), 200);
+    let mut old = broker.connect(SUPERUSER);
+    old.expect(PRODUCER, "PRODUCER_SUCCESS");
+    assert_eq!(set("new", "new"), 200);
+    assert!(old.receive_text().starts_with("CLOSE_PRODUCER"));
+    broker.0.kill();
+    let broker = Secured::start(folder.path(), Stdio::null());
+    for role in [SUPERUSER, "t-admin"] {
+        assert_eq!(broker.call(role, "POST", "brokers/shutdown", "").0, 401);
     }
 }

@@ -197,3 +197,28 @@ fn backlog_metrics_survive_topic_unload() {
     assert_eq!(call("DELETE", topic).status, 204);
     assert_eq!(of_topic("pulsar_in_messages_total"), None);
 }
+
+#[test]
+fn the_status_line_has_the_reason_as_one_line() {
+    use std::io::{BufRead, BufReader, Write};
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    for (path, expected) in [
+        (
+            "/lookup/v2/topic/persistent/public/none/t",
+            "404 Namespace not found",
+        ),
+        (
+            "/admin/v2/persistent/public/default/t/messageid/a%0D%0AX:%C3%A9",
+            "404 'a??X:?' is not",
+        ),
+    ] {
+        let (mut socket, mut line) = (
+            std::net::TcpStream::connect(&broker.web).unwrap(),
+            String::new(),
+        );
+        write!(socket, "GET {path} HTTP/1.1\r\nHost: here\r\n\r\n").unwrap();
+        BufReader::new(socket).read_line(&mut line).unwrap();
+        assert!(line.contains(expected), "{line}");
+    }
+}

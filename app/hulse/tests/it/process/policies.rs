@@ -164,3 +164,27 @@ fn auto_creation_follows_the_configured_topic_type() {
     admin_ok(&broker, "POST", &path, none);
     assert!(produce_error(&broker, "another").contains("another"));
 }
+
+#[test]
+fn schema_validation_covers_the_raw_messages_of_a_typed_producer() {
+    let raw =
+        r#"GET_OR_CREATE_SCHEMA request_id=2 topic="t" schema={name="" schema_data="" type=None}"#;
+    for is_policy in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = Broker::start(
+            folder.path(),
+            &[&format!("isSchemaValidationEnforced={}", !is_policy)],
+        );
+        admin_ok(
+            &broker,
+            "POST",
+            &format!("{NAMESPACE}/schemaValidationEnforced"),
+            &is_policy.to_string(),
+        );
+        broker.produce("t", &["m"]);
+        let mut peer = crate::peer::Peer::connected(&broker);
+        peer.expect(raw, "schema_version=");
+        peer.expect(&raw.replace("None", "String"), "schema_version=");
+        peer.expect(raw, "IncompatibleSchema");
+    }
+}

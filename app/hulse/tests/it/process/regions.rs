@@ -54,6 +54,13 @@ pub fn admin(broker: &Broker, method: &str, path: &str, body: impl Into<Value>) 
     );
 }
 
+/// The status of an admin call without a body.
+pub fn status(broker: &Broker, method: &str, path: &str) -> u16 {
+    call(&broker.web, method, &format!("/admin/v2/{path}"), "")
+        .unwrap()
+        .status
+}
+
 /// The JSON of a GET request, or null.
 pub fn get(broker: &Broker, path: &str) -> Value {
     serde_json::from_str(&call(&broker.web, "GET", path, "").unwrap().body).unwrap_or_default()

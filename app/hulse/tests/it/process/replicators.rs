@@ -15,25 +15,25 @@ use tempfile::TempDir;
 
 const POLICY: &str = "namespaces/public/default/replication";
 
-fn region(folder: &TempDir, name: &str, sets: &[&str]) -> Broker {
+pub fn region(folder: &TempDir, name: &str, sets: &[&str]) -> Broker {
     let cluster = format!("clusterName={name}");
     let sets = [&[cluster.as_str()][..], &RETAIN, sets].concat();
     Broker::start(&folder.path().join(name), &sets)
 }
 
 /// Makes the other of the clusters `a` and `b` known to a broker.
-fn introduce(broker: &Broker, other: &str, record: Value) {
+pub fn introduce(broker: &Broker, other: &str, record: Value) {
     admin(broker, "PUT", &format!("clusters/{other}"), record);
     let tenant = json!({"adminRoles": [], "allowedClusters": ["a", "b"]});
     admin(broker, "POST", "tenants/public", tenant);
 }
 
-fn replicate(broker: &Broker, other: &str, record: Value) {
+pub fn replicate(broker: &Broker, other: &str, record: Value) {
     introduce(broker, other, record);
     admin(broker, "POST", POLICY, json!(["a", "b"]));
 }
 
-fn replicator(broker: &Broker, topic: &str, remote: &str) -> Value {
+pub fn replicator(broker: &Broker, topic: &str, remote: &str) -> Value {
     stats(broker, topic)["replication"][remote].take()
 }
 

@@ -236,3 +236,22 @@ fn why_explains_undelivered_messages() {
     let (_, error) = failure(why(&["s", "x"]));
     assert!(error.contains("'x' is not a message id"), "{error}");
 }
+
+#[test]
+fn a_seek_to_a_negative_time_goes_to_the_first_message() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    broker.produce("t", &["a", "b"]);
+    let mut peer = crate::peer::Peer::connected(&broker);
+    peer.expect(
+        r#"SUBSCRIBE topic="t" subscription="s" subType=Shared consumer_id=1 request_id=1"#,
+        "SUCCESS",
+    );
+    let time = (-60_i64).cast_unsigned();
+    peer.expect(
+        &format!("SEEK consumer_id=1 request_id=2 message_publish_time={time}"),
+        "CLOSE_CONSUMER",
+    );
+    assert!(peer.receive_text().starts_with("SUCCESS"));
+    assert_eq!(broker.consume("t", 2, &["-s", "s"]), ["a", "b"]);
+}

@@ -1,4 +1,4 @@
-//! Racks, when BookKeeper's metadata has a URI of its own.
+//! Racks and affinity groups, when BookKeeper's metadata has a URI of its own.
 
 use crate::servers::support::*;
 use hulse_test_servers::{CLUSTER_NAME, Metadata, MetadataKind};
@@ -64,6 +64,30 @@ fn check_placement(metadata: &Metadata, url: &str, uri: &str) {
     let after = copies(&["--set", &store]);
     let [alone, other] = [0, 1].map(|rack| after[rack] - before[rack]);
     assert!(alone >= 12 && alone == other, "{before:?} {after:?}");
+
+    for bookie in &bookies[2..] {
+        let path = format!(
+            "/admin/v2/bookies/racks-info/{}?group=own",
+            bookie.address()
+        );
+        assert_eq!(
+            http(&broker.http, "POST", &path, r#"{"rack":"other"}"#).0,
+            204
+        );
+    }
+    let path = "/admin/v2/namespaces/public/default/persistence/bookieAffinity";
+    assert_eq!(
+        http(
+            &broker.http,
+            "POST",
+            path,
+            r#"{"bookkeeperAffinityGroupPrimary":"own"}"#
+        )
+        .0,
+        204
+    );
+    produce(&broker, "isolated", "m");
+    assert_eq!(copies(&["--set", &store]), [after[0], after[1] + 2]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use super::{Cluster, NAMESPACE, TOPICS, eventually};
 use crate::tests::recovery::consumer;
+use hulse_broker::dynamic_configuration::{Accepted, Parser};
 use serde_json::json;
 
 const CONFIGURATION: &str = "/admin/v2/brokers/configuration";
@@ -37,18 +38,26 @@ async fn the_topic_limit_applies_to_admin_and_automatic_creation() {
 #[tokio::test]
 async fn dynamic_configuration_acts_on_every_broker() {
     const RATE: &str = "dispatchThrottlingRatePerTopicInMsg";
-    let cluster = Cluster::start().await;
+    let dynamic = Parser {
+        keys: "allowAutoTopicCreation\ndispatchThrottlingRatePerTopicInMsg\nsubscribeThrottlingRatePerConsumer",
+        set: |BrokerSettings { topics, .. }, key, value| {
+            match key {
+                "allowAutoTopicCreation" => topics.auto_create_topics = value == "true",
+                RATE => topics.dispatch_rate.messages = value.parse().unwrap(),
+                _ => topics.subscribe_rate.messages = value.parse().unwrap(),
+            }
+            Ok(Accepted {
+                shown: value.to_owned(),
+                has_effect: true,
+            })
+        },
+    };
+    let settings = BrokerSettings {
+        dynamic,
+        ..BrokerSettings::default()
+    };
+    let cluster = Cluster::start_with([settings.clone(), settings], "").await;
     let (owner, other) = cluster.owner_and_other("t");
-    for setting in [
-        "clusterName/x",
-        "allowAutoTopicCreation/maybe",
-        "defaultNumPartitions/0",
-    ] {
-        let reply = other
-            .call("POST", &format!("{CONFIGURATION}/{setting}"), "")
-            .await;
-        assert_eq!(reply.status, 412, "{setting}");
-    }
     // A namespace with policies of its own inherits the others.
     other
         .ok("POST", &format!("{NAMESPACE}/maxProducersPerTopic"), "5")
@@ -104,5 +113,24 @@ async fn dynamic_configuration_acts_on_every_broker() {
         .get(&format!("{TOPICS}/t/dispatchRate?applied=true"))
         .await;
     assert_eq!(applied["dispatchThrottlingRateInMsg"], 7);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn forced_deletion_reaches_the_topics_of_every_broker() {
+    let settings = BrokerSettings {
+        allows_forced_namespace_deletion: true,
+        ..BrokerSettings::default()
+    };
+    let cluster = Cluster::start_with([settings.clone(), settings], "").await;
+    let (owner, other) = cluster.owner_and_other("t");
+    let _consumer = consumer(&owner.broker, "t").await.unwrap();
+    other
+        .ok("PUT", &format!("{TOPICS}/p/partitions"), "8")
+        .await;
+    other
+        .ok("DELETE", &format!("{NAMESPACE}?force=true"), "")
+        .await;
+    assert_eq!(owner.call("GET", NAMESPACE, "").await.status, 404);
     cluster.stop().await;
 }

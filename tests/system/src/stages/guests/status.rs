@@ -68,7 +68,12 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
         // The topic has no schema and the cluster is not migrated, so these routes return 404.
         let has_none = row[1].starts_with("/admin/v2/schemas/") || row[1].ends_with("/migrate");
         // Nor are there isolation policies, failure domains or racks.
-        let unset = ["/namespaceIsolationPolicies", "{domainName}", "{bookie}"];
+        let unset = [
+            "/namespaceIsolationPolicies",
+            "{domainName}",
+            "{bookie}",
+            "/bookieAffinity",
+        ];
         let has_none = has_none || unset.iter().any(|part| row[1].contains(part));
         // The broker is standalone, and the topic has no subscription.
         let absent = [
@@ -77,7 +82,11 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
             "/replicatedSubscriptionStatus",
         ];
         let has_none = has_none || absent.iter().any(|end| row[1].ends_with(end));
-        let wanted = if has_none { 404 } else { 200 };
+        let wanted = if has_none && !row[1].ends_with("/metadata") {
+            404
+        } else {
+            200
+        };
         ensure!(
             // 204 means the policy is not set.
             [wanted, 204].contains(&status) && !body.contains("is not served"),
