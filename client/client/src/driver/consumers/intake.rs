@@ -24,6 +24,9 @@ const REWIND_PAUSE: Duration = Duration::from_millis(200);
 /// The longest time that a rewind waits for the broker to stop sending.
 const REWIND_PATIENCE: Duration = Duration::from_secs(1);
 
+/// The most that those waits are multiplied by while rewinds keep meeting reads under way.
+const SLOWDOWN_MAX: u32 = 16;
+
 /// How long a Shared subscription waits for the application's answers in order to subscribe again.
 /// The application may be waiting for more messages.
 const REOPEN_PATIENCE: Duration = Duration::from_secs(1);
@@ -73,6 +76,9 @@ pub(super) struct Intake {
     /// Whether the broker may have gone back behind entries that were kept.
     skips_repeats: bool,
     next_rewind: Instant,
+    slowdown: u32,
+    /// Whether the last rewind has waited for the broker, and no read has shown that to be too short.
+    has_waited: bool,
     has_chunks: bool,
     is_within_message: bool,
     assignments: Assignments,
@@ -101,6 +107,8 @@ impl Intake {
             first_dropped: None,
             skips_repeats: false,
             next_rewind: Instant(0),
+            slowdown: 1,
+            has_waited: false,
             has_chunks: false,
             is_within_message: false,
             assignments: Assignments::default(),
@@ -116,8 +124,22 @@ impl Intake {
     pub fn observe_outdated(&mut self, now: Instant) {
         self.last_arrived_at = now;
         if !self.is_hulse {
+            self.slow_down();
             self.open_gap(now);
         }
+    }
+
+    fn slow_down(&mut self) {
+        if std::mem::take(&mut self.has_waited) {
+            self.slowdown = (self.slowdown * 2).min(SLOWDOWN_MAX);
+        }
+    }
+
+    fn note_rewind(&mut self, now: Instant, has_waited: bool) {
+        if std::mem::replace(&mut self.has_waited, has_waited) {
+            self.slowdown = self.slowdown.div_ceil(2);
+        }
+        self.next_rewind = now.after(REWIND_PAUSE);
     }
 
     fn open_gap(&mut self, since: Instant) {
@@ -164,6 +186,9 @@ impl Intake {
         // A later entry was sent before the broker went back, or the broker has ignored the request.
         let is_rewound = previous.is_none_or(|previous| position <= previous);
         self.gap.take_if(|gap| gap.is_requested && is_rewound);
+        if self.gap.is_some_and(|gap| gap.is_requested) {
+            self.slow_down();
+        }
         let is_repeat = self.skips_repeats && Some(position) <= self.last_kept;
         if self.gap.is_some() || self.is_standby || !has_room && !is_repeat {
             self.first_dropped.get_or_insert(position);
@@ -197,7 +222,7 @@ impl Intake {
         let is_shared = self.subscription_type == SubscriptionType::Shared;
         (self.gap)
             .take_if(|gap| is_shared && !is_settled && now.since(gap.since) >= REOPEN_PATIENCE);
-        let (is_ordered, is_quiet) = (self.is_ordered(), self.is_quiet(now));
+        let is_ordered = self.is_ordered();
         let Some(gap) = &mut self.gap else {
             let mut positions = Vec::new();
             while (room > 0 || positions.is_empty())
@@ -214,12 +239,14 @@ impl Intake {
             return gap.is_requested.then_some(Recovery::Reopen);
         }
         self.is_standby &= now.since(gap.since) < ACTIVATION_TIMEOUT;
-        let may_race = !self.is_hulse && !is_quiet && now.since(gap.since) < REWIND_PATIENCE;
+        let may_race = !self.is_hulse
+            && now.since(self.last_arrived_at) < QUIET_TIME * self.slowdown
+            && now.since(gap.since) < REWIND_PATIENCE * self.slowdown;
         if self.is_standby || may_race || now < self.next_rewind {
             return None;
         }
         (gap.is_requested, self.skips_repeats) = (true, true);
-        self.next_rewind = now.after(REWIND_PAUSE);
+        self.note_rewind(now, true);
         Some(Recovery::Rewind)
     }
 
@@ -230,7 +257,7 @@ impl Intake {
             is_requested: true,
         });
         self.last_kept = None;
-        self.next_rewind = now.after(REWIND_PAUSE);
+        self.note_rewind(now, false);
     }
 
     /// Notes ACTIVE_CONSUMER_CHANGE. The queued entries must be discarded if it is false.

@@ -182,7 +182,7 @@ impl Scenario {
             (self.has_cuts, "a lost connection"),
             (self.has_seek, "a seek"),
             (
-                !is_hulse && self.kind == KeyShared && self.pods > 1,
+                !is_hulse && self.is_shared() && (fails || self.kind == KeyShared && self.pods > 1),
                 "an entry dispatched twice",
             ),
             (

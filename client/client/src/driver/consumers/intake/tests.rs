@@ -69,3 +69,15 @@ fn key_shared_subscribes_again_once_the_application_has_answered() {
     assert_eq!(intake.recover(at(10), 0, false), None);
     assert_eq!(intake.recover(at(10), 0, true), Some(Recovery::Reopen));
 }
+
+#[test]
+fn rewinds_that_keep_meeting_reads_wait_longer_each_time() {
+    let intake = &mut Intake::of(SubscriptionType::Exclusive, true, false);
+    let mut now = 0;
+    for wait in [200, 400, 800, 1600, 3200, 3200] {
+        intake.observe_outdated(at(now));
+        now += wait;
+        assert_eq!(intake.recover(at(now - 1), 0, true), None);
+        assert_eq!(intake.recover(at(now), 0, true), Some(Recovery::Rewind));
+    }
+}
