@@ -2,6 +2,7 @@
 
 use super::Workflows;
 use crate::http::error::{ApiError, ApiResult};
+use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
 use hulse_model::{NamespaceName, TopicName, paths};
 use hulse_resources::ResourceRequest;
@@ -111,13 +112,15 @@ impl Workflows {
 
     async fn delete_empty(&self, namespace: &NamespaceName) -> ApiResult<()> {
         // The metadata store does not know the non-persistent topics that clients created.
-        if !self
-            .broker
-            .non_persistent_topics(namespace)
-            .await?
-            .is_empty()
-        {
-            return Err(ApiError::new(409, "Cannot delete non empty namespace"));
+        let names = self.broker.non_persistent_topics(namespace).await?;
+        for topic in names.iter().flat_map(|name| TopicName::parse(name)) {
+            if self.broker.is_in_use(&topic).await? {
+                return Err(ApiError::new(409, "Cannot delete non empty namespace"));
+            }
+            match self.broker.execute(&topic, AdminOp::Unload).await {
+                Err(error) if !error.is_not_found() => return Err(error),
+                _ => {}
+            }
         }
         let namespace = namespace.clone();
         let request = ResourceRequest::DeleteNamespace { namespace };

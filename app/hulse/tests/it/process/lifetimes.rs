@@ -24,7 +24,7 @@ fn a_non_persistent_topic_outlives_its_producer_but_not_its_deletion() {
     for path in ["t", "p/partitions"] {
         admin(broker, "DELETE", &format!("{topics}/{path}"), ());
     }
-    admin(broker, "DELETE", "namespaces/public/default", ());
+    assert_eq!(get(broker, &format!("/admin/v2/{topics}")), json!([]));
 }
 
 #[test]

@@ -300,7 +300,7 @@ impl Display for Reason {
             ),
             Reason::FailoverDelay { to, left } => write!(
                 out,
-                "consumer '{to}' became active and waits {} for acknowledgements from the previous consumer",
+                "consumer '{to}' became active and waits {} for acknowledgements from the previous consumer, or for others to join",
                 HumanDuration(*left)
             ),
             Reason::ConsumerUnavailable {
