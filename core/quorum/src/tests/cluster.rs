@@ -397,7 +397,11 @@ impl Cluster {
         panic!("request {op_id} has no reply");
     }
 
-    fn call(&mut self, client: usize, request: impl FnOnce(OpId) -> LedgerRequest) -> LedgerReply {
+    pub(super) fn call(
+        &mut self,
+        client: usize,
+        request: impl FnOnce(OpId) -> LedgerRequest,
+    ) -> LedgerReply {
         self.settle();
         let op_id = self.send(client, request);
         self.reply(client, op_id)

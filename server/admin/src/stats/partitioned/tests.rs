@@ -71,7 +71,7 @@ fn partial_producers_are_matched_by_name_and_others_by_index() {
     let producer = |name, is_partial| json!({"producerName": name, "supportsPartialProducer": is_partial, "msgRateIn": 1});
     let mut sum = Vec::new();
     for [partial, other] in [["a", "x"], ["b", "y"], ["b", "z"]] {
-        add_clients(
+        super::add_clients(
             &mut sum,
             &[producer(partial, true), producer(other, false)],
             "producerName",

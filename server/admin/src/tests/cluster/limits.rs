@@ -1,5 +1,6 @@
 use super::{Cluster, NAMESPACE, TOPICS, eventually};
 use crate::tests::recovery::consumer;
+use hulse_broker::BrokerSettings;
 use hulse_broker::dynamic_configuration::{Accepted, Parser};
 use serde_json::json;
 
