@@ -13,6 +13,7 @@ use crate::{exit, log, server};
 use clap::{Args, Subcommand};
 use hulse_auto_recovery::decommission::{self, Progress};
 use hulse_auto_recovery::{Store, marks, rebuild, switches};
+use hulse_broker::initialize_bookkeeper;
 use hulse_metadata_store::Expect;
 use std::error::Error;
 use std::path::PathBuf;
@@ -62,6 +63,12 @@ enum ClusterCommand {
         /// Print JSON
         #[arg(long)]
         json: bool,
+    },
+    /// Print the id of the BookKeeper cluster. Exits with 1 if that is not initialized
+    InstanceId {
+        /// First create BookKeeper's metadata, unless it exists
+        #[arg(long)]
+        create: bool,
     },
     /// Suspend the cluster after its metadata store was restored from a backup
     BeginRestore,
@@ -182,7 +189,14 @@ async fn connect_and_run(
     let stores = MetadataStores::connect(&settings).await?;
     let store = Store::new(stores.bookkeeper(), &settings.bookkeeper.ledgers_root);
     let brokers = Store::new(stores.pulsar(), hulse_model::paths::ledgers::ROOT);
-    let result = execute(&arguments.command, &store, &brokers, config).await;
+    let result = async {
+        if let ClusterCommand::InstanceId { create: true } = arguments.command {
+            let instance = uuid::Uuid::new_v4().to_string();
+            initialize_bookkeeper(stores.bookkeeper(), store.root(), &instance).await?;
+        }
+        execute(&arguments.command, &store, &brokers, config).await
+    };
+    let result = result.await;
     stores.close().await;
     Ok(result?)
 }
@@ -193,7 +207,7 @@ async fn execute(
     brokers: &Store,
     config: &BookieConfig,
 ) -> Result<Output, hulse_auto_recovery::Error> {
-    hulse_auto_recovery::instance_id(store).await?;
+    let instance = hulse_auto_recovery::instance_id(store).await?;
     hulse_auto_recovery::check_layout(store).await?;
     let line = match command {
         ClusterCommand::Status { json, ledgers } => {
@@ -211,6 +225,7 @@ async fn execute(
             let report = check::run([store, brokers], &settings, *repair).await?;
             return Ok(report.into_output(*json));
         }
+        ClusterCommand::InstanceId { .. } => instance,
         ClusterCommand::BeginRestore => {
             hulse_auto_recovery::restore::suspend(store, "an operator has said so", None).await?;
             "the cluster is suspended. Start all bookies, then run 'hulse cluster accept-restore'"

@@ -4,7 +4,7 @@ use crate::config::StoreSettings;
 use crate::stores::MetadataStores;
 use crate::{exit, server};
 use clap::{ArgGroup, Args, value_parser};
-use hulse_broker::{NewCluster, initialize_cluster};
+use hulse_broker::{NewCluster, has_had_broker, initialize_cluster};
 use hulse_model::paths;
 use serde_json::{Map, Value};
 use std::error::Error;
@@ -58,6 +58,9 @@ pub struct InitializeArguments {
     /// Do not create BookKeeper's metadata. Brokers must set bookkeeperMetadataServiceUri to URI
     #[arg(long, alias = "bookkeeper-metadata-service-uri", value_name = "URI")]
     existing_bk_metadata_service_uri: Option<String>,
+    /// Change nothing once a broker has started, so that deleted default namespaces stay deleted
+    #[arg(long)]
+    only_if_new: bool,
     /// The session timeout of this command
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = value_parser!(u64).range(1..))]
     zookeeper_session_timeout_ms: u64,
@@ -100,7 +103,8 @@ pub fn run(arguments: &InitializeArguments) -> ExitCode {
     }
     let runtime = server::runtime().map_err(Into::into);
     match runtime.and_then(|runtime| runtime.block_on(initialize(arguments))) {
-        Ok(()) => exit::print_text(&format!(
+        Ok(false) => exit::print_text("The cluster is in use already; nothing was changed"),
+        Ok(true) => exit::print_text(&format!(
             "Cluster metadata for '{}' setup correctly",
             arguments.cluster
         )),
@@ -108,7 +112,8 @@ pub fn run(arguments: &InitializeArguments) -> ExitCode {
     }
 }
 
-async fn initialize(arguments: &InitializeArguments) -> Result<(), Box<dyn Error>> {
+/// Returns false if `--only-if-new` left the cluster alone.
+async fn initialize(arguments: &InitializeArguments) -> Result<bool, Box<dyn Error>> {
     let first = |urls: &[&Option<String>]| urls.iter().find_map(|&url| url.clone());
     let mut settings = StoreSettings {
         metadata_url: first(&[&arguments.metadata_store, &arguments.zookeeper]).unwrap_or_default(),
@@ -136,9 +141,16 @@ async fn initialize(arguments: &InitializeArguments) -> Result<(), Box<dyn Error
             .then_some(instance),
     };
     let stores = MetadataStores::connect(&settings).await?;
-    let result = initialize_cluster(stores.pulsar(), &cluster).await;
+    let result = async {
+        if arguments.only_if_new && has_had_broker(stores.pulsar()).await? {
+            return Ok(false);
+        }
+        initialize_cluster(stores.pulsar(), &cluster).await?;
+        Ok(true)
+    };
+    let result = result.await;
     stores.close().await;
-    Ok(result?)
+    result
 }
 
 /// Pulsar's `ClusterData`.

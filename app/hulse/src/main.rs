@@ -12,6 +12,7 @@ mod escape;
 mod exit;
 mod initialize;
 mod log;
+mod metadata;
 mod pulsar_flags;
 mod server;
 mod standalone;
@@ -61,6 +62,8 @@ enum Command {
     Cluster(cluster::ClusterArguments),
     /// Create the metadata of a new cluster, before its bookies and brokers first start
     InitializeClusterMetadata(Box<initialize::InitializeArguments>),
+    /// Read a key of a cluster's metadata store, or create an empty one
+    Metadata(metadata::MetadataArguments),
     /// Show each setting with its value, origin, default and support status
     Config(ConfigArguments),
     /// After a start on older metadata: confirm the metadata in the data directory, so that the
@@ -298,6 +301,7 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Bookie(arguments)) => bookie::run(&arguments),
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
         Some(Command::InitializeClusterMetadata(arguments)) => initialize::run(&arguments),
+        Some(Command::Metadata(arguments)) => metadata::run(&arguments),
         Some(Command::Config(arguments)) => config_command::run(&arguments),
         Some(Command::DiscardOrphanLedgers(arguments)) => discard::run(&arguments),
         Some(Command::Produce(arguments)) => produce::run(&arguments),

@@ -22,6 +22,9 @@ impl MetadataStores {
         if let Some(path) = &settings.metadata_file {
             (options.tls, options.credentials) =
                 store_file::read(path, url).map_err(ConnectError::File)?;
+        } else if let Some(words) = std::env::var_os("PULSAR_EXTRA_OPTS") {
+            options.tls = store_file::parse_jvm_options(&words.to_string_lossy(), url)
+                .map_err(ConnectError::File)?;
         }
         (options.configuration_tls, options.configuration_credentials) =
             (options.tls.clone(), options.credentials.clone());

@@ -52,7 +52,9 @@ pub use cluster::{BookieList, ClusterSettings, ClusterStores, StorageHealth};
 pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
 pub use external::ExternalStores;
 pub use hulse_replicator::{EdgeSettings, ReplicationSettings};
-pub use metadata::cluster_init::{NewCluster, initialize_cluster};
+pub use metadata::cluster_init::{
+    NewCluster, has_had_broker, initialize_bookkeeper, initialize_cluster,
+};
 pub use metadata::compatibility::{IncompatibleCluster, check_cluster};
 pub use replication::EdgeEndpoint;
 pub use server::{Broker, ShutdownOutcome, url};

@@ -1,5 +1,5 @@
 //! The file that `metadataStoreConfigPath` names: Java properties for ZooKeeper, and YAML with one
-//! `key: value` per line for etcd.
+//! `key: value` per line for etcd. Without a file, the properties may be JVM options.
 
 use super::properties::{self, Property};
 use super::secrets::printable;
@@ -14,6 +14,22 @@ pub fn read(path: &Path, url: &str) -> Result<Security, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let options = text.and_then(|text| parse(&text, url));
     options.map_err(|reason| format!("{}: {reason}", path.display()))
+}
+
+/// Reads the `-Dzookeeper.` options in `PULSAR_EXTRA_OPTS`, if the store at `url` is ZooKeeper.
+pub fn parse_jvm_options(words: &str, url: &str) -> Result<Option<TlsOptions>, String> {
+    if url.trim().starts_with("etcd:") {
+        return Ok(None);
+    }
+    let (mut is_enabled, mut options) = (false, TlsOptions::default());
+    let properties = words
+        .split_whitespace()
+        .filter_map(|word| word.strip_prefix("-D")?.split_once('='));
+    for (key, value) in properties.filter(|(key, _)| key.starts_with("zookeeper.")) {
+        zookeeper(key, value, &mut is_enabled, &mut options)
+            .map_err(|reason| format!("PULSAR_EXTRA_OPTS: {} {reason}", printable(key)))?;
+    }
+    Ok(is_enabled.then_some(options))
 }
 
 /// Errors show no values, which may be passwords.
@@ -70,6 +86,8 @@ fn zookeeper(
         | "ssl.keyStore.password"
         | "ssl.trustStore.type"
         | "ssl.trustStore.password" => {}
+        // The files are always read again for a new connection.
+        "client.certReload" => {}
         "sasl.client" | "ssl.crl" | "ssl.ocsp" => {
             if switch(value)? {
                 return Err("is not supported, and must not be ignored: set it to false");

@@ -2,7 +2,7 @@
 //! `initialize-cluster-metadata` writes for brokers and bookies. Running it again changes nothing.
 
 use super::MetadataClient;
-use super::compatibility::{IncompatibleCluster, check_name};
+use super::compatibility::{IncompatibleCluster, MARKER, check_name};
 use super::initial::{DEFAULT_NAMESPACES, create_missing, namespace, tenant};
 use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
 use hulse_model::paths::{self, ledgers};
@@ -33,10 +33,10 @@ pub async fn initialize_cluster(
     store: Arc<dyn MetadataStore>,
     cluster: &NewCluster,
 ) -> Result<(), IncompatibleCluster> {
-    let metadata = MetadataClient::new(store);
+    let metadata = MetadataClient::new(Arc::clone(&store));
     check_name(&metadata, &cluster.name).await?;
     if let Some(instance) = &cluster.bookkeeper_instance {
-        format_bookkeeper(&metadata, instance).await?;
+        initialize_bookkeeper(store, ledgers::ROOT, instance).await?;
     }
     let name = cluster.name.as_str();
     create_missing(
@@ -68,11 +68,23 @@ pub async fn initialize_cluster(
     Ok(create_missing(&metadata, vec![record]).await?)
 }
 
+/// Whether a broker has ever started on this store, which proves that it was fully initialized.
+pub async fn has_had_broker(store: Arc<dyn MetadataStore>) -> Result<bool, MetadataError> {
+    Ok(MetadataClient::new(store).get(MARKER).await?.is_some())
+}
+
+/// Creates what is missing of BookKeeper's metadata below `root`.
+///
 /// Leaves a cluster alone once it has bookies: its instance id, or the lack of one, is in their
 /// cookies. Writes the id last, because brokers and bookies wait for it.
-async fn format_bookkeeper(metadata: &MetadataClient, instance: &str) -> Result<(), MetadataError> {
-    let path = |name: &str| format!("{}{name}", ledgers::ROOT);
-    if !metadata.descendants(ledgers::COOKIES, 1).await?.is_empty() {
+pub async fn initialize_bookkeeper(
+    store: Arc<dyn MetadataStore>,
+    root: &str,
+    instance: &str,
+) -> Result<(), MetadataError> {
+    let metadata = MetadataClient::new(store);
+    let path = |name: &str| format!("{root}{name}");
+    if !metadata.descendants(&path("/cookies"), 1).await?.is_empty() {
         return Ok(());
     }
     for (name, value) in [
@@ -82,7 +94,7 @@ async fn format_bookkeeper(metadata: &MetadataClient, instance: &str) -> Result<
         ("/LAYOUT", LAYOUT),
         ("/INSTANCEID", instance),
     ] {
-        create_missing(metadata, vec![(path(name), value.to_owned())]).await?;
+        create_missing(&metadata, vec![(path(name), value.to_owned())]).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-use super::parse;
+use super::{parse, parse_jvm_options};
 
 #[test]
 fn zookeepers_properties_are_read() {
@@ -11,6 +11,19 @@ fn zookeepers_properties_are_read() {
     assert_eq!(settings.certificate, settings.key);
     assert_eq!(settings.trust_certificates, Some("/t.pem".into()));
     assert!(settings.verify_hostname);
+}
+
+#[test]
+fn zookeepers_jvm_options_are_read() {
+    let words =
+        "-Xmx1g -Da=b -Dzookeeper.client.secure=true\n-Dzookeeper.ssl.trustStore.location=/t";
+    let settings = parse_jvm_options(words, "a:1").unwrap().unwrap().settings;
+    assert_eq!(settings.trust_certificates, Some("/t".into()));
+    assert!(settings.verify_hostname);
+    assert_eq!(parse_jvm_options(words, "etcd:http://a:1"), Ok(None));
+    assert_eq!(parse_jvm_options("-Xmx1g", "a:1"), Ok(None));
+    let error = parse_jvm_options("-Dzookeeper.ssl.crl=true", "a:1").unwrap_err();
+    assert!(error.contains("must not be ignored"), "{error}");
 }
 
 #[test]
