@@ -61,7 +61,7 @@ services:
       - --quota-backend-bytes=2147483648
     volumes: ["etcd-1:/var/lib/etcd"]
 
-  # Waits up to 30 s for etcd, and adds only what is missing.
+  # Waits up to 30 s for etcd, and changes nothing once a broker has started.
   initialize:
     <<: *hulse
     restart: on-failure
@@ -70,6 +70,7 @@ services:
     command:
       - hulse
       - initialize-cluster-metadata
+      - --only-if-new
       - --cluster=hulse
       - --metadata-store=etcd:http://etcd-1:2379
       - --web-service-url=http://broker-1:8080

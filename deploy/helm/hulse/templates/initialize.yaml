@@ -1,10 +1,15 @@
-{{- if .Release.IsInstall }}
+{{- /*
+Every revision has the job, because an upgrade may follow a failed install. It cannot be a hook:
+those run before etcd exists or, with --wait, after the brokers are ready. A job cannot be changed
+or run again, so each gets its own name, also under `helm template`, whose revision is always 1.
+*/}}
+{{- $suffix := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
 {{- $job := list . "initialize" }}
 {{- $service := include "hulse.domain" (list . "pulsar") }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "hulse.name" $job }}
+  name: {{ include "hulse.name" $job }}-{{ $suffix }}
   labels: {{- include "hulse.labels" $job | nindent 4 }}
 spec:
   # Each attempt waits 30 s for the metadata store.
@@ -21,6 +26,7 @@ spec:
           command:
             - hulse
             - initialize-cluster-metadata
+            - --only-if-new
             - {{ print "--cluster=" .Values.clusterName | quote }}
             - {{ print "--metadata-store=" (include "hulse.metadataStoreUrl" .) | quote }}
             - --web-service-url=http://{{ $service }}:8080
@@ -31,4 +37,3 @@ spec:
           volumeMounts: {{ include "hulse.volumeMounts" (list . list) }}
           {{- include "hulse.containerSecurity" . | nindent 10 }}
       volumes: {{ include "hulse.volumes" (list . list) }}
-{{- end }}

@@ -144,6 +144,22 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
     ] {
         ensure!(rendered.matches(text).count() == 3, "{text}: {rendered}");
     }
+    let job_name = |values| -> Result<String> {
+        let job = [
+            "template",
+            "-s",
+            "templates/initialize.yaml",
+            "--set",
+            values,
+        ];
+        let job = run_checked(&mut tools.helm(workspace, &job), LONG_TIMEOUT)?;
+        let job: Value = yaml_serde::from_str(&job)?;
+        Ok(text(&job["metadata"]["name"]))
+    };
+    ensure!(
+        job_name("image=a")? != job_name("image=b")?,
+        "an upgrade would change the job, which Kubernetes refuses"
+    );
     let mut too_few = tools.helm(workspace, &["template", "--set", "bookie.replicas=2"]);
     let errors = run_captured(&mut too_few, LONG_TIMEOUT)?.errors;
     ensure!(
@@ -159,6 +175,8 @@ fn chart(workspace: &Workspace, tools: &Tools) -> Result<Deployment> {
     let arguments = [
         "template",
         "test",
+        // After a failed install, an upgrade must do everything.
+        "--is-upgrade",
         "--namespace",
         "ns",
         "--set-json",

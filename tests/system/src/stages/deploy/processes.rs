@@ -80,6 +80,7 @@ impl Deployment {
             network.wait_until_healthy(container, servers.get_mut(&container.host))?;
         }
         self.check(&network)?;
+        self.repeat_job(&network)?;
         for role in ["broker", "bookie"] {
             for Container { host, .. } in self.containers.iter().filter(|it| it.is(role)) {
                 let server = servers.get_mut(host).context("it has not started")?;
@@ -115,6 +116,26 @@ impl Deployment {
             started.push(container.host.clone());
         }
         Ok(servers)
+    }
+
+    /// The job runs again with each upgrade, and must not undo an administrator's change.
+    fn repeat_job(&self, network: &Network<'_>) -> Result<()> {
+        let job = self.containers.iter().find(|it| it.is_job);
+        let broker = self.containers.iter().find(|it| it.is("broker"));
+        let (job, broker) = job.zip(broker).context("there is no job or no broker")?;
+        let address = network.localize(broker, "127.0.0.1:8080")?;
+        let path = "/admin/v2/namespaces/pulsar/system";
+        let deleted = hulse_admin_compare::http::call(&address, "DELETE", path, "")?;
+        ensure!(deleted.status == 204, "{path}: {}", deleted.body);
+        run_checked(&mut network.command(job, &job.command)?, LONG_TIMEOUT)?;
+
+        let mut list =
+            Vec::from(["hulse", "metadata", "list", "/admin/policies/pulsar"].map(String::from));
+        let is_store = |word: &&String| word.starts_with("--metadata-store=");
+        list.extend(job.command.iter().find(is_store).cloned());
+        let namespaces = run_checked(&mut network.command(job, &list)?, LONG_TIMEOUT)?;
+        ensure!(namespaces.is_empty(), "the job has created {namespaces}");
+        Ok(())
     }
 
     fn check(&self, network: &Network<'_>) -> Result<()> {
