@@ -51,5 +51,11 @@ apply() {
 }
 
 for file in "$@"; do
-  apply "$file"
+  if [[ ! -e $file ]]; then
+    echo "$0: $file does not exist. This image has conf/standalone.conf, conf/broker.conf and" \
+      "conf/bookkeeper.conf; run ZooKeeper, the proxy and Java tools from Apache's image." >&2
+    exit 1
+  fi
+  # These two see the environment anyway, and would run the values as shell code.
+  [[ ${file##*/} == @(pulsar_env|bkenv).sh ]] || apply "$file"
 done

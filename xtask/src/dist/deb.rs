@@ -73,7 +73,7 @@ fn control_file(hulse: &Path, installed_bytes: usize) -> Result<String> {
          Architecture: {}\n\
          Maintainer: The Hulse project\n\
          Installed-Size: {}\n\
-         Depends: libc6 (>= {glibc}), libgcc-s1\n\
+         Depends: ca-certificates, libc6 (>= {glibc}), libgcc-s1\n\
          Section: net\n\
          Priority: optional\n\
          Description: Pulsar-compatible message broker\n \

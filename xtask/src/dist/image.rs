@@ -13,6 +13,28 @@ use std::path::Path;
 /// The user of Pulsar's image, so that volumes prepared for it are writable.
 const USER: u64 = 10_000;
 
+/// The scripts in `/pulsar/bin`. The source of `NAME.py` is the shell script `NAME.sh`.
+const SCRIPTS: [&str; 8] = [
+    "apply-config-from-env-with-prefix.py",
+    "apply-config-from-env.py",
+    "bookkeeper",
+    "environment.sh",
+    "gen-yml-from-env.py",
+    "pulsar",
+    "pulsar-admin",
+    "watch-znode.py",
+];
+
+/// The scripts of Pulsar's image that fail here, and say what to use instead.
+const UNSUPPORTED_SCRIPTS: [&str; 6] = [
+    "generate-zookeeper-config.sh",
+    "pulsar-client",
+    "pulsar-daemon",
+    "pulsar-perf",
+    "pulsar-shell",
+    "pulsar-zookeeper-ruok.sh",
+];
+
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// Returns the image archive.
@@ -77,9 +99,17 @@ fn file_system(workspace: &Workspace, hulse: &Path) -> Result<Archive> {
         &workspace.root.join("LICENSE"),
     )?;
     let scripts = workspace.root.join("xtask/packaging/image");
-    for script in ["pulsar", "pulsar-admin", "apply-config-from-env.sh"] {
-        let path = format!("pulsar/bin/{}", script.replace(".sh", ".py"));
-        files.copy(path, EXECUTABLE, &scripts.join(script))?;
+    for name in SCRIPTS {
+        let source = scripts.join(name.replace(".py", ".sh"));
+        files.copy(format!("pulsar/bin/{name}"), EXECUTABLE, &source)?;
+    }
+    for name in UNSUPPORTED_SCRIPTS {
+        let source = scripts.join("unsupported");
+        files.copy(format!("pulsar/bin/{name}"), EXECUTABLE, &source)?;
+    }
+    files.copy("usr/bin/nslookup", EXECUTABLE, &scripts.join("nslookup"))?;
+    for path in ["pulsar/conf/pulsar_env.sh", "pulsar/conf/bkenv.sh"] {
+        files.file(path, REGULAR, "# Variables for the scripts in bin/.\n");
     }
     for path in ["pulsar/conf/standalone.conf", "pulsar/conf/broker.conf"] {
         files.file(path, REGULAR, configuration::template(workspace)?);
@@ -87,6 +117,7 @@ fn file_system(workspace: &Workspace, hulse: &Path) -> Result<Archive> {
     let template = configuration::bookie_template(workspace)?;
     files.file("pulsar/conf/bookkeeper.conf", REGULAR, template);
     files.directory("pulsar/data", EXECUTABLE);
+    files.directory("pulsar/logs", EXECUTABLE);
     files.give_to("pulsar", USER);
     let users = format!("root:x:0:0::/:/bin/bash\npulsar:x:{USER}:0::/pulsar:/bin/bash\n");
     files.file("etc/passwd", REGULAR, users);

@@ -1,5 +1,5 @@
-//! The base system of the container image: a shell, a few tools and the shared libraries, copied
-//! from this machine. The build therefore needs no container engine and no registry.
+//! The base system of the container image: a shell, a few tools, shared libraries and CA certificates,
+//! copied from this machine. The build therefore needs no container engine and no registry.
 
 use super::archive::{Archive, EXECUTABLE, REGULAR};
 use crate::run::{LONG_TIMEOUT, is_installed, run_captured, run_checked};
@@ -9,12 +9,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the image's scripts, and typical container commands and health checks, run.
-const TOOLS: [&str; 17] = [
-    "bash", "cat", "chmod", "cp", "curl", "echo", "env", "grep", "hostname", "ls", "mkdir", "rm",
-    "sed", "sleep", "tail", "test", "tr",
+const TOOLS: [&str; 24] = [
+    "bash", "cat", "chmod", "cp", "curl", "diff", "echo", "env", "getent", "grep", "hostname",
+    "ls", "mkdir", "mv", "nohup", "rm", "sed", "sleep", "tail", "test", "timeout", "touch", "tr",
+    "wc",
 ];
 
-/// Adds the tools, and the libraries that they and `hulse` load.
+/// Where distributions keep their trusted certificates. The first is the image's.
+const CA_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
+
+/// The public authorities in Debian's package `ca-certificates`.
+const PUBLIC_CAS: &str = "/usr/share/ca-certificates/mozilla";
+
+/// Adds the tools, the libraries that they and `hulse` load, and the CA certificates.
 pub fn add(files: &mut Archive, hulse: &Path) -> Result<()> {
     let mut originals = libraries(hulse)?;
     let mut tools = Vec::new();
@@ -41,7 +52,32 @@ pub fn add(files: &mut Archive, hulse: &Path) -> Result<()> {
     files.file("etc/nsswitch.conf", REGULAR, "hosts: files dns\n");
     files.directory("tmp", 0o1777);
     originals.extend(tools);
+    originals.insert(add_certificates(files)?);
     add_licenses(files, &originals)
+}
+
+/// Adds the CA certificates and returns their source. This machine's own bundle is the last resort,
+/// because it may include private authorities, which the image's users must not come to trust.
+fn add_certificates(files: &mut Archive) -> Result<PathBuf> {
+    let entries = std::fs::read_dir(PUBLIC_CAS).into_iter().flatten();
+    let paths = entries.map(|entry| Ok(entry?.path()));
+    let mut bundle = String::new();
+    for path in paths.collect::<Result<BTreeSet<_>>>()? {
+        bundle.push_str(std::fs::read_to_string(path)?.trim_end());
+        bundle.push('\n');
+    }
+    if !bundle.is_empty() {
+        files.file(CA_BUNDLES[0], REGULAR, bundle);
+        return Ok(PUBLIC_CAS.into());
+    }
+    let own = CA_BUNDLES.into_iter().find(|it| Path::new(it).exists());
+    let own = own.context("the image needs the package ca-certificates, which is not installed")?;
+    println!("without {PUBLIC_CAS}, the image trusts every authority in {own}");
+    // curl looks only where its distribution has the bundle.
+    for path in [CA_BUNDLES[0], own] {
+        files.copy(path, REGULAR, own.as_ref())?;
+    }
+    Ok(own.into())
 }
 
 /// The shared libraries of a program, including the dynamic loader.

@@ -1,15 +1,18 @@
 //! `cargo xtask test dist`: runs a broker from each package, unpacked by the system's tools outside
 //! the checkout.
 
+mod container;
+mod start_scripts;
+
 use crate::support::admin::get;
 use crate::support::broker::Broker;
+use crate::support::cluster::Store;
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use container::{Container, NAMESPACES};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use xtask::dist::deb;
-use xtask::dist::image::blob_path;
 use xtask::report::Report;
 use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_captured, run_checked, untar};
 use xtask::workspace::Workspace;
@@ -26,16 +29,6 @@ const ON_FREE_PORTS: [(&str, &str); 3] = [
 /// The command of the Testcontainers modules for Java and Go.
 const TESTCONTAINERS: &str = "/pulsar/bin/apply-config-from-env.py /pulsar/conf/standalone.conf \
                               && bin/pulsar standalone --no-functions-worker -nss";
-
-/// Makes `unshare` isolate a process as a container runtime does, except for the network.
-const NAMESPACES: [&str; 6] = [
-    "--map-user=10000",
-    "--map-group=0",
-    "--pid",
-    "--fork",
-    "--kill-child",
-    "--mount-proc",
-];
 
 /// Options of `cargo xtask test dist`.
 ///
@@ -57,12 +50,21 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         true => report.step("the Debian package runs", || debian(&packages.deb)),
         false => report.skip("the Debian package runs", "dpkg-deb is not on the PATH"),
     }
-    match run_checked(
-        Command::new("unshare").args(NAMESPACES).arg("true"),
-        TIMEOUT,
-    ) {
-        Ok(_) => report.step("the image runs", || image(&packages.image)),
-        Err(error) => report.skip("the image runs", &format!("no user namespaces: {error:#}")),
+    let mut unshare = Command::new("unshare");
+    if let Err(error) = run_checked(unshare.args(NAMESPACES).arg("true"), TIMEOUT) {
+        report.skip("the image runs", &format!("no user namespaces: {error:#}"));
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let container = Container::unpack(&packages.image, directory.path())?;
+    report.step("the image runs", || standalone(&container));
+    report.step("the image has the tools of Apache's start scripts", || {
+        start_scripts::tools(&container)
+    });
+    let name = "the image starts a cluster as Apache's chart and compose files do";
+    match Store::Zookeeper.check_programs() {
+        Ok(()) => report.step(name, || start_scripts::cluster(&container)),
+        Err(reason) => report.skip(name, &format!("{reason:#}")),
     }
     Ok(())
 }
@@ -95,6 +97,8 @@ fn debian(package: &Path) -> Result<()> {
         |arguments: [&Path; 3]| run_checked(Command::new("dpkg-deb").args(arguments), TIMEOUT);
     let name = dpkg(["--field".as_ref(), package, "Package".as_ref()])?;
     ensure!(name == "hulse\n", "the package is named {name}");
+    let needs = dpkg(["--field".as_ref(), package, "Depends".as_ref()])?;
+    ensure!(needs.contains("ca-certificates"), "it depends on {needs}");
     dpkg(["--extract".as_ref(), package, root.path()])?;
     let unit = std::fs::read_to_string(root.path().join(deb::UNIT))?;
     let start = unit
@@ -153,31 +157,13 @@ fn consume(mut hulse: Command, broker: &Broker) -> Result<()> {
 }
 
 /// Starts the image with the Testcontainers command, then again with its default command.
-fn image(package: &Path) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let root = directory.path().join("root");
-    let config = unpack_image(package, directory.path(), &root)?;
-    let strings = |field: &str| {
-        config[field]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
+fn standalone(image: &Container) -> Result<()> {
+    let container = |words: &[&str]| {
+        let mut command = image.command(words);
+        command.envs(ON_FREE_PORTS);
+        command
     };
-    let container = |command: &[&str]| {
-        let mut unshare = Command::new("unshare");
-        unshare.args(NAMESPACES).arg("--root").arg(&root);
-        unshare
-            .arg("--wd")
-            .args(config["WorkingDir"].as_str())
-            .args(command);
-        unshare
-            .env_clear()
-            .envs(strings("Env").filter_map(|it| it.split_once('=')))
-            .envs(ON_FREE_PORTS);
-        unshare
-    };
-    let log = directory.path().join("log");
+    let log = image.root.join("tmp/log");
     let start = |command: &mut Command| {
         Broker::start_under(command, &log)
             .with_context(|| std::fs::read_to_string(&log).unwrap_or_default())
@@ -221,28 +207,7 @@ fn image(package: &Path) -> Result<()> {
         "a stopped broker is healthy"
     );
 
-    let broker = start(&mut container(&strings("Cmd").collect::<Vec<_>>()))?;
+    let broker = start(&mut container(&image.list("Cmd")))?;
     consume(container(&["sh", "-c", "hulse \"$@\"", "sh"]), &broker)?;
     broker.stop()
-}
-
-/// Unpacks the layers into `root` and returns the container configuration.
-fn unpack_image(package: &Path, layout: &Path, root: &Path) -> Result<Value> {
-    untar(package, layout)?;
-    let read = |path: &str| -> Result<Value> {
-        Ok(serde_json::from_slice(&std::fs::read(layout.join(path))?)?)
-    };
-    let manifest = read(&blob_path(&read("index.json")?["manifests"][0]))?;
-    // A container runtime provides these.
-    for name in ["proc", "dev"] {
-        std::fs::create_dir_all(root.join(name))?;
-    }
-    std::os::unix::fs::symlink("/proc/self/fd", root.join("dev/fd"))?;
-    for layer in manifest["layers"]
-        .as_array()
-        .context("the image has no layers")?
-    {
-        untar(&layout.join(blob_path(layer)), root)?;
-    }
-    Ok(read(&blob_path(&manifest["config"]))?["config"].take())
 }
