@@ -1,16 +1,35 @@
-//! Validates Avro schema definitions. One that Avro's Java library cannot parse would lock Java
-//! clients out of the topic.
+//! Parses Avro schema definitions and validates their structure.
 //!
-//! Validation is lenient. Names are resolved across the whole definition, ignoring namespaces, and
-//! defaults are not checked against their types (Pulsar's broker does not check them either).
+//! Stored versions must keep passing this validation, so it is lenient: names are resolved across
+//! the whole definition, ignoring namespaces. A new version must also pass [`strict`].
 
 mod resolution;
+pub(crate) mod strict;
 mod types;
 
 pub(crate) use resolution::can_read;
 
+use json_comments::CommentSettings;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
+
+/// Parses JSON as Avro's Java library does: invalid UTF-8 is replaced, and comments may stand
+/// anywhere but after the definition.
+pub(crate) fn parse(data: &[u8]) -> Result<Value, String> {
+    if let Ok(definition) = serde_json::from_slice(data) {
+        return Ok(definition);
+    }
+    let text = String::from_utf8_lossy(data);
+    // Each byte of a comment becomes a space.
+    let blanked = CommentSettings::c_style().strip_comments(text.as_bytes());
+    let blanked = std::io::read_to_string(blanked)
+        .map_err(|_| "it has an unclosed string or comment, or a stray /")?;
+    let definition = serde_json::from_str(&blanked).map_err(|error| error.to_string())?;
+    match blanked.trim_end().len() == text.trim_end().len() {
+        true => Ok(definition),
+        false => Err("a comment cannot follow the definition".to_owned()),
+    }
+}
 
 /// Returns the schema's type (`record`, `int`, `union`, ...) or a description of the error.
 pub(crate) fn validate(definition: &Value) -> Result<String, String> {
@@ -95,7 +114,7 @@ impl Validator {
         let mut kinds = BTreeSet::new();
         for one in all {
             let kind = self.schema(one)?;
-            if kind == "union" || kinds.contains(&kind) {
+            if one.is_array() || kinds.contains(&kind) {
                 return Err(format!("a union cannot hold {kind} here"));
             }
             kinds.insert(kind);

@@ -1,7 +1,7 @@
 //! Decides whether data written with one schema can be read with another, for each schema type.
 
 use crate::equality::are_equal;
-use crate::schema_type::{KEY_VALUE, PROTOBUF_NATIVE, is_avro, kind_name};
+use crate::schema_type::{AVRO, JSON, KEY_VALUE, PROTOBUF_NATIVE, kind_name};
 use crate::validation::key_value_parts;
 use crate::{avro, protobuf};
 use hulse_events::SchemaData;
@@ -38,16 +38,16 @@ pub(crate) fn can_read(
             let problem = || format!("root message {old} cannot be read as {new}");
             (old == new).then_some(()).ok_or_else(problem)
         }
-        kind if is_avro(kind) => {
-            avro::can_read(&avro_definition(writer)?, &avro_definition(reader)?, work)
-        }
+        // Not PROTOBUF, which Pulsar does not check either: its definition lacks the field numbers
+        // and wire types that decide what can be read.
+        AVRO | JSON => avro::can_read(&avro_definition(writer)?, &avro_definition(reader)?, work),
         _ => Ok(()),
     }
 }
 
 /// Fails for a JSON Schema, which the JSON type also accepts.
 fn avro_definition(schema: &SchemaData) -> Result<Value, String> {
-    let parsed = serde_json::from_slice(&schema.data).ok();
+    let parsed = avro::parse(&schema.data).ok();
     let valid = parsed.filter(|definition| avro::validate(definition).is_ok());
     valid.ok_or_else(|| "only definitions in Avro's format can be compared".to_owned())
 }

@@ -5,7 +5,7 @@
 //! extra properties. White space, key order, `doc` and `aliases` are ignored. Other definitions are
 //! compared byte by byte, as Pulsar compares their hashes.
 
-use crate::avro::is_primitive;
+use crate::avro::{self, is_primitive};
 use crate::schema_type::{NONE, STRING, is_avro};
 use hulse_events::SchemaData;
 use serde_json::{Map, Value, json};
@@ -34,7 +34,7 @@ pub(crate) fn is_plain_string(schema: &SchemaData) -> bool {
 }
 
 fn normalized(data: &[u8]) -> Option<Value> {
-    let parsed = serde_json::from_slice(data).ok()?;
+    let parsed = avro::parse(data).ok()?;
     Some(schema(&parsed, ""))
 }
 

@@ -6,6 +6,7 @@
 use crate::compatibility::can_read;
 use crate::equality::are_equal;
 use crate::schema_type::kind_name;
+use crate::validation::{ValidationError, validate_strictly};
 use hulse_events::CompatibilityStrategy::{
     self, AlwaysCompatible, AlwaysIncompatible, Backward, BackwardTransitive, Forward,
     ForwardTransitive, Full, FullTransitive,
@@ -35,6 +36,8 @@ pub(crate) enum Decision {
 /// The state of one request. It is valid only while the versions do not change.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
+    /// The outcome of strict validation, once it has run.
+    validation: Option<Result<(), ValidationError>>,
     /// The number of versions known to be different.
     different: usize,
     /// The number of versions known to be compatible.
@@ -57,6 +60,9 @@ pub(crate) struct Evaluation<'a> {
 
 impl Evaluation<'_> {
     pub fn decide(&mut self, purpose: SchemaPurpose) -> Decision {
+        if let Some(decision) = self.decide_if_invalid(purpose) {
+            return decision;
+        }
         let reject = |text: &str| Decision::Reject(text.to_owned());
         let has_versions = !self.versions.is_empty();
         match (purpose, self.strategy) {
@@ -103,15 +109,40 @@ impl Evaluation<'_> {
         }
     }
 
+    /// Handles a schema that fails strict validation, unless it equals a stored version.
+    fn decide_if_invalid(&mut self, purpose: SchemaPurpose) -> Option<Decision> {
+        if self.identical_version().is_some() {
+            return None;
+        }
+        let validation = self.progress.validation.get_or_insert_with(|| {
+            *self.work += self.schema.data.len() / 8;
+            validate_strictly(self.schema)
+        });
+        let problem = validation.as_ref().err()?.to_string();
+        match (self.find(), purpose) {
+            (Some(Decision::Found(_)), _) => {
+                self.progress.validation = Some(Ok(()));
+                None
+            }
+            (Some(unfinished), _) => Some(unfinished),
+            // As in Pulsar, it counts as a consumer without a schema.
+            (None, SchemaPurpose::Consume { .. }) => Some(Decision::Accept),
+            (None, _) => Some(Decision::Reject(problem)),
+        }
+    }
+
+    /// Most clients send the very bytes that were stored, which needs no parsing.
+    fn identical_version(&self) -> Option<i64> {
+        let (mut all, schema) = (self.versions.iter(), self.schema);
+        let found = all.find(|(_, known)| (known.kind, &known.data) == (schema.kind, &schema.data));
+        found.map(|(version, _)| *version)
+    }
+
     /// Looks for an equal version. `None` if there is none.
     fn find(&mut self) -> Option<Decision> {
         let schema = self.schema;
-        // Most clients send the very bytes that were stored, which needs no parsing.
-        let mut all = self.versions.iter();
-        if let Some((version, _)) =
-            all.find(|(_, known)| (known.kind, &known.data) == (schema.kind, &schema.data))
-        {
-            return Some(Decision::Found(*version));
+        if let Some(version) = self.identical_version() {
+            return Some(Decision::Found(version));
         }
         for (version, known) in self.versions.iter().skip(self.progress.different) {
             if *self.work > TURN_WORK_MAX {

@@ -2,7 +2,7 @@
 
 use crate::equality::is_plain_string;
 use crate::schema_type::{
-    AUTO_CONSUME, AVRO, JSON, KEY_VALUE, PROTOBUF_NATIVE, kind_name, kind_of,
+    AUTO_CONSUME, AVRO, JSON, KEY_VALUE, PROTOBUF_NATIVE, is_avro, kind_name, kind_of,
 };
 use crate::{avro, protobuf};
 use bytes::{Buf, Bytes};
@@ -26,11 +26,7 @@ use ValidationError::{Invalid, Malformed};
 pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
     let name = kind_name(schema.kind);
     let bytes = schema.data.len();
-    let invalid = |problem: String| {
-        Invalid(format!(
-            "Invalid schema definition data for {name} schema: {problem}"
-        ))
-    };
+    let invalid = |problem: String| invalid(schema, &problem);
     match name {
         "unknown" => Err(Malformed(format!(
             "Unknown schema type : {name} ({})",
@@ -39,7 +35,7 @@ pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
         "AUTO_CONSUME" => Err(Invalid(format!(
             "Schema {name} is a client-side schema type"
         ))),
-        "JSON" | "PROTOBUF" | "AVRO" => validate_avro(schema).map_err(invalid),
+        "JSON" | "PROTOBUF" | "AVRO" => validate_avro(schema, |_| Ok(())).map_err(invalid),
         "PROTOBUF_NATIVE" => protobuf::root_message(&schema.data)
             .map(drop)
             .map_err(invalid),
@@ -59,14 +55,32 @@ pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
     }
 }
 
+fn invalid(schema: &SchemaData, problem: &str) -> ValidationError {
+    let name = kind_name(schema.kind);
+    Invalid(format!(
+        "Invalid schema definition data for {name} schema: {problem}"
+    ))
+}
+
+/// Checks that Java can parse the Avro definitions in a schema. A stored version may fail this.
+pub(crate) fn validate_strictly(schema: &SchemaData) -> Result<(), ValidationError> {
+    match schema.kind {
+        KEY_VALUE => key_value_parts(schema)?
+            .iter()
+            .try_for_each(validate_strictly),
+        kind if is_avro(kind) => {
+            validate_avro(schema, avro::strict::check).map_err(|problem| invalid(schema, &problem))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The checks that only a new version must pass, so that stored versions stay usable.
 pub(crate) fn validate_new_version(schema: &SchemaData) -> Result<(), ValidationError> {
     match schema.kind {
-        PROTOBUF_NATIVE => protobuf::resolve_types(&schema.data).map_err(|problem| {
-            Invalid(format!(
-                "Invalid schema definition data for PROTOBUF_NATIVE schema: {problem}"
-            ))
-        }),
+        PROTOBUF_NATIVE => {
+            protobuf::resolve_types(&schema.data).map_err(|problem| invalid(schema, &problem))
+        }
         KEY_VALUE => key_value_parts(schema)?
             .iter()
             .try_for_each(validate_new_version),
@@ -110,15 +124,17 @@ fn take_part(
 }
 
 /// Requires an Avro schema. The JSON type also accepts a JSON Schema, which early clients sent.
-fn validate_avro(schema: &SchemaData) -> Result<(), String> {
-    let definition: Value =
-        serde_json::from_slice(&schema.data).map_err(|error| error.to_string())?;
-    match avro::validate(&definition) {
-        Ok(kind) if kind == "union" && schema.kind == AVRO => {
+fn validate_avro(
+    schema: &SchemaData,
+    further_check: fn(&Value) -> Result<(), String>,
+) -> Result<(), String> {
+    let definition = avro::parse(&schema.data)?;
+    match avro::validate(&definition).and_then(|_| further_check(&definition)) {
+        Ok(()) if definition.is_array() && schema.kind == AVRO => {
             Err("Avro schema typed [UNION] is not supported".to_owned())
         }
         Err(_) if schema.kind == JSON && is_json_schema(&definition) => Ok(()),
-        result => result.map(|_| ()),
+        result => result,
     }
 }
 

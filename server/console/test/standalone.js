@@ -133,6 +133,11 @@ describe("without authentication", { timeout: 500_000 }, () => {
     assert.throws(() => avro("Missing").decode(endless), /does not define/);
   });
 
+  it("reads a definition with comments", () => {
+    const commented = codecOf({ type: "AVRO", data: '// "a\n{/* b */ "type": "int", "doc": "//"}', properties: {} });
+    assert.equal(commented.decode(Uint8Array.of(4)), 2n);
+  });
+
   it("publishes by schema after a confirmation", async () => {
     const stored = async () => (await admin("GET", `/hulse/peek/${TOPICS}/avro`)).entries;
     await tab.go("topic", { topic: "avro" });

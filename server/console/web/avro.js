@@ -2,7 +2,7 @@
 
 import { Budget, Reader, concat, shortFloat, toHex, toText, utf8, written, zigzag } from "./bytes.js";
 import { time } from "./format.js";
-import { Raw, asBoolean, asBytes, asInteger, asList, asNumber, asObject, asString, inField, mismatch, parse } from "./json.js";
+import { Raw, asBoolean, asBytes, asInteger, asList, asNumber, asObject, asString, inField, mismatch, parse, parseDefinition } from "./json.js";
 
 /**
  * @typedef {object} Type
@@ -225,7 +225,7 @@ function write(type, value, budget, depth) {
  * @returns {import("./schema.js").Codec}
  */
 export function avroCodec(definition) {
-  const type = compile(parse(definition), "", new Map());
+  const type = compile(parseDefinition(definition), "", new Map());
   return {
     decode(bytes) {
       const reader = new Reader(bytes);

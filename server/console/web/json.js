@@ -146,3 +146,12 @@ export function inField(name, work) {
     throw new Error(`${name}: ${cause instanceof Error ? cause.message : cause}`, { cause });
   }
 }
+
+/**
+ * Parses an Avro definition, which may have comments.
+ * @param {string} text
+ * @returns {unknown}
+ */
+export function parseDefinition(text) {
+  return parse(text.replace(/("(?:[^"\\]|\\.)*")|\/\/[^\r\n]*|\/\*[^]*?\*\//g, (_, string) => string ?? " "));
+}

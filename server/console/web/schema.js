@@ -3,7 +3,7 @@
 import { avroCodec } from "./avro.js";
 import { Reader, shortFloat, textOrBytes, toText, utf8, written } from "./bytes.js";
 import { time } from "./format.js";
-import { asBoolean, asInteger, asNumber, asObject, parse, stringify } from "./json.js";
+import { asBoolean, asInteger, asNumber, asObject, parse, parseDefinition, stringify } from "./json.js";
 import { nativeCodec, parsingInfoCodec } from "./protobuf-schemas.js";
 
 /** @typedef {{type: string, data: string, properties: Record<string, string>, version?: number}} Schema */
@@ -77,7 +77,7 @@ function stringCodec(charset) {
  * @returns {Codec}
  */
 function keyValueCodec({ data, properties }) {
-  const definitions = asObject(parse(data));
+  const definitions = asObject(parseDefinition(data));
   const [keyCodec, valueCodec] = ["key", "value"].map((part) => codecOf({
     type: properties[`${part}.schema.type`] ?? "BYTES",
     data: stringify(definitions.get(part), false),

@@ -28,7 +28,7 @@ const STRATEGIES: [&str; 13] = [
     "FULL_TRANSITIVE",
 ];
 
-/// PROTOBUF is missing because Pulsar has no check for it by default.
+/// PROTOBUF is missing because it allows any change.
 const TYPES: [&str; 4] = ["AVRO", "JSON", "AVRO", "KEY_VALUE"];
 
 /// A comparison in a tenant of its own.

@@ -75,7 +75,9 @@ impl<T> Avro<T> {
     }
 }
 
-fn parse(mut definition: &[u8]) -> Result<apache_avro::Schema, SchemaError> {
+/// A topic's definitions may have comments, which Java allows.
+fn parse(definition: &[u8]) -> Result<apache_avro::Schema, SchemaError> {
+    let mut definition = json_comments::CommentSettings::c_style().strip_comments(definition);
     apache_avro::Schema::parse_reader(&mut definition).map_err(because("invalid Avro schema"))
 }
 

@@ -6,7 +6,7 @@ fn check(text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn schemas_valid_in_java_are_accepted() {
+fn well_formed_schemas_are_accepted() {
     for (text, kind) in [
         (r#""int""#, "int"),
         (
@@ -33,7 +33,7 @@ fn schemas_valid_in_java_are_accepted() {
                 {"name": "größe", "type": {"type": "Hash"}}]}"#,
             "a.b.Node",
         ),
-        // Newer Avro versions resolve forward references.
+        // A stored version may have a forward reference.
         (
             r#"{"type": "record", "name": "R", "fields": [
                 {"name": "a", "type": "E"}, {"name": "b", "type": {"type": "enum", "name": "E", "symbols": []}}]}"#,

@@ -23,7 +23,7 @@ pub(super) struct Symbols<'a> {
 }
 
 impl<'a> Symbols<'a> {
-    fn intern(&mut self, text: &'a str) -> Symbol {
+    pub fn intern(&mut self, text: &'a str) -> Symbol {
         *self.numbers.entry(text).or_insert_with(|| {
             self.texts.push(text);
             self.texts.len() - 1
@@ -44,7 +44,7 @@ impl<'a> Symbols<'a> {
     }
 
     /// Resolves a name that may contain its own namespace.
-    fn name(&mut self, text: &'a str, enclosing: Symbol) -> Name {
+    pub fn name(&mut self, text: &'a str, enclosing: Symbol) -> Name {
         let (namespace, local) = match text.rsplit_once('.') {
             Some((namespace, local)) => (self.intern(namespace), local),
             None => (enclosing, text),
@@ -267,11 +267,11 @@ impl<'a> Parser<'a, '_> {
     }
 }
 
-fn text<'a>(value: &'a Value, key: &str) -> Option<&'a str> {
+pub(super) fn text<'a>(value: &'a Value, key: &str) -> Option<&'a str> {
     value.get(key)?.as_str()
 }
 
-fn list<'a>(value: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
+pub(super) fn list<'a>(value: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
     let found = value.get(key).and_then(Value::as_array);
     found.map_or(&[][..], Vec::as_slice).iter()
 }

@@ -35,8 +35,16 @@ fn key_value(key_type: &str, value: &str) -> SchemaData {
 }
 
 #[test]
-fn json_protobuf_and_avro_follow_avros_rules() {
-    for kind in [2, 3, 4] {
+fn protobuf_allows_any_change() {
+    let all = [r#""int""#, r#""long""#, r#""boolean""#, r#""string""#].map(|it| schema(3, it));
+    for writer in &all {
+        assert!(all.iter().all(|reader| verdict(writer, reader) == "ok"));
+    }
+}
+
+#[test]
+fn json_and_avro_follow_avros_rules() {
+    for kind in [2, 4] {
         let (int, long) = (schema(kind, r#""int""#), schema(kind, r#""long""#));
         assert_eq!(verdict(&int, &long), "ok");
         assert_eq!(verdict(&long, &int), "long cannot be read as int");

@@ -26,7 +26,8 @@ fn the_specifications_example_is_encoded_and_decoded() {
 
 #[test]
 fn another_version_is_resolved() {
-    let fields = r#"{"name":"removed","type":"boolean"},{"name":"a","type":"int"}"#;
+    let fields =
+        r#"{"name":"removed","type":"boolean"},/* Java allows this */{"name":"a","type":"int"}"#;
     let writer = SchemaInfo::new(SchemaType::Avro, record(fields));
     let value = schema().decode(&Bytes::from_static(b"\x01\x36"), Some(&writer));
     let (a, b) = (27, "none".to_owned());

@@ -1,6 +1,7 @@
 //! Versions and strategies. The verdicts are those of Pulsar 4.0.8.
 
 use super::{Fixture, INT, schema_data};
+use crate::evolution::{Decision, Evaluation, Progress};
 use crate::history::BYTES_MAX;
 use crate::registry::{Effect, Registry};
 use hulse_events::CompatibilityStrategy::{
@@ -310,4 +311,69 @@ fn metrics_count_verdicts_and_requests_until_the_namespace_is_idle() {
         [Some(0), None]
     );
     assert_eq!(fixture.registry.metrics(Now::at_millis(301_000)), []);
+}
+
+#[test]
+fn new_avro_definitions_get_pulsars_verdicts() {
+    let rows = include_str!("../../avro/definitions.tsv").lines().skip(1);
+    let wrong = rows.filter_map(|row| {
+        let cells: Vec<&str> = row.split('\t').collect();
+        let schema = schema_data(4, &cells[2].replace('⏎', "\n"));
+        let answer = Fixture::default().check(schema, SchemaPurpose::Register, Full);
+        let expected = if cells[0] == "valid" { "0" } else { "Invalid" };
+        (!answer.starts_with(expected)).then(|| format!("{}: {answer}", cells[1]))
+    });
+    assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn comments_change_neither_equality_nor_compatibility() {
+    let mut fixture = Fixture::with_versions([schema_data(4, r#"/* a */ "int""#)]);
+    for (definition, version) in [(INT, "0"), ("// b\n\"long\"", "1")] {
+        let schema = schema_data(4, definition);
+        assert_eq!(
+            fixture.check(schema, SchemaPurpose::Register, Backward),
+            version
+        );
+    }
+}
+
+#[test]
+fn a_definition_that_java_refuses_works_only_where_it_is_stored() {
+    let with_types = |a: &str, b: &str| {
+        let fields = format!(r#"[{{"name":"a","type":{a}}},{{"name":"b","type":{b}}}]"#);
+        schema_data(
+            4,
+            &format!(r#"{{"type":"record","name":"R","fields":{fields}}}"#),
+        )
+    };
+    let decide = |stored: &SchemaData, schema: &SchemaData, purpose| {
+        assert_eq!(crate::validate(schema), Ok(()));
+        let mut evaluation = Evaluation {
+            schema_id: "t",
+            versions: &[(0, stored)],
+            schema,
+            strategy: Full,
+            progress: &mut Progress::default(),
+            work: &mut 0,
+            is_compatible: None,
+        };
+        evaluation.decide(purpose)
+    };
+    let (defined, used) = (r#"{"type":"fixed","name":"F","size":1}"#, r#""F""#);
+    let register = SchemaPurpose::Register;
+    for first in [defined, used] {
+        let (old, corrected) = (with_types(first, defined), with_types(defined, used));
+        for same in [&old, &with_types(&format!(" {first}"), defined)] {
+            assert_eq!(decide(&old, same, register), Decision::Found(0));
+            assert_eq!(decide(&old, same, SchemaPurpose::Find), Decision::Found(0));
+            assert_eq!(decide(&old, same, CONSUME), Decision::Accept);
+        }
+        assert_eq!(decide(&old, &corrected, register), Decision::Register);
+        for purpose in [register, SchemaPurpose::Test] {
+            let decision = decide(&record("x"), &old, purpose);
+            assert!(matches!(decision, Decision::Reject(text) if text.starts_with("Invalid")));
+        }
+        assert_eq!(decide(&record("x"), &old, CONSUME), Decision::Accept);
+    }
 }
