@@ -3,12 +3,12 @@
 use crate::errors::{self, between};
 use crate::stores::{Kind, Store};
 use hulse_managed_ledger::offload::{LedgerObjects, OffloadError};
+use object_store::ObjectStoreExt;
 use object_store::aws::AmazonS3;
-use object_store::client::{HttpConnector, HttpRequest, HttpRequestBody, ReqwestConnector};
+use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::signer::{Method, SignedUrlOptions, Signer};
-use object_store::{ClientOptions, ObjectStoreExt};
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) async fn delete(store: &Store, objects: &LedgerObjects) -> Result<(),
     let keys = [objects.data_key(), objects.index_key()];
     match &store.kind {
         _ if objects.copy.is_complete => {}
-        Kind::S3(s3, options) => abort_uploads(s3, options, &keys[0]).await?,
+        Kind::S3(s3, client) => abort_uploads(s3, client, &keys[0]).await?,
         Kind::Directory(directory) => {
             for key in &keys {
                 // The name under which `object_store` writes a file before it renames it.
@@ -35,19 +35,13 @@ pub(crate) async fn delete(store: &Store, objects: &LedgerObjects) -> Result<(),
 }
 
 /// Aborts the multipart uploads of `key`. `object_store` cannot list them, but can sign the request.
-async fn abort_uploads(
-    s3: &AmazonS3,
-    options: &ClientOptions,
-    key: &str,
-) -> Result<(), OffloadError> {
+async fn abort_uploads(s3: &AmazonS3, client: &HttpClient, key: &str) -> Result<(), OffloadError> {
     let query = SignedUrlOptions::new().with_query([("uploads", ""), ("prefix", key)]);
     let (bucket, validity) = (Path::default(), Duration::from_secs(900));
     let url = (s3.signed_url_opts(Method::GET, &bucket, validity, &query)).await;
     let url = url.map_err(|error| errors::convert(key, &error))?;
     let mut request = HttpRequest::new(HttpRequestBody::empty());
     *request.uri_mut() = (url.as_str().parse()).map_err(|e| errors::unavailable(key, &e))?;
-    let client = ReqwestConnector::default().connect(options);
-    let client = client.map_err(|error| errors::convert(key, &error))?;
     let response = (client.execute(request).await).map_err(|e| errors::unavailable(key, &e))?;
     let status = response.status();
     match status.as_u16() {

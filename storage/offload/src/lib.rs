@@ -6,12 +6,14 @@
 //! Start with [`Offloader`]. `format` defines the stored bytes, and `stores` which credentials go
 //! where.
 
+mod aws;
 mod cache;
 mod counters;
 mod deletion;
 mod download;
 mod errors;
 mod format;
+mod http;
 mod ledger_reader;
 mod offloader;
 mod read;

@@ -3,18 +3,21 @@
 //! The broker's credentials, from its configuration or its environment, go only to the endpoint in
 //! its configuration. Any other endpoint must be allowed there, and gets only a policy's access key.
 
+use crate::aws::{self, Environment};
 use crate::errors;
+use crate::http::Connector;
 use crate::offloader::lock;
 use hulse_events::offload::AccessKey;
 use hulse_managed_ledger::offload::{
     Driver, LedgerObjects, Location, OffloadError, OffloadSettings, StoreKeys,
 };
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::client::{HttpClient, HttpConnector};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::signer::Url;
-use object_store::{ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, RetryConfig, StaticCredentialProvider};
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -27,8 +30,6 @@ const CLIENTS_MAX: usize = 256;
 /// Concurrent downloads from one store.
 const DOWNLOADS_MAX: usize = 16;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// The settings that only the driver needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -37,6 +38,8 @@ pub struct Settings {
     pub access_key: AccessKey,
     /// `gcsManagedLedgerOffloadServiceAccountKeyFile`; empty: the environment's credentials.
     pub gcs_key_file: String,
+    /// `hulse.offloadTrustCertsFilePath`.
+    pub tls: hulse_tls::ClientSettings,
     /// `managedLedgerOffloadMaxThreads`: the number of concurrent uploads.
     pub uploads_max: usize,
     /// Deletions fail, because newer metadata than the broker's may refer to the objects.
@@ -48,6 +51,7 @@ impl Default for Settings {
         Settings {
             access_key: AccessKey::default(),
             gcs_key_file: String::new(),
+            tls: hulse_tls::ClientSettings::default(),
             uploads_max: 2,
             keeps_objects: false,
         }
@@ -63,7 +67,7 @@ pub(crate) struct Store {
 
 /// What the cleanup of an interrupted upload needs beyond [`ObjectStore`].
 pub(crate) enum Kind {
-    S3(AmazonS3, Box<ClientOptions>),
+    S3(AmazonS3, HttpClient),
     Directory(PathBuf),
     Other,
 }
@@ -103,6 +107,16 @@ impl Stores {
         Ok(Arc::clone(clients.entry(key).or_insert(store)))
     }
 
+    fn connector(&self) -> Result<Connector, OffloadError> {
+        let unreadable =
+            |error| OffloadError::Unavailable(format!("hulse.offloadTrustCertsFilePath: {error}"));
+        self.settings
+            .tls
+            .config()
+            .map(Connector)
+            .map_err(unreadable)
+    }
+
     fn connect(
         &self,
         location: &Location,
@@ -115,7 +129,7 @@ impl Stores {
             if policy_key.is_none() {
                 return refuse("the offload policy no longer has its endpoint and credentials");
             }
-            return s3(location, endpoint, policy_key);
+            return s3(location, endpoint, policy_key, self.connector()?);
         }
         let Some(own) = self.locations.own_store(location.driver) else {
             let driver = location.driver.name();
@@ -125,10 +139,20 @@ impl Stores {
             Driver::S3 => {
                 let own_key = Some(&self.settings.access_key);
                 let own_key = own_key.filter(|key| **key != AccessKey::default());
-                s3(location, &own.endpoint, policy_key.or(own_key))
+                s3(
+                    location,
+                    &own.endpoint,
+                    policy_key.or(own_key),
+                    self.connector()?,
+                )
             }
-            Driver::Gcs => gcs(location, &own, &self.settings.gcs_key_file),
-            Driver::Azure => azure(location, own),
+            Driver::Gcs => gcs(
+                location,
+                &own,
+                &self.settings.gcs_key_file,
+                self.connector()?,
+            ),
+            Driver::Azure => azure(location, own, self.connector()?),
             Driver::Directory => directory(&own.bucket),
         }
     }
@@ -136,64 +160,69 @@ impl Stores {
 
 type Connected = Result<(Arc<dyn ObjectStore>, Kind), OffloadError>;
 
-fn s3(location: &Location, endpoint: &str, key: Option<&AccessKey>) -> Connected {
-    let mut options = client_options(endpoint)?;
-    let mut builder = match key {
-        // The key id is sent in a header.
-        Some(key) if !is_token(&key.id) || key.secret.is_empty() => {
-            return refuse("the S3 credentials are incomplete or malformed");
-        }
-        Some(key) => {
-            options = options.with_no_system_certificates(endpoint.starts_with("http:"));
-            let builder = AmazonS3Builder::new().with_access_key_id(&key.id);
-            builder.with_secret_access_key(&key.secret)
-        }
-        None => AmazonS3Builder::from_env(),
+fn s3(location: &Location, endpoint: &str, key: Option<&AccessKey>, http: Connector) -> Connected {
+    let options = client_options(endpoint)?;
+    let builder = match key {
+        Some(key) => aws::credential(&key.id, &key.secret, None).map(|key| {
+            AmazonS3Builder::new().with_credentials(Arc::new(StaticCredentialProvider::new(key)))
+        }),
+        None => Environment::of_process().builder(),
     };
-    if !endpoint.is_empty() {
-        builder = builder.with_endpoint(endpoint);
+    let mut builder = builder.map_err(OffloadError::Refused)?;
+    for key in [AmazonS3ConfigKey::Endpoint, AmazonS3ConfigKey::S3Endpoint] {
+        match endpoint {
+            "" => refuse_unconfigured(builder.get_config_value(&key))?,
+            _ => builder = builder.with_config(key, endpoint),
+        }
     }
-    if !location.region.is_empty() {
-        builder = builder.with_region(&location.region);
+    let region = Some(location.region.clone()).filter(|region| !region.is_empty());
+    if let Some(region) = region.or_else(|| aws::region_of(endpoint)) {
+        builder = builder.with_region(region);
     }
+    let client = http.connect(&options).map_err(misconfigured)?;
     let store = builder
         .with_bucket_name(&location.bucket)
-        .with_client_options(options.clone())
+        .with_client_options(options)
+        .with_http_connector(http)
         .with_retry(retries())
         // Not every compatible service has it.
         .with_disable_bulk_delete(true)
         .build()
         .map_err(misconfigured)?;
-    Ok((Arc::new(store.clone()), Kind::S3(store, Box::new(options))))
+    Ok((Arc::new(store.clone()), Kind::S3(store, client)))
 }
 
-fn gcs(location: &Location, own: &StoreKeys, key_file: &str) -> Connected {
+fn gcs(location: &Location, own: &StoreKeys, key_file: &str, http: Connector) -> Connected {
     let mut builder = GoogleCloudStorageBuilder::from_env()
         .with_bucket_name(&location.bucket)
         .with_client_options(client_options(&own.endpoint)?)
+        .with_http_connector(http)
         .with_retry(retries());
     if !key_file.is_empty() {
         builder = builder.with_service_account_path(key_file);
     }
-    if !own.endpoint.is_empty() {
-        builder = builder.with_base_url(&own.endpoint);
+    match own.endpoint.is_empty() {
+        true => refuse_unconfigured(builder.get_config_value(&GoogleConfigKey::BaseUrl))?,
+        false => builder = builder.with_base_url(&own.endpoint),
     }
     // A parse error could quote the key file.
     let refusal = |_| OffloadError::Refused("the GCS credentials cannot be loaded".to_owned());
     Ok((Arc::new(builder.build().map_err(refusal)?), Kind::Other))
 }
 
-fn azure(location: &Location, own: StoreKeys) -> Connected {
+fn azure(location: &Location, own: StoreKeys, http: Connector) -> Connected {
     let mut builder = MicrosoftAzureBuilder::from_env()
         .with_container_name(&location.bucket)
         .with_client_options(client_options(&own.endpoint)?)
+        .with_http_connector(http)
         .with_retry(retries());
     // Pulsar's name for the variable.
     if let Ok(account) = std::env::var("AZURE_STORAGE_ACCOUNT") {
         builder = builder.with_account(account);
     }
-    if !own.endpoint.is_empty() {
-        builder = builder.with_endpoint(own.endpoint);
+    match own.endpoint.is_empty() {
+        true => refuse_unconfigured(builder.get_config_value(&AzureConfigKey::Endpoint))?,
+        false => builder = builder.with_endpoint(own.endpoint).with_use_emulator(false),
     }
     Ok((
         Arc::new(builder.build().map_err(misconfigured)?),
@@ -219,13 +248,23 @@ fn directory(uri: &str) -> Connected {
     ))
 }
 
+/// An endpoint that only the environment names is not used. Ignoring it would send the ledgers to
+/// the public service instead.
+fn refuse_unconfigured(endpoint: Option<String>) -> Result<(), OffloadError> {
+    match endpoint {
+        None => Ok(()),
+        Some(_) => refuse(
+            "only the broker's environment names an endpoint: set managedLedgerOffloadServiceEndpoint",
+        ),
+    }
+}
+
 fn client_options(endpoint: &str) -> Result<ClientOptions, OffloadError> {
     let is_http = |url: Url| matches!(url.scheme(), "http" | "https");
     if !(endpoint.is_empty() || is_token(endpoint) && Url::parse(endpoint).is_ok_and(is_http)) {
         return refuse("the offload endpoint is not an http:// or https:// URL");
     }
-    let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
-    Ok(options.with_allow_http(endpoint.starts_with("http:")))
+    Ok(ClientOptions::new().with_allow_http(endpoint.starts_with("http:")))
 }
 
 /// Few retries, because the managed ledger and the dispatcher retry too, and report why.

@@ -11,6 +11,8 @@ use hulse_managed_ledger::offload::{
     Driver, LedgerObjects, Location, OffloadError, OffloadReply, OffloadRequest, OffloadSettings,
     OffloadedCopy, StoreKeys,
 };
+use hulse_tls::ClientSettings;
+use hulse_tls::test_certificates::TestCa;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
@@ -93,6 +95,7 @@ fn objects(driver: Driver, endpoint: Option<&str>) -> LedgerObjects {
         bucket: "bucket".to_owned(),
         region: String::new(),
         endpoint: endpoint.map(str::to_owned),
+        is_written_as_broker: false,
     };
     let copy = OffloadedCopy {
         id: (0x0123_4567_89ab_cdef, 0xfedc_ba98_7654_3210),
@@ -333,6 +336,10 @@ fn nothing_is_deleted_while_the_metadata_may_be_stale() {
 
 /// Denies every request, repeating it in the response as S3 does. Returns the URL and the requests.
 fn denying_endpoint() -> (String, mpsc::Receiver<String>) {
+    endpoint_answering("403 Forbidden".to_owned())
+}
+
+fn endpoint_answering(status: String) -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, requests) = mpsc::channel();
@@ -342,7 +349,7 @@ fn denying_endpoint() -> (String, mpsc::Receiver<String>) {
             let request: String = lines.take_while(|line| !line.is_empty()).collect();
             let body = format!("<Error><Code>SignatureDoesNotMatch</Code>{request}</Error>");
             drop(sender.send(request));
-            let head = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length";
+            let head = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length");
             drop(write!(socket, "{head}: {}\r\n\r\n{body}", body.len()));
         }
     });
@@ -405,5 +412,67 @@ fn the_brokers_credentials_go_only_to_its_own_endpoint_and_into_no_error() {
     assert!(text.contains("hulse.offloadAllowedEndpoints"), "{text}");
     for requests in [own_requests, allowed_requests, other_requests] {
         assert_eq!(requests.try_recv().ok(), None);
+    }
+}
+
+fn on_s3(endpoint: &str, tls: ClientSettings) -> Offloader {
+    let mut locations = OffloadSettings::default();
+    (locations.s3.bucket, locations.s3.endpoint) = ("bucket".to_owned(), endpoint.to_owned());
+    let (id, secret) = ("id".to_owned(), "secret".to_owned());
+    let settings = Settings {
+        access_key: AccessKey { id, secret },
+        tls,
+        ..Settings::default()
+    };
+    Offloader::new(settings, locations.into(), Arc::new(ledger([])))
+}
+
+#[test]
+fn redirects_are_not_followed() {
+    let (other, requests) = denying_endpoint();
+    for status in [301, 302, 303, 307, 308] {
+        let (own, _) = endpoint_answering(format!("{status} Moved\r\nLocation: {other}"));
+        let (offloader, copy) = (
+            on_s3(&own, ClientSettings::default()),
+            objects(Driver::S3, None),
+        );
+        let (op_id, objects) = (1, vec![copy.clone()]);
+        for request in [
+            read(copy.into(), 0, 0, 1),
+            OffloadRequest::Delete { op_id, objects },
+        ] {
+            let error = run(&offloader, request).unwrap_err().to_string();
+            assert!(error.contains(&format!("({status} ")), "{error}");
+        }
+    }
+    assert_eq!(requests.try_recv().ok(), None);
+}
+
+#[test]
+fn a_store_is_verified_against_the_trust_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let ca = TestCa::new(directory.path());
+    let acceptor = hulse_tls::Acceptor::new(&ca.server_settings()).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let listener = runtime
+        .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
+        .unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let plain = denying_endpoint().0.replace("http://", "");
+    runtime.spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            if let Ok(mut outer) = acceptor.accept(socket).await {
+                let mut inner = tokio::net::TcpStream::connect(&plain).await.unwrap();
+                drop(tokio::io::copy_bidirectional(&mut outer, &mut inner).await);
+            }
+        }
+    });
+    for (tls, cause) in [
+        (ClientSettings::default(), "certificate"),
+        (ca.client_settings(None), "403"),
+    ] {
+        let request = read(objects(Driver::S3, None).into(), 0, 0, 1);
+        let error = run(&on_s3(&url, tls), request).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
     }
 }

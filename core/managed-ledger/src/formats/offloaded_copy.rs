@@ -8,6 +8,8 @@ use super::proto::{KeyValue, OffloadContext, OffloadDriverMetadata};
 const BUCKET: &str = "bucket";
 const REGION: &str = "region";
 const ENDPOINT: &str = "serviceEndpoint";
+const CREDENTIALS: &str = "hulse.credentials";
+const OF_BROKER: &str = "broker";
 
 /// A kind of object store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -55,6 +57,8 @@ pub struct Location {
     /// `None`: the endpoint or directory in the broker's configuration. Only that one is ever sent
     /// the broker's credentials.
     pub endpoint: Option<String>,
+    /// The objects are known to be written with the broker's S3 credentials, not a policy's.
+    pub is_written_as_broker: bool,
 }
 
 /// One attempt to offload a ledger.
@@ -104,6 +108,7 @@ impl OffloadedCopy {
                 bucket: property(BUCKET).unwrap_or_default(),
                 region: property(REGION).unwrap_or_default(),
                 endpoint: property(ENDPOINT),
+                is_written_as_broker: property(CREDENTIALS).as_deref() == Some(OF_BROKER),
             },
             is_complete: context.complete.unwrap_or(false),
             is_local_deleted: context.bookkeeper_deleted.unwrap_or(false),
@@ -117,6 +122,14 @@ impl OffloadedCopy {
             (BUCKET, location.bucket.as_str()),
             (REGION, location.region.as_str()),
             (ENDPOINT, location.endpoint.as_deref().unwrap_or_default()),
+            (
+                CREDENTIALS,
+                if location.is_written_as_broker {
+                    OF_BROKER
+                } else {
+                    ""
+                },
+            ),
         ];
         let properties = (properties.into_iter())
             .filter(|(_, value)| !value.is_empty())

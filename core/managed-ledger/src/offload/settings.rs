@@ -42,6 +42,8 @@ pub struct OffloadSettings {
     pub reads_local_first: bool,
     /// The topic's policy over the namespace's.
     pub policy: OffloadPolicy,
+    /// The namespace's policy if the topic has its own. Older ledgers may need its credentials.
+    pub overridden_policy: OffloadPolicy,
     /// Random for each start of a broker, so that brokers which share a bucket use different keys.
     pub seed: u64,
 }
@@ -60,6 +62,7 @@ impl Default for OffloadSettings {
             deletion_lag_ms: 4 * 60 * 60 * 1000,
             reads_local_first: false,
             policy: OffloadPolicy::default(),
+            overridden_policy: OffloadPolicy::default(),
             seed: 0,
         }
     }
@@ -71,6 +74,7 @@ impl OffloadSettings {
     pub fn with_policy(&self, policy: &OffloadPolicy) -> OffloadSettings {
         OffloadSettings {
             policy: policy.clone().or(self.policy.clone()),
+            overridden_policy: self.policy.clone(),
             ..self.clone()
         }
     }
@@ -123,7 +127,7 @@ impl OffloadSettings {
         if let Some(field) = &policy.forbidden_field {
             return Err(format!("an offload policy cannot set {field}"));
         }
-        let endpoint = self.other_endpoint(driver);
+        let endpoint = self.other_endpoint(policy, driver);
         let own = match endpoint {
             None => self.own_store(driver).ok_or_else(|| match driver {
                 Driver::Directory => "the broker's configuration has no fileSystemURI".to_owned(),
@@ -150,6 +154,7 @@ impl OffloadSettings {
             bucket: String::new(),
             region: String::new(),
             endpoint: endpoint.map(|url| url.trim_end_matches('/').to_owned()),
+            is_written_as_broker: driver == Driver::S3 && policy.access_key.is_none(),
         };
         if driver == Driver::Directory {
             return Ok(location);
@@ -170,24 +175,35 @@ impl OffloadSettings {
     }
 
     /// The policy's endpoint, unless it is the broker's.
-    fn other_endpoint(&self, driver: Driver) -> Option<&str> {
-        let endpoint = self.policy.endpoint.as_deref()?;
+    fn other_endpoint<'a>(&self, policy: &'a OffloadPolicy, driver: Driver) -> Option<&'a str> {
+        let endpoint = policy.endpoint.as_deref()?;
         let own = self.own_store(driver);
         let is_own = own.is_some_and(|own| is_same_endpoint(&own.endpoint, endpoint));
         (!is_own).then_some(endpoint)
     }
 
-    /// The policy's credentials, if the policy is for the same endpoint.
+    /// The credentials of a policy for this endpoint and bucket. Without one, `None` for what the
+    /// broker wrote or has in its own bucket, and else those of a policy for this endpoint.
     pub(super) fn access_key_for(&self, location: &Location) -> Option<AccessKey> {
-        let is_same = match (&location.endpoint, &self.policy.endpoint) {
+        if location.driver != Driver::S3 || self.policy.access_key.is_none() {
+            return None;
+        }
+        let own_bucket = self.own_store(Driver::S3).unwrap_or_default().bucket;
+        let has_endpoint = |policy: &OffloadPolicy| match (&location.endpoint, &policy.endpoint) {
             (Some(stored), Some(named)) => is_same_endpoint(stored, named),
             (Some(_), None) => false,
-            (None, _) => self.other_endpoint(location.driver).is_none(),
+            (None, _) => self.other_endpoint(policy, Driver::S3).is_none(),
         };
-        let access_key = self.policy.access_key.as_ref();
-        access_key
-            .filter(|_| is_same && location.driver == Driver::S3)
-            .cloned()
+        let policies = [&self.policy, &self.overridden_policy].into_iter();
+        let mut policies = policies.filter(|it| it.access_key.is_some() && has_endpoint(it));
+        let for_bucket = (policies.clone())
+            .find(|it| *it.bucket.as_ref().unwrap_or(&own_bucket) == location.bucket);
+        let is_brokers = location.endpoint.is_none()
+            && (location.is_written_as_broker || location.bucket == own_bucket);
+        for_bucket
+            .or(policies.next().filter(|_| !is_brokers))?
+            .access_key
+            .clone()
     }
 
     /// Whether the broker or the policy names a driver.

@@ -434,6 +434,43 @@ fn a_list_with_copies_requires_the_feature_and_holds_no_credentials() {
 }
 
 #[test]
+fn older_ledgers_keep_their_credentials_after_a_change_of_bucket_and_key() {
+    // A namespace's policy and perhaps a topic's, each as `bucket:key`.
+    let under = |policies: &str| {
+        let policies = policies.split(' ').filter_map(|it| it.split_once(':'));
+        policies.fold(eager(), |settings, (bucket, id)| {
+            settings.with_policy(&OffloadPolicy {
+                bucket: Some(bucket.to_owned()),
+                access_key: (!id.is_empty()).then(|| AccessKey {
+                    id: id.to_owned(),
+                    secret: "secret".to_owned(),
+                }),
+                ..OffloadPolicy::default()
+            })
+        })
+    };
+    for (before, after, expected) in [
+        ("", "b:new", None),
+        ("a:", "b:new", None),
+        ("own:old", "b:new", None),
+        ("a:", "a:new", Some("new")),
+        ("a:old", "a:new", Some("new")),
+        ("a:old", "a:old b:new", Some("old")),
+        // The broker's credentials did not write to this bucket, and are not tried on it.
+        ("a:old", "b:new", Some("new")),
+    ] {
+        let mut world = World::new(1, under(before), 1);
+        world.settle();
+        world.crash(world.owner);
+        Arc::make_mut(&mut world.fixture.settings).offload = Arc::new(under(after));
+        world.open();
+        let objects = world.fixture.owners[&world.owner].offloaded_objects(world.offloaded()[0]);
+        let id = objects.unwrap().access_key.map(|key| key.id);
+        assert_eq!(id.as_deref(), expected, "from {before} to {after}");
+    }
+}
+
+#[test]
 fn a_policy_reaches_only_what_the_broker_allows() {
     let broker = OffloadSettings {
         allowed_endpoints: vec!["http://127.0.0.1:1/".to_owned()],
