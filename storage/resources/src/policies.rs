@@ -1,7 +1,7 @@
 //! Namespace policies: stored as given, and returned with Pulsar's defaults for unset fields.
 
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
-use crate::{bundles, paths};
+use crate::{bundles, offload_policy, paths};
 use bytes::Bytes;
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value, json};
@@ -88,6 +88,9 @@ pub(crate) fn get(
     if field == bundles::FIELD {
         bundles::apply_local(view, namespace, &mut stored)?;
     }
+    if offload_policy::has_field(field) {
+        stored = json!({field: offload_policy::get(&stored, field)});
+    }
     respond(
         with_defaults(stored)
             .get(field)
@@ -111,7 +114,10 @@ pub(crate) fn set(
     if field == "is_allow_auto_update_schema" {
         put_field(&mut policies, AUTO_UPDATE_IS_SET, json!(true));
     }
-    put_field(&mut policies, field, value.clone());
+    match offload_policy::has_field(field) {
+        true => offload_policy::set(&mut policies, field, value.clone()),
+        false => put_field(&mut policies, field, value.clone()),
+    }
     write(namespace, &policies, version)
 }
 

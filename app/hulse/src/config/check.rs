@@ -90,6 +90,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     }
     if validator.errors.is_empty() {
         check_consistency(&validator.settings)?;
+        super::offload::check(&validator.settings)?;
         authorization::check(&validator.settings)?;
         super::replication::check(&validator.settings)?;
         let mut warnings = authentication::check(config, &validator.settings)?;

@@ -23,6 +23,14 @@ const VALUE_BYTES_MAX: usize = 64 * 1024;
 /// The prefix that Pulsar's container scripts accept for any key.
 const ENVIRONMENT_PREFIX: &str = "PULSAR_PREFIX_";
 
+/// Settings with two keys. As in Pulsar, the first one wins wherever it is set.
+#[rustfmt::skip]
+const SYNONYMS: [[&str; 2]; 3] = [
+    ["managedLedgerOffloadThresholdInBytes", "managedLedgerOffloadAutoTriggerSizeThresholdBytes"],
+    ["managedLedgerOffloadDeletionLagInMillis", "managedLedgerOffloadDeletionLagMs"],
+    ["managedLedgerOffloadedReadPriority", "managedLedgerDataReadPriority"],
+];
+
 /// Where a value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -179,9 +187,10 @@ impl RawConfig {
         Ok(())
     }
 
-    /// All keys with their values, in the order of the keys.
+    /// All keys with their values, in the order of the keys, except those that a synonym overrides.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.values.iter().map(|(key, value)| (key.as_str(), value))
+        let all = self.values.iter().map(|(key, value)| (key.as_str(), value));
+        all.filter(|(key, _)| self.deciding_key(key) == *key)
     }
 
     /// The environment variables that are named like a key but lack the prefix.
@@ -196,9 +205,15 @@ impl RawConfig {
         self.repeated.values()
     }
 
-    /// The value of a key, if set.
+    /// The value of a key or its synonym, if set.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        self.values.get(key)
+        self.values.get(self.deciding_key(key))
+    }
+
+    fn deciding_key<'a>(&self, key: &'a str) -> &'a str {
+        let mut keys = SYNONYMS.iter().filter(|pair| pair.contains(&key)).flatten();
+        let found = keys.find(|key| self.values.get(**key).is_some_and(|it| !it.text.is_empty()));
+        found.copied().unwrap_or(key)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The keys of tiered storage.
 
+use super::error::ConfigError;
 use super::kind::TypedValue;
 use super::setters::{Setter, number, set, text};
 use hulse_broker::BrokerSettings;
@@ -26,7 +27,18 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("managedLedgerOffloadThresholdInSeconds", |s, v| set(&mut offload(s).threshold_seconds, number(v))),
     ("managedLedgerOffloadDeletionLagMs", |s, v| set(&mut offload(s).deletion_lag_ms, number(v))),
     ("managedLedgerDataReadPriority", |s, v| set(&mut offload(s).reads_local_first, is_local_first(v))),
+    ("managedLedgerOffloadThresholdInBytes", |s, v| set(&mut offload(s).threshold_bytes, number(v))),
+    ("managedLedgerOffloadDeletionLagInMillis", |s, v| set(&mut offload(s).deletion_lag_ms, number(v))),
+    ("managedLedgerOffloadedReadPriority", |s, v| set(&mut offload(s).reads_local_first, is_local_first(v))),
+    ("hulse.offloadTrustCertsFilePath", |s, v| set(&mut s.offloader.tls.trust_certificates, text(v).map(|path| (!path.is_empty()).then(|| path.into())))),
 ];
+
+/// Checks that the trust file can be used.
+pub fn check(settings: &BrokerSettings) -> Result<(), ConfigError> {
+    let invalid =
+        |error| ConfigError::Conflict(format!("hulse.offloadTrustCertsFilePath: {error}"));
+    settings.offloader.tls.config().map(drop).map_err(invalid)
+}
 
 /// Warns if a driver is named but cannot be used. The broker still starts, so that it serves what
 /// it has.
@@ -51,5 +63,5 @@ fn list(value: TypedValue<'_>) -> Option<Vec<String>> {
 }
 
 fn is_local_first(value: TypedValue<'_>) -> Option<bool> {
-    Some(text(value)?.eq_ignore_ascii_case("bookkeeper-first"))
+    Some(text(value)?.to_ascii_lowercase().starts_with("bookkeeper"))
 }

@@ -7,7 +7,7 @@ use crate::http::error::ApiResult;
 use hulse_broker::BrokerSettings;
 use hulse_events::CompatibilityStrategy;
 use hulse_model::TopicName;
-use hulse_resources::{enforced, is_system_topic};
+use hulse_resources::{enforced, is_system_topic, offload_policy};
 use serde_json::{Map, Value, json};
 
 /// The field that holds dispatch rates by subscription name.
@@ -38,39 +38,28 @@ impl PolicyEntry {
     }
 }
 
-/// Merges offload policies field by field: the topic's over the namespace's over the namespace's
-/// separate thresholds.
+/// Merges offload policies field by field: the topic's over the namespace's over the broker's
+/// settings.
 pub async fn applied_offload_policies(
     broker: &BrokerFacade,
     topic: &TopicName,
     own: Option<Value>,
 ) -> ApiResult<Option<Value>> {
-    let inherited = broker.namespace_policies(topic.namespace()).await?;
-    let mut merged = Map::new();
-    for (separate, field) in [
-        ("offload_threshold", "managedLedgerOffloadThresholdInBytes"),
-        (
-            "offload_threshold_in_seconds",
-            "managedLedgerOffloadThresholdInSeconds",
-        ),
-        (
-            "offload_deletion_lag_ms",
-            "managedLedgerOffloadDeletionLagInMillis",
-        ),
-    ] {
-        // A negative threshold is unset, but a negative lag keeps the local copies.
-        let is_set = |value| value >= 0 || separate == "offload_deletion_lag_ms";
-        if inherited[separate].as_i64().is_some_and(is_set) {
-            merged.insert(field.to_owned(), inherited[separate].clone());
+    let inherited = broker
+        .namespace_policy(topic.namespace(), offload_policy::FIELD)
+        .await?;
+    let mut merged = super::offload::of_broker(broker.settings());
+    for level in [inherited, own.unwrap_or_default()] {
+        let Value::Object(mut fields) = level else {
+            continue;
+        };
+        fields.retain(|_, value| !value.is_null() && *value != "");
+        for names in ["Bucket", "Region", "ServiceEndpoint"].map(offload_policy::location_fields) {
+            if names.iter().any(|name| fields.contains_key(name)) {
+                merged.retain(|name, _| !names.contains(name));
+            }
         }
-    }
-    for level in [
-        inherited["offload_policies"].clone(),
-        own.unwrap_or_default(),
-    ] {
-        if let Value::Object(fields) = level {
-            merged.extend(fields.into_iter().filter(|(_, value)| !value.is_null()));
-        }
+        merged.extend(fields);
     }
     Ok((!merged.is_empty()).then_some(Value::Object(merged)))
 }

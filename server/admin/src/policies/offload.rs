@@ -1,12 +1,12 @@
-//! Checks offload policies when they are set. What a policy may reach is enforced where it is used,
-//! in `hulse_managed_ledger::offload`; this only tells the caller early.
+//! Offload policies in the admin API. What a policy may reach is enforced where it is used, in
+//! `hulse_managed_ledger::offload`; the checks here only tell the caller early.
 
 use crate::http::error::{ApiError, ApiResult};
 use hulse_broker::BrokerSettings;
 use hulse_events::offload::OffloadPolicy;
 use hulse_managed_ledger::offload::Driver;
-use hulse_resources::offload_policy::offload_policy;
-use serde_json::{Value, json};
+use hulse_resources::offload_policy::{location_fields, offload_policy};
+use serde_json::{Map, Value, json};
 
 fn parse(value: &Value) -> OffloadPolicy {
     offload_policy(&json!({"offload_policies": value})).unwrap_or_default()
@@ -16,6 +16,44 @@ fn parse(value: &Value) -> OffloadPolicy {
 pub(super) fn is_configured(settings: &BrokerSettings) -> bool {
     let offload = &settings.ledgers.offload;
     offload.has_driver() || !offload.allowed_endpoints.is_empty()
+}
+
+/// The broker's settings as the fields of a policy. Tenants read them, so credentials and paths are
+/// left out, as is a URL with a password.
+pub(super) fn of_broker(settings: &BrokerSettings) -> Map<String, Value> {
+    if !is_configured(settings) {
+        return Map::new();
+    }
+    let offload = &settings.ledgers.offload;
+    let priority = match offload.reads_local_first {
+        true => "BOOKKEEPER_FIRST",
+        false => "TIERED_STORAGE_FIRST",
+    };
+    let locations = ["Bucket", "Region", "ServiceEndpoint"]
+        .map(location_fields)
+        .concat();
+    let locations = (settings.configuration.iter())
+        .filter(|(key, value)| locations.contains(key) && !value.contains('@'));
+    let fields = locations
+        .map(|(key, value)| (key.as_str(), json!(value)))
+        .chain([
+            ("managedLedgerOffloadDriver", json!(offload.driver)),
+            (
+                "managedLedgerOffloadThresholdInBytes",
+                json!(offload.threshold_bytes),
+            ),
+            (
+                "managedLedgerOffloadThresholdInSeconds",
+                json!(offload.threshold_seconds),
+            ),
+            (
+                "managedLedgerOffloadDeletionLagInMillis",
+                json!(offload.deletion_lag_ms),
+            ),
+            ("managedLedgerOffloadedReadPriority", json!(priority)),
+        ]);
+    let fields = fields.filter(|(_, value)| *value != "");
+    fields.map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
 /// Pulsar's checks of a namespace's policy.

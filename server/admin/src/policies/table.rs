@@ -180,12 +180,13 @@ pub fn coerce(template: &Value, value: Value) -> Result<Value, String> {
 
 /// Fields that are 64-bit in Pulsar. All others are 32-bit, and Pulsar's tools could not read
 /// larger values back.
-const LONG_FIELDS: [&str; 8] = [
+const LONG_FIELDS: [&str; 9] = [
     "compaction_threshold",
     "dispatchThrottlingRateInByte",
     "maxDeliveryDelayInMillis",
     "offload_deletion_lag_ms",
     "offload_threshold",
+    "offload_threshold_in_seconds",
     "publishThrottlingRateInByte",
     "retentionSizeInMB",
     "tickTime",

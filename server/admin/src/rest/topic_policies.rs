@@ -76,6 +76,7 @@ async fn get(
     let stored = broker.topic_policies(&topic).await?;
     let applied = match (entry.read(&stored[query.scope()]), query.applied.is_true()) {
         (own, true) if policy.field == "offload_policies" => {
+            let own = own.or_else(|| entry.read(&stored["global"]));
             applied_offload_policies(&broker, &topic, own).await?
         }
         (Some(own), _) => return Ok(Json(own).into_response()),

@@ -1,8 +1,12 @@
-//! Tiered storage in a directory. `cargo xtask test offload` covers S3 and failures.
+//! Tiered storage in a directory, and its settings. `cargo xtask test offload` covers S3 and failures.
 
-use crate::support::{Broker, hulse, run, text};
+use crate::support::{Broker, hulse, run, standalone, text};
 use hulse_admin_compare::http::call;
 use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::sync::mpsc;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -199,4 +203,152 @@ fn the_configuration_listing_hides_the_credentials() {
         "{listing}"
     );
     assert!(!listing.contains("hunter2"), "{listing}");
+}
+
+#[test]
+fn all_ways_to_set_and_read_a_setting_agree() {
+    let data = TempDir::new().unwrap();
+    let sets = [
+        "managedLedgerOffloadDriver=filesystem",
+        "s3ManagedLedgerOffloadCredentialSecret=hunter2",
+        "managedLedgerOffloadThresholdInBytes=1",
+        "managedLedgerOffloadAutoTriggerSizeThresholdBytes=9",
+        "managedLedgerOffloadThresholdInSeconds=1",
+        "managedLedgerOffloadDeletionLagInMillis=1",
+        "managedLedgerOffloadDeletionLagMs=9",
+        "managedLedgerOffloadedReadPriority=bookkeeper-first",
+    ];
+    let broker = Broker::start(data.path(), &sets);
+    let get = |path: &str| expect(&broker, 200, "GET", path, "");
+    let change = |method, path: &str, body: &str| expect(&broker, 204, method, path, body);
+    let runtime = get("/admin/v2/brokers/configuration/runtime");
+    assert_eq!(runtime["managedLedgerOffloadDeletionLagMs"], "1");
+    for (route, separate, field) in [
+        ("offloadThreshold", "offload_threshold", "ThresholdInBytes"),
+        (
+            "offloadThresholdInSeconds",
+            "offload_threshold_in_seconds",
+            "ThresholdInSeconds",
+        ),
+        (
+            "offloadDeletionLagMs",
+            "offload_deletion_lag_ms",
+            "DeletionLagInMillis",
+        ),
+    ] {
+        let namespace = format!("/admin/v2/namespaces/public/{route}");
+        let topic = format!("/admin/v2/persistent/public/{route}/t");
+        let [route, policy] = [route, "offloadPolicies"].map(|it| format!("{namespace}/{it}"));
+        let field = &format!("managedLedgerOffload{field}");
+        let applied = || get(&format!("{topic}/offloadPolicies?applied=true"));
+        let all = || {
+            [
+                get(&route),
+                get(&policy)[field].take(),
+                applied()[field].take(),
+            ]
+        };
+        change("PUT", &namespace, &json!({separate: 2}).to_string());
+        change("PUT", &topic, "");
+        assert_eq!(all(), [2; 3], "{field}");
+        let three = json!({"managedLedgerOffloadDriver": "filesystem", field: 3}).to_string();
+        change("POST", &policy, &three);
+        assert_eq!(all(), [3; 3], "{field}");
+        for value in [-1, 1_i64 << 40] {
+            change("PUT", &route, &value.to_string());
+            assert_eq!(all(), [value; 3], "{field}");
+        }
+        change("DELETE", &format!("{namespace}/removeOffloadPolicies"), "");
+        assert_eq!(applied()[field], 1, "{field}");
+        change(
+            "POST",
+            &format!("{topic}/offloadPolicies?isGlobal=true"),
+            &three,
+        );
+        assert_eq!(applied()[field], 3, "{field}");
+        assert_eq!(
+            applied()["managedLedgerOffloadedReadPriority"],
+            "BOOKKEEPER_FIRST"
+        );
+        assert!(!applied().to_string().contains("hunter2"));
+    }
+}
+
+/// Answers every request with 200. Returns the URL and the heads of the requests.
+fn accepting_endpoint() -> (String, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let body = json!({"token_endpoint": url, "access_token": "t", "expires_in": 3600}).to_string();
+    let (sender, requests) = mpsc::channel();
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let lines = BufReader::new(&socket).lines().map_while(Result::ok);
+            drop(sender.send(lines.take_while(|line| !line.is_empty()).collect()));
+            let head = "HTTP/1.1 200 OK\r\nETag: 1\r\nConnection: close\r\nContent-Length";
+            drop(write!(socket, "{head}: {}\r\n\r\n{body}", body.len()));
+            drop(std::io::copy(&mut socket, &mut std::io::sink()));
+        }
+    });
+    (url, requests)
+}
+
+#[test]
+fn plain_http_needs_no_certificates_and_goes_only_to_the_configured_endpoint() {
+    let [data, empty] = [(); 2].map(|()| TempDir::new().unwrap());
+    let [(own, requests), (other, stray_requests)] = [(); 2].map(|()| accepting_endpoint());
+    let environment = [
+        ("SSL_CERT_FILE", "/dev/null"),
+        ("SSL_CERT_DIR", empty.path().to_str().unwrap()),
+        ("AWS_ACCESS_KEY_ID", "BROKER\n"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("AWS_METADATA_ENDPOINT", &other),
+        ("AWS_ENDPOINT_URL_S3", &other),
+        ("ALL_PROXY", &other),
+    ];
+    let start = |endpoint: &str| {
+        let sets = [
+            "managedLedgerOffloadDriver=aws-s3",
+            "s3ManagedLedgerOffloadBucket=b",
+            &format!("s3ManagedLedgerOffloadServiceEndpoint={endpoint}"),
+            "defaultRetentionTimeInMinutes=-1",
+            "defaultRetentionSizeInMB=-1",
+        ];
+        let mut command = standalone(data.path(), &sets);
+        let broker = Broker::spawn(command.env_clear().envs(environment).stderr(Stdio::null()));
+        add_ledger(&broker, &["a"]);
+        broker
+    };
+    let broker = start(&own);
+    let status = offload(&broker, ALL_LEDGERS);
+    assert_eq!(status["status"], "SUCCESS", "{status}");
+    assert!(requests.recv().unwrap().contains("Credential=BROKER/"));
+
+    // The same holds for an OAuth 2.0 issuer.
+    let key = r#"data:application/json,{"client_id":"a","client_secret":"b"}"#;
+    let parameters = json!({"issuerUrl": own, "privateKey": key}).to_string();
+    let plugin = "org.apache.pulsar.client.impl.auth.oauth2.AuthenticationOAuth2";
+    let mut produce = hulse(&["produce", "t", "-m", "b", "--url", &broker.url]);
+    produce.args(["--auth-plugin", plugin, "--auth-params", &parameters]);
+    text(run(produce.env_clear().envs(environment)));
+    assert!(requests.try_iter().any(|head| head.starts_with("POST / ")));
+    broker.kill();
+
+    let status = offload(&start(""), ALL_LEDGERS).to_string();
+    assert!(
+        status.contains("set managedLedgerOffloadServiceEndpoint"),
+        "{status}"
+    );
+    assert_eq!(stray_requests.try_recv().ok(), None);
+}
+
+#[test]
+fn an_unusable_trust_file_is_a_configuration_error() {
+    let mut config = hulse(&[
+        "config",
+        "--set",
+        "hulse.offloadTrustCertsFilePath=/dev/null",
+    ]);
+    let output = config.output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("/dev/null"));
 }
