@@ -2,6 +2,7 @@
 
 use crate::Error;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::SignatureVerificationAlgorithm;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::{Arc, OnceLock};
@@ -31,6 +32,14 @@ pub(crate) fn provider() -> &'static CryptoProvider {
 
 pub(crate) fn signatures() -> &'static WebPkiSupportedAlgorithms {
     &provider().signature_verification_algorithms
+}
+
+/// The algorithms with which the authorities of a trust file may sign certificates.
+pub(crate) fn certificate_signatures() -> Vec<&'static dyn SignatureVerificationAlgorithm> {
+    let all = signatures().all.iter().copied();
+    #[cfg(feature = "aws-lc-rs")]
+    let all = all.chain(crate::pss::all().filter(|_| !provider().fips()));
+    all.collect()
 }
 
 fn java_name(suite: &SupportedCipherSuite) -> String {

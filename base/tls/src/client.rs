@@ -1,7 +1,9 @@
 //! The client's side of TLS.
 
 use crate::algorithms::{self, signatures};
+use crate::chain::Purpose;
 use crate::reload::{Reloading, Source};
+use crate::stand_in::StandIn;
 use crate::trust::{self, Trust};
 use crate::{Error, REFRESH_INTERVAL, Stream, certificate, files};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -193,8 +195,10 @@ impl ServerVerifier {
         if self.trust.is_some() && certificate::common_name_matches(&parsed, &name.to_str()) {
             return Ok(());
         }
+        let stand_in = StandIn::of_leaf(leaf)?;
+        let leaf = stand_in.der();
         let leaf =
-            ParsedCertificate::try_from(leaf).map_err(|_| CertificateError::NotValidForName)?;
+            ParsedCertificate::try_from(&leaf).map_err(|_| CertificateError::NotValidForName)?;
         verify_server_name(&leaf, name)
     }
 }
@@ -211,13 +215,15 @@ impl ServerCertVerifier for ServerVerifier {
         if self.allow_insecure {
             return Ok(ServerCertVerified::assertion());
         }
-        let verify_chain = |roots: &RootCertStore| {
-            let (leaf, algorithms) = (ParsedCertificate::try_from(leaf)?, signatures().all);
-            verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
-        };
         match &self.trust {
-            Some(trust) => trust.verify(leaf, now, || verify_chain(trust.roots()))?,
-            None => verify_chain(system_roots())?,
+            Some(trust) => trust.verify(leaf, intermediates, Purpose::Server, now)?,
+            None => verify_server_cert_signed_by_trust_anchor(
+                &ParsedCertificate::try_from(leaf)?,
+                system_roots(),
+                intermediates,
+                now,
+                signatures().all,
+            )?,
         }
         if self.verify_hostname {
             self.verify_name(leaf, name)?;

@@ -1,7 +1,7 @@
 //! Reads certificates and private keys.
 
 use crate::{Error, algorithms, certificate};
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::fs::File;
@@ -52,7 +52,36 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
 
 /// The text of a PEM file, for libraries that build their own TLS configuration.
 pub fn read_pem(path: &Path) -> Result<String, Error> {
-    Ok(String::from_utf8_lossy(&read(path)?).into_owned())
+    Ok(plain_pem(&read(path)?))
+}
+
+/// Undoes what editors and `cat` do to PEM, where the parser would skip a section: byte order
+/// marks, UTF-16, indentation, and sections joined without a line break.
+fn plain_pem(bytes: &[u8]) -> String {
+    let ascii = bytes.iter().filter(|byte| (1..128).contains(*byte));
+    let text: String = ascii.copied().map(char::from).collect();
+    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let lines = text.split(['\r', '\n']).map(str::trim);
+    lines
+        .filter(|line| !line.is_empty())
+        .flat_map(|line| [line, "\n"])
+        .collect()
+}
+
+/// For libraries that read a file themselves: fails if they would miss one of its sections.
+pub fn require_plain_pem(path: &Path) -> Result<(), Error> {
+    let sections = |pem: &[u8]| {
+        <(SectionKind, Vec<u8>)>::pem_slice_iter(pem)
+            .map_while(Result::ok)
+            .count()
+    };
+    let bytes = read(path)?;
+    if sections(&bytes) < sections(plain_pem(&bytes).as_bytes()).max(1) {
+        let reason = "save it as PEM in ASCII, without a byte order mark and with each -----BEGIN \
+                      at the start of a line";
+        return Err(Error::file(path, reason));
+    }
+    Ok(())
 }
 
 /// The certificates of a file, at least one. Like Java, this also accepts a single DER certificate.
@@ -61,10 +90,22 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     if certificate::parse(&bytes).is_ok() {
         return Ok(vec![bytes.into()]);
     }
+    let text = plain_pem(&bytes);
     // The parser's error quotes the file, which may also hold a key.
-    let all: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
+    let all: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|_| Error::file(path, "the PEM encoding is damaged or incomplete"))?;
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
+    let labels = lines.flat_map(|line| line.split("--BEGIN ").skip(1));
+    let begun = labels.filter(|rest| rest.contains("CERTIFICATE--")).count();
+    if all.len() < begun {
+        let reason = format!(
+            "only {} of its {begun} certificates can be read: each needs the lines -----BEGIN \
+             CERTIFICATE----- and -----END CERTIFICATE-----, as `openssl x509` writes them",
+            all.len()
+        );
+        return Err(Error::file(path, reason));
+    }
     match all.is_empty() {
         true => Err(Error::file(path, "there is no BEGIN CERTIFICATE section")),
         false => Ok(all),
@@ -72,9 +113,9 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 }
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    let bytes = read(path)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| {
-        let reason = match String::from_utf8_lossy(&bytes).contains("ENCRYPTED") {
+    let text = read_pem(path)?;
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+        let reason = match text.contains("ENCRYPTED") {
             true => format!(
                 "the key is encrypted. Decrypt it: `openssl pkcs8 -topk8 -nocrypt -in {} -out key.pem`",
                 path.display()

@@ -5,12 +5,17 @@
 
 mod algorithms;
 mod certificate;
+mod chain;
 mod client;
 mod error;
 mod files;
+#[cfg(feature = "aws-lc-rs")]
+mod pss;
+mod refusal;
 mod reload;
 mod server;
 mod socket;
+mod stand_in;
 mod stream;
 #[cfg(any(test, feature = "test-certificates"))]
 pub mod test_certificates;
@@ -21,7 +26,7 @@ mod trust;
 pub use certificate::PeerCertificate;
 pub use client::{ClientSettings, Connector};
 pub use error::Error;
-pub use files::{key_store_conversion, read_pem};
+pub use files::{key_store_conversion, read_pem, require_plain_pem};
 pub use rustls;
 pub use server::{Acceptor, ServerSettings};
 pub use socket::Socket;

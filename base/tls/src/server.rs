@@ -1,13 +1,14 @@
 //! The server's side of TLS.
 
 use crate::algorithms::{self, signatures};
+use crate::chain::Purpose;
 use crate::reload::{Reloading, Source};
 use crate::trust::{self, Trust};
 use crate::{Error, PeerCertificate, REFRESH_INTERVAL, Stream, files};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme,
 };
@@ -127,8 +128,6 @@ impl fmt::Debug for Acceptor {
 #[derive(Debug)]
 struct ClientVerifier {
     trust: Option<Trust>,
-    /// `None` if the trust file has no authority.
-    chains: Option<Arc<dyn ClientCertVerifier>>,
     issuer_names: Vec<DistinguishedName>,
     is_required: bool,
     allow_insecure: bool,
@@ -142,17 +141,10 @@ impl ClientVerifier {
             let text = "client certificates are required, but no trusted certificates are set";
             return Err(Error::Settings(text.to_owned()));
         }
-        let chains = trust.as_ref().and_then(|trust| {
-            let provider = Arc::new(algorithms::provider().clone());
-            let roots = Arc::clone(trust.roots());
-            let builder = WebPkiClientVerifier::builder_with_provider(roots, provider);
-            builder.build().ok()
-        });
         let selective = trust.as_ref().filter(|_| !settings.allow_insecure);
         Ok(ClientVerifier {
             issuer_names: selective.map(Trust::issuer_names).unwrap_or_default(),
             trust,
-            chains,
             is_required: settings.require_client_certificate,
             allow_insecure: settings.allow_insecure,
         })
@@ -165,10 +157,7 @@ impl ClientVerifier {
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
         let trust = self.trust.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        trust.verify(leaf, now, || match &self.chains {
-            Some(chains) => chains.verify_client_cert(leaf, rest, now).map(drop),
-            None => Err(CertificateError::UnknownIssuer.into()),
-        })
+        trust.verify(leaf, rest, Purpose::Client, now)
     }
 }
 

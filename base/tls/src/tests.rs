@@ -1,5 +1,8 @@
 //! Handshakes over loopback.
 
+mod chains;
+mod pem_files;
+
 use crate::test_certificates::{Issued, TestCa, parameters};
 use crate::*;
 use base64::Engine;

@@ -1,31 +1,33 @@
 //! Certificate verification.
 //!
-//! webpki validates chains. It refuses two kinds of certificate that Java accepts and that Pulsar
-//! installations commonly have, so these are accepted here, while they are within their dates:
+//! webpki validates chains (`chain.rs`). Two kinds of certificate that Java accepts and that Pulsar
+//! installations commonly have are accepted without it, while they are within their dates:
 //!
 //! - A certificate that is itself in the trust file, such as a self-signed one.
 //! - An X.509 v1 certificate, which `openssl x509 -req` issues before OpenSSL 3.2, if an authority
 //!   in the trust file signed it directly and has no name constraints.
 
-use crate::algorithms::signatures;
+use crate::algorithms::{certificate_signatures, signatures};
 use crate::certificate::parse;
-use crate::{Error, files};
+use crate::chain::{self, Purpose};
+use crate::{Error, files, refusal};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{
     CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::Once;
 use webpki::RawPublicKeyEntity;
 use x509_parser::prelude::{X509Certificate, X509Version};
+use x509_parser::public_key::PublicKey;
 
 /// The certificates of a trust file.
 #[derive(Debug)]
 pub(crate) struct Trust {
     listed: Vec<CertificateDer<'static>>,
     /// Those that may issue certificates.
-    roots: Arc<RootCertStore>,
+    roots: RootCertStore,
 }
 
 /// An authority states `CA:TRUE`, or is a self-issued X.509 v1 certificate, which cannot state it.
@@ -54,12 +56,7 @@ impl Trust {
                 roots.add(der.clone()).map_err(|_| invalid())?;
             }
         }
-        let roots = Arc::new(roots);
         Ok(Trust { listed, roots })
-    }
-
-    pub fn roots(&self) -> &Arc<RootCertStore> {
-        &self.roots
     }
 
     fn parsed(&self) -> impl Iterator<Item = X509Certificate<'_>> {
@@ -75,19 +72,25 @@ impl Trust {
         self.parsed().map(name).collect()
     }
 
-    /// Verifies `leaf` if it is one of the two special kinds, and otherwise with `verify_chain`.
+    /// Verifies `leaf` as one of the two special kinds, or else by its chain.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        purpose: Purpose,
         now: UnixTime,
-        verify_chain: impl FnOnce() -> Result<(), rustls::Error>,
     ) -> Result<(), rustls::Error> {
         let certificate = parse(leaf)?;
+        check_key(&certificate)?;
         if self.listed.iter().any(|listed| listed[..] == leaf[..]) {
             return check_dates(&certificate, now);
         }
         if !is_v1(&certificate) {
-            return verify_chain();
+            chain::verify(leaf, intermediates, &self.roots, purpose, now)?;
+            if purpose == Purpose::Client && may_issue(&certificate) {
+                warn_of_authority(&certificate);
+            }
+            return Ok(());
         }
         let is_issuer = |issuer: X509Certificate<'_>| {
             issuer.subject().as_raw() == certificate.issuer().as_raw()
@@ -95,7 +98,7 @@ impl Trust {
                 && matches!(issuer.name_constraints(), Ok(None))
                 && is_signed_by(
                     &issuer,
-                    signatures().all,
+                    &certificate_signatures(),
                     certificate.tbs_certificate.as_ref(),
                     &certificate.signature_value.data,
                 )
@@ -109,6 +112,27 @@ impl Trust {
             ));
         }
         check_dates(&certificate, now)
+    }
+}
+
+fn warn_of_authority(certificate: &X509Certificate<'_>) {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let subject = certificate.subject().to_string();
+        tracing::warn!(
+            "the client certificate of {subject:?} has CA:TRUE, so its holder may be able to issue \
+             one for any role: issue client certificates with CA:FALSE. This is logged once"
+        );
+    });
+}
+
+/// A short key would only fail later, as a bad signature.
+fn check_key(certificate: &X509Certificate<'_>) -> Result<(), rustls::Error> {
+    match certificate.public_key().parsed() {
+        Ok(PublicKey::RSA(key)) if key.modulus.len() < 2048 / 8 => Err(refusal::because(
+            "its RSA key has less than 2048 bits: reissue it with a longer key",
+        )),
+        _ => Ok(()),
     }
 }
 
@@ -143,9 +167,6 @@ pub(crate) fn verify_tls12_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, rustls::Error> {
     let certificate = parse(leaf)?;
-    if !is_v1(&certificate) {
-        return rustls::crypto::verify_tls12_signature(message, leaf, signed, signatures());
-    }
     let is_valid = signatures().mapping.iter().any(|(scheme, algorithms)| {
         *scheme == signed.scheme
             && is_signed_by(&certificate, algorithms, message, signed.signature())
@@ -163,9 +184,6 @@ pub(crate) fn verify_tls13_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, rustls::Error> {
     let certificate = parse(leaf)?;
-    if !is_v1(&certificate) {
-        return rustls::crypto::verify_tls13_signature(message, leaf, signed, signatures());
-    }
     let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
     rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, signed, signatures())
 }
