@@ -1,6 +1,7 @@
 //! Requests to an OAuth 2.0 or OpenID Connect issuer. They follow no redirect and use no proxy, and
 //! their time and response size are limited.
 
+use crate::Credentials;
 use hulse_tls::ClientSettings;
 use reqwest::{Client, RequestBuilder, Url, redirect};
 use serde_json::Value;
@@ -11,6 +12,9 @@ use std::time::Duration;
 
 /// The size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Kubernetes serves its key set only as the second type.
+const DOCUMENTS: &str = "application/json, application/jwk-set+json";
 
 /// An HTTP client for issuers.
 #[derive(Clone, Debug)]
@@ -41,7 +45,21 @@ impl IssuerClient {
 
     /// Gets a JSON document.
     pub async fn get(&self, url: &str) -> Result<Value, String> {
-        send(self.0.get(parse_url(url)?)).await
+        send(self.0.get(parse_url(url)?), DOCUMENTS).await
+    }
+
+    /// Like [`IssuerClient::get`], with the current token of `credentials`.
+    pub async fn get_as(&self, url: &str, credentials: &Credentials) -> Result<Value, String> {
+        let token = credentials.auth_data().await;
+        let token = token
+            .map_err(|error| error.to_string())?
+            .unwrap_or_default();
+        let request = self.0.get(parse_url(url)?);
+        send(
+            request.bearer_auth(String::from_utf8_lossy(&token)),
+            DOCUMENTS,
+        )
+        .await
     }
 
     /// Gets the issuer's discovery document.
@@ -52,7 +70,7 @@ impl IssuerClient {
     }
 
     pub(crate) async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<Value, String> {
-        send(self.0.post(parse_url(url)?).form(form)).await
+        send(self.0.post(parse_url(url)?).form(form), "application/json").await
     }
 }
 
@@ -68,8 +86,8 @@ fn parse_url(url: &str) -> Result<Url, String> {
         .ok_or_else(|| "expected an http:// or https:// URL".to_owned())
 }
 
-async fn send(request: RequestBuilder) -> Result<Value, String> {
-    let request = request.header("Accept", "application/json");
+async fn send(request: RequestBuilder, accepted: &str) -> Result<Value, String> {
+    let request = request.header("Accept", accepted);
     let mut response = request.send().await.map_err(describe)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(describe)? {

@@ -19,7 +19,7 @@ impl BasicProvider {
     pub fn parse(file: &[u8]) -> Result<BasicProvider, SetupError> {
         let mut hashes = BTreeMap::new();
         for (number, line) in (1..).zip(String::from_utf8_lossy(file).lines()) {
-            let line = line.trim();
+            let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }

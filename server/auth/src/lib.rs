@@ -23,4 +23,4 @@ mod token;
 pub use authenticator::Authenticator;
 pub use http::{HttpCredentials, TOKEN_PARAMETER};
 pub use outcome::{Identity, Rejection, SetupError};
-pub use settings::{AuthenticationSettings, OpenIdSettings, TokenSettings};
+pub use settings::{AuthenticationSettings, KubernetesDiscovery, OpenIdSettings, TokenSettings};

@@ -1,15 +1,20 @@
 //! `AuthenticationProviderOpenID`: tokens signed with the keys that allowed issuers publish.
 //!
-//! A token only selects among the configured issuers. Nothing in it is ever fetched.
+//! A token only selects among the configured issuers and that of the Kubernetes cluster. Nothing in
+//! it is ever fetched.
 
 pub(crate) mod key_set;
 
 mod key_cache;
+mod kubernetes;
+mod source;
 
 use crate::jwt::{self, PREMATURE, Unverified, WRONG_ALGORITHM, WRONG_AUDIENCE, invalid_claim};
 use crate::{Identity, OpenIdSettings, Rejection, SetupError};
 use hulse_credentials::issuer::IssuerClient;
-use key_cache::KeyCache;
+use key_cache::{KeyCache, UNKNOWN_ISSUER, UNKNOWN_KEY};
+use kubernetes::ApiServer;
+use source::Source;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,6 +22,8 @@ use std::sync::Arc;
 pub(crate) struct OpenIdProvider {
     settings: Arc<OpenIdSettings>,
     issuers: BTreeMap<String, Arc<KeyCache>>,
+    /// For tokens whose issuer is not listed.
+    kubernetes: Option<Arc<KeyCache>>,
 }
 
 impl OpenIdProvider {
@@ -26,12 +33,18 @@ impl OpenIdProvider {
         let client = IssuerClient::new(trusted, settings.connect_timeout, settings.read_timeout)
             .map_err(|error| SetupError(error).of("openIDTokenIssuerTrustCertsFilePath"))?;
         let settings = Arc::new(settings.clone());
-        let cache = |issuer: &String| {
-            let cache = KeyCache::new(issuer.clone(), Arc::clone(&settings), client.clone());
-            (issuer.clone(), Arc::new(cache))
+        let cache = |source| Arc::new(KeyCache::new(source, Arc::clone(&settings), client.clone()));
+        let listed = |issuer: &String| (issuer.clone(), cache(Source::Listed(issuer.clone())));
+        let issuers = settings.issuers.iter().map(listed).collect();
+        let kubernetes = match settings.kubernetes_discovery {
+            Some(mode) => Some(cache(Source::Kubernetes(ApiServer::new(&settings)?, mode))),
+            None => None,
         };
-        let issuers = settings.issuers.iter().map(cache).collect();
-        Ok(OpenIdProvider { settings, issuers })
+        Ok(OpenIdProvider {
+            settings,
+            issuers,
+            kubernetes,
+        })
     }
 
     pub async fn authenticate(
@@ -40,8 +53,8 @@ impl OpenIdProvider {
         now_ms: impl Fn() -> u64,
     ) -> Result<Identity, Rejection> {
         // The decoded token is not kept while waiting, because it can be many times larger.
-        let (cache, key_id) = self.select_key(&Unverified::decode(token)?)?;
-        let key = cache.key(&key_id).await?;
+        let (cache, issuer, key_id) = self.select_key(&Unverified::decode(token)?)?;
+        let key = cache.key(&issuer, &key_id).await?;
         let (token, settings, now_ms) = (Unverified::decode(token)?, &self.settings, now_ms());
         if key.algorithm.is_some() && key.algorithm.as_deref() != token.header("alg") {
             return Err(WRONG_ALGORITHM);
@@ -63,11 +76,15 @@ impl OpenIdProvider {
         token.identity(&settings.role_claim)
     }
 
-    fn select_key(&self, token: &Unverified<'_>) -> Result<(&Arc<KeyCache>, String), Rejection> {
-        let cache = token.issuer().and_then(|issuer| self.issuers.get(issuer));
-        let text = "the token's issuer is not allowed";
-        let cache = cache.ok_or(Rejection::new("UNSUPPORTED_ISSUER", text))?;
-        let key_id = token.header("kid").ok_or(key_cache::UNKNOWN_KEY)?;
-        Ok((cache, key_id.to_owned()))
+    /// The cache, the issuer and the key id.
+    fn select_key(
+        &self,
+        token: &Unverified<'_>,
+    ) -> Result<(&Arc<KeyCache>, String, String), Rejection> {
+        let issuer = token.issuer().ok_or(UNKNOWN_ISSUER)?;
+        let cache = self.issuers.get(issuer).or(self.kubernetes.as_ref());
+        let cache = cache.ok_or(UNKNOWN_ISSUER)?;
+        let key_id = token.header("kid").ok_or(UNKNOWN_KEY)?;
+        Ok((cache, issuer.to_owned(), key_id.to_owned()))
     }
 }

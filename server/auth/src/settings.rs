@@ -83,6 +83,21 @@ pub struct OpenIdSettings {
     pub connect_timeout: Duration,
     /// `openIDHttpReadTimeoutMillis`.
     pub read_timeout: Duration,
+    /// How tokens of other issuers are verified, if at all: `openIDFallbackDiscoveryMode`.
+    pub kubernetes_discovery: Option<KubernetesDiscovery>,
+    /// `hulse.kubernetesApiUrl`; unset, it comes from a pod's environment.
+    pub kubernetes_url: String,
+    /// Holds `token` and `ca.crt`: `hulse.kubernetesServiceAccountDirectory`; unset, it is a pod's.
+    pub service_account_directory: String,
+}
+
+/// Where the keys of the issuer that the Kubernetes API server names come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KubernetesDiscovery {
+    /// From that issuer, like those of a listed one.
+    TrustedIssuer,
+    /// From the API server.
+    PublicKeys,
 }
 
 /// A built-in provider.
@@ -206,9 +221,11 @@ impl TokenSettings {
 
 impl OpenIdSettings {
     fn validate(&self) -> Result<(), SetupError> {
-        if self.issuers.is_empty() || self.audiences.is_empty() {
+        let has_issuer = !self.issuers.is_empty() || self.kubernetes_discovery.is_some();
+        if !has_issuer || self.audiences.is_empty() {
             return Err(SetupError::new(
-                "AuthenticationProviderOpenID needs openIDAllowedTokenIssuers and openIDAllowedAudiences",
+                "AuthenticationProviderOpenID needs openIDAllowedAudiences, and \
+                 openIDAllowedTokenIssuers or openIDFallbackDiscoveryMode",
             ));
         }
         for issuer in &self.issuers {
@@ -272,6 +289,9 @@ impl Default for OpenIdSettings {
             miss_refresh_after: Duration::from_secs(300),
             connect_timeout: Duration::from_secs(10),
             read_timeout: Duration::from_secs(10),
+            kubernetes_discovery: None,
+            kubernetes_url: String::new(),
+            service_account_directory: String::new(),
         }
     }
 }

@@ -150,7 +150,12 @@ impl TestIssuer {
             .and_then(|line| line.split(' ').nth(1))
             .unwrap_or_default();
         self.state().requests.push(path.to_owned());
+        let is_credential = |line: &String| line.to_lowercase().starts_with("authorization:");
         let (status, body) = match path {
+            // The broker has no credentials for an issuer.
+            _ if path != "/token" && head.iter().any(is_credential) => {
+                ("400 Bad Request", Value::Null)
+            }
             "/.well-known/openid-configuration" => ("200 OK", self.state().discovery.clone()),
             "/keys" => ("200 OK", self.key_set()),
             "/large" => (

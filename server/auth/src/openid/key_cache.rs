@@ -1,9 +1,10 @@
 //! The keys of one issuer. At most one fetch runs at a time, a second after the previous one at the
 //! earliest, and every request that waits shares its result.
 
-use super::key_set::{self, KeySet, PublishedKey};
+use super::key_set::PublishedKey;
+use super::source::{Published, Source};
 use crate::{OpenIdSettings, Rejection};
-use hulse_credentials::issuer::{IssuerClient, is_https};
+use hulse_credentials::issuer::IssuerClient;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
@@ -18,8 +19,11 @@ pub(super) const UNKNOWN_KEY: Rejection = Rejection::new(
     "the issuer does not publish the token's key",
 );
 
+pub(super) const UNKNOWN_ISSUER: Rejection =
+    Rejection::new("UNSUPPORTED_ISSUER", "the token's issuer is not allowed");
+
 pub(super) struct KeyCache {
-    issuer: String,
+    source: Source,
     settings: Arc<OpenIdSettings>,
     client: IssuerClient,
     state: Mutex<State>,
@@ -30,7 +34,7 @@ pub(super) struct KeyCache {
 #[derive(Default)]
 struct State {
     /// The keys and when they arrived.
-    keys: Option<(KeySet, Instant)>,
+    keys: Option<(Published, Instant)>,
     /// When the last fetch ended.
     attempted_at: Option<Instant>,
     /// Why the last fetch failed.
@@ -46,9 +50,9 @@ enum Lookup {
 }
 
 impl KeyCache {
-    pub fn new(issuer: String, settings: Arc<OpenIdSettings>, client: IssuerClient) -> KeyCache {
+    pub fn new(source: Source, settings: Arc<OpenIdSettings>, client: IssuerClient) -> KeyCache {
         KeyCache {
-            issuer,
+            source,
             settings,
             client,
             state: Mutex::default(),
@@ -56,9 +60,13 @@ impl KeyCache {
         }
     }
 
-    pub async fn key(self: &Arc<Self>, id: &str) -> Result<Arc<PublishedKey>, Rejection> {
+    pub async fn key(
+        self: &Arc<Self>,
+        issuer: &str,
+        id: &str,
+    ) -> Result<Arc<PublishedKey>, Rejection> {
         let asked_at = Instant::now();
-        let mut lookup = self.look_up(id, asked_at);
+        let mut lookup = self.look_up(issuer, id, asked_at);
         if let Lookup::Found(_, age) = &lookup
             && *age >= self.settings.refresh_after
             && let Ok(turn) = Arc::clone(&self.fetching).try_lock_owned()
@@ -67,10 +75,10 @@ impl KeyCache {
         }
         if let Lookup::NeedsFetch = lookup {
             let turn = Arc::clone(&self.fetching).lock_owned().await;
-            if let Lookup::NeedsFetch = self.look_up(id, asked_at) {
+            if let Lookup::NeedsFetch = self.look_up(issuer, id, asked_at) {
                 drop(self.start_fetch(turn).await);
             }
-            lookup = self.look_up(id, asked_at);
+            lookup = self.look_up(issuer, id, asked_at);
         }
         match lookup {
             Lookup::Found(key, _) => Ok(key),
@@ -79,21 +87,26 @@ impl KeyCache {
         }
     }
 
-    fn look_up(&self, id: &str, asked_at: Instant) -> Lookup {
+    fn look_up(&self, issuer: &str, id: &str, asked_at: Instant) -> Lookup {
         let state = self.state();
-        if let Some((keys, fetched_at)) = &state.keys {
+        let mut unknown = UNKNOWN_KEY;
+        if let Some((published, fetched_at)) = &state.keys {
+            let is_issuer = published.issuer == issuer;
+            if !is_issuer {
+                unknown = UNKNOWN_ISSUER;
+            }
             let age = asked_at.saturating_duration_since(*fetched_at);
-            match keys.get(id) {
+            match published.keys.get(id).filter(|_| is_issuer) {
                 _ if age > self.settings.expire_after => {}
                 Some(key) => return Lookup::Found(Arc::clone(key), age),
                 None if age < self.settings.miss_refresh_after => {
-                    return Lookup::Missing(UNKNOWN_KEY);
+                    return Lookup::Missing(unknown);
                 }
                 None => {}
             }
         }
         match state.attempted_at {
-            Some(at) if at >= asked_at => Lookup::Missing(state.failure.unwrap_or(UNKNOWN_KEY)),
+            Some(at) if at >= asked_at => Lookup::Missing(state.failure.unwrap_or(unknown)),
             _ => Lookup::NeedsFetch,
         }
     }
@@ -107,7 +120,8 @@ impl KeyCache {
             if let Some(previous) = previous {
                 sleep_until(previous + FETCH_INTERVAL_MIN).await;
             }
-            let result = cache.fetch().await;
+            let require_https = cache.settings.require_https;
+            let result = cache.source.fetch(&cache.client, require_https).await;
             let (mut state, now) = (cache.state(), Instant::now());
             state.attempted_at = Some(now);
             match result {
@@ -115,35 +129,13 @@ impl KeyCache {
                 Err((code, cause)) => {
                     tracing::warn!(
                         "cannot fetch the keys of the issuer {}: {cause}",
-                        cache.issuer
+                        cache.source.name()
                     );
                     let text = "the keys of the token's issuer cannot be fetched";
                     state.failure = Some(Rejection::new(code, text));
                 }
             }
         })
-    }
-
-    /// An error is Pulsar's reason label and the cause.
-    async fn fetch(&self) -> Result<KeySet, (&'static str, String)> {
-        let no_metadata = |cause| ("ERROR_RETRIEVING_PROVIDER_METADATA", cause);
-        let no_keys = |cause| ("ERROR_RETRIEVING_PUBLIC_KEY", cause);
-        let metadata = self
-            .client
-            .discover(&self.issuer)
-            .await
-            .map_err(no_metadata)?;
-        if metadata["issuer"] != self.issuer.as_str() {
-            let cause = "its discovery document names another issuer";
-            return Err(("ISSUER_MISMATCH", cause.to_owned()));
-        }
-        let url = metadata["jwks_uri"].as_str().unwrap_or_default();
-        let is_secure = is_https(url).map_err(|cause| no_metadata(format!("jwks_uri: {cause}")))?;
-        if self.settings.require_https && !is_secure {
-            return Err(no_metadata("jwks_uri does not use https".to_owned()));
-        }
-        let document = self.client.get(url).await.map_err(no_keys)?;
-        key_set::parse(&document).ok_or_else(|| no_keys("the response is not a key set".to_owned()))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

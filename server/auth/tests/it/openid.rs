@@ -1,5 +1,7 @@
 //! `AuthenticationProviderOpenID` against a local issuer.
 
+mod kubernetes;
+
 use crate::tokens::{APACHE_TOKENS, secret_settings};
 use crate::{NOW, authenticator, settings};
 use hulse_auth::test_issuer::{AUDIENCE, TestIssuer};
