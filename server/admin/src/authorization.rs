@@ -12,6 +12,8 @@ pub enum Permission {
     Public,
     /// Any authenticated role.
     Authenticated,
+    /// A role in `hulse.metricsRoles`, if that lists any.
+    ReadMetrics,
     /// A superuser role.
     Superuser,
     /// An admin role of the target's tenant.
@@ -104,6 +106,8 @@ impl Authorizer for AuthorizationService {
         use Permission::*;
         let access = match permission {
             Public => return Ok(()),
+            ReadMetrics if !self.restricts_metrics() => return Ok(()),
+            ReadMetrics => Some(Access::Metrics),
             Authenticated | AdminOfNamedTenant if principal.role().is_some() => return Ok(()),
             Authenticated | AdminOfNamedTenant | Superuser => None,
             TenantAdmin | ReadPolicy(_) | WritePolicy(_) => {

@@ -39,6 +39,8 @@ const CONCURRENT_SCRAPES_MAX: usize = 2;
 /// Limits concurrent scrapes and keeps the previous scrape's totals.
 pub struct MetricsManager {
     limiter: RequestLimiter,
+    /// Apart from `limiter`, because scrapes may need no credentials.
+    scrape_limiter: RequestLimiter,
     /// Indexed by shard.
     shard_rates: Mutex<Vec<ShardRates>>,
     offload_rates: Mutex<offload::OffloadRates>,
@@ -48,6 +50,7 @@ impl Default for MetricsManager {
     fn default() -> MetricsManager {
         MetricsManager {
             limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading stats of all topics"),
+            scrape_limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading metrics"),
             shard_rates: Mutex::default(),
             offload_rates: Mutex::default(),
         }
@@ -62,7 +65,7 @@ impl MetricsManager {
 
     /// Collects all metrics. The text is rendered while it is sent.
     pub async fn scrape(&self, broker: &BrokerFacade) -> ApiResult<MetricsText> {
-        let permit = self.acquire().await?;
+        let permit = self.scrape_limiter.acquire().await?;
         let mut samples = Samples::new(&broker.settings().cluster);
         add_server_metrics(broker, &mut samples);
         add_bookkeeper_metrics(broker, &mut samples);

@@ -1,3 +1,4 @@
 mod cluster;
+mod limits;
 mod recovery;
 mod route;

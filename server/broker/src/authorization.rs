@@ -37,6 +37,8 @@ pub struct AuthorizationSettings {
     pub proxy_roles: BTreeSet<String>,
     /// Whether a granted role may begin or end with `*` (`authorizationAllowWildcardsMatching`).
     pub allows_wildcards: bool,
+    /// The roles that may read `/metrics`; empty for all (`hulse.metricsRoles`).
+    pub metrics_roles: BTreeSet<String>,
 }
 
 impl Default for AuthorizationSettings {
@@ -47,6 +49,7 @@ impl Default for AuthorizationSettings {
             superuser_roles: BTreeSet::new(),
             proxy_roles: BTreeSet::new(),
             allows_wildcards: false,
+            metrics_roles: BTreeSet::new(),
         }
     }
 }
@@ -112,6 +115,11 @@ impl AuthorizationService {
             NamespaceName::parse(name).is_ok_and(|name| allows(Access::ListTopics(&name)))
         });
         (tenants, namespaces)
+    }
+
+    /// Whether `/metrics` needs [`Access::Metrics`].
+    pub fn restricts_metrics(&self) -> bool {
+        !self.settings.metrics_roles.is_empty()
     }
 
     /// The authenticated role and the original principal, if they are a valid pair.

@@ -3,6 +3,7 @@
 use super::connections::ActiveRequests;
 use super::error::{ApiError, ApiResult};
 use crate::facade::BrokerFacade;
+use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
@@ -27,12 +28,14 @@ pub async fn authenticate(
         // The console's files are the same for every broker, and include the sign-in page.
         path => request.method().is_safe() && path.split('/').next() == Some("ui"),
     };
-    let Some(authenticator) = broker.authenticator().filter(|_| !is_public) else {
-        if broker.authenticator().is_none() {
-            connection.mark_authenticated();
-        }
+    let Some(authenticator) = broker.authenticator() else {
+        connection.mark_authenticated();
         return Ok(next.run(request).await);
     };
+    if is_public {
+        // No public route reads a body, and waiting for one would hold memory that others need.
+        return Ok(next.run(request.map(|_| Body::empty())).await);
+    }
     let (mut head, body) = request.into_parts();
     let credentials = HttpCredentials {
         method: single(&head.headers, METHOD_HEADER)?,

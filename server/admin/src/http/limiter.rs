@@ -1,7 +1,8 @@
 //! Concurrency limits for memory-intensive requests.
 
 use super::error::{ApiError, ApiResult};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -42,5 +43,30 @@ impl RequestLimiter {
                 Err(ApiError::new(503, text))
             }
         }
+    }
+}
+
+/// A [`RequestLimiter`] for each role that has requests in progress.
+pub struct RoleLimiter {
+    limiters: Mutex<BTreeMap<String, RequestLimiter>>,
+    max: usize,
+    activity: &'static str,
+}
+
+impl RoleLimiter {
+    /// Admits `max` requests of each role at a time.
+    pub fn new(max: usize, activity: &'static str) -> RoleLimiter {
+        RoleLimiter {
+            limiters: Mutex::default(),
+            max,
+            activity,
+        }
+    }
+
+    pub fn of(&self, role: &str) -> RequestLimiter {
+        let mut limiters = self.limiters.lock().unwrap_or_else(PoisonError::into_inner);
+        limiters.retain(|_, limiter| Arc::strong_count(&limiter.permits) > 1);
+        let new = || RequestLimiter::new(self.max, self.activity);
+        limiters.entry(role.to_owned()).or_insert_with(new).clone()
     }
 }

@@ -1,8 +1,10 @@
 //! Serves the router: reads each request body within the memory budget before its handler runs.
 
 use super::authentication::authenticate;
+use super::caller::principal_of;
 use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
 use super::error::{ApiError, ApiResult};
+use super::limiter::RoleLimiter;
 use super::request_log::{RequestLog, log_request};
 use super::{json, origin};
 use crate::facade::BrokerFacade;
@@ -26,6 +28,10 @@ const SMALL_BODY_BYTES: u32 = 64 * 1024;
 /// Total memory for larger bodies. Further requests wait.
 const LARGE_BODIES_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
+/// The larger bodies that one role may be sending, so that it cannot hold all of that memory. Its
+/// permissions are not checked yet, and it may be the anonymous role.
+const LARGE_BODIES_OF_ROLE_MAX: usize = 2;
+
 /// Total memory for bodies once they are parsed as JSON. Further requests wait.
 const PARSED_BODIES_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
@@ -39,6 +45,7 @@ pub const BODIES_BYTES_MAX: u64 = (LARGE_BODIES_BYTES_MAX + PARSED_BODIES_BYTES_
 /// The unused memory for request bodies, in bytes.
 #[derive(Clone)]
 struct BodyMemory {
+    senders: Arc<RoleLimiter>,
     large: Arc<Semaphore>,
     parsed: Arc<Semaphore>,
 }
@@ -51,7 +58,9 @@ pub async fn serve(
     mut stage: watch::Receiver<BrokerStage>,
 ) {
     let authenticates = broker.authenticator().is_some();
+    let senders = RoleLimiter::new(LARGE_BODIES_OF_ROLE_MAX, "sending a body as this role");
     let memory = BodyMemory {
+        senders: Arc::new(senders),
         large: Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize)),
         parsed: Arc::new(Semaphore::new(PARSED_BODIES_BYTES_MAX as usize)),
     };
@@ -80,11 +89,15 @@ async fn read_body(
     next: Next,
 ) -> ApiResult<Response> {
     let (mut head, body) = request.into_parts();
+    let mut turn = None;
     let permit = match body.size_hint().upper() {
         Some(bytes) if bytes <= u64::from(SMALL_BODY_BYTES) => None,
         _ => {
             // Waiting for a permit must not count towards the idle timeout.
             let _guard = active_requests.begin();
+            if let Some(role) = principal_of(&head.extensions).role() {
+                turn = Some(memory.senders.of(role).acquire().await?);
+            }
             let permit = memory.large.acquire_many_owned(BODY_BYTES_MAX as u32);
             permit.await.ok()
         }
@@ -93,6 +106,7 @@ async fn read_body(
         let text = format!("cannot read the request body (limit {BODY_BYTES_MAX} bytes): {error}");
         ApiError::new(413, text)
     })?;
+    drop(turn);
     origin::check(&head.method, &head.headers)?;
     head.uri = trim_slashes(head.uri);
     let guard = active_requests.begin();

@@ -9,7 +9,7 @@ use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, VARY};
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/metrics")
-        .route(GET, "", Public, AnyBroker, scrape);
+        .route(GET, "", ReadMetrics, AnyBroker, scrape);
 }
 
 async fn scrape(api: Api, headers: HeaderMap) -> ApiResult<Response> {

@@ -22,7 +22,7 @@ async fn start(folder: &Path) -> Broker {
     start_with_api(folder).await.0
 }
 
-async fn start_with_api(folder: &Path) -> (Broker, crate::Api) {
+pub(super) async fn start_with_api(folder: &Path) -> (Broker, crate::Api) {
     let (sender, api) = tokio::sync::oneshot::channel();
     let broker = Broker::start(
         BrokerSettings {

@@ -104,6 +104,7 @@ impl Authorizer for DenyAll {
     fn authorize(&self, _: &Principal, permission: Permission, target: &Target) -> ApiResult<()> {
         let has_target = match permission {
             Permission::Public
+            | Permission::ReadMetrics
             | Permission::Authenticated
             | Permission::AdminOfNamedTenant
             | Permission::Superuser => true,

@@ -15,6 +15,8 @@ const CONSUME: &str = "consume";
 pub enum Access<'a> {
     /// A role in `superUserRoles`.
     Superuser,
+    /// A role in `hulse.metricsRoles`.
+    Metrics,
     /// A role in this tenant's `adminRoles`.
     TenantAdmin(&'a str),
     /// `produce` or `consume` on the namespace.
@@ -85,6 +87,10 @@ impl Permissions {
             Access::TenantAdmin(tenant) if self.is_admin(role, tenant)? => return Ok(()),
             Access::TenantAdmin(tenant) => {
                 return forbidden(format!("this needs an admin role of tenant {tenant}"));
+            }
+            Access::Metrics if settings.metrics_roles.contains(role) => return Ok(()),
+            Access::Metrics => {
+                return forbidden("this needs a role in hulse.metricsRoles".to_owned());
             }
             Access::ListTopics(name) => (name, None, &[PRODUCE, CONSUME], Subscriptions::None),
             Access::ConsumeNamespace(name, used) => (name, None, &[CONSUME], used),
