@@ -3,14 +3,14 @@
 use crate::config::{
     ConfigErrors, Deployment, KeySelection, RawConfig, Row, as_json, as_text, check, rows,
 };
-use crate::{ConfigArguments, ConfigurationArguments, exit};
+use crate::{ConfigArguments, ConfigurationArguments, dry_run, exit};
 use hulse_broker::Budget;
 use serde_json::json;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Prints the keys. Exits with 2 if the broker would reject the configuration.
+/// Prints the keys. Exits with 2 if the broker would not start.
 pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let deployment = match arguments.broker {
         true => Deployment::Cluster,
@@ -49,10 +49,18 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let _ = std::io::stdout().lock().write_all(text.as_bytes());
     match checked {
         Ok(checked) => {
-            for warning in checked.warnings {
+            for warning in &checked.warnings {
                 tracing::warn!("{warning}");
             }
-            ExitCode::SUCCESS
+            let unknown = checked.unknown.iter().filter(|_| arguments.strict);
+            let mut errors = Vec::from_iter(unknown.map(|key| format!("unknown key {key}")));
+            if let Err(error) = dry_run::check(&checked, deployment) {
+                errors.push(error.to_string());
+            }
+            match errors.is_empty() {
+                true => ExitCode::SUCCESS,
+                false => exit::with_errors(exit::USAGE, &errors),
+            }
         }
         Err(errors) => exit::with_errors(exit::USAGE, &errors.0),
     }
@@ -135,6 +143,7 @@ pub fn read_layers(
     for set in sets {
         config.read_set(set)?;
     }
+    config.read_java_options(|name| std::env::var(name).ok())?;
     Ok(config)
 }
 

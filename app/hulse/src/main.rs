@@ -8,6 +8,7 @@ mod cluster;
 mod config;
 mod config_command;
 mod discard;
+mod dry_run;
 mod escape;
 mod exit;
 mod initialize;
@@ -136,6 +137,9 @@ pub struct ConfigArguments {
     /// Show the settings of hulse broker, not those of hulse standalone
     #[arg(long)]
     broker: bool,
+    /// Also fail on unknown keys, which a start ignores
+    #[arg(long)]
+    strict: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,

@@ -3,7 +3,9 @@
 use crate::config::{StoreSettings, store_file};
 use hulse_metadata_store::MetadataStore;
 use hulse_model::paths::ledgers::RACKS;
-use hulse_remote_metadata::{ConnectError, Options, RemoteStore, connect_with_configuration_store};
+use hulse_remote_metadata::{
+    ConnectError, Options, RemoteStore, check, connect_with_configuration_store,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,30 +20,23 @@ impl MetadataStores {
     pub async fn connect(settings: &StoreSettings) -> Result<MetadataStores, ConnectError> {
         let url = &settings.metadata_url;
         let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
-        let mut options = settings.options.clone();
-        if let Some(path) = &settings.metadata_file {
-            (options.tls, options.credentials) =
-                store_file::read(path, url).map_err(ConnectError::File)?;
-        }
-        (options.configuration_tls, options.configuration_credentials) =
-            (options.tls.clone(), options.credentials.clone());
-        // The racks stay where `set-bookie-rack` writes them.
-        let with_racks = Options {
-            configuration_paths: &[RACKS],
-            ..options.clone()
-        };
-        if let Some(path) = &settings.configuration_file
-            && !configuration_url.is_empty()
-        {
-            (options.configuration_tls, options.configuration_credentials) =
-                store_file::read(path, configuration_url).map_err(ConnectError::File)?;
-        }
+        let (options, with_racks) = read_options(settings)?;
         let pulsar = connect_with_configuration_store(url, configuration_url, &options).await?;
         let bookkeeper = match &settings.bookkeeper_url {
             Some(own) => Some(connect_with_configuration_store(own, url, &with_racks).await?),
             None => None,
         };
         Ok(MetadataStores { pulsar, bookkeeper })
+    }
+
+    /// Checks the URLs and files of every store, without connecting.
+    pub fn check(settings: &StoreSettings) -> Result<(), ConnectError> {
+        let url = &settings.metadata_url;
+        let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
+        let (options, with_racks) = read_options(settings)?;
+        check(url, configuration_url, &options)?;
+        let own = settings.bookkeeper_url.as_ref();
+        own.map_or(Ok(()), |own| check(own, url, &with_racks))
     }
 
     /// The store of topics, policies and ownership.
@@ -71,4 +66,29 @@ impl MetadataStores {
             store.close().await;
         }
     }
+}
+
+/// The options of Pulsar's stores, and those of BookKeeper's.
+fn read_options(settings: &StoreSettings) -> Result<(Options, Options), ConnectError> {
+    let url = &settings.metadata_url;
+    let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
+    let mut options = settings.options.clone();
+    if let Some(path) = &settings.metadata_file {
+        (options.tls, options.credentials) =
+            store_file::read(path, url).map_err(ConnectError::File)?;
+    }
+    (options.configuration_tls, options.configuration_credentials) =
+        (options.tls.clone(), options.credentials.clone());
+    // The racks stay where `set-bookie-rack` writes them.
+    let with_racks = Options {
+        configuration_paths: &[RACKS],
+        ..options.clone()
+    };
+    if let Some(path) = &settings.configuration_file
+        && !configuration_url.is_empty()
+    {
+        (options.configuration_tls, options.configuration_credentials) =
+            store_file::read(path, configuration_url).map_err(ConnectError::File)?;
+    }
+    Ok((options, with_racks))
 }

@@ -16,6 +16,7 @@ mod startup_checks;
 
 pub use sizing::DISK_BYTES_MIN;
 pub use stale_metadata::discard_orphan_ledgers;
+pub use startup_checks::check_data_directory;
 
 use crate::BrokerSettings;
 use crate::budget::open_segments_max;

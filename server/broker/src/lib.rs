@@ -8,6 +8,7 @@
 
 pub mod authorization;
 mod budget;
+mod dry_run;
 mod server;
 mod settings;
 mod sockets;
@@ -49,7 +50,8 @@ use hulse_journal::{inline_poll, supervisor};
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
 pub use cluster::{BookieList, ClusterSettings, ClusterStores, StorageHealth};
-pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
+pub use dry_run::check_start;
+pub use embedded::{DISK_BYTES_MIN, check_data_directory, discard_orphan_ledgers};
 pub use external::ExternalStores;
 pub use hulse_replicator::{EdgeSettings, ReplicationSettings};
 pub use metadata::cluster_init::{NewCluster, initialize_cluster};

@@ -157,7 +157,7 @@ impl Broker {
             false => hulse_tls::Connector::default(),
         };
         let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
-        if !storage.is_shared {
+        if !storage.is_shared && !initial::is_left_to_superuser(&settings) {
             let urls = ClusterUrls {
                 web: web_urls.clone(),
                 binary: binary_urls(&advertised.main),

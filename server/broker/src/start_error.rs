@@ -29,6 +29,9 @@ pub enum StartError {
     /// Neither the plain nor the TLS port of a protocol is set.
     #[error("{0} and {0}Tls are both empty: set one of them")]
     NoPort(&'static str),
+    /// Two listeners have one port.
+    #[error("{0} and {1} both use port {2}: change one of them")]
+    SamePort(&'static str, &'static str, u16),
     /// An authentication provider cannot be loaded.
     #[error("{0}")]
     Authentication(#[from] hulse_auth::SetupError),

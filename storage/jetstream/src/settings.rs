@@ -87,6 +87,26 @@ impl Settings {
         Err(Error::Unsuitable(problem.to_owned()))
     }
 
+    /// Checks the certificates and the key.
+    ///
+    /// # Errors
+    /// A file is unusable, or the NATS client would read only a part of it.
+    pub fn check_files(&self) -> Result<(), Error> {
+        let tls = hulse_tls::ClientSettings {
+            trust_certificates: self.trust_certificates.clone(),
+            certificate: self.certificate.clone(),
+            key: self.key.clone(),
+            ..Default::default()
+        };
+        let unusable = |error| Error::Unsuitable(format!("cannot set up TLS for NATS: {error}"));
+        tls.config().map_err(unusable)?;
+        let files = [tls.trust_certificates, tls.certificate, tls.key];
+        for path in files.iter().flatten() {
+            hulse_tls::require_plain_pem(path).map_err(unusable)?;
+        }
+        Ok(())
+    }
+
     /// `HOST:PORT` of each server, for messages. Empty if the URL is invalid.
     #[must_use]
     pub fn addresses(&self) -> String {
@@ -125,14 +145,7 @@ impl Settings {
     /// The credentials and certificates. The client reads the files for each connection, and
     /// requires TLS if any is set.
     pub(crate) fn connect_options(&self) -> Result<ConnectOptions, Error> {
-        for path in [&self.trust_certificates, &self.certificate, &self.key] {
-            if let Some(path) = path
-                && let Err(error) = std::fs::File::open(path)
-            {
-                let path = path.display();
-                return Err(Error::Unsuitable(format!("cannot read {path}: {error}")));
-            }
-        }
+        self.check_files()?;
         let mut options = ConnectOptions::new();
         if let (Some(user), Some(password)) = (self.user.clone(), self.password.clone()) {
             options = options.user_and_password(user, password);

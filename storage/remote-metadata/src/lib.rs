@@ -25,6 +25,7 @@ pub use change::MAX_VALUE_BYTES;
 pub use driver::{MAX_PENDING_BYTES, MAX_PENDING_REQUESTS};
 pub use etcd::FULL;
 pub use store::{
-    ConnectError, Credentials, Options, RemoteStore, connect, connect_with_configuration_store,
+    ConnectError, Credentials, Options, RemoteStore, check, connect,
+    connect_with_configuration_store,
 };
 pub use tls::TlsOptions;

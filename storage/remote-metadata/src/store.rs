@@ -119,22 +119,7 @@ pub async fn connect_with_configuration_store(
     options: &Options,
 ) -> Result<Arc<RemoteStore>, ConnectError> {
     let options = options.clone();
-    for timeout in [options.session_timeout, options.operation_timeout] {
-        if !(Duration::from_millis(1)..=MAX_TIMEOUT).contains(&timeout) {
-            return Err(ConnectError::BadTimeout(timeout));
-        }
-    }
-    let local = Address::parse(url)?;
-    let configuration = match configuration_url.trim() {
-        "" => None,
-        url => Some(Address::parse(url)?).filter(|address| *address != local),
-    };
-    let local = access(local, options.tls.as_ref(), options.credentials.clone())?;
-    let configuration = configuration.map(|address| {
-        let credentials = options.configuration_credentials.clone();
-        access(address, options.configuration_tls.as_ref(), credentials)
-    });
-    let configuration = configuration.transpose()?;
+    let (local, configuration) = prepare(url, configuration_url, &options)?;
     let (commands, receiver) = mpsc::unbounded_channel();
     let (on_connected, connected) = oneshot::channel();
     let (running, stopped) = watch::channel(());
@@ -159,6 +144,37 @@ pub async fn connect_with_configuration_store(
         session_timeout,
         restart,
     }))
+}
+
+/// Checks the arguments of [`connect_with_configuration_store`] without connecting.
+///
+/// # Errors
+/// A URL, a timeout or a TLS file is unusable.
+pub fn check(url: &str, configuration_url: &str, options: &Options) -> Result<(), ConnectError> {
+    prepare(url, configuration_url, options).map(drop)
+}
+
+fn prepare(
+    url: &str,
+    configuration_url: &str,
+    options: &Options,
+) -> Result<(Access, Option<Access>), ConnectError> {
+    for timeout in [options.session_timeout, options.operation_timeout] {
+        if !(Duration::from_millis(1)..=MAX_TIMEOUT).contains(&timeout) {
+            return Err(ConnectError::BadTimeout(timeout));
+        }
+    }
+    let local = Address::parse(url)?;
+    let configuration = match configuration_url.trim() {
+        "" => None,
+        url => Some(Address::parse(url)?).filter(|address| *address != local),
+    };
+    let local = access(local, options.tls.as_ref(), options.credentials.clone())?;
+    let configuration = configuration.map(|address| {
+        let credentials = options.configuration_credentials.clone();
+        access(address, options.configuration_tls.as_ref(), credentials)
+    });
+    Ok((local, configuration.transpose()?))
 }
 
 fn access(

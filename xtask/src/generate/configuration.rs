@@ -72,6 +72,9 @@ Hulse reads Pulsar's own configuration: its `standalone.conf` or `broker.conf` l
 `hulse config` shows every setting with its value, origin, default and support status
 (`--all`: every key of Pulsar's; `--changed`: only what differs; `--json`: JSON, including memory budgets). It takes the same options as
 `hulse standalone`, starts nothing, masks passwords and tokens, and exits with 2 if `hulse standalone` would not start.
+It reads the keys and certificates, and checks the listeners' addresses and the data directory, so run it on the broker's machine, as its user.
+It can run beside a broker, so it does not check whether a port can be taken, free space, stored data or other servers.
+With `--strict` it also fails on unknown keys.
 `hulse config --broker` does the same for [`hulse broker`](../operate/cluster.md), whose keys are [at the end](#cluster-supported-keys).
 
 ## Where values come from
@@ -94,7 +97,7 @@ such a bare variable requests a protection from the section *Keys that prevent s
 one is logged at startup. The [container image](../operate/install.md) includes that script, so bare variables work there.
 
 **Invalid values** prevent startup, even for unsupported keys: the message names the
-key, the value, its origin, and what is allowed. **Unknown keys** are logged at startup and ignored, as in Pulsar, except
+key, the value, its origin, and what is allowed. **Unknown keys** are logged at startup with the nearest known key and ignored, as in Pulsar, except
 that one beginning with `hulse.` is an error.
 
 Hulse is stricter than Pulsar in one respect: Pulsar reads any word other than `true` as false. It is more lenient in

@@ -4,6 +4,7 @@ use super::error::ConfigError;
 use super::kind::TypedValue;
 use super::layers::RawConfig;
 use super::setters::{Setter, boolean, millis, seconds, set, text};
+use hulse_auth::KubernetesDiscovery;
 use hulse_broker::BrokerSettings;
 use hulse_credentials::Secret;
 
@@ -38,6 +39,9 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("openIDKeyIdCacheMissRefreshSeconds", |s, v| set(&mut s.authentication.openid.miss_refresh_after, seconds(v))),
     ("openIDHttpConnectionTimeoutMillis", |s, v| set(&mut s.authentication.openid.connect_timeout, millis(v))),
     ("openIDHttpReadTimeoutMillis", |s, v| set(&mut s.authentication.openid.read_timeout, millis(v))),
+    ("openIDFallbackDiscoveryMode", |s, v| set(&mut s.authentication.openid.kubernetes_discovery, discovery(v))),
+    ("hulse.kubernetesApiUrl", |s, v| set(&mut s.authentication.openid.kubernetes_url, string(v))),
+    ("hulse.kubernetesServiceAccountDirectory", |s, v| set(&mut s.authentication.openid.service_account_directory, string(v))),
 ];
 
 /// The keys that `tokenSettingPrefix` renames.
@@ -79,6 +83,15 @@ pub fn check(config: &RawConfig, settings: &BrokerSettings) -> Result<Vec<String
 
 fn string(value: TypedValue<'_>) -> Option<String> {
     text(value).map(str::to_owned)
+}
+
+fn discovery(value: TypedValue<'_>) -> Option<Option<KubernetesDiscovery>> {
+    match text(value)?.to_uppercase().as_str() {
+        "DISABLED" => Some(None),
+        "KUBERNETES_DISCOVER_TRUSTED_ISSUER" => Some(Some(KubernetesDiscovery::TrustedIssuer)),
+        "KUBERNETES_DISCOVER_PUBLIC_KEYS" => Some(Some(KubernetesDiscovery::PublicKeys)),
+        _ => None,
+    }
 }
 
 fn secret(value: TypedValue<'_>) -> Option<Secret> {

@@ -24,6 +24,9 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("authorizationAllowWildcardsMatching", |s, v| {
         set(&mut s.authorization.allows_wildcards, boolean(v))
     }),
+    ("hulse.metricsRoles", |s, v| {
+        set(&mut s.authorization.metrics_roles, roles(v))
+    }),
 ];
 
 /// Refuses authorization that cannot be enforced as configured.
@@ -37,9 +40,24 @@ pub fn check(settings: &BrokerSettings) -> Result<(), ConfigError> {
         true if provider != PROVIDER => {
             format!("authorizationProvider={provider} is not supported: the only provider is {PROVIDER}")
         }
+        _ if !settings.authorization.metrics_roles.is_empty() && !can_restrict_metrics(settings) => {
+            "hulse.metricsRoles needs authorizationEnabled=true and authenticateMetricsEndpoint=true"
+                .to_owned()
+        }
         _ => return Ok(()),
     };
     Err(ConfigError::Conflict(reason))
+}
+
+/// Warns if `/metrics` asks for credentials, and then accepts those of any role.
+pub fn warning(settings: &BrokerSettings) -> Option<String> {
+    let text = "every role can read the names of all topics in /metrics: set hulse.metricsRoles";
+    let is_open = can_restrict_metrics(settings) && settings.authorization.metrics_roles.is_empty();
+    is_open.then(|| text.to_owned())
+}
+
+fn can_restrict_metrics(settings: &BrokerSettings) -> bool {
+    settings.authorization.is_enabled && settings.authentication.authenticate_metrics
 }
 
 fn roles(value: TypedValue<'_>) -> Option<BTreeSet<String>> {

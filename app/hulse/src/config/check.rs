@@ -64,6 +64,8 @@ pub struct ValidConfig {
     pub nats: Option<hulse_jetstream::Settings>,
     /// Warnings for the operator, one line each.
     pub warnings: Vec<String>,
+    /// The unknown keys, each with its origin and any suggestion.
+    pub unknown: Vec<String>,
 }
 
 /// Converts the raw configuration to settings, or returns all errors in it.
@@ -106,6 +108,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
             settings: validator.settings,
             stores: validator.stores,
             nats,
+            unknown: validator.unknown,
         })
     } else {
         Err(ConfigErrors(validator.errors))
@@ -249,6 +252,7 @@ impl Validator {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.weakening.clone();
         warnings.extend(self.replication.clone());
+        warnings.extend(authorization::warning(&self.settings));
         warnings.extend(addresses::warnings(&self.settings));
         warnings.extend(incomplete_retention(&self.settings));
         warnings.extend(super::offload::warning(&self.settings));

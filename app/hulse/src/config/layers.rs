@@ -23,6 +23,9 @@ const VALUE_BYTES_MAX: usize = 64 * 1024;
 /// The prefix that Pulsar's container scripts accept for any key.
 const ENVIRONMENT_PREFIX: &str = "PULSAR_PREFIX_";
 
+/// The variables that Pulsar's start script passes to Java, in its order.
+const JAVA_OPTIONS: [&str; 3] = ["PULSAR_MEM", "PULSAR_GC", "PULSAR_EXTRA_OPTS"];
+
 /// Where a value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -131,6 +134,26 @@ impl RawConfig {
                 None => {
                     self.unprefixed
                         .insert(name.to_owned(), Value { text, origin });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes `basicAuthConf` from Java's options if no layer sets it, as Pulsar does.
+    pub fn read_java_options(
+        &mut self,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<(), ConfigError> {
+        let key = "basicAuthConf";
+        if self.get(key).is_some_and(|value| !value.text.is_empty()) {
+            return Ok(());
+        }
+        for name in JAVA_OPTIONS {
+            for option in variable(name).unwrap_or_default().split_whitespace() {
+                if let Some(text) = option.strip_prefix("-Dpulsar.auth.basic.conf=") {
+                    let origin = Origin::Environment(name.to_owned());
+                    self.put(key.to_owned(), text.to_owned(), origin)?;
                 }
             }
         }

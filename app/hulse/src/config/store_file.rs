@@ -18,6 +18,7 @@ pub fn read(path: &Path, url: &str) -> Result<Security, String> {
 
 /// Errors show no values, which may be passwords.
 fn parse(text: &str, url: &str) -> Result<Security, String> {
+    let text = text.trim_start_matches('\u{feff}');
     let (mut is_enabled, mut options) = (url.contains("https://"), TlsOptions::default());
     let mut credentials = Credentials::default();
     if url.trim().starts_with("etcd:") {

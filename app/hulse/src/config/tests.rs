@@ -20,10 +20,6 @@ const REJECTED_VALUES: &[(&str, &[&str])] = &[
         "bookkeeperMetadataServiceUri",
         &["zk+hierarchical://one:2181/ledgers"],
     ),
-    (
-        "openIDFallbackDiscoveryMode",
-        &["KUBERNETES_DISCOVER_PUBLIC_KEYS"],
-    ),
     ("maxTenants", &["1"]),
     ("maxNamespacesPerTenant", &["1"]),
     ("maxSameAddressProducersPerTopic", &["1"]),

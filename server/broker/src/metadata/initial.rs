@@ -4,8 +4,10 @@
 //! later changes.
 
 use super::MetadataClient;
+use crate::BrokerSettings;
 use crate::addresses::Urls;
 use bytes::Bytes;
+use hulse_credentials::Credentials;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{Bundles, paths};
 use serde_json::{Value, json};
@@ -24,6 +26,26 @@ pub struct ClusterUrls {
 /// The namespaces of a new cluster, with their tenants.
 pub(super) const DEFAULT_NAMESPACES: [(&str, &str); 2] =
     [("public", "default"), ("pulsar", "system")];
+
+/// Whether nothing is to be created, which is logged.
+///
+/// Expectation: Pulsar creates these keys through its admin API, which denies that to the anonymous
+/// role. The Python client's set-up then creates them itself, with its grants.
+pub fn is_left_to_superuser(settings: &BrokerSettings) -> bool {
+    let (own, authorization) = (&settings.authentication, &settings.authorization);
+    let is_denied = authorization.is_enabled
+        && !own.anonymous_role.is_empty()
+        && !authorization.superuser_roles.contains(&own.anonymous_role)
+        && Credentials::from_plugin(&own.broker_client_plugin, "").is_ok_and(|it| it.is_none());
+    if is_denied {
+        tracing::warn!(
+            "as in Pulsar, the cluster's record and public/default are not created while \
+             anonymousUserRole is no superuser and brokerClientAuthenticationPlugin is not set: \
+             if they are missing, create them as a superuser"
+        );
+    }
+    is_denied
+}
 
 /// Creates the cluster, default tenants and default namespaces if they are missing.
 pub async fn initialize(

@@ -35,6 +35,14 @@ impl EdgeEndpoint {
         addresses_of(&self.service_url).map(drop)
     }
 
+    /// Reads the credentials and certificates, if there is an edge link.
+    pub(crate) fn check_files(&self) -> Result<(), String> {
+        match self.service_url.is_empty() {
+            true => Ok(()),
+            false => self.load().map(drop),
+        }
+    }
+
     fn load(&self) -> Result<Endpoint, String> {
         let tls = ClientSettings {
             trust_certificates: self.trust_certificates.clone(),

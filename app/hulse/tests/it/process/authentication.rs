@@ -1,5 +1,8 @@
 //! Authentication on both protocols, `hulse tokens`, and the places where a secret must not appear.
 
+mod access;
+mod dry_run;
+
 use crate::peer::Peer;
 use crate::support::{Broker, failure, hulse, run, standalone, text};
 use hulse_auth::test_issuer::{AUDIENCE, TestIssuer};
@@ -275,7 +278,7 @@ fn certificates_and_passwords_work_on_the_tls_ports() {
 }
 
 fn with_issuer(data: &Path, issuer: &TestIssuer) -> Broker {
-    Broker::start(
+    let mut command = standalone(
         data,
         &[
             ENABLED,
@@ -286,7 +289,10 @@ fn with_issuer(data: &Path, issuer: &TestIssuer) -> Broker {
             "openIDKeyIdCacheMissRefreshSeconds=0",
             "authenticationRefreshCheckSeconds=2",
         ],
-    )
+    );
+    // A plain issuer must work on a machine without trusted certificates.
+    command.envs(["SSL_CERT_FILE", "SSL_CERT_DIR"].map(|name| (name, data.join("missing"))));
+    Broker::spawn(command.stderr(std::process::Stdio::null()))
 }
 
 #[test]
