@@ -2,8 +2,11 @@
 
 use crate::config::{StoreSettings, store_file};
 use hulse_metadata_store::MetadataStore;
+use hulse_model::paths::LOCAL_POLICIES;
 use hulse_model::paths::ledgers::RACKS;
-use hulse_remote_metadata::{ConnectError, Options, RemoteStore, connect_with_configuration_store};
+use hulse_remote_metadata::{
+    ConnectError, Options, RemoteStore, check, connect_with_configuration_store,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,33 +21,23 @@ impl MetadataStores {
     pub async fn connect(settings: &StoreSettings) -> Result<MetadataStores, ConnectError> {
         let url = &settings.metadata_url;
         let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
-        let mut options = settings.options.clone();
-        if let Some(path) = &settings.metadata_file {
-            (options.tls, options.credentials) =
-                store_file::read(path, url).map_err(ConnectError::File)?;
-        } else if let Some(words) = std::env::var_os("PULSAR_EXTRA_OPTS") {
-            options.tls = store_file::parse_jvm_options(&words.to_string_lossy(), url)
-                .map_err(ConnectError::File)?;
-        }
-        (options.configuration_tls, options.configuration_credentials) =
-            (options.tls.clone(), options.credentials.clone());
-        // The racks stay where `set-bookie-rack` writes them.
-        let with_racks = Options {
-            configuration_paths: &[RACKS, hulse_model::paths::LOCAL_POLICIES],
-            ..options.clone()
-        };
-        if let Some(path) = &settings.configuration_file
-            && !configuration_url.is_empty()
-        {
-            (options.configuration_tls, options.configuration_credentials) =
-                store_file::read(path, configuration_url).map_err(ConnectError::File)?;
-        }
+        let (options, with_racks) = read_options(settings)?;
         let pulsar = connect_with_configuration_store(url, configuration_url, &options).await?;
         let bookkeeper = match &settings.bookkeeper_url {
             Some(own) => Some(connect_with_configuration_store(own, url, &with_racks).await?),
             None => None,
         };
         Ok(MetadataStores { pulsar, bookkeeper })
+    }
+
+    /// Checks the URLs and files of every store, without connecting.
+    pub fn check(settings: &StoreSettings) -> Result<(), ConnectError> {
+        let url = &settings.metadata_url;
+        let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
+        let (options, with_racks) = read_options(settings)?;
+        check(url, configuration_url, &options)?;
+        let own = settings.bookkeeper_url.as_ref();
+        own.map_or(Ok(()), |own| check(own, url, &with_racks))
     }
 
     /// The store of topics, policies and ownership.
@@ -74,4 +67,32 @@ impl MetadataStores {
             store.close().await;
         }
     }
+}
+
+/// The options of Pulsar's stores, and those of BookKeeper's.
+fn read_options(settings: &StoreSettings) -> Result<(Options, Options), ConnectError> {
+    let url = &settings.metadata_url;
+    let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
+    let mut options = settings.options.clone();
+    if let Some(path) = &settings.metadata_file {
+        (options.tls, options.credentials) =
+            store_file::read(path, url).map_err(ConnectError::File)?;
+    } else if let Some(words) = std::env::var_os("PULSAR_EXTRA_OPTS") {
+        options.tls = store_file::parse_jvm_options(&words.to_string_lossy(), url)
+            .map_err(ConnectError::File)?;
+    }
+    (options.configuration_tls, options.configuration_credentials) =
+        (options.tls.clone(), options.credentials.clone());
+    // The racks and affinity groups stay where the admin API writes them.
+    let with_racks = Options {
+        configuration_paths: &[RACKS, LOCAL_POLICIES],
+        ..options.clone()
+    };
+    if let Some(path) = &settings.configuration_file
+        && !configuration_url.is_empty()
+    {
+        (options.configuration_tls, options.configuration_credentials) =
+            store_file::read(path, configuration_url).map_err(ConnectError::File)?;
+    }
+    Ok((options, with_racks))
 }

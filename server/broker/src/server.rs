@@ -158,7 +158,7 @@ impl Broker {
                 .map_err(|error| StartError::Tls("connections to other brokers", error))?,
             false => hulse_tls::Connector::default(),
         };
-        if !storage.is_shared {
+        if !storage.is_shared && !initial::is_left_to_superuser(&settings) {
             let urls = ClusterUrls {
                 web: web_urls.clone(),
                 binary: binary_urls(&advertised.main),
