@@ -119,6 +119,15 @@ impl Fixture {
                     self.window_bytes = progress.window_bytes;
                 }
             },
+            ReplicationEffect::Command(to)
+                if let hulse_events::TopicCommand::Schema { request_id, .. } = to.command =>
+            {
+                let result = Ok(None);
+                return Some(ReplicationInput::Event(SessionEvent::Schema {
+                    request_id,
+                    result,
+                }));
+            }
             _ => {}
         }
         None

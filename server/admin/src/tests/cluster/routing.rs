@@ -235,6 +235,9 @@ async fn non_persistent_topics_are_known_on_every_broker() {
     );
     assert_eq!(other.call("DELETE", NAMESPACE, "").await.status, 409);
     drop(live);
+    other
+        .ok("DELETE", &format!("{PATH}/live?force=true"), "")
+        .await;
     eventually(async || other.get(PATH).await == json!([])).await;
 
     let off = r#"{"allowAutoTopicCreation":false}"#;

@@ -13,9 +13,14 @@ use std::time::Duration;
 
 /// Ledgers have two entries, and each entry of a compacted ledger has its own block.
 fn cluster_with(adjust: impl Fn(&mut TopicSettings)) -> Cluster {
+    cluster_retaining(None, adjust)
+}
+
+fn cluster_retaining(bytes: Option<u64>, adjust: impl Fn(&mut TopicSettings)) -> Cluster {
     let mut cluster = Cluster::with(|topic, log| {
         topic.compaction.block_bytes = 1;
         log.ledger_entries_max = 2;
+        (log.retention_bytes, log.retention_age) = (bytes, bytes.map(|_| Duration::ZERO));
         log.rollover_age_min = Duration::ZERO;
         adjust(topic);
     });
@@ -421,7 +426,7 @@ fn acks_of_compacted_batches_hold_in_any_order_and_without_the_originals() {
 
 #[test]
 fn compaction_frees_the_originals_without_another_subscription() {
-    let mut cluster = cluster();
+    let mut cluster = cluster_retaining(Some(0), |_| {});
     cluster.put(["a=1"; 12]);
     cluster.compact(A);
     let topic = cluster.brokers[A].shard.manager().topic(&cluster.topic);
