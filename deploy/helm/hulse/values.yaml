@@ -43,6 +43,8 @@ bookie:
 
 broker:
   replicas: 2
+  # Needed only for openIDFallbackDiscoveryMode.
+  automountServiceAccountToken: false
   resources: {}
   # Keys of broker.conf.
   settings:

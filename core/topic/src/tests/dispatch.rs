@@ -62,7 +62,7 @@ fn a_batch_costs_its_messages_and_may_overdraw_by_one_batch() {
 #[test]
 fn partially_acked_batch_costs_remaining_messages() {
     for kind in SubscriptionType::ALL {
-        let mut fixture = Fixture::new();
+        let mut fixture = Fixture::without_failover_delay();
         fixture.publish_many(0);
         fixture.publish_entry(900, 1, 0, entry(0, 10));
         fixture.consumer(1, 1, kind);
@@ -286,7 +286,7 @@ fn entries_of_several_ledgers_come_in_order() {
 #[test]
 fn redelivery_rewinds_to_mark_delete_with_new_epoch() {
     for kind in [Exclusive, Failover] {
-        let mut fixture = Fixture::new();
+        let mut fixture = Fixture::without_failover_delay();
         fixture.publish_many(4);
         let mut add = subscribe(1, kind);
         add.epoch = Some(0);

@@ -87,6 +87,7 @@ fn rejected_messages_are_acked_and_cost_no_permit() {
     for kind in SubscriptionType::ALL {
         let mut fixture = fixture(&[&["eu"], &["us"], &["us"], &["eu"], &["us"], &["eu"]]);
         fixture.subscribe(1, with_consumer_filter(1, kind, EU));
+        fixture.advance(1000);
         fixture.flow(1, 1, 2);
         assert_eq!(fixture.take_entry_ids(1), [0, 3], "{kind:?}");
         fixture.ack(1, 1, &[at(0), at(3)]);

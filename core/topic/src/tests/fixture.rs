@@ -353,6 +353,10 @@ impl Fixture {
 
     // ---- consumers
 
+    pub fn without_failover_delay() -> Self {
+        Self::with(|settings| settings.failover_delay = std::time::Duration::ZERO)
+    }
+
     pub fn consumer(&mut self, session: u64, consumer_id: u64, kind: SubscriptionType) {
         self.subscribe(session, subscribe(consumer_id, kind));
     }

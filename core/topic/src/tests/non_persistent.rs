@@ -284,7 +284,7 @@ fn disabled_topic_domain_is_rejected() {
 }
 
 #[test]
-fn topic_exists_while_in_use() {
+fn topic_exists_until_it_is_idle() {
     let find = |fixture: &mut Fixture| {
         let (request_id, may_create) = (5, false);
         let command = TopicCommand::FindTopic {
@@ -300,6 +300,8 @@ fn topic_exists_while_in_use() {
     fixture.take_events();
     assert_eq!(find(&mut fixture), None);
     fixture.close_consumer(1, 1);
+    assert_eq!(find(&mut fixture), None);
+    fixture.advance(65_000);
     assert_eq!(find(&mut fixture), Some(ErrorCode::TopicNotFound));
     fixture.producer(1, 1, Some("a"));
     assert!(fixture.topic.is_live_non_persistent());

@@ -109,7 +109,7 @@ fn repeated_subscribe_succeeds_or_gets_service_not_ready() {
 
 #[test]
 fn subscription_type_changes_only_without_consumers() {
-    let mut fixture = Fixture::new();
+    let mut fixture = Fixture::without_failover_delay();
     fixture.publish_many(1);
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 10);

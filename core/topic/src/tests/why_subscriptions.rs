@@ -415,6 +415,7 @@ fn explains_failover_handover() {
         ..subscribe(1, Failover)
     };
     fixture.subscribe(1, named("b"));
+    fixture.advance(1000);
     fixture.publish_many(3);
     fixture.flow(1, 1, 100);
     assert_reason(&fixture, 2, "delivered");

@@ -41,7 +41,7 @@ etcd:{{ join "," $urls }}
 
 {{- define "hulse.pod" -}}
 {{- $values := (first .).Values -}}
-automountServiceAccountToken: false
+automountServiceAccountToken: {{ and (eq (last .) "broker") (eq (toString $values.broker.automountServiceAccountToken) "true") }}
 enableServiceLinks: false
 imagePullSecrets: {{ toJson $values.imagePullSecrets }}
 securityContext:

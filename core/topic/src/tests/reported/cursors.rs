@@ -11,7 +11,7 @@ use hulse_model::Position;
 /// for a read.
 #[test]
 fn seek_survives_concurrent_cumulative_ack_and_read() {
-    let mut fixture = Fixture::new();
+    let mut fixture = Fixture::without_failover_delay();
     fixture.publish_many(8);
     for session in [1, 2] {
         let mut add = subscribe(1, Failover);
@@ -50,7 +50,7 @@ fn seek_survives_concurrent_individual_acks() {
     let targets = [SeekTarget::Id(at(1), None), SeekTarget::Time(20)];
     for kind in [Exclusive, Failover, Shared, KeyShared] {
         for target in targets.clone() {
-            let mut fixture = Fixture::new();
+            let mut fixture = Fixture::without_failover_delay();
             fixture.publish_at(&[10, 20, 30, 40, 50, 60, 70, 80]);
             for session in 1..=if kind == Exclusive { 1 } else { 2 } {
                 let mut add = subscribe(1, kind);
@@ -190,7 +190,7 @@ fn clear_backlog_removes_delivered_and_delayed_messages() {
 /// messages delivered.
 #[test]
 fn backlog_matches_deliveries_with_mixed_ack_types() {
-    let mut fixture = Fixture::new();
+    let mut fixture = Fixture::without_failover_delay();
     fixture.publish_many(20);
     fixture.consumer(1, 1, Failover);
     fixture.flow(1, 1, 100);
