@@ -42,7 +42,7 @@ fn merged(stored: &Value) -> Value {
         let fallback = stored[separate]
             .as_i64()
             .filter(|value| *value >= 0 || separate == DELETION_LAG);
-        let own = &stored[FIELD][field];
+        let own = stored[FIELD].get(field).unwrap_or(&Value::Null);
         // Pulsar also takes a number in quotes.
         let own = own.as_i64().or_else(|| own.as_str()?.trim().parse().ok());
         if let Some(value) = own.or(fallback) {
@@ -66,7 +66,7 @@ pub(crate) fn has_field(field: &str) -> bool {
 /// The value of such a field, whichever way it was set.
 pub(crate) fn get(stored: &Value, field: &str) -> Value {
     match name_in_policy(field) {
-        Some(name) => merged(stored)[name].clone(),
+        Some(name) => merged(stored).get(name).cloned().unwrap_or_default(),
         None => merged(stored),
     }
 }
