@@ -150,6 +150,19 @@ impl Cursor {
         Ok(acked)
     }
 
+    /// Acknowledges existing entries without recording them for the next delta, for a caller that
+    /// does so again after every restore.
+    pub fn ack_unrecorded(&mut self, ranges: &EntryRanges, positions: &crate::PositionSet) {
+        for (ledger, set) in positions.ledgers().range(self.mark_delete.ledger..) {
+            self.individually_acked.merge_ledger(*ledger, set);
+        }
+        self.partial
+            .retain(|position, _| !positions.contains(*position));
+        self.recount_partial_words();
+        self.prune_to_mark_delete();
+        self.advance(ranges);
+    }
+
     fn ack_whole(
         &mut self,
         position: Position,

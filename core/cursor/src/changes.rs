@@ -14,6 +14,8 @@ pub(crate) struct Changes {
     pub partial: BTreeSet<Position>,
     pub properties: BTreeSet<String>,
     pub string_properties: BTreeSet<String>,
+    /// Already encoded.
+    pub pending_acks: Option<Box<bytes::BytesMut>>,
 }
 
 impl Changes {
@@ -22,6 +24,7 @@ impl Changes {
             && self.acked.is_empty()
             && self.partial.is_empty()
             && self.properties.is_empty()
+            && self.pending_acks.is_none()
             && self.string_properties.is_empty()
     }
 

@@ -10,10 +10,19 @@
 //!              number skip << 1 | kind   starts `skip` after the end of the previous part (initially entry 0)
 //!              kind 0  number more       this entry and that many more are in the set
 //!              kind 1  number words, that many words; bit set: entry is in the set
+//! positions  number ledgers, each: signed id, entry set
+//! txn id     number coordinator, number sequence
 //! word       eight bytes, the lowest first; its lowest bit comes first
 //! ```
 
+#![expect(
+    missing_docs,
+    reason = "the functions are named after the encodings above"
+)]
+
+use crate::PositionSet;
 use bytes::{BufMut, BytesMut};
+use hulse_events::transactions::TxnId;
 use hulse_model::{AckSet, Position, varint};
 
 use crate::block::Block;
@@ -46,7 +55,7 @@ pub enum CursorError {
 
 /// Decodes values from a byte slice.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
@@ -136,6 +145,24 @@ impl<'a> Reader<'a> {
         Ok(set)
     }
 
+    pub fn positions(&mut self, into: &mut PositionSet) -> Result<(), CursorError> {
+        for _ in 0..self.number("ledgers")? {
+            into.union(self.signed("ledger")?, self.entry_set("entries")?);
+        }
+        Ok(())
+    }
+
+    pub fn txn_id(&mut self) -> Result<TxnId, CursorError> {
+        Ok(TxnId {
+            coordinator: self.number("transaction")?,
+            sequence: self.number("transaction")?,
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
     pub fn end(&self) -> Result<(), CursorError> {
         if self.rest.is_empty() {
             Ok(())
@@ -145,32 +172,45 @@ impl<'a> Reader<'a> {
     }
 }
 
-pub(crate) fn put_number(out: &mut BytesMut, number: u64) {
+pub fn put_number(out: &mut BytesMut, number: u64) {
     varint::encode(number).for_each(|byte| out.put_u8(byte));
 }
 
-pub(crate) fn put_signed(out: &mut BytesMut, number: i64) {
+pub fn put_signed(out: &mut BytesMut, number: i64) {
     put_number(out, varint::zigzag_encode(number));
 }
 
-pub(crate) fn put_position(out: &mut BytesMut, position: Position) {
+pub fn put_position(out: &mut BytesMut, position: Position) {
     put_signed(out, position.ledger);
     put_signed(out, position.entry);
 }
 
-pub(crate) fn put_text(out: &mut BytesMut, text: &str) {
+pub fn put_positions(out: &mut BytesMut, positions: &PositionSet) {
+    put_number(out, positions.ledgers().len() as u64);
+    for (ledger, set) in positions.ledgers() {
+        put_signed(out, *ledger);
+        put_entry_set(out, set);
+    }
+}
+
+pub fn put_txn_id(out: &mut BytesMut, id: TxnId) {
+    put_number(out, id.coordinator);
+    put_number(out, id.sequence);
+}
+
+pub fn put_text(out: &mut BytesMut, text: &str) {
     put_number(out, text.len() as u64);
     out.put_slice(text.as_bytes());
 }
 
-pub(crate) fn put_ack_set(out: &mut BytesMut, set: &AckSet) {
+pub fn put_ack_set(out: &mut BytesMut, set: &AckSet) {
     put_number(out, set.words().len() as u64);
     for word in set.words() {
         out.put_u64_le(*word);
     }
 }
 
-pub(crate) fn put_entry_set(out: &mut BytesMut, set: &EntrySet) {
+pub fn put_entry_set(out: &mut BytesMut, set: &EntrySet) {
     let mut parts = Parts::default();
     for part in set.parts() {
         match part {

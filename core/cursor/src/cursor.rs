@@ -31,6 +31,7 @@ pub struct Cursor {
     pub(crate) partial_words: usize,
     pub(crate) properties: BTreeMap<String, i64>,
     pub(crate) string_properties: BTreeMap<String, String>,
+    pub(crate) pending_acks: Option<Box<crate::pending_acks::PendingAcks>>,
     pub(crate) changes: Changes,
     pub(crate) save_state: SaveState,
 }
@@ -64,6 +65,7 @@ impl Cursor {
             partial_words: 0,
             properties: BTreeMap::new(),
             string_properties: BTreeMap::new(),
+            pending_acks: None,
             changes: Changes::default(),
             save_state: SaveState::default(),
         }

@@ -1,7 +1,7 @@
 //! The delta format: a cursor's changes since the previous record.
 //!
 //! ```text
-//! byte     0x81
+//! byte     0x81, or 0x82 if pending acks have changed
 //! number   sequence
 //! byte     1: a mark-delete position follows, 0: none
 //! position mark-delete position, if present
@@ -9,6 +9,7 @@
 //! number   batches, each:    position, ack set (messages that remain)
 //! number   properties, each: text name, byte 1 and signed value, or byte 0: removed
 //! number   texts, each:      text name, byte 1 and text value, or byte 0: removed
+//! the rest  see `pending_acks` (only in 0x82)
 //! ```
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -18,13 +19,18 @@ use crate::codec::{
 };
 use crate::cursor::Cursor;
 
-/// The only delta format version.
-pub const VERSION: u8 = 0x81;
+/// The latest delta format version.
+pub const VERSION: u8 = 0x82;
+
+const VERSION_WITHOUT_PENDING_ACKS: u8 = 0x81;
 
 pub(crate) fn encode(cursor: &Cursor, sequence: u64) -> Bytes {
     let changes = &cursor.changes;
     let mut out = BytesMut::new();
-    out.put_u8(VERSION);
+    out.put_u8(match changes.pending_acks {
+        Some(_) => VERSION,
+        None => VERSION_WITHOUT_PENDING_ACKS,
+    });
     put_number(&mut out, sequence);
     out.put_u8(u8::from(changes.mark_delete_moved));
     if changes.mark_delete_moved {
@@ -63,6 +69,9 @@ pub(crate) fn encode(cursor: &Cursor, sequence: u64) -> Bytes {
         if let Some(value) = value {
             put_text(&mut out, value);
         }
+    }
+    if let Some(pending) = &changes.pending_acks {
+        out.put_slice(pending);
     }
     out.freeze()
 }
@@ -112,12 +121,18 @@ pub(crate) fn apply(cursor: &mut Cursor, bytes: &[u8]) -> Result<(), CursorError
             cursor.string_properties.remove(&name);
         }
     }
+    if bytes.first() == Some(&VERSION) {
+        cursor
+            .pending_acks
+            .get_or_insert_default()
+            .decode(&mut reader)?;
+    }
     reader.end()
 }
 
 fn header(reader: &mut Reader<'_>) -> Result<u64, CursorError> {
     let found = reader.byte("version")?;
-    if found != VERSION {
+    if found != VERSION && found != VERSION_WITHOUT_PENDING_ACKS {
         return Err(CursorError::Version {
             found,
             known: VERSION,

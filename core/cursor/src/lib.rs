@@ -12,13 +12,14 @@
 pub mod ack;
 mod block;
 mod changes;
-mod codec;
+pub mod codec;
 pub mod cursor;
 pub mod delta;
 pub mod entry_ranges;
 pub mod entry_set;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod pending_acks;
 pub mod persistence;
 pub mod position_set;
 mod set_ops;

@@ -72,6 +72,15 @@ impl PositionSet {
         added
     }
 
+    /// Inserts one position.
+    pub fn insert_one(&mut self, Position { ledger, entry }: Position) {
+        self.insert(Run {
+            ledger,
+            first: entry,
+            last: entry,
+        });
+    }
+
     /// Adds the entries of a set.
     pub fn union(&mut self, ledger: i64, set: EntrySet) {
         match self.ledgers.entry(ledger) {

@@ -1,14 +1,15 @@
 //! The snapshot format: the complete state of a cursor.
 //!
 //! ```text
-//! byte     0x01, or 0x02 if there are spans
+//! byte     0x01, 0x02 if there are spans, or 0x03 if there are pending acks
 //! number   sequence: deltas up to this one are contained
 //! position mark-delete position
-//! number   spans, each:     signed first id, signed last id (only in 0x02; fully acknowledged ledgers, see `spans`)
+//! number   spans, each:     signed first id, signed last id (not in 0x01; fully acknowledged ledgers, see `spans`)
 //! number   ledgers, each:   signed id, entry set (individually acknowledged)
 //! number   batches, each:   position, ack set (messages that remain)
 //! number   properties, each: text name, signed value
 //! number   texts, each:      text name, text value
+//! the rest  see `pending_acks` (only in 0x03)
 //! ```
 //! Numbers, positions, texts and sets are written as in `codec`. There is no read position: what was
 //! delivered and not acknowledged is delivered again.
@@ -22,9 +23,12 @@ use crate::cursor::Cursor;
 use crate::spans::Span;
 
 /// The latest snapshot format version.
-pub const VERSION: u8 = 0x02;
+pub const VERSION: u8 = 0x03;
 
-/// The previous format. Written when there are no spans, so that older versions can read the
+/// Written when no transaction holds a message.
+const VERSION_WITHOUT_PENDING_ACKS: u8 = 0x02;
+
+/// The first format. Written when there are no spans, so that older versions can read the
 /// snapshot.
 const VERSION_WITHOUT_SPANS: u8 = 0x01;
 
@@ -36,14 +40,18 @@ pub(crate) fn encode(
     listed: impl Fn(i64) -> bool,
 ) -> Bytes {
     let mut out = BytesMut::new();
-    out.put_u8(if spans.is_empty() {
-        VERSION_WITHOUT_SPANS
-    } else {
-        VERSION
-    });
+    let pending = cursor
+        .pending_acks()
+        .filter(|all| all.transactions().len() > 0);
+    let version = match (pending, spans) {
+        (Some(_), _) => VERSION,
+        (None, []) => VERSION_WITHOUT_SPANS,
+        (None, _) => VERSION_WITHOUT_PENDING_ACKS,
+    };
+    out.put_u8(version);
     put_number(&mut out, sequence);
     put_position(&mut out, cursor.mark_delete);
-    if !spans.is_empty() {
+    if version != VERSION_WITHOUT_SPANS {
         put_number(&mut out, spans.len() as u64);
         for span in spans {
             put_signed(&mut out, *span.start());
@@ -72,13 +80,16 @@ pub(crate) fn encode(
         put_text(&mut out, name);
         put_text(&mut out, value);
     }
+    if let Some(pending) = pending {
+        pending.encode(&mut out);
+    }
     out.freeze()
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     let mut reader = Reader::new(bytes);
     let found = reader.byte("version")?;
-    if found != VERSION && found != VERSION_WITHOUT_SPANS {
+    if !(VERSION_WITHOUT_SPANS..=VERSION).contains(&found) {
         return Err(CursorError::Version {
             found,
             known: VERSION,
@@ -87,7 +98,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     let sequence = reader.number("sequence")?;
     let mut cursor = Cursor::at(reader.position("mark")?);
     cursor.save_state.sequence = sequence;
-    if found == VERSION {
+    if found != VERSION_WITHOUT_SPANS {
         let count = reader.number("spans")?;
         let span = |_| Ok(reader.signed("span")?..=reader.signed("span")?);
         cursor.spans = (0..count).map(span).collect::<Result<_, CursorError>>()?;
@@ -111,6 +122,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
         cursor
             .string_properties
             .insert(name, reader.text("text property")?);
+    }
+    if found == VERSION {
+        cursor
+            .pending_acks
+            .get_or_insert_default()
+            .decode(&mut reader)?;
     }
     reader.end()?;
     Ok(cursor)

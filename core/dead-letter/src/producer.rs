@@ -310,6 +310,7 @@ impl DeadLetterProducer {
                 highest_sequence_id: None,
                 messages,
                 entry,
+                transaction: None,
                 // Dead letters are never delayed.
                 deliver_at_ms: None,
             });

@@ -87,6 +87,8 @@ pub enum AdminOp {
     /// Deletes fully consumed ledgers now; with `ignore_retention`, also retained ones. Result:
     /// `Done`.
     Trim { ignore_retention: bool },
+    /// A request to a transaction coordinator or participant. Result: `Transaction`.
+    Transaction(crate::transactions::TxnRequest),
 }
 
 /// Selects the messages to expire.
@@ -124,6 +126,8 @@ pub enum AdminResult {
     Entry(Option<StoredEntry>),
     /// A position in the log.
     Position(Position),
+    /// The reply of a transaction coordinator or participant.
+    Transaction(crate::transactions::TxnReply),
     /// The contents of a backlog.
     BacklogAnalysis(Box<BacklogAnalysis>),
     /// The reasons for stalled delivery or publishing.

@@ -283,6 +283,8 @@ pub enum SessionEvent {
         /// The hash of the whole list.
         hash: String,
     },
+    /// A transaction coordinator that the session watches was unloaded.
+    CoordinatorClosed,
     /// The topic migrated to another cluster. An event that closes or rejects the client follows.
     Migrated {
         /// The affected producer or consumer.

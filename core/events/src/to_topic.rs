@@ -112,6 +112,8 @@ pub enum TopicCommand {
         /// The message ids. The session ensures that a cumulative ack has exactly one.
         ids: Vec<AckId>,
     },
+    /// ACK in a transaction. Response: `AckDone`, once the pending acks are durable.
+    TransactionalAck(Box<crate::transactions::TxnAck>),
     /// REDELIVER_UNACKNOWLEDGED_MESSAGES.
     Redeliver {
         /// The consumer's id.
@@ -242,6 +244,9 @@ pub struct Publish {
     pub deliver_at_ms: Option<u64>,
     /// The entry as it is stored and delivered: checksum section, metadata, payload.
     pub entry: Bytes,
+    /// The transaction, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<Box<crate::transactions::TxnUse>>,
 }
 
 /// Pulsar's `SubType`.

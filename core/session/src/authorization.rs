@@ -79,6 +79,8 @@ pub enum Action {
     ReadSchema,
     WriteSchema,
     Transact,
+    /// Use a transaction that another role has opened.
+    UseAnyTransaction,
     UseScalableTopics,
 }
 

@@ -26,6 +26,7 @@ pub(crate) mod topics_of_namespace;
 pub(crate) mod unsubscribe;
 pub(crate) mod watch_topic_list;
 
+pub(crate) mod transactions;
 pub(crate) mod unsupported;
 
 use crate::authentication;
@@ -68,6 +69,11 @@ pub(crate) fn dispatch(
         Cmd::GetTopicsOfNamespace(command) => topics_of_namespace::handle(session, ctx, command),
         Cmd::WatchTopicList(command) => watch_topic_list::handle(session, ctx, command),
         Cmd::WatchTopicListClose(command) => watch_topic_list::handle_close(session, ctx, &command),
+        Cmd::TcClientConnectRequest(_)
+        | Cmd::NewTxn(_)
+        | Cmd::AddPartitionToTxn(_)
+        | Cmd::AddSubscriptionToTxn(_)
+        | Cmd::EndTxn(_) => transactions::handle(session, ctx, command),
         other => unsupported::handle(session, ctx, &other),
     }
 }

@@ -1,5 +1,6 @@
 //! Routes topic events to the module of the command they belong to.
 
+use crate::commands::transactions;
 use crate::commands::{
     ack, close_consumer, close_producer, consumer_stats, get_last_message_id, lookup, message,
     partitioned_metadata, ping, producer, schema, seek, send, subscribe, topic_migrated,
@@ -183,10 +184,14 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             };
             watch_topic_list::on_changed(session, ctx, watcher_id, update);
         }
-        // Client sessions never send admin requests.
-        SessionEvent::TopicDeleted { .. }
-        | SessionEvent::AdminDone { .. }
-        | SessionEvent::Schemas { .. } => session.counters.events_dropped += 1,
+        // Client sessions never send these requests.
+        SessionEvent::TopicDeleted { .. } | SessionEvent::Schemas { .. } => {
+            session.counters.events_dropped += 1
+        }
+        SessionEvent::AdminDone { request_id, result } => {
+            transactions::on_done(session, ctx, request_id, result)
+        }
+        SessionEvent::CoordinatorClosed => transactions::on_coordinator_closed(session, ctx),
         SessionEvent::Migrated { client, to } => {
             topic_migrated::on_migrated(session, ctx, client, to)
         }
@@ -208,6 +213,9 @@ fn on_request_rejected(
             | PendingRequest::Seek { request_id }
             | PendingRequest::LastMessageId { request_id, .. },
         ) => session.send_error(ctx, request_id, error),
+        Some(PendingRequest::Transaction(pending)) => {
+            transactions::respond(session, ctx, pending, Err(error))
+        }
         Some(PendingRequest::ConsumerStats { request_id }) => {
             consumer_stats::on_rejected(session, ctx, request_id, error)
         }

@@ -81,6 +81,7 @@ pub(crate) enum PendingRequest {
     ConsumerStats {
         request_id: RequestId,
     },
+    Transaction(crate::commands::transactions::PendingTransaction),
 }
 
 impl PendingRequest {

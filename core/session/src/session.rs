@@ -52,6 +52,8 @@ pub struct Session {
     pub(crate) watches: BTreeMap<u64, (OpId, NamespaceName)>,
     /// The address selected by the last LOOKUP.
     pub(crate) lookup_address: Option<Arc<ServiceAddress>>,
+    /// The transaction coordinators whose unloading closes the connection.
+    pub(crate) coordinators: std::collections::BTreeSet<TopicName>,
     scheduled_deadline: Option<Instant>,
 }
 
@@ -111,6 +113,7 @@ impl Session {
             counters: SessionCounters::default(),
             watches: BTreeMap::new(),
             lookup_address: None,
+            coordinators: Default::default(),
             scheduled_deadline: None,
             settings,
         }

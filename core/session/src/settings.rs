@@ -62,6 +62,8 @@ pub struct SessionSettings {
     pub schema_validation_enforced: bool,
     /// `aggregatePublisherStatsByProducerName`.
     pub aggregates_by_producer_name: bool,
+    /// `transactionCoordinatorEnabled`.
+    pub transactions_enabled: bool,
     /// Whether MESSAGE includes its permit cost (PIP-491).
     pub message_permits_enabled: bool,
 }
@@ -99,6 +101,7 @@ impl SessionSettings {
             send_assigned_broker_url: false,
             schema_validation_enforced: false,
             aggregates_by_producer_name: false,
+            transactions_enabled: false,
             message_permits_enabled: true,
         }
     }

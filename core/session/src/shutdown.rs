@@ -21,6 +21,7 @@ pub(crate) fn detach_from_topics(session: &mut Session, ctx: &mut Context<'_>) {
         .map(|(_, consumer)| &consumer.topic);
     let topics: BTreeSet<_> = producers
         .chain(consumers)
+        .chain(&session.coordinators)
         .chain(session.probes.topics())
         .cloned()
         .collect();

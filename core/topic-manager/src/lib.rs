@@ -22,6 +22,7 @@ pub use stats_registry::TopicStatsEntry;
 
 use hulse_collections::SegmentedMap;
 use hulse_events::replication::{ReplicatorRequest, ReplicatorUpdate};
+use hulse_events::transactions::{TxnCall, TxnResult};
 use hulse_events::{
     DeadLetterRequest, DeadLetterResponse, LogReply, LogRequest, Policies, ToSession, ToTopic,
     TopicCommand,
@@ -52,6 +53,8 @@ pub enum ManagerInput {
         /// The reply.
         reply: LogReply,
     },
+    /// The result of a topic's [`ManagerEffect::Call`] with this id.
+    CallResult(TopicName, u64, TxnResult),
     /// A response from the dead-letter producer.
     DeadLetterResponse {
         /// The source topic.
@@ -117,6 +120,8 @@ pub enum ManagerInput {
 pub enum ManagerEffect {
     /// Send an event to a session.
     Event(ToSession),
+    /// Send a topic's request to a transaction coordinator or participant.
+    Call(TopicName, Box<TxnCall>),
     /// Send a request to a topic log.
     Log {
         /// The log's topic.
@@ -237,6 +242,11 @@ impl TopicManager {
                     topic_effects,
                 );
             }),
+            ManagerInput::CallResult(topic, op_id, result) => {
+                self.with_topic(&topic, effects, |topic, topic_effects| {
+                    topic.handle(now, TopicInput::CallResult(op_id, result), topic_effects);
+                })
+            }
             ManagerInput::Timeout => self.handle_timeout(now, effects),
             ManagerInput::LogFound { topic } => match self.topics.get_mut(&topic) {
                 Some(loaded) => loaded.topic.schedule_maintenance(Some(now.instant)),
@@ -435,6 +445,7 @@ impl TopicManager {
                         request,
                     })
                 }
+                TopicEffect::Call(call) => effects.push(ManagerEffect::Call(name.clone(), call)),
                 TopicEffect::CancelDeadLetters => effects.push(ManagerEffect::CancelDeadLetters {
                     topic: name.clone(),
                 }),

@@ -78,6 +78,11 @@ pub fn rejection(command: &TopicCommand, error: BrokerError) -> Option<SessionEv
             consumer_id,
             error: Some(error),
         },
+        TopicCommand::TransactionalAck(ref ack) => SessionEvent::AckDone {
+            request_id: ack.request_id,
+            consumer_id: ack.consumer_id,
+            error: Some(error),
+        },
         _ => return None,
     })
 }

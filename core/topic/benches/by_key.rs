@@ -199,6 +199,7 @@ fn measure(kind: SubscriptionType, entries: &[Bytes]) -> f64 {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry: entry.clone(),
         };
         bench.send(0, TopicCommand::Publish(publish));

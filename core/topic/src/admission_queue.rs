@@ -3,6 +3,7 @@
 
 use crate::context::{ClientKey, Context, broker_error};
 use crate::stats::why::opening::explain_open_error;
+use hulse_events::transactions::TxnRequest;
 use hulse_events::{AddConsumer, AddProducer, AdminOp, ErrorCode, SessionEvent};
 use hulse_model::{Instant, RequestId, SessionId};
 use std::collections::BTreeMap;
@@ -137,7 +138,11 @@ impl PendingAdmission {
             AdmissionRequest::Producer(_) => true,
             AdmissionRequest::Consumer(add) => add.force_topic_creation,
             AdmissionRequest::Open { may_create, .. } => *may_create,
-            AdmissionRequest::Admin { op, .. } => matches!(**op, AdminOp::Subscribe { .. }),
+            AdmissionRequest::Admin { op, .. } => matches!(
+                **op,
+                AdminOp::Subscribe { .. }
+                    | AdminOp::Transaction(TxnRequest::Connect { .. } | TxnRequest::Begin { .. })
+            ),
         }
     }
 

@@ -87,10 +87,7 @@ impl Compaction {
     pub fn start(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
         let now = ctx.now.wall;
         stats_of(ctx).on_started(now);
-        let until = ledgers.entry_ranges().last();
-        let until = until.map_or(Position::EARLIEST, |last| {
-            last.min(ctx.config.max_read_position)
-        });
+        let until = ledgers.last_readable().unwrap_or(Position::EARLIEST);
         self.start_round(ledgers.compacted().copied(), until, ctx);
     }
 

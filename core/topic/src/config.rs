@@ -4,7 +4,7 @@ use crate::context::broker_error;
 use crate::publish::inbound::is_replicator;
 use crate::{ProducerNameGenerator, TopicSettings};
 use hulse_events::{AddProducer, BrokerError, DelayedDelivery, ErrorCode};
-use hulse_model::{Domain, Position, TopicName};
+use hulse_model::{Domain, TopicName};
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use std::sync::Arc;
@@ -16,8 +16,6 @@ pub(crate) struct TopicConfig {
     pub name: TopicName,
     pub settings: Arc<TopicSettings>,
     pub names: Arc<ProducerNameGenerator>,
-    /// No later entry is delivered. Always `LATEST` until transactions are implemented.
-    pub max_read_position: Position,
     /// The unacked limit per subscription while the broker-wide limit is exceeded.
     pub unacked_share: Option<u64>,
     /// The disk is nearly full, so producers are rejected.

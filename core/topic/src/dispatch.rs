@@ -32,6 +32,7 @@ mod single_active;
 mod snapshots;
 mod state;
 pub(crate) mod stats;
+mod transactional_acks;
 mod trimmed_acks;
 mod unacked;
 mod why;
@@ -70,8 +71,9 @@ pub(crate) struct TopicView<'a> {
     pub entry_ranges: &'a EntryRanges,
     pub compacted: Option<&'a CompactedLedger>,
     pub delayed_index: Option<&'a DelayedIndex>,
-    /// No entry after this one may be read (open transactions will move it).
+    /// No entry after this one may be read, because a transaction is open.
     pub max_read_position: Position,
+    pub buffer: Option<&'a hulse_transactions::Buffer>,
     /// No more entries will be published.
     pub is_terminated: bool,
 }
@@ -92,6 +94,7 @@ pub(crate) struct Dispatcher {
     /// Set while the active consumer has `readCompacted`.
     compacted: Option<Box<CompactedReader>>,
     replay: ReplayQueue,
+    passed: transactional_acks::PassedEntries,
     /// Backoff and dead-letter state. Usually there is no policy.
     retries: Option<Box<Retries>>,
     round_robin: RoundRobin,
@@ -265,9 +268,17 @@ impl Dispatcher {
             self.take_head(source);
             return true;
         }
-        let remaining = self.delivered_ack_set(position);
+        if self.is_held_cumulatively(position) {
+            return false;
+        }
+        let is_held = self.is_held(position);
+        let remaining = self.without_held(position, self.delivered_ack_set(position));
         let hasher = self.key_hasher();
         match compute_cost(&entry.body, remaining, hasher) {
+            Disposition::FullyAcked if is_held => {
+                self.pass_held(position, entry.body.len());
+                self.take_head(source);
+            }
             Disposition::Marker | Disposition::FullyAcked => {
                 if let Some(entry) = self.take_head(source) {
                     self.cache_snapshot(&entry, ctx);
@@ -288,7 +299,7 @@ impl Dispatcher {
                     self.take_head(source);
                     return true;
                 }
-                if self.apply_retry_policy(source, position, &cost, view, ctx) {
+                if !is_held && self.apply_retry_policy(source, position, &cost, view, ctx) {
                     return true;
                 }
                 if source == Source::Replayed && self.overtakes_earlier_chunk(position, &cost) {

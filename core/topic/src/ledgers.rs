@@ -8,6 +8,7 @@ use hulse_cursor::EntryRanges;
 use hulse_events::StoredEntry;
 use hulse_events::compaction::CompactedLedger;
 use hulse_model::{Position, WallTime};
+use hulse_transactions::Buffer;
 use message_counts::MessageCounts;
 use sizes::LedgerSizes;
 use time_search::{Age, publish_time};
@@ -22,6 +23,8 @@ pub(crate) struct Ledgers {
     sizes: LedgerSizes,
     message_counts: MessageCounts,
     compacted: Option<Box<CompactedLedger>>,
+    /// Set once a transaction has used the topic.
+    buffer: Option<Box<Buffer>>,
     /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
     sealed: Vec<(i64, u64)>,
     /// The last entry when the log was opened. Later entries were written since loading.
@@ -43,6 +46,7 @@ impl Ledgers {
             entry_ranges,
             sizes: LedgerSizes::new(bytes),
             compacted: None,
+            buffer: None,
             message_counts,
             sealed,
         }
@@ -58,6 +62,40 @@ impl Ledgers {
 
     pub fn message_counts(&self) -> &MessageCounts {
         &self.message_counts
+    }
+
+    pub fn buffer(&self) -> Option<&Buffer> {
+        self.buffer.as_deref()
+    }
+
+    pub fn buffer_mut(&mut self) -> Option<(&mut Buffer, &EntryRanges)> {
+        Some((self.buffer.as_mut()?, &self.entry_ranges))
+    }
+
+    pub fn buffer_or_create(&mut self) -> &mut Buffer {
+        self.buffer
+            .get_or_insert_with(|| Box::new(Buffer::create(&self.entry_ranges)))
+    }
+
+    pub fn set_buffer(&mut self, buffer: Buffer) {
+        self.buffer = Some(Box::new(buffer));
+    }
+
+    /// No later entry may be delivered, because a transaction is open.
+    pub fn max_read_position(&self) -> Position {
+        self.buffer()
+            .map_or(Position::LATEST, Buffer::max_read_position)
+    }
+
+    /// The last entry that no transaction holds back.
+    pub fn last_readable(&self) -> Option<Position> {
+        self.entry_ranges
+            .at_or_before(self.entry_ranges.last()?.min(self.max_read_position()))
+    }
+
+    /// Transactions need the entries after this one.
+    pub fn trim_limit(&self) -> Position {
+        self.buffer().map_or(Position::LATEST, Buffer::trim_limit)
     }
 
     pub fn compacted(&self) -> Option<&CompactedLedger> {
@@ -95,6 +133,9 @@ impl Ledgers {
     pub fn on_trimmed(&mut self, first: Position) {
         self.entry_ranges.on_trimmed(first);
         self.sizes.on_trimmed(first);
+        if let Some((buffer, ranges)) = self.buffer_mut() {
+            buffer.on_trimmed(ranges);
+        }
         self.message_counts.on_trimmed(first);
         self.sealed.retain(|(ledger, _)| *ledger >= first.ledger);
     }

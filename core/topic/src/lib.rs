@@ -20,6 +20,7 @@
 //! | `backlog/` | backlog quota, message TTL, trimming, dead-letter retention |
 //! | `compaction/` | starts compactions and runs their rounds |
 //! | `replicated_subscriptions/` | the snapshots and markers by which other clusters follow a subscription |
+//! | `transactions` | the requests that wait for a coordinator, or for an outcome to be stored |
 //! | `ledgers/` | which entries exist, with their sizes, message counts and times |
 //! | `stats/` | read-only views: statistics, lag, `why` |
 //!
@@ -45,10 +46,12 @@ mod settings;
 mod stats;
 mod subscription;
 mod topic;
+mod transactions;
 
 pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
 pub use hulse_compaction::CompactionSettings;
+pub use hulse_transactions::TransactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
 pub use replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};
 pub use replicator_settings::ReplicatorSettings;

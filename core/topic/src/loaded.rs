@@ -14,6 +14,7 @@ mod replicated_subscriptions;
 mod replicators;
 pub(crate) mod restore;
 mod routing;
+mod transactions;
 mod unloading;
 
 use crate::backlog::{Backlog, BacklogManager, BacklogView};
@@ -39,6 +40,9 @@ pub(crate) struct LoadedTopic {
     subscriptions: Subscriptions,
     backlog: Backlog,
     compaction: Compaction,
+    participation: Option<Box<crate::transactions::Participation>>,
+    /// Set in a partition of the coordinators' topic.
+    coordinator: Option<Box<hulse_transactions::Coordinator>>,
     replicator_pause: replicators::Pause,
     properties: TopicProperties,
     termination: Termination,
@@ -67,6 +71,8 @@ impl LoadedTopic {
             subscriptions: Subscriptions::default(),
             backlog: Backlog::new(topic),
             compaction: Compaction::default(),
+            participation: None,
+            coordinator: None,
             replicator_pause: replicators::Pause::No,
             properties: TopicProperties::default(),
             termination: Termination::default(),
@@ -105,6 +111,8 @@ impl LoadedTopic {
         };
         let compacted = self.ledgers.compacted();
         matches_mode
+            && !self.has_transactions()
+            && hulse_events::transactions::coordinator_of(&config.name).is_none()
             && compacted.is_none_or(|compacted| compacted.summary.entries == 0)
             && !self.publisher.has_pending_appends()
             && !self.backlog(config).has_backlog()
@@ -169,6 +177,7 @@ impl LoadedTopic {
     /// Call after each input.
     pub(crate) fn finish_input(&mut self, ctx: &mut Context<'_>) {
         if self.is_open() {
+            self.drive_transactions(ctx);
             self.subscriptions
                 .maintain_delayed_index(&self.ledgers, ctx);
             self.compaction.check_threshold(&self.ledgers, ctx);
@@ -190,6 +199,7 @@ impl LoadedTopic {
             self.backlog.expiry_deadline().filter(|_| self.is_open()),
             self.replicator_pause.deadline().filter(|_| self.is_open()),
             self.compaction.next_deadline().filter(|_| self.is_open()),
+            self.transactions_deadline().filter(|_| self.is_open()),
             self.subscriptions
                 .bucket_retry_deadline()
                 .filter(|_| self.is_open()),

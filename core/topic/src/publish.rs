@@ -6,6 +6,7 @@ mod closing;
 pub(crate) mod deduplication;
 pub(crate) mod failure;
 pub(crate) mod fencing;
+mod held;
 pub(crate) mod inbound;
 mod producers;
 mod rate_limit;

@@ -116,6 +116,8 @@ pub struct TopicSettings {
     pub deduplication: DeduplicationSettings,
     /// `brokerServiceCompactionThresholdInBytes` and related settings.
     pub compaction: CompactionSettings,
+    /// Transactions.
+    pub transactions: crate::TransactionSettings,
     /// `backlogQuotaDefaultLimitGB` (or `...Bytes`), `backlogQuotaDefaultRetentionPolicy`: maximum
     /// backlog of the slowest durable subscription, in bytes.
     pub backlog_bytes: BacklogQuota,
@@ -309,6 +311,7 @@ impl Default for TopicSettings {
             backlog_scan_entries_max: 10_000,
             deduplication: DeduplicationSettings::default(),
             compaction: CompactionSettings::default(),
+            transactions: crate::TransactionSettings::default(),
             backlog_bytes: BacklogQuota::UNLIMITED,
             backlog_age: BacklogQuota::UNLIMITED,
             backlog_check_interval: Duration::from_secs(60),

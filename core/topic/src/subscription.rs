@@ -20,6 +20,7 @@ mod seek;
 pub(crate) mod state;
 pub(crate) mod subscribe_limits;
 mod timers;
+pub(crate) mod transactions;
 pub(crate) mod unsubscribe;
 
 use crate::TopicSettings;
@@ -105,7 +106,8 @@ impl Subscriptions {
             entry_ranges: ledgers.entry_ranges(),
             compacted: ledgers.compacted(),
             delayed_index: self.delayed_index.as_deref(),
-            max_read_position: config.max_read_position,
+            max_read_position: ledgers.max_read_position(),
+            buffer: ledgers.buffer(),
             is_terminated: self.is_terminated,
         }
     }
@@ -125,7 +127,8 @@ impl Subscriptions {
             entry_ranges: ledgers.entry_ranges(),
             compacted: ledgers.compacted(),
             delayed_index: self.delayed_index.as_deref(),
-            max_read_position: ctx.config.max_read_position,
+            max_read_position: ledgers.max_read_position(),
+            buffer: ledgers.buffer(),
             is_terminated: self.is_terminated,
         };
         let result = action(subscription, &view, ctx);
@@ -144,7 +147,8 @@ impl Subscriptions {
             entry_ranges: ledgers.entry_ranges(),
             compacted: ledgers.compacted(),
             delayed_index: self.delayed_index.as_deref(),
-            max_read_position: ctx.config.max_read_position,
+            max_read_position: ledgers.max_read_position(),
+            buffer: ledgers.buffer(),
             is_terminated: self.is_terminated,
         };
         let mut drive = |subscription: &mut Subscription| {

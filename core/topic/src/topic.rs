@@ -12,10 +12,11 @@ use crate::loaded::LoadedTopic;
 use crate::stats::unloaded::UnloadedStats;
 use crate::{ProducerNameGenerator, TopicSettings};
 use hulse_events::replication::{ReplicatorRequest, ReplicatorUpdate};
+use hulse_events::transactions::{TxnCall, TxnResult};
 use hulse_events::{
     DeadLetterRequest, DeadLetterResponse, LogReply, LogRequest, ToSession, TopicCommand,
 };
-use hulse_model::{Instant, Now, Position, SessionId, TopicName};
+use hulse_model::{Instant, Now, SessionId, TopicName};
 use routing::route;
 use std::sync::Arc;
 
@@ -33,6 +34,8 @@ pub enum TopicInput {
     Log(LogReply),
     /// A response from the dead-letter producer.
     DeadLetterResponse(DeadLetterResponse),
+    /// The result of the [`TopicEffect::Call`] with this id.
+    CallResult(u64, TxnResult),
     /// The topic's deadline has passed. Spurious timeouts are harmless.
     Timeout,
     /// News from a replicator.
@@ -55,6 +58,8 @@ pub enum TopicEffect {
     DeadLetterRequest(Box<DeadLetterRequest>),
     /// Cancel this topic's unsent dead letters, because the log is about to be closed.
     CancelDeadLetters,
+    /// Send a request to a transaction coordinator or participant.
+    Call(Box<TxnCall>),
     /// No client is connected, nothing is pending and the log is closed. The topic can be dropped
     /// from memory.
     Unloaded {
@@ -99,7 +104,7 @@ impl Topic {
                 name,
                 settings,
                 names,
-                max_read_position: Position::LATEST,
+
                 unacked_share: None,
                 disk_is_full: false,
                 is_shutting_down: false,
@@ -224,12 +229,6 @@ impl Topic {
         self.lifecycle
             .retained_stats_mut()
             .restore_unloaded_stats(unloaded_stats, &mut self.shared);
-    }
-
-    /// Stops delivery after `position`, as an open transaction will.
-    #[cfg(test)]
-    pub(crate) fn set_max_read_position(&mut self, position: Position) {
-        self.config.max_read_position = position;
     }
 
     /// Runs `action` as one input.

@@ -40,6 +40,7 @@ pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> Sess
             && settings.multi_phase_unload,
         schema_validation_enforced: settings.schema_validation_enforced,
         aggregates_by_producer_name: settings.aggregates_by_producer_name,
+        transactions_enabled: settings.topics.transactions.is_enabled,
         message_permits_enabled: settings.message_permits,
         listeners,
         ..SessionSettings::with_service_urls(String::new(), None)

@@ -165,6 +165,9 @@ impl Broker {
             };
             initial::initialize(&metadata, &settings.cluster, &urls).await?;
         }
+        if settings.topics.transactions.is_enabled {
+            initial::create_coordinators(&metadata, if storage.is_shared { 16 } else { 1 }).await?;
+        }
         let remotes = Arc::new(Endpoints::new(&settings, metadata.clone())?);
         let policies = PolicyNotifier::start(&metadata, &settings, inboxes.clone()).await?;
         let memory = Arc::new(MemoryManager::new(settings.publish_buffer_bytes));

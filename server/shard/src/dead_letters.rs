@@ -87,6 +87,17 @@ pub(crate) fn route_event(
             false => (outputs.cross_shard).push((shard, ShardInput::Replication(input))),
         };
     }
+    if let Some(shard) = crate::calls::shard_of(event.session) {
+        return match crate::calls::result_of(event.event) {
+            Some((op_id, result)) if shard == own => {
+                work.push_back(Work::CallResult(op_id, result))
+            }
+            Some((op_id, result)) => outputs
+                .cross_shard
+                .push((shard, ShardInput::CallResult(op_id, result))),
+            None => {}
+        };
+    }
     match shard_of(event.session) {
         None => outputs.events.push(event),
         Some(shard) if shard == own => {

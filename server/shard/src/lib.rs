@@ -14,6 +14,7 @@
 
 mod bundle_load;
 mod bundles;
+mod calls;
 mod dead_letters;
 mod leases;
 mod policies;
@@ -34,6 +35,7 @@ pub use requests::{DetailedTopicStats, ShardRequest, ShardResponse};
 use bundles::{Release, fence_log_write};
 use dead_letters::route_event;
 use hulse_dead_letter::{DeadLetterInput, DeadLetterProducer};
+use hulse_events::transactions::{TxnCall, TxnResult, coordinator_of};
 use hulse_events::{LogReply, Policies, SessionEvent, ToSession, ToTopic, TopicCommand};
 use hulse_managed_ledger::offload::{OffloadReply, OffloadRequest};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
@@ -59,6 +61,8 @@ pub enum ShardInput {
     Command(ToTopic),
     /// An event for this shard's dead-letter producer.
     DeadLetterEvent(SessionEvent),
+    /// The result of this shard's call with that id to a coordinator or participant.
+    CallResult(u64, TxnResult),
     /// An input to this shard's replicators.
     Replication(ReplicationInput),
     /// A reply from the ledger store.
@@ -123,11 +127,14 @@ pub enum ShardInput {
 pub struct ShardOutputs {
     /// For sessions, in order.
     pub events: Vec<ToSession>,
-    /// Dead-letter commands and events for other shards, in order.
+    /// Commands and events for other shards, in order.
     pub cross_shard: Vec<(ShardId, ShardInput)>,
     /// `AddProducer`, `Publish` and `CloseProducer` for dead-letter topics that this broker does not
     /// own, in order. Their events come back as [`ShardInput::DeadLetterEvent`].
     pub remote_dead_letters: Vec<ToTopic>,
+    /// Calls to topics that this broker does not own. They may be reordered or repeated, and each
+    /// must get a [`ShardInput::CallResult`].
+    pub remote_calls: Vec<TxnCall>,
     /// For the driver of the connections to remotes, in order.
     pub replication: Vec<NetworkRequest>,
     /// For the ledger store, in order.
@@ -182,6 +189,7 @@ pub struct Shard {
     releases: BTreeMap<Bundle, Release>,
     policy_loader: PolicyLoader,
     dead_letters: DeadLetterProducer,
+    calls: calls::Calls,
     dead_letter_authorizer: Option<DeadLetterAuthorizer>,
     /// The dead-letter producers on other brokers.
     remote_producers: BTreeSet<ProducerId>,
@@ -199,6 +207,8 @@ pub struct Shard {
 enum Work {
     Manager(ManagerInput),
     DeadLetter(DeadLetterInput),
+    Call(TopicName, Box<TxnCall>),
+    CallResult(u64, TxnResult),
     Replication(ReplicationInput),
     Log(TopicName, hulse_events::LogRequest),
     /// Delete the schemas of a deleted topic.
@@ -220,6 +230,7 @@ impl Shard {
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             dead_letter_authorizer: None,
+            calls: calls::Calls::default(),
             remote_producers: BTreeSet::new(),
             replication: None,
             shard_index: settings.shard_index,
@@ -249,6 +260,7 @@ impl Shard {
                     let message = DeadLetterInput::Event(message);
                     self.work.push_back(Work::DeadLetter(message));
                 }
+                ShardInput::CallResult(op_id, result) => self.complete_call(op_id, result),
                 ShardInput::Replication(input) => self.work.push_back(Work::Replication(input)),
                 ShardInput::Ledger(reply) if self.is_schema_reply(&reply) => {
                     self.handle_schema_ledger_reply(now, reply, outputs);
@@ -396,8 +408,10 @@ impl Shard {
             }
         }
         if TopicScan::owns(&reply) {
-            let may_expire =
-                |topic: &TopicName| self.manager.settings_for(topic).limits_inactivity();
+            let may_expire = |topic: &TopicName| {
+                self.manager.settings_for(topic).limits_inactivity()
+                    || coordinator_of(topic).is_some()
+            };
             if let Some(topic) = self.scan.handle_reply(now, reply, may_expire)
                 && self.owns(&topic)
             {
@@ -415,6 +429,8 @@ impl Shard {
             match work {
                 Work::DeadLetter(input) => self.handle_dead_letter_input(now, input, outputs),
                 Work::Replication(input) => self.handle_replication_input(now, input, outputs),
+                Work::Call(topic, call) => self.send_call(now, topic, *call, outputs),
+                Work::CallResult(op_id, result) => self.complete_call(op_id, result),
                 Work::Manager(input) => {
                     self.manager.handle(now, input, &mut self.manager_effects);
                     self.route_manager_effects(outputs);
@@ -462,6 +478,7 @@ impl Shard {
                     let input = ReplicationInput::Request(topic, *request);
                     self.work.push_back(Work::Replication(input));
                 }
+                ManagerEffect::Call(topic, call) => self.work.push_back(Work::Call(topic, call)),
                 ManagerEffect::Report { topic, text } => outputs.reports.push((topic, text)),
             }
         }

@@ -179,6 +179,7 @@ impl Fixture {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry,
         }))
     }

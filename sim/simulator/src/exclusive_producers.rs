@@ -213,6 +213,7 @@ impl ExclusiveProducer {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry: encode_entry(&metadata, b"mine"),
         };
         self.send(sessions, TopicCommand::Publish(publish));

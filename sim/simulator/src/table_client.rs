@@ -257,6 +257,7 @@ impl TableClient {
             highest_sequence_id: None,
             messages: updates.len() as u32,
             deliver_at_ms: None,
+            transaction: None,
             entry: encode(&updates, self.last_value, now),
         }));
         self.state = State::Writing(updates, entries_left);

@@ -153,13 +153,34 @@ pub fn strip_broker_entry_metadata(entry: &Bytes) -> Result<Bytes, EntryError> {
 /// Encodes an entry with a checksum, as a producer does. The payload must already be compressed and
 /// encrypted as the metadata specifies.
 pub fn encode_entry(metadata: &MessageMetadata, payload: &[u8]) -> Bytes {
-    let metadata = metadata.encode_to_vec();
+    assemble(&metadata.encode_to_vec(), payload)
+}
+
+/// Adds a transaction id to an entry's metadata, and keeps all its other bytes but the checksum.
+pub fn add_transaction_id(
+    entry: &[u8],
+    most_bits: u64,
+    least_bits: u64,
+) -> Result<Bytes, EntryError> {
+    let headers = EntryHeaders::parse(entry)?;
+    let id = MessageMetadata {
+        txnid_most_bits: Some(most_bits),
+        txnid_least_bits: Some(least_bits),
+        ..MessageMetadata::default()
+    };
+    Ok(assemble(
+        &[headers.metadata, &id.encode_to_vec()].concat(),
+        headers.payload,
+    ))
+}
+
+fn assemble(metadata: &[u8], payload: &[u8]) -> Bytes {
     let length = (metadata.len() as u32).to_be_bytes();
     let mut out = BytesMut::with_capacity(
         CHECKSUM_SECTION_SIZE + length.len() + metadata.len() + payload.len(),
     );
-    put_checksum(&[&length, &metadata, payload], &mut out);
-    put_length_prefixed(&metadata, &mut out);
+    put_checksum(&[&length, metadata, payload], &mut out);
+    put_length_prefixed(metadata, &mut out);
     out.put_slice(payload);
     out.freeze()
 }

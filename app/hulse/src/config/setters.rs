@@ -183,6 +183,18 @@ const SETTERS: &[(&str, Setter)] = &[
     ("maxConsumersPerTopic", |s, v| {
         set(&mut s.topics.consumers_max, limit(v))
     }),
+    ("transactionCoordinatorEnabled", |s, v| {
+        set(&mut s.topics.transactions.is_enabled, boolean(v))
+    }),
+    ("maxActiveTransactionsPerCoordinator", |s, v| {
+        set(&mut s.topics.transactions.open_max, limit(v))
+    }),
+    ("transactionBufferSnapshotMinTimeInMillis", |s, v| {
+        set(&mut s.topics.transactions.snapshot_interval, millis(v))
+    }),
+    ("hulse.maxPendingAcksPerSubscription", |s, v| {
+        set(&mut s.topics.transactions.pending_acks_max, number(v))
+    }),
     ("maxSubscriptionsPerTopic", |s, v| {
         set(&mut s.topics.subscriptions_max, limit(v))
     }),

@@ -5,6 +5,7 @@ use crate::authorization::{Action, Resource};
 use crate::error_responses;
 use crate::pending::PendingRequest;
 use crate::session::{Context, Session};
+use hulse_events::transactions::{BatchSize, TxnAck, TxnId, TxnUse};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode, TopicCommand};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -14,8 +15,8 @@ use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
 /// Pulsar sends none for an unknown consumer; Hulse sends an error.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandAck) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id);
-    let topic = match validate(session, &command) {
-        Ok(topic) => topic,
+    let (topic, transaction) = match validate(session, &command) {
+        Ok(valid) => valid,
         Err(error) => {
             let response = error_responses::for_command(&Cmd::Ack(command), error);
             return session.reject(ctx, response);
@@ -32,27 +33,43 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
         position: Position::from_wire(id.ledger_id(), id.entry_id()),
         remaining: ack_set(id),
     });
-    let ids = ids.collect();
+
     let request_id = request_id.map(|request_id| {
         session.add_pending(PendingRequest::Ack {
             request_id,
             consumer_id,
         })
     });
-    session.send_to_topic(
-        ctx,
-        &topic,
-        TopicCommand::Ack {
+    let ack = match transaction.zip(request_id) {
+        None => TopicCommand::Ack {
             consumer_id,
             request_id,
             kind,
-            ids,
+            ids: ids.collect(),
         },
-    );
+        Some((transaction, request_id)) => TopicCommand::TransactionalAck(Box::new(TxnAck {
+            request_id,
+            consumer_id,
+            transaction,
+            kind,
+            ids: ids.zip(command.message_id.iter().map(batch_size)).collect(),
+        })),
+    };
+    session.send_to_topic(ctx, &topic, ack);
+}
+
+fn batch_size(id: &hulse_pulsar_wire::proto::MessageIdData) -> BatchSize {
+    match id.batch_size {
+        Some(size @ 1..) => BatchSize::Exact(size.unsigned_abs()),
+        _ => BatchSize::AtMost(u32::try_from(id.ack_set.len() * 64).unwrap_or(u32::MAX)),
+    }
 }
 
 /// Runs the checks that need no topic state and returns the topic name.
-fn validate(session: &Session, command: &CommandAck) -> Result<TopicName, BrokerError> {
+fn validate(
+    session: &Session,
+    command: &CommandAck,
+) -> Result<(TopicName, Option<TxnUse>), BrokerError> {
     let Some(consumer) = session.consumers.ready(command.consumer_id()) else {
         let text = format!(
             "Consumer {} is not open on this connection",
@@ -64,8 +81,20 @@ fn validate(session: &Session, command: &CommandAck) -> Result<TopicName, Broker
         Action::Acknowledge,
         Resource::Subscription(&consumer.topic, &consumer.subscription),
     )?;
-    if command.txnid_least_bits.is_some() && command.txnid_most_bits.is_some() {
-        let text = "Transactions are not supported by this broker yet";
+    // As in Pulsar, half an id is none.
+    let id =
+        command
+            .txnid_most_bits
+            .zip(command.txnid_least_bits)
+            .map(|(coordinator, sequence)| TxnId {
+                coordinator,
+                sequence,
+            });
+    let transaction = id
+        .map(|id| super::transactions::use_on(session, &consumer.topic, id, false))
+        .transpose()?;
+    if id.is_some() && command.request_id.is_none() {
+        let text = "An ack in a transaction must have a request id";
         return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
     }
     if command.ack_type() == command_ack::AckType::Cumulative && command.message_id.len() != 1 {
@@ -75,7 +104,7 @@ fn validate(session: &Session, command: &CommandAck) -> Result<TopicName, Broker
         );
         return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
     }
-    Ok(consumer.topic.clone())
+    Ok((consumer.topic.clone(), transaction))
 }
 
 pub(crate) fn on_done(

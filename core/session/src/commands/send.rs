@@ -6,11 +6,12 @@ use crate::handles::{HandleState, PendingSend, Producer};
 use crate::interface::CloseReason;
 use crate::session::{Context, Session};
 use bytes::Bytes;
+use hulse_events::transactions::{TxnId, TxnUse};
 use hulse_events::{BrokerError, ErrorCode, Publish, TopicCommand};
 use hulse_model::{Domain, Position, ProducerId};
 use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum};
 use hulse_pulsar_wire::frame::max_frame_size;
-use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSend, CommandSendError, CommandSendReceipt, MessageIdData};
 
@@ -68,11 +69,7 @@ fn validate(session: &Session, command: &CommandSend) -> Result<(), BrokerError>
         return Ok(());
     };
     session.authorize(Action::Send, Resource::Topic(&producer.topic))?;
-    if command.txnid_least_bits.is_some() || command.txnid_most_bits.is_some() {
-        return Err(not_allowed(
-            "Transactions are not supported by this broker yet",
-        ));
-    }
+
     if command.message_id.is_some() {
         return Err(not_allowed(format!(
             "{} is not a shadow topic: SEND must not carry a message id",
@@ -114,11 +111,7 @@ fn publish(
         )
     })?;
     let metadata = peek(headers.metadata).map_err(|error| unreadable(&error))?;
-    if metadata.txnid_least_bits.is_some() || metadata.txnid_most_bits.is_some() {
-        return Err(not_allowed(
-            "Transactions are not supported by this broker yet",
-        ));
-    }
+    let transaction = transaction(session, command, &metadata)?;
     let messages = metadata.message_count();
     if messages > max / BATCHED_MESSAGE_BYTES_MIN {
         let limit = max / BATCHED_MESSAGE_BYTES_MIN;
@@ -145,7 +138,33 @@ fn publish(
             .deliver_at_time_ms
             .and_then(|due_ms| u64::try_from(due_ms).ok()),
         entry: add_checksum(entry).map_err(|error| unreadable(&error))?,
+        transaction,
     })
+}
+
+fn transaction(
+    session: &Session,
+    command: &CommandSend,
+    metadata: &MetadataPeek<'_>,
+) -> Result<Option<Box<TxnUse>>, BrokerError> {
+    let named = TxnId::from_wire(command.txnid_most_bits, command.txnid_least_bits);
+    let tagged = TxnId::from_wire(metadata.txnid_most_bits, metadata.txnid_least_bits);
+    let Some(id) = named.or(tagged) else {
+        return Ok(None);
+    };
+    let producer = session.producers.get(command.producer_id());
+    let using = producer
+        .map(|it| super::transactions::use_on(session, &it.topic, id, tagged.is_none()))
+        .transpose()?;
+    if tagged.is_some() && tagged != named {
+        return Err(not_allowed(
+            "SEND and its message name different transactions",
+        ));
+    }
+    if metadata.marker_type.is_some() {
+        return Err(not_allowed("A marker cannot be part of a transaction"));
+    }
+    Ok(using.map(Box::new))
 }
 
 fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish, is_chunk: bool) {

@@ -32,13 +32,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd
 /// The action to authorize, or `None` for commands that only brokers send.
 fn action(command: &Cmd) -> Option<Action> {
     Some(match command {
-        Cmd::NewTxn(_)
-        | Cmd::AddPartitionToTxn(_)
-        | Cmd::AddSubscriptionToTxn(_)
-        | Cmd::EndTxn(_)
-        | Cmd::EndTxnOnPartition(_)
+        Cmd::EndTxnOnPartition(_)
         | Cmd::EndTxnOnSubscription(_)
-        | Cmd::TcClientConnectRequest(_)
         | Cmd::WatchTcAssignments(_)
         | Cmd::WatchTcAssignmentsClose(_) => Action::Transact,
         Cmd::ScalableTopicLookup(_)

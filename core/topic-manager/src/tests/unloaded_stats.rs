@@ -37,6 +37,7 @@ impl Fixture {
                 highest_sequence_id: None,
                 messages: 1,
                 entry: Bytes::from_static(b"entry"),
+                transaction: None,
                 deliver_at_ms: None,
             };
             fixture.handle(1, command("a", TopicCommand::Publish(publish)));

@@ -10,7 +10,7 @@ use hulse_model::Position;
 impl BacklogView<'_> {
     /// The lowest persisted mark-delete position of the durable subscriptions. Without any,
     /// everything can be trimmed, as in Pulsar; otherwise a topic with only producers would fill
-    /// the disk. Dead letters retained for a first subscription and entries needed by deduplication
+    /// the disk. Dead letters retained for a first subscription and entries needed by deduplication or transactions
     /// are excluded.
     pub(super) fn trim_position(&self, publisher: &Publisher) -> Position {
         let slowest = self
@@ -22,7 +22,10 @@ impl BacklogView<'_> {
             .sequence_snapshot_position()
             .unwrap_or(Position::LATEST);
         let slowest = slowest.unwrap_or(Position::LATEST);
-        slowest.min(snapshot).min(self.compacted_to())
+        slowest
+            .min(snapshot)
+            .min(self.ledgers.trim_limit())
+            .min(self.compacted_to())
     }
 
     /// Later entries are still needed by compaction.
@@ -98,7 +101,8 @@ impl BacklogManager<'_> {
     ) {
         let up_to = match self.view().dead_letters_retained_after() {
             Some(_) if ignore_retention => (self.view().persisted_mark_deletes())
-                .fold(self.view().compacted_to(), Position::min),
+                .fold(self.view().compacted_to(), Position::min)
+                .min(self.ledgers.trim_limit()),
             _ => self.view().trim_position(self.publisher),
         };
         let op_id = ctx.next_op_id();

@@ -69,7 +69,7 @@ impl Dispatcher {
             };
             let id = &*id;
             let acked = match kind {
-                AckKind::Individual => self.ack_one(&mut lookup, id, view),
+                AckKind::Individual => self.ack_one(&mut lookup, id, None, view),
                 AckKind::Cumulative => {
                     let remaining = id.remaining.as_ref();
                     self.cursor
@@ -100,17 +100,58 @@ impl Dispatcher {
         }
     }
 
+    /// Applies an ack of a committed transaction, whether batch index acks are enabled or not.
+    pub(super) fn ack_committed(
+        &mut self,
+        sender: Option<usize>,
+        kind: AckKind,
+        id: AckId,
+        batch_size: Option<u32>,
+        view: &TopicView<'_>,
+        now: WallTime,
+    ) {
+        let mark_delete = self.cursor.mark_delete();
+        let mut lookup = OwnerLookup {
+            sender,
+            probes: 0,
+            index: None,
+        };
+        // The ack was checked when it arrived. It fails only if its entry has been lost since.
+        let _ = match kind {
+            AckKind::Individual => self.ack_one(&mut lookup, &id, batch_size, view),
+            AckKind::Cumulative => self.cursor.ack_cumulative(
+                view.entry_ranges,
+                id.position,
+                id.remaining.as_ref(),
+                batch_size,
+            ),
+        };
+        self.pass_compacted_out(kind, &[id], view);
+        if self.cursor.mark_delete() > mark_delete {
+            self.totals.mark_delete_advanced_at = now;
+            if kind == AckKind::Cumulative {
+                self.release_to_mark_delete(view.settings);
+            }
+        }
+    }
+
     fn ack_one(
         &mut self,
         lookup: &mut OwnerLookup,
         id: &AckId,
+        batch_size: Option<u32>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
         let position = id.position;
         let owner = self.owner_of(position, lookup, view.entry_ranges);
         let held =
             owner.and_then(|at| self.consumers.get(at)?.pending_acks.get(&position).copied());
-        let batch_size = held.map(|pending| pending.batch_size);
+        let batch_size = held.map(|pending| pending.batch_size).or(batch_size);
+        let spared = self
+            .cursor
+            .pending_acks()
+            .and_then(|all| all.spare_held(id));
+        let id = spared.as_ref().unwrap_or(id);
         let acked = self.cursor.ack(
             view.entry_ranges,
             position,
@@ -146,6 +187,7 @@ impl Dispatcher {
         } else if let Some(consumer) = self.consumers.get_mut(at) {
             let removed = consumer.reduce_pending_ack(position, left);
             self.unacked -= u64::from(removed);
+            self.discount_held(at, position);
         }
         self.maybe_unblock(at, view.settings);
         Ok(acked)
@@ -163,7 +205,7 @@ impl Dispatcher {
                 .get(*at)
                 .is_some_and(|consumer| consumer.pending_acks.contains_key(&position))
         };
-        if self.unacked == 0 {
+        if self.unacked == 0 && self.cursor.pending_acks().is_none() {
             return None;
         }
         if let Some(sender) = lookup.sender.filter(holds) {

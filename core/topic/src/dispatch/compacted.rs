@@ -128,7 +128,7 @@ impl Dispatcher {
         }
     }
 
-    fn unacked_messages(&self, position: Position) -> Option<AckSet> {
+    pub(super) fn unacked_messages(&self, position: Position) -> Option<AckSet> {
         let trimmed = || {
             self.resume_point()
                 .and_then(|_| trimmed_acks::remaining(&self.cursor, position))

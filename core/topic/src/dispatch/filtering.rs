@@ -139,7 +139,7 @@ impl Dispatcher {
         let Some(entry) = queue.front().cloned() else {
             return FilterOutcome::Accepted;
         };
-        let is_acked = self.is_acked(entry.position, view);
+        let is_acked = self.is_acked(entry.position, view) || self.is_held(entry.position);
         let filtering = self.filtering.get_or_insert_default();
         if filtering.evaluated == Some(entry.position) || is_acked {
             return FilterOutcome::Accepted;

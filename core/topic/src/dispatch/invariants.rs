@@ -141,6 +141,9 @@ impl Dispatcher {
             .front()
             .filter(|_| !self.unacked_limit_reached && !self.has_too_many_deferred(view.settings)));
         if let Some(entry) = head {
+            if self.is_held_cumulatively(entry.position) {
+                return None;
+            }
             let bytes = entry.body.len();
             let recipient = match self.is_single_active() {
                 true => self

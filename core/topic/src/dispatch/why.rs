@@ -23,6 +23,7 @@ impl Dispatcher {
     ) -> Reason {
         self.why_not_deliverable(position, view)
             .or(busy.map(|operation| Reason::Busy { operation }))
+            .or_else(|| self.why_held(position))
             .or_else(|| self.why_already_delivered(position))
             .or_else(|| self.why_in_retry(position, view, now))
             .or_else(|| self.why_not_eligible(position, view, now))
@@ -38,6 +39,12 @@ impl Dispatcher {
             return Some(Reason::NotStored { last });
         }
         if self.cursor.is_acked(position) {
+            if view
+                .buffer
+                .is_some_and(|buffer| buffer.aborted().contains(position))
+            {
+                return Some(Reason::Aborted);
+            }
             if self.has_rejected(position) {
                 return Some(Reason::Filtered);
             }
@@ -107,12 +114,18 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Now,
     ) -> Option<Reason> {
+        if let Some(buffer) = view.buffer.filter(|_| position > view.max_read_position) {
+            return Some(buffer.open().next().map_or(Reason::Reading, |open| {
+                Reason::Transaction {
+                    id: open.id,
+                    first: open.first,
+                    info: open.info.cloned(),
+                    now: now.wall,
+                }
+            }));
+        }
         if self.consumers.is_empty() {
             return Some(Reason::NoConsumer);
-        }
-        if position > view.max_read_position {
-            let after = view.max_read_position;
-            return Some(Reason::Transaction { after });
         }
         if let Some(due) = self.delayed.due(position, view.delayed_index) {
             let (DueTime::At(due_ms) | DueTime::NotBefore(due_ms)) = due;

@@ -80,6 +80,12 @@ impl Lifecycle {
                 SHUTTING_DOWN_MESSAGE,
             ));
         }
+        if config.settings.transactions.is_enabled
+            && hulse_events::transactions::coordinator_of(&config.name).is_some()
+        {
+            let text = "A transaction coordinator cannot be deleted while transactions are enabled";
+            return Err(broker_error(ErrorCode::NotAllowedError, text));
+        }
         let clients = self.loaded().map_or(0, LoadedTopic::client_count) + admissions.len();
         if clients > 0 && !force {
             let text = format!("Topic has {clients} connected producers/consumers");

@@ -51,7 +51,10 @@ impl Lifecycle {
             ctx.config.name
         );
         ctx.report(text);
-        self.schedule_maintenance(self.loaded().and_then(|it| it.replication_due(ctx)));
+        self.schedule_maintenance(
+            self.loaded()
+                .and_then(|it| it.replication_due(ctx).or(it.coordinator_due(ctx))),
+        );
         self.evict_clients(&error.to_string(), ctx);
         self.drop_loaded(&error.to_string(), ctx);
         self.finish_deletion(Err(error.clone()), ctx);

@@ -84,6 +84,7 @@ impl LoadedTopic {
                 ctx,
             ),
             AdminOp::Offload { before } => crate::offload::start(caller, before, ctx),
+            AdminOp::Transaction(request) => self.handle_transaction_request(caller, request, ctx),
             AdminOp::Unload => self.unload(caller, ctx),
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
             AdminOp::Compact => self.admin_compact(caller, ctx),

@@ -139,6 +139,10 @@ impl LoadedTopic {
                 .confirm_non_persistent(client_key, &publish, ctx);
             self.subscriptions
                 .dispatch_non_persistent(&self.ledgers, &publish, ctx);
+        } else if publish.transaction.is_some()
+            || self.participation.is_some() && self.publisher.first_held(client_key).is_some()
+        {
+            self.publish_in_order(client_key, publish, ctx);
         } else if !self.publisher.append(client_key, publish, ctx) {
             self.respond_to_skipped(ctx);
         }
@@ -164,7 +168,11 @@ impl LoadedTopic {
         };
         self.ledgers
             .on_stored(position, append.messages, append.bytes, ctx.now.wall);
-        if let Some(due_ms) = append.deliver_at_ms {
+        self.record_append(append.transaction(), Some((position, append.bytes)), ctx);
+        // The index delivers by time, so it must not have an entry that a transaction holds back.
+        if let Some(due_ms) = append.deliver_at_ms
+            && position <= self.ledgers.max_read_position()
+        {
             self.subscriptions
                 .index_delayed_entry(ctx.config, due_ms, position, append.bytes);
         }
@@ -188,6 +196,7 @@ impl LoadedTopic {
 
     pub(super) fn on_append_failed(&mut self, op_id: u64, error: &LogError, ctx: &mut Context<'_>) {
         if let Some(append) = self.publisher.pop_pending_append(op_id, ctx) {
+            self.record_append(append.transaction(), None, ctx);
             self.publisher.fail_append(&append, error, ctx);
             self.after_append_reply(ctx);
         }
@@ -215,7 +224,7 @@ impl LoadedTopic {
     }
 
     /// Responds to skipped publishes that have reached the front of the queue.
-    fn respond_to_skipped(&mut self, ctx: &mut Context<'_>) {
+    pub(super) fn respond_to_skipped(&mut self, ctx: &mut Context<'_>) {
         while let Some(client_key) = self.publisher.respond_to_next_skipped(ctx) {
             self.finish_close_if_drained(client_key, ctx);
         }

@@ -46,10 +46,16 @@ impl LoadedTopic {
         }
         self.properties = TopicProperties::restore(log.properties);
         self.backlog.restore_dead_letter_retention(&self.properties);
-        let (dedup_cursors, cursors): (Vec<_>, Vec<_>) = log
+        let (dedup_cursors, mut cursors): (Vec<_>, Vec<_>) = log
             .cursors
             .into_iter()
             .partition(|saved| saved.name == CURSOR_NAME);
+        let transactions = cursors
+            .extract_if(.., |saved| saved.name == hulse_transactions::CURSOR_NAME)
+            .next();
+        if let Some(Err(text)) = transactions.map(|saved| self.restore_transactions(&saved, ctx)) {
+            return self.abort_open(&text, ctx);
+        }
         if let Err(text) = self
             .subscriptions
             .restore_subscriptions(&self.ledgers, &cursors, ctx)
@@ -57,6 +63,7 @@ impl LoadedTopic {
             return self.abort_open(&text, ctx);
         }
         retained.restore_subscription_stats(&mut self.subscriptions, &mut ctx.shared.totals);
+        self.recover_transactions(ctx);
         self.restore_replicated_subscriptions(ctx);
         self.publish_compacted(ctx);
         if self.needs_compaction_subscription(ctx) {

@@ -119,6 +119,7 @@ impl LoadedTopic {
                 Caller::consumer(session, consumer_id, request_id),
                 ctx,
             ),
+            TopicCommand::TransactionalAck(ack) => self.handle_transactional_ack(session, ack, ctx),
             TopicCommand::ConnectionAlive { token } => self.on_probe_reply(session, token, ctx),
             TopicCommand::SessionClosed => self.on_session_closed(session, ctx),
             // Handled by the lifecycle or the schema registry.
@@ -133,9 +134,28 @@ impl LoadedTopic {
     }
 
     /// Handles the reply to an operation on the open log.
-    pub(crate) fn handle_log_reply(&mut self, reply: LogReply, ctx: &mut Context<'_>) {
+    pub(crate) fn handle_log_reply(&mut self, mut reply: LogReply, ctx: &mut Context<'_>) {
         let is_open = self.is_open();
+        self.mask_aborted(&mut reply, ctx);
         match reply {
+            LogReply::Read {
+                op_id,
+                result,
+                damaged,
+            } if self
+                .ledgers
+                .buffer()
+                .is_some_and(|it| it.awaits_read(op_id)) =>
+            {
+                self.on_replay_read(result, &damaged, ctx)
+            }
+            LogReply::CursorSaved {
+                op_id,
+                name,
+                result,
+            } if name == hulse_transactions::CURSOR_NAME => {
+                self.on_transactions_saved(op_id, result, ctx)
+            }
             reply if self.compaction.awaits(&reply) => self.on_compaction_reply(reply, ctx),
             LogReply::Stored { op_id, position } => self.on_append_complete(op_id, position, ctx),
             LogReply::NotStored { op_id, error } => self.on_append_failed(op_id, &error, ctx),
@@ -220,6 +240,25 @@ impl LoadedTopic {
             | LogReply::Deleted { .. }
             | LogReply::Closed { .. }
             | LogReply::Lost { .. } => {}
+        }
+    }
+
+    /// Hides aborted entries from the reads of dispatch, compaction and the last message id.
+    fn mask_aborted(&self, reply: &mut LogReply, ctx: &Context<'_>) {
+        if let (
+            Some(buffer),
+            LogReply::Read {
+                op_id,
+                result: Ok(entries),
+                ..
+            },
+        ) = (self.ledgers.buffer(), reply)
+            && matches!(
+                ctx.in_flight.pending_ops.get(op_id),
+                None | Some(PendingOp::LastMessageId)
+            )
+        {
+            buffer.mask_aborted(entries, self.ledgers.entry_ranges());
         }
     }
 
@@ -338,6 +377,7 @@ impl LoadedTopic {
 
     fn on_session_closed(&mut self, session: SessionId, ctx: &mut Context<'_>) {
         ctx.admissions.remove_session(session);
+        self.forget_transactions_of(session);
         self.publisher.drop_candidate(|(of, _)| of == session, ctx);
         for client_key in self.publisher.producers_of(session) {
             self.remove_producer(client_key, ctx);

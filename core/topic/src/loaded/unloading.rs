@@ -30,6 +30,7 @@ impl LoadedTopic {
         self.is_ready()
             && !self.has_clients()
             && !self.compaction.is_active()
+            && !self.is_busy_with_transactions()
             && self.replication_due(ctx).is_none()
             && ctx.admissions.is_empty()
             && ctx.in_flight.pending_ops.is_empty()
@@ -55,6 +56,7 @@ impl LoadedTopic {
         Instant::earliest(&[
             self.backlog(ctx.config).next_check_while_unloaded(ctx),
             self.subscriptions.next_expiry(ctx),
+            self.coordinator_due(ctx),
             self.replication_due(ctx),
         ])
     }
@@ -120,6 +122,7 @@ impl LoadedTopic {
     /// closed.
     pub(crate) fn finish_draining(&mut self, ctx: &mut Context<'_>) -> bool {
         let is_drained = self.phase == Phase::Draining
+            && !self.is_saving_transactions()
             && !self.publisher.has_pending_appends()
             && self.publisher.deduplication().is_sequence_snapshot_idle()
             && ctx
@@ -145,6 +148,7 @@ impl LoadedTopic {
         self.subscriptions.fail_requests(reason, ctx);
         self.last_message_lookup.fail_all(reason, ctx);
         self.compaction.stop(reason, ctx);
+        self.close_transactions(reason, ctx);
         std::mem::take(ctx.in_flight).fail_all(reason, ctx);
         for caller in &self.unloading {
             caller.respond(Ok(AdminResult::Done), ctx);

@@ -8,6 +8,7 @@ use crate::context::{ClientKey, Context};
 use crate::dispatch::non_persistent::PLACEHOLDER_POSITION;
 use bytes::Bytes;
 use hulse_events::replication::EDGE_REMOTE;
+use hulse_events::transactions::{TxnId, TxnUse};
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, Publish, SessionEvent};
 use hulse_model::{Instant, Position};
 use std::sync::Arc;
@@ -32,9 +33,14 @@ pub(crate) struct PendingAppend {
     identity: Option<EntryIdentity>,
     /// The entry, if it is a marker of replicated subscriptions from a replicator or this broker.
     pub marker: Option<Box<Bytes>>,
+    transaction: Option<Box<TxnUse>>,
 }
 
 impl PendingAppend {
+    pub fn transaction(&self) -> Option<TxnId> {
+        self.transaction.as_ref().map(|using| using.id)
+    }
+
     fn new(client_key: Option<ClientKey>, publish: &Publish, ctx: &mut Context<'_>) -> Self {
         PendingAppend {
             op_id: ctx.next_op_id(),
@@ -48,6 +54,7 @@ impl PendingAppend {
             skipped: None,
             identity: None,
             marker: None,
+            transaction: None,
         }
     }
 }
@@ -83,6 +90,23 @@ impl Publisher {
             Ok(DuplicateStatus::Duplicate) => append.skipped = Some(SkipReason::Duplicate),
             Err(error) => append.skipped = Some(SkipReason::Rejected(Box::new(error))),
         }
+        append.transaction = publish.transaction;
+        self.enqueue(append, publish.entry, ctx)
+    }
+
+    /// Like [`Self::append`], for a publish that is already rejected.
+    pub(crate) fn refuse(
+        &mut self,
+        client_key: ClientKey,
+        publish: Publish,
+        error: BrokerError,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        if let Some(producer) = self.producers.get_mut(client_key) {
+            producer.pending += 1;
+        }
+        let mut append = PendingAppend::new(Some(client_key), &publish, ctx);
+        append.skipped = Some(SkipReason::Rejected(Box::new(error)));
         self.enqueue(append, publish.entry, ctx)
     }
 
@@ -94,6 +118,7 @@ impl Publisher {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry,
         };
         let mut append = PendingAppend::new(None, &publish, ctx);

@@ -21,6 +21,8 @@ pub(super) struct Producer {
     pub access_mode: AccessMode,
     /// Number of publishes without a response.
     pub pending: u64,
+    /// Those of them that wait for a transaction coordinator.
+    pub held: VecDeque<hulse_events::Publish>,
     /// A CLOSE_PRODUCER that waits for the pending publishes.
     pub close_request: Option<RequestId>,
     /// The broker will close the producer once its pending publishes complete.
@@ -59,6 +61,7 @@ impl Producer {
             epoch: add.epoch,
             access_mode: add.access_mode,
             pending: 0,
+            held: VecDeque::new(),
             close_request: None,
             is_disconnecting: false,
             messages_in: 0,
@@ -196,7 +199,7 @@ impl Producers {
                 .count();
             let throttled = self.throttled.iter();
             let throttled = throttled.filter(|throttled| Some(throttled.client_key) == client_key);
-            let pending = (pending + throttled.count()) as u64;
+            let pending = (pending + throttled.count() + producer.held.len()) as u64;
             // Invariant: each publish gets exactly one response.
             assert!(
                 pending == producer.pending,

@@ -65,8 +65,9 @@ impl Publisher {
         Some((client_key, publish))
     }
 
-    /// Drops all throttled publishes. Their producers must be disconnected.
+    /// Drops all throttled and held publishes. Their producers must be disconnected.
     pub(crate) fn drop_throttled(&mut self, ctx: &mut Context<'_>) {
+        self.drop_held(ctx);
         for ThrottledPublish { client_key, .. } in std::mem::take(&mut self.producers.throttled) {
             let (session, producer_id) = client_key;
             ctx.send_event(session, SessionEvent::Dropped { producer_id });

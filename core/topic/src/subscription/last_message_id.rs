@@ -2,7 +2,7 @@
 //! and unreadable entries are skipped, because a client would wait for them forever.
 
 use super::Subscriptions;
-use crate::config::TopicConfig;
+
 use crate::context::{Caller, Context, NO_CONSUMER, PendingOp};
 use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
@@ -62,7 +62,7 @@ impl LastMessageLookup {
         caller: Caller,
         ctx: &mut Context<'_>,
     ) {
-        let last = self.last_readable(ledgers, ctx.config);
+        let last = ledgers.last_readable();
         let reads_compacted = subscriptions.reads_compacted(caller.client_key);
         match last.filter(|last| !reads_compacted || *last > ledgers.horizon()) {
             Some(last) => {
@@ -71,13 +71,6 @@ impl LastMessageLookup {
             }
             None => self.send_last_message_id(ledgers, subscriptions, caller, None, ctx),
         }
-    }
-
-    fn last_readable(&self, ledgers: &Ledgers, config: &TopicConfig) -> Option<Position> {
-        let last = ledgers.entry_ranges().last()?;
-        ledgers
-            .entry_ranges()
-            .at_or_before(last.min(config.max_read_position))
     }
 
     /// Responds to the requests that the cache covers and starts a search for the rest.
@@ -106,7 +99,7 @@ impl LastMessageLookup {
             }
         }
         if !self.waiting.is_empty() {
-            match self.last_readable(ledgers, ctx.config) {
+            match ledgers.last_readable() {
                 Some(last) => self.read_last_entries(last, vec![last], ctx),
                 None => {
                     for (caller, _) in std::mem::take(&mut self.waiting) {
@@ -186,6 +179,11 @@ impl LastMessageLookup {
                 .filter(|at| *at > after)
         };
         let mut positions: Vec<Position> = std::iter::successors(earlier(&before), earlier)
+            .filter(|at| {
+                !ledgers
+                    .buffer()
+                    .is_some_and(|buffer| buffer.aborted().contains(*at))
+            })
             .take(READ_ENTRIES_MAX)
             .collect();
         positions.reverse();

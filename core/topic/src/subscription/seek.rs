@@ -320,6 +320,7 @@ impl Subscription {
         self.retain_for_reconnect(ctx.now.instant.after(view.settings.idle_timeout));
         if !matches!(seek.stage, Stage::Searching(_)) {
             self.dispatcher.restart_after_seek();
+            self.has_skipped_aborted = false;
         }
         match (result, seek.caller) {
             (Err(reason), _) => seek.reject(&reason, ctx),

@@ -33,6 +33,8 @@ pub(crate) struct Subscription {
     pub(super) replicator: Option<Box<RunningReplicator>>,
     /// The deadline registered in the topic's timers.
     pub(super) timer: Option<Instant>,
+    /// The cursor counts all of the topic's aborted entries as acknowledged.
+    pub(super) has_skipped_aborted: bool,
 }
 
 impl Subscription {
@@ -51,6 +53,7 @@ impl Subscription {
             expiry: ExpiryTimer::default(),
             replicator: None,
             timer: None,
+            has_skipped_aborted: false,
         }
     }
 
@@ -120,6 +123,7 @@ impl Subscription {
     pub(super) fn drive(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         self.maybe_reset_cursor(view, ctx);
         if !self.is_being_reset() {
+            self.skip_aborted(view);
             self.dispatcher.ack_completed_transfers(view, ctx);
         }
         if self.is_dispatching() {

@@ -62,6 +62,7 @@ fn publish(fixture: &mut Fixture, ids: (u64, Option<u64>), entry: Bytes) {
         highest_sequence_id,
         messages: 1,
         deliver_at_ms: None,
+        transaction: None,
         entry,
     };
     fixture.send(1, TopicCommand::Publish(publish));

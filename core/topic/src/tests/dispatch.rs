@@ -232,21 +232,6 @@ fn entry_larger_than_write_limit_is_sent_alone() {
 }
 
 #[test]
-fn reads_stop_at_max_read_position() {
-    let mut fixture = Fixture::new();
-    fixture.publish_many(3);
-    fixture.topic.set_max_read_position(at(1));
-    fixture.consumer(1, 1, Exclusive);
-    fixture.flow(1, 1, 10);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    assert_eq!(fixture.topic.find_stalled(), None);
-    fixture.topic.set_max_read_position(Position::LATEST);
-    assert!(fixture.topic.find_stalled().is_some());
-    fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [2]);
-}
-
-#[test]
 fn failed_read_is_retried_with_backoff() {
     let mut fixture = Fixture::new();
     fixture.publish_many(1);
@@ -397,8 +382,7 @@ fn commands_from_unknown_consumers_are_ignored() {
 #[test]
 fn entries_beyond_requested_range_are_ignored() {
     let mut fixture = Fixture::new();
-    fixture.publish_many(3);
-    fixture.topic.set_max_read_position(at(1));
+    fixture.publish_many(2);
     fixture.consumer(1, 1, Exclusive);
     fixture.auto_complete_log = false;
     fixture.flow(1, 1, 10);
@@ -411,15 +395,15 @@ fn entries_beyond_requested_range_are_ignored() {
         position: *position,
         body: body.clone(),
     };
-    let entries = fixture.log.entries.iter().map(stored).collect();
+    let mut entries = Vec::from_iter(fixture.log.entries.iter().map(stored));
+    entries.push(stored((&at(2), &entry(2, 1))));
     fixture.reply(hulse_events::LogReply::Read {
         op_id,
         result: Ok(entries),
         damaged: Vec::new(),
     });
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    fixture.topic.set_max_read_position(Position::LATEST);
     fixture.auto_complete_log = true;
-    fixture.flow(1, 1, 1);
+    fixture.publish_many(1);
     assert_eq!(fixture.take_entry_ids(1), [2]);
 }

@@ -308,6 +308,7 @@ impl Fixture {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: deliver_at_ms.and_then(|due_ms| due_ms.try_into().ok()),
+            transaction: None,
             entry,
         };
         self.send(session, TopicCommand::Publish(publish));

@@ -99,6 +99,7 @@ impl Scenario {
             highest_sequence_id: None,
             messages,
             entry: body,
+            transaction: None,
             deliver_at_ms: Some(due_ms).filter(|due_ms| *due_ms > 0),
         };
         let model = EntryModel {

@@ -37,6 +37,7 @@ impl Scenario {
             highest_sequence_id: None,
             messages: BATCH_SIZE,
             entry: keyed_entry(self.published, BATCH_SIZE as i32, key),
+            transaction: None,
             deliver_at_ms: None,
         };
         self.fixture.send(9, TopicCommand::Publish(publish));

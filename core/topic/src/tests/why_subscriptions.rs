@@ -324,15 +324,6 @@ fn explains_entry_queued_after_others() {
 }
 
 #[test]
-fn explains_open_transaction() {
-    let mut fixture = with_ten_entries(Exclusive);
-    fixture.topic.set_max_read_position(at(1));
-    fixture.flow(1, 1, 100);
-    assert_reason(&fixture, 1, "delivered");
-    assert!(assert_reason(&fixture, 2, "transaction").contains("stops after 1:1"));
-}
-
-#[test]
 fn explains_trimmed_and_corrupt_entries() {
     for kind in [Exclusive, Shared, KeyShared] {
         let mut fixture = Fixture::new();

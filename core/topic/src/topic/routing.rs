@@ -26,6 +26,11 @@ pub(super) fn route(lifecycle: &mut Lifecycle, input: TopicInput, ctx: &mut Cont
                 loaded.handle_replicator_update(&remote, *update, ctx);
             }
         }
+        TopicInput::CallResult(op_id, result) => {
+            if let Some(loaded) = lifecycle.loaded_mut() {
+                loaded.handle_call_result(op_id, result, ctx);
+            }
+        }
         TopicInput::Timeout => lifecycle.handle_timeout(ctx),
     }
 }
@@ -111,6 +116,9 @@ fn respond_without_log(session: SessionId, command: TopicCommand, ctx: &mut Cont
             request_id,
             consumer_id,
         } => reject_consumer_stats(caller(consumer_id, request_id), ctx),
+        TopicCommand::TransactionalAck(ack) => {
+            reject_ack(session, ack.consumer_id, Some(ack.request_id), ctx)
+        }
         TopicCommand::SessionClosed => ctx.admissions.remove_session(session),
         // These have no response.
         TopicCommand::PublishesDropped { .. }

@@ -15,7 +15,11 @@ impl AuthorizationProvider for AuthorizationService {
     ) -> Result<(), BrokerError> {
         use Action::*;
         if !self.settings.is_enabled {
-            return Ok(());
+            return match action {
+                // As in Pulsar, there is no superuser then, but transactions still have owners.
+                UseAnyTransaction => Err(Denial::Forbidden(String::new()).into()),
+                _ => Ok(()),
+            };
         }
         let namespace;
         let access = match (action, resource) {
@@ -24,7 +28,7 @@ impl AuthorizationProvider for AuthorizationService {
             // opened, and is closed if its permission is revoked.
             (Send | CloseProducer | Flow | Acknowledge | Redeliver | CloseConsumer, _)
             | (Unsubscribe | Seek | ReadLastMessageId | ReadConsumerStats, _) => return Ok(()),
-            // The session refuses these as unsupported.
+            // The session checks the topics of a transaction, and refuses scalable topics.
             (Transact | UseScalableTopics, _) => return Ok(()),
             (FindPartitions | Lookup | ReadSchema, Resource::Topic(topic)) => Access::Lookup(topic),
             (OpenProducer | WriteSchema, Resource::Topic(topic)) => Access::Produce(topic),
@@ -38,7 +42,7 @@ impl AuthorizationProvider for AuthorizationService {
                 namespace = NamespaceName::parse(name).map_err(invalid)?;
                 Access::ListTopics(&namespace)
             }
-            // `ForwardDeadLetters`, and any action that has no rule above.
+            // `ForwardDeadLetters`, `UseAnyTransaction`, and any action that has no rule above.
             _ => Access::Superuser,
         };
         Ok(self.check(principal, access)?)

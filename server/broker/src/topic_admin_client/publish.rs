@@ -88,6 +88,7 @@ impl TopicAdminClient {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry,
         });
         match self.producer_request(id, topic, publish).await {

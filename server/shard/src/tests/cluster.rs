@@ -369,6 +369,7 @@ fn message(sequence_id: u64, adjust: impl FnOnce(&mut MessageMetadata)) -> Topic
         highest_sequence_id: None,
         messages: 1,
         deliver_at_ms: metadata.deliver_at_time.map(|at| at as u64),
+        transaction: None,
         entry: hulse_pulsar_wire::entry::encode_entry(&metadata, b"payload"),
     })
 }

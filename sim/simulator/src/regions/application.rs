@@ -279,6 +279,7 @@ impl Application {
                 highest_sequence_id: None,
                 messages: 1,
                 deliver_at_ms: None,
+                transaction: None,
                 entry: encode_entry(&metadata, format!("{region}:{sequence_id}").as_bytes()),
             }));
         }

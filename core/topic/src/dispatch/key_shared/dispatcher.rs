@@ -205,7 +205,7 @@ impl Dispatcher {
 fn entry_size(pending: PendingAck) -> EntrySize {
     EntrySize {
         bytes: pending.bytes,
-        messages: pending.remaining,
+        messages: pending.remaining.max(1),
     }
 }
 

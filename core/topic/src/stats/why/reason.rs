@@ -1,5 +1,6 @@
 //! The reasons for non-delivery, with their codes and texts.
 
+use hulse_events::transactions::{TxnId, TxnInfo};
 use hulse_model::Position;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
@@ -36,8 +37,17 @@ pub(crate) enum Reason {
     NoConsumer,
     /// An open transaction is before it.
     Transaction {
-        after: Position,
+        id: TxnId,
+        first: Position,
+        info: Option<TxnInfo>,
+        now: hulse_model::WallTime,
     },
+    /// An open transaction has acknowledged it.
+    PendingAck {
+        id: TxnId,
+    },
+    /// Its transaction was aborted.
+    Aborted,
     /// Its delivery time is in the future. Unless `is_exact`, `by` is a lower bound.
     Delayed {
         by: Duration,
@@ -150,6 +160,7 @@ impl Reason {
             Reason::Delivered { .. }
                 | Reason::AwaitingReceipt
                 | Reason::Compacted
+                | Reason::PendingAck { .. }
                 | Reason::Delayed { .. }
                 | Reason::Backoff { .. }
                 | Reason::DeadLettering { .. }
@@ -174,6 +185,8 @@ impl Reason {
             Reason::Busy { .. } => "subscription-busy",
             Reason::NoConsumer => "no-consumer",
             Reason::Transaction { .. } => "transaction",
+            Reason::PendingAck { .. } => "pending-ack",
+            Reason::Aborted => "aborted",
             Reason::Delayed { .. } => "delayed",
             Reason::Backoff { .. } => "resting",
             Reason::DeadLettering { .. } => "dead-letter",
@@ -271,9 +284,36 @@ impl Display for Reason {
             ),
             Reason::Busy { operation } => write!(out, "the subscription is being {operation}"),
             Reason::NoConsumer => write!(out, "no consumer is connected"),
-            Reason::Transaction { after } => {
-                write!(out, "a transaction is open; delivery stops after {after}")
+            Reason::Transaction {
+                id,
+                first,
+                info,
+                now,
+            } => {
+                write!(
+                    out,
+                    "transaction {id} holds back all messages from {first} on; "
+                )?;
+                let Some(info) = info else {
+                    return write!(out, "its coordinator has not answered");
+                };
+                let age_ms = now.0.saturating_sub(info.opened_at.0);
+                let [age, left] = [age_ms, info.timeout_ms.saturating_sub(age_ms)]
+                    .map(|ms| HumanDuration(Duration::from_millis(ms)));
+                let owner = info
+                    .owner
+                    .as_ref()
+                    .map_or("a client".to_owned(), |role| format!("role {role:?}"));
+                write!(
+                    out,
+                    "{owner} opened it {age} ago, and it times out in {left}"
+                )
             }
+            Reason::PendingAck { id } => write!(
+                out,
+                "it is acknowledged in transaction {id}, which is still open"
+            ),
+            Reason::Aborted => write!(out, "its transaction was aborted"),
             Reason::Delayed { by, is_exact } => {
                 let or_later = if *is_exact { "" } else { " or later" };
                 write!(

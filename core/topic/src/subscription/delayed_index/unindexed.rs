@@ -92,8 +92,12 @@ impl Subscriptions {
             .by_name
             .values()
             .all(|subscription| subscription.dispatcher.is_single_active());
-        // They are scanned again once the index has capacity and a subscription honors delays.
-        if all_single_active || self.is_mutable_bucket_full(ctx.config) {
+        // They are scanned again once the index has capacity, a subscription honors delays and
+        // no transaction holds them back.
+        if all_single_active
+            || Position::new(run.ledger, run.last) > ledgers.max_read_position()
+            || self.is_mutable_bucket_full(ctx.config)
+        {
             return;
         }
         let later: Vec<(u64, &StoredEntry)> = entries

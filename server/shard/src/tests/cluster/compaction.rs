@@ -88,6 +88,7 @@ impl Cluster {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry: encode_entry(&metadata, payload),
         };
         receipts(&self.send(A, TopicCommand::Publish(publish)))[0]

@@ -57,6 +57,7 @@ fn publish(access: &mut ExclusiveAccess, session: u64) -> Result<(), Violation> 
         highest_sequence_id: None,
         messages: 1,
         deliver_at_ms: None,
+        transaction: None,
         entry: Bytes::new(),
     };
     send_command(access, session, TopicCommand::Publish(publish));

@@ -88,6 +88,7 @@ impl Fixture {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: None,
+            transaction: None,
             entry: hulse_pulsar_wire::entry::encode_entry(metadata, b"x"),
         }));
     }

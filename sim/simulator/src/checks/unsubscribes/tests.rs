@@ -166,6 +166,7 @@ fn has_backlog_after_recreation(from: InitialPosition) -> bool {
         highest_sequence_id: None,
         messages: 1,
         deliver_at_ms: None,
+        transaction: None,
         entry: Bytes::new(),
     }));
     let stored = fixture.send_event(SessionEvent::Stored {

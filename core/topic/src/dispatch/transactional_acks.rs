@@ -1,0 +1,174 @@
+//! What the cursor's pending acks mean for delivery.
+//!
+//! A held message is not delivered again and no longer counts as unacknowledged. Its entry stays
+//! with its consumer until the transaction ends, and so does its key.
+
+use super::{Dispatcher, TopicView};
+use crate::context::{ClientKey, broker_error};
+use crate::stats::why::reason::Reason;
+use hulse_cursor::pending_acks::{PendingAckError, PendingAcks};
+use hulse_events::transactions::{TxnAck, TxnId};
+use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
+use hulse_model::{AckSet, Now, Position, WallTime};
+use std::collections::BTreeMap;
+
+/// The entries that dispatch passed because transactions hold them, with their sizes.
+#[derive(Debug, Default)]
+pub(super) struct PassedEntries(BTreeMap<Position, u32>);
+
+impl Dispatcher {
+    pub fn hold_acks(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        is_being_reset: bool,
+        view: &TopicView<'_>,
+        now: WallTime,
+    ) -> Result<(), BrokerError> {
+        let first = ack.ids.first().map(|(id, _)| id.clone());
+        self.check_ack(ack.kind, first.as_slice(), is_being_reset)?;
+        let unacked = |position| {
+            let is_gone = position > view.entry_ranges.end()
+                || self.is_acked(position, view)
+                || self.is_being_dead_lettered(position);
+            if is_gone {
+                Some(AckSet::full(0))
+            } else {
+                self.unacked_messages(position)
+            }
+        };
+        let (id, none, limit) = (
+            ack.transaction.id,
+            PendingAcks::default(),
+            view.settings.transactions.pending_acks_max,
+        );
+        let pending = self.cursor.pending_acks().unwrap_or(&none);
+        let holds = pending
+            .check(id, ack.kind, &ack.ids, unacked, limit)
+            .map_err(|error| {
+                let code = match error {
+                    PendingAckError::Limit(_) | PendingAckError::TooLarge(_) => {
+                        ErrorCode::NotAllowedError
+                    }
+                    _ => ErrorCode::TransactionConflict,
+                };
+                broker_error(
+                    code,
+                    format!("Transaction {id} on subscription '{}': {error}", self.name),
+                )
+            })?;
+        for hold in holds {
+            let position = hold.position;
+            self.cursor.hold(id, ack.kind, hold);
+            if let Some(at) = self.consumer_with(position) {
+                self.discount_held(at, position);
+                self.maybe_unblock(at, view.settings);
+            }
+        }
+        if let Some(consumer) = self.consumer(sender) {
+            consumer.totals.acked += ack.ids.len() as u64;
+            consumer.last.acked = now;
+        }
+        Ok(())
+    }
+
+    fn consumer_with(&self, position: Position) -> Option<usize> {
+        self.consumers
+            .iter()
+            .position(|consumer| consumer.pending_acks.contains_key(&position))
+    }
+
+    /// Takes the held messages of an entry out of the unacked counts.
+    pub(super) fn discount_held(&mut self, at: usize, position: Position) {
+        if self.is_held(position)
+            && let Some(left) = self.without_held(position, self.unacked_messages(position))
+            && let Some(consumer) = self.consumers.get_mut(at)
+            && let Some(pending) = consumer.pending_acks.get(&position)
+        {
+            let left = left.count_within(pending.batch_size);
+            self.unacked -= u64::from(consumer.reduce_pending_ack(position, left));
+        }
+    }
+
+    pub fn end_transaction(&mut self, id: TxnId, commit: bool, view: &TopicView<'_>, now: Now) {
+        let mut returned = BTreeMap::<usize, Vec<Position>>::new();
+        let mut should_rewind = false;
+        for (kind, hold) in self.cursor.release(id) {
+            let (position, consumer) = (hold.position, self.consumer_with(hold.position));
+            if commit {
+                let ack = AckId {
+                    position,
+                    remaining: Some(hold.remaining),
+                };
+                self.ack_committed(
+                    consumer,
+                    kind,
+                    ack,
+                    (hold.size > 0).then_some(hold.size),
+                    view,
+                    now.wall,
+                );
+            } else if let Some(at) = consumer {
+                returned.entry(at).or_default().push(position);
+            } else {
+                // As in Pulsar, a client asks for redelivery itself after a cumulative ack.
+                should_rewind |= kind == AckKind::Individual && self.is_single_active();
+            }
+            if let Some(bytes) = self.passed.0.remove(&position)
+                && !self.cursor.is_acked(position)
+            {
+                self.replay.add(position, bytes);
+            }
+        }
+        for (at, positions) in returned {
+            self.redeliver_pending(at, &positions, view.settings, now.instant);
+        }
+        if should_rewind {
+            self.rewind();
+        }
+    }
+
+    /// Whether a transaction holds any message of this entry.
+    pub(super) fn is_held(&self, position: Position) -> bool {
+        self.cursor
+            .pending_acks()
+            .is_some_and(|pending| pending.holder(position).is_some())
+    }
+
+    /// Whether delivery must stop here. If it went on, a later cumulative ack would cover messages
+    /// that the consumer never got, although their transaction was aborted.
+    pub(super) fn is_held_cumulatively(&self, position: Position) -> bool {
+        self.cursor
+            .pending_acks()
+            .and_then(PendingAcks::cumulative)
+            .is_some_and(|(_, up_to)| position <= up_to)
+    }
+
+    pub(super) fn without_held(
+        &self,
+        position: Position,
+        messages: Option<AckSet>,
+    ) -> Option<AckSet> {
+        match self.cursor.pending_acks() {
+            Some(pending) => pending.available(position, messages),
+            None => messages,
+        }
+    }
+
+    /// Notes an entry to deliver if its transaction is aborted. The other types rewind then.
+    pub(super) fn pass_held(&mut self, position: Position, bytes: usize) {
+        if self.is_individual_ack_mode() {
+            self.passed
+                .0
+                .insert(position, u32::try_from(bytes).unwrap_or(u32::MAX));
+        }
+    }
+
+    pub(super) fn why_held(&self, position: Position) -> Option<Reason> {
+        let id = self.cursor.pending_acks()?.holder(position)?;
+        let left = self.without_held(position, self.unacked_messages(position));
+        let is_whole =
+            left.is_some_and(|left| left.is_empty()) || self.passed.0.contains_key(&position);
+        (is_whole || self.is_held_cumulatively(position)).then_some(Reason::PendingAck { id })
+    }
+}

@@ -1,0 +1,33 @@
+//! The publishes of a producer that wait for a verdict on a transaction, and those behind them.
+//! They count as pending on their connection.
+
+use super::Publisher;
+use crate::context::{ClientKey, Context};
+use hulse_events::{Publish, SessionEvent};
+
+impl Publisher {
+    pub(crate) fn hold(&mut self, client_key: ClientKey, publish: Publish) {
+        if let Some(producer) = self.producers.get_mut(client_key) {
+            producer.pending += 1;
+            producer.held.push_back(publish);
+        }
+    }
+
+    pub(crate) fn first_held(&self, client_key: ClientKey) -> Option<&Publish> {
+        self.producers.get(client_key)?.held.front()
+    }
+
+    pub(crate) fn pop_held(&mut self, client_key: ClientKey) -> Option<Publish> {
+        let producer = self.producers.get_mut(client_key)?;
+        producer.held.pop_front().inspect(|_| producer.pending -= 1)
+    }
+
+    /// Their producers must be disconnected.
+    pub(super) fn drop_held(&mut self, ctx: &mut Context<'_>) {
+        for (session, producer_id) in self.producer_keys() {
+            while self.pop_held((session, producer_id)).is_some() {
+                ctx.send_event(session, SessionEvent::Dropped { producer_id });
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Takes the acks and outcomes of transactions to the subscriptions.
+//!
+//! Every cursor counts the topic's aborted entries as acknowledged. So they are in no backlog, and
+//! no redelivery, delay, dead letter or replicator finds them.
+
+use super::Subscriptions;
+use super::cursor_persistence::AckWaiter;
+use super::state::Subscription;
+use crate::context::Context;
+use crate::dispatch::TopicView;
+use crate::ledgers::Ledgers;
+use crate::transactions::refuse_ack;
+use hulse_cursor::PositionSet;
+use hulse_events::transactions::{TxnAck, TxnId};
+use hulse_model::SessionId;
+use std::sync::Arc;
+
+/// The number of writes after which each cursor has stored its present state.
+#[derive(Debug)]
+pub(crate) struct CursorBarrier(Vec<(Arc<str>, u64)>);
+
+impl Subscriptions {
+    /// The transactions with pending acks, once per subscription.
+    pub(crate) fn transactions(&self) -> impl Iterator<Item = TxnId> {
+        self.iter()
+            .filter_map(|one| one.cursor().pending_acks())
+            .flat_map(|pending| pending.transactions())
+    }
+
+    /// Handles an ACK of an open transaction.
+    pub(crate) fn hold_acks(
+        &mut self,
+        ledgers: &Ledgers,
+        name: &str,
+        session: SessionId,
+        ack: &TxnAck,
+        ctx: &mut Context<'_>,
+    ) {
+        let waiter = AckWaiter {
+            client_key: (session, ack.consumer_id),
+            request_id: ack.request_id,
+        };
+        self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
+            let is_being_reset = subscription.is_being_reset();
+            match subscription.dispatcher.hold_acks(
+                waiter.client_key,
+                ack,
+                is_being_reset,
+                view,
+                ctx.now.wall,
+            ) {
+                Ok(()) => {
+                    subscription
+                        .persistence
+                        .add_waiter(waiter, view.settings.ack_waiters_max, ctx)
+                }
+                Err(error) => refuse_ack(session, ack, error, ctx),
+            }
+        });
+    }
+
+    /// Whether a seek could still roll back a cursor that has acks of this transaction.
+    pub(crate) fn is_resetting_with(&self, id: TxnId) -> bool {
+        self.iter()
+            .any(|one| one.is_being_reset() && one.has_acks_of(id))
+    }
+
+    pub(crate) fn end_transaction(
+        &mut self,
+        ledgers: &Ledgers,
+        id: TxnId,
+        commit: bool,
+        aborted: Option<&PositionSet>,
+        ctx: &mut Context<'_>,
+    ) {
+        let mut with_acks = Vec::new();
+        for subscription in self.by_name.values_mut() {
+            if let Some(aborted) = aborted {
+                subscription
+                    .dispatcher
+                    .cursor_mut()
+                    .ack_unrecorded(ledgers.entry_ranges(), aborted);
+            }
+            with_acks.extend(
+                subscription
+                    .has_acks_of(id)
+                    .then(|| Arc::clone(subscription.name())),
+            );
+        }
+        for name in with_acks {
+            self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
+                subscription
+                    .dispatcher
+                    .end_transaction(id, commit, view, ctx.now)
+            });
+        }
+        self.drive_subscriptions(ledgers, ctx);
+    }
+
+    /// Call when entries count as aborted for another reason than an outcome.
+    pub(crate) fn skip_aborted_again(&mut self) {
+        self.by_name
+            .values_mut()
+            .for_each(|one| one.has_skipped_aborted = false);
+    }
+
+    /// Covers the outcomes that have been applied so far.
+    pub(crate) fn cursor_barrier(&self) -> CursorBarrier {
+        let used = self
+            .iter()
+            .filter(|one| one.cursor().pending_acks().is_some());
+        CursorBarrier(
+            used.map(|one| {
+                (
+                    Arc::clone(one.name()),
+                    one.persistence.saved + one.writes_left(),
+                )
+            })
+            .collect(),
+        )
+    }
+
+    pub(crate) fn has_saved(&self, barrier: &CursorBarrier) -> bool {
+        barrier.0.iter().all(|(name, writes)| {
+            self.get(name)
+                .is_none_or(|one| one.persistence.saved >= *writes || one.writes_left() == 0)
+        })
+    }
+}
+
+impl Subscription {
+    fn has_acks_of(&self, id: TxnId) -> bool {
+        self.cursor()
+            .pending_acks()
+            .is_some_and(|pending| pending.contains(id))
+    }
+
+    fn writes_left(&self) -> u64 {
+        u64::from(self.persistence.is_in_flight()) + u64::from(self.cursor().is_dirty())
+    }
+
+    /// Acknowledges all aborted entries in a cursor that is new, restored or reset.
+    pub(super) fn skip_aborted(&mut self, view: &TopicView<'_>) {
+        if let Some(buffer) = view.buffer
+            && !std::mem::replace(&mut self.has_skipped_aborted, true)
+        {
+            self.dispatcher
+                .cursor_mut()
+                .ack_unrecorded(view.entry_ranges, buffer.aborted());
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Which entries of a topic belong to open transactions, and which were aborted.
+//!
+//! The log has no markers. A record covers the entries up to a position, and those after it are
+//! replayed when the topic is loaded. A delta has only what is new, and a snapshot everything:
+//!
+//! ```text
+//! position   the last entry covered
+//! number     ended transactions, each: txn id
+//! number     open transactions, each: txn id, positions
+//! positions  aborted entries
+//! ```
+
+mod entries;
+mod replay;
+
+use crate::Host;
+use crate::journal::{Journal, RecordNumber};
+use entries::Entries;
+use hulse_cursor::{EntryRanges, PositionSet};
+use hulse_events::log::OpId;
+use hulse_events::transactions::{Outcome, TxnId, TxnInfo};
+use hulse_events::{BrokerError, LogError, SavedCursor};
+use hulse_model::{Instant, Position};
+use replay::Replay;
+
+/// A record is written after this many bytes of entries, which bounds the replay.
+const UNSAVED_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// What replaying an entry costs besides its size.
+const ENTRY_OVERHEAD_BYTES: u64 = 256;
+
+/// A transaction with entries in the topic.
+#[derive(Clone, Copy, Debug)]
+pub struct OpenTransaction<'a> {
+    /// Its id.
+    pub id: TxnId,
+    /// Its first entry.
+    pub first: Position,
+    /// `None` until its coordinator has answered.
+    pub info: Option<&'a TxnInfo>,
+}
+
+/// The open and aborted entries of a topic.
+#[derive(Debug)]
+pub struct Buffer {
+    entries: Entries,
+    journal: Journal,
+    replay: Option<Replay>,
+    /// The last entry that the record in flight covers.
+    saving_to: Position,
+    saved_to: Position,
+    unsaved_bytes: u64,
+    save_at: Option<Instant>,
+}
+
+impl Buffer {
+    /// Starts after the existing entries, none of which has a transaction.
+    #[must_use]
+    pub fn create(ranges: &EntryRanges) -> Buffer {
+        let mut journal = Journal::default();
+        journal.request();
+        Buffer::new(Entries::after(ranges.end()), journal)
+    }
+
+    /// Restores the records. [`Self::drive`] then replays the entries after them.
+    ///
+    /// # Errors
+    ///
+    /// The records are of a newer version, or some are lost and `skip_lost` is off.
+    pub fn restore(
+        saved: &SavedCursor,
+        ranges: &EntryRanges,
+        skip_lost: bool,
+        host: &mut impl Host,
+    ) -> Result<Buffer, String> {
+        let mut entries = Entries::after(Position::EARLIEST);
+        let journal = Journal::restore(saved, skip_lost, host, |record| entries.decode(record))?;
+        entries.retain_existing(ranges);
+        let replay = (ranges.last() > Some(entries.last())).then(Replay::default);
+        Ok(Buffer {
+            replay,
+            ..Buffer::new(entries, journal)
+        })
+    }
+
+    fn new(entries: Entries, journal: Journal) -> Buffer {
+        Buffer {
+            saving_to: entries.last(),
+            saved_to: entries.last(),
+            entries,
+            journal,
+            replay: None,
+            unsaved_bytes: 0,
+            save_at: None,
+        }
+    }
+
+    /// Whether entries of transactions may be appended.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.journal.is_created() && !self.is_replaying()
+    }
+
+    /// Whether some entries have not been looked at yet.
+    #[must_use]
+    pub fn is_replaying(&self) -> bool {
+        self.replay.is_some()
+    }
+
+    /// Whether a record is being written.
+    #[must_use]
+    pub fn is_writing(&self) -> bool {
+        self.journal.is_writing()
+    }
+
+    /// No later entry may be delivered.
+    #[must_use]
+    pub fn max_read_position(&self) -> Position {
+        match self.open().next() {
+            Some(oldest) => oldest.first.before(),
+            None if self.is_replaying() => self.entries.last(),
+            None => Position::LATEST,
+        }
+    }
+
+    /// No later entry may be deleted.
+    #[must_use]
+    pub fn trim_limit(&self) -> Position {
+        self.saved_to.min(self.max_read_position())
+    }
+
+    /// The open transactions, in the order of their first entries.
+    pub fn open(&self) -> impl ExactSizeIterator<Item = OpenTransaction<'_>> {
+        self.entries.open()
+    }
+
+    /// The aborted entries that still exist.
+    #[must_use]
+    pub fn aborted(&self) -> &PositionSet {
+        self.entries.aborted()
+    }
+
+    /// Notes what the coordinator said about a transaction that has entries here.
+    pub fn describe(&mut self, id: TxnId, info: &TxnInfo) {
+        self.entries.describe(id, info);
+    }
+
+    /// Call for every appended entry.
+    pub fn on_stored(
+        &mut self,
+        position: Position,
+        bytes: u64,
+        id: Option<TxnId>,
+        host: &impl Host,
+    ) {
+        // A replay goes on until it reaches the last entry.
+        if self.is_replaying() {
+            return;
+        }
+        self.entries.add(position, id);
+        self.unsaved_bytes += bytes + ENTRY_OVERHEAD_BYTES;
+        self.save_later(host);
+    }
+
+    /// Applies an outcome, and returns the transaction's entries if it has any here.
+    pub fn end(
+        &mut self,
+        id: TxnId,
+        outcome: Outcome,
+        ranges: &EntryRanges,
+        host: &impl Host,
+    ) -> Option<PositionSet> {
+        let positions = self.entries.end(id, outcome, ranges)?;
+        self.save_later(host);
+        Some(positions)
+    }
+
+    /// Forgets the entries of deleted ledgers.
+    pub fn on_trimmed(&mut self, ranges: &EntryRanges) {
+        self.entries.retain_existing(ranges);
+    }
+
+    fn save_later(&mut self, host: &impl Host) {
+        self.save_at
+            .get_or_insert_with(|| host.time().instant.after(host.settings().snapshot_interval));
+    }
+
+    /// Asks for a record even if nothing has changed. Pass the result to [`Self::has_saved`].
+    pub fn save(&mut self) -> RecordNumber {
+        self.save_at = None;
+        self.journal.request()
+    }
+
+    /// Asks for a record if anything has changed.
+    pub fn flush(&mut self) {
+        if self.save_at.is_some() {
+            self.save();
+        }
+    }
+
+    /// Whether this record or a later one is durable.
+    #[must_use]
+    pub fn has_saved(&self, record: RecordNumber) -> bool {
+        record <= self.journal.stored()
+    }
+
+    /// Handles the result of a write.
+    ///
+    /// # Errors
+    ///
+    /// It failed, and will be repeated.
+    pub fn on_saved(
+        &mut self,
+        op_id: OpId,
+        result: Result<(), LogError>,
+        host: &mut impl Host,
+    ) -> Result<(), BrokerError> {
+        if self.journal.on_saved(op_id, result, host)? {
+            self.saved_to = self.saving_to;
+        }
+        Ok(())
+    }
+
+    /// Starts the reads and writes that are due. Call after each input.
+    pub fn drive(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
+        self.read_next(ranges, host);
+        if self.unsaved_bytes >= UNSAVED_BYTES_MAX
+            || self.save_at.is_some_and(|at| at <= host.time().instant)
+        {
+            self.save();
+        }
+        self.journal.write(host, |is_snapshot, out| {
+            self.entries.encode(is_snapshot, out);
+            (self.saving_to, self.unsaved_bytes, self.save_at) = (self.entries.last(), 0, None);
+        });
+    }
+
+    /// When to call [`Self::drive`].
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Instant> {
+        Instant::earliest(&[
+            self.save_at,
+            self.journal.next_deadline(),
+            self.replay.as_ref().and_then(Replay::next_deadline),
+        ])
+    }
+}

@@ -1,0 +1,133 @@
+//! Reads the entries after a buffer's last record, and hides aborted ones from other reads.
+
+use super::Buffer;
+use crate::Host;
+use hulse_cursor::EntryRanges;
+use hulse_events::log::OpId;
+use hulse_events::transactions::TxnId;
+use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_model::{Instant, Position};
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::proto::{MarkerType, MessageMetadata};
+use std::time::Duration;
+
+const READ_ENTRIES_MAX: u32 = 4096;
+const READ_BYTES_MAX: usize = 1024 * 1024;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    read: Option<OpId>,
+    retry_at: Option<Instant>,
+    has_failed: bool,
+}
+
+impl Replay {
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+}
+
+impl Buffer {
+    pub(super) fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
+        let Some(replay) = &mut self.replay else {
+            return;
+        };
+        replay.retry_at.take_if(|at| *at <= host.time().instant);
+        if replay.read.is_none() && replay.retry_at.is_none() {
+            let until = ranges.end();
+            let from = ranges.next_valid(self.entries.last()).unwrap_or(until);
+            replay.read = Some(host.log(|op_id| LogRequest::Read {
+                op_id,
+                from,
+                until,
+                entries_max: READ_ENTRIES_MAX,
+                bytes_max: READ_BYTES_MAX,
+            }));
+        }
+    }
+
+    /// Whether this is the replay's read.
+    #[must_use]
+    pub fn awaits_read(&self, op_id: OpId) -> bool {
+        self.replay
+            .as_ref()
+            .is_some_and(|replay| replay.read == Some(op_id))
+    }
+
+    /// Handles the result of that read.
+    ///
+    /// # Errors
+    ///
+    /// It failed and will be repeated. A damaged entry might be an aborted one that becomes readable
+    /// again, so it is an error too, unless `skip_damaged`.
+    pub fn on_read(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        skip_damaged: bool,
+        ranges: &EntryRanges,
+        host: &mut impl Host,
+    ) -> Result<(), String> {
+        let cause = match (result, damaged) {
+            (Err(error), _) => error.to_string(),
+            (_, [first, ..]) if !skip_damaged => {
+                format!("entry {first} is damaged. To skip it, set autoSkipNonRecoverableData=true")
+            }
+            (Ok(entries), _) => {
+                for entry in &entries {
+                    self.entries.add(entry.position, transaction_of(entry));
+                }
+                for position in damaged {
+                    host.warn(format!("entry {position} is damaged and counts as aborted"));
+                    self.entries.add_damaged(*position);
+                }
+                let has_more =
+                    entries.len() + damaged.len() > 0 && ranges.last() > Some(self.entries.last());
+                self.replay = has_more.then(Replay::default);
+                self.save_later(host);
+                return Ok(());
+            }
+        };
+        let text = format!("transactions cannot be recovered: {cause}");
+        let retry_at = Some(host.time().instant.after(RETRY_AFTER));
+        let before = self.replay.replace(Replay {
+            read: None,
+            retry_at,
+            has_failed: true,
+        });
+        if before.is_some_and(|before| !before.has_failed) {
+            host.warn(text.clone());
+        }
+        Err(text)
+    }
+
+    /// Replaces aborted entries by empty markers, which every reader skips. The outcome of an entry
+    /// that was trimmed during the read is no longer known, so it is replaced too.
+    pub fn mask_aborted(&self, entries: &mut [StoredEntry], ranges: &EntryRanges) {
+        let (mut marker, start) = (None, ranges.start());
+        for entry in entries {
+            let is_forgotten = entry.position <= start && transaction_of(entry).is_some();
+            if is_forgotten || self.aborted().contains(entry.position) {
+                entry.body = marker.get_or_insert_with(abort_marker).clone();
+            }
+        }
+    }
+}
+
+fn abort_marker() -> bytes::Bytes {
+    let metadata = MessageMetadata {
+        producer_name: Some(String::new()),
+        sequence_id: Some(0),
+        publish_time: Some(0),
+        marker_type: Some(MarkerType::TxnAbort as i32),
+        ..MessageMetadata::default()
+    };
+    encode_entry(&metadata, &[])
+}
+
+fn transaction_of(entry: &StoredEntry) -> Option<TxnId> {
+    let metadata = peek(EntryHeaders::parse(&entry.body).ok()?.metadata).ok()?;
+    TxnId::from_wire(metadata.txnid_most_bits, metadata.txnid_least_bits)
+}

@@ -1,0 +1,42 @@
+//! The state machines of transactions. They do no I/O, and live in a topic, their [`Host`].
+//!
+//! A [`Coordinator`] decides each outcome and tells the topics that take part. In such a topic, the
+//! [`Resolver`] asks coordinators about transactions, and the [`Buffer`] knows which entries are
+//! open or aborted. Pending acks are part of a subscription's cursor.
+
+mod buffer;
+mod coordinator;
+mod journal;
+mod resolver;
+mod settings;
+
+pub use buffer::{Buffer, OpenTransaction};
+pub use coordinator::Coordinator;
+pub use journal::CURSOR_NAME;
+pub use resolver::{Resolver, Verdict};
+pub use settings::TransactionSettings;
+
+use hulse_events::transactions::{TxnRequest, TxnResult};
+use hulse_events::{LogRequest, log::OpId};
+use hulse_model::{Now, RequestId, SessionId, TopicName};
+
+/// Who waits for the reply to a request.
+pub type Requester = (SessionId, RequestId);
+
+/// The topic in which a state machine lives.
+pub trait Host {
+    /// The current time.
+    fn time(&self) -> Now;
+    /// The topic's name.
+    fn topic(&self) -> &TopicName;
+    /// The broker's settings.
+    fn settings(&self) -> &TransactionSettings;
+    /// Sends the log the request that `build` makes from a new id, and returns that id.
+    fn log(&mut self, build: impl FnOnce(OpId) -> LogRequest) -> OpId;
+    /// Sends a request to another topic. The result may come late or never.
+    fn call(&mut self, target: TopicName, request: TxnRequest) -> OpId;
+    /// Replies to a request.
+    fn reply(&mut self, to: Requester, result: TxnResult);
+    /// Logs a message about the topic for the operator.
+    fn warn(&mut self, text: String);
+}
