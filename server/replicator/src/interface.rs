@@ -97,7 +97,8 @@ pub enum NetworkEvent {
     /// Response to `CreateTopic`.
     TopicCreated {
         op_id: u64,
-        result: Result<(), String>,
+        /// False if that is left to the producer.
+        result: Result<bool, String>,
     },
 }
 

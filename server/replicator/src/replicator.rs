@@ -44,7 +44,9 @@ enum Step {
     Retrying,
     /// Waits for the connection to the service URL.
     Disconnected,
-    Checking,
+    Checking {
+        is_after_creation: bool,
+    },
     Creating,
     /// The remote requires a schema of its producers.
     FetchingSchema,
@@ -79,19 +81,24 @@ impl Replicator {
 
     /// Starts the attempt, or waits for a connection.
     pub fn begin(&mut self, links: &mut Links, ctx: &mut Context<'_>) -> Result<(), String> {
-        let is_edge = links.remote == EDGE_REMOTE;
-        if is_edge {
+        if links.remote == EDGE_REMOTE {
             let target = ctx.settings.edge.remote_name(&self.topic);
             self.target = target.map_err(|error| error.to_string())?;
         }
-        self.step = Step::Checking;
+        self.check(false, links, ctx);
+        Ok(())
+    }
+
+    /// Asks for the remote topic's partition count.
+    fn check(&mut self, is_after_creation: bool, links: &mut Links, ctx: &mut Context<'_>) {
+        let is_edge = links.remote == EDGE_REMOTE;
+        self.step = Step::Checking { is_after_creation };
         if !links.request_partitions(self.id, self.target.base(), is_edge, ctx) {
             self.step = Step::Disconnected;
             if let Some(reason) = links.error.clone() {
                 self.update(links, ReplicatorUpdate::Disconnected { reason }, ctx);
             }
         }
-        Ok(())
     }
 
     /// Closes the producer and drops the entries. The next attempt needs a new id.
@@ -140,7 +147,7 @@ impl Replicator {
     ) -> Result<(), String> {
         match (event, &self.step) {
             (ClientEvent::Sent { position, .. }, _) => self.on_receipt(position, links, ctx),
-            (ClientEvent::Response { result, .. }, Step::Checking) => {
+            (ClientEvent::Response { result, .. }, Step::Checking { .. }) => {
                 self.on_partitions(partition_count(result)?, links, ctx)
             }
             (ClientEvent::Response { result, .. }, Step::FetchingSchema) => {
@@ -218,6 +225,15 @@ impl Replicator {
             (Some(0), Some(_)) => {
                 return Err("this topic is partitioned, and the remote one is not".to_owned());
             }
+            _ if matches!(
+                self.step,
+                Step::Checking {
+                    is_after_creation: true
+                }
+            ) =>
+            {
+                return Err("the remote does not have the partitions yet".to_owned());
+            }
             _ if !ctx.settings.creates_topics => {
                 return Err("the topic does not exist on the remote, and \
                             createTopicToRemoteClusterForReplication is false"
@@ -241,14 +257,16 @@ impl Replicator {
     /// A producer can create a topic without admin rights, but not a partitioned one.
     pub fn on_topic_created(
         &mut self,
-        result: Result<(), String>,
+        result: Result<bool, String>,
         links: &mut Links,
         ctx: &mut Context<'_>,
     ) -> Result<(), String> {
-        if let (Err(reason), Some(_)) = (result, self.topic.partition()) {
-            return Err(refused("to create the partitions", &reason));
+        match (result, self.topic.partition()) {
+            (Err(reason), Some(_)) => return Err(refused("to create the partitions", &reason)),
+            // A client may have created a topic of that name without partitions first.
+            (Ok(true), Some(_)) => self.check(true, links, ctx),
+            _ => self.open(None, links, ctx),
         }
-        self.open(None, links, ctx);
         Ok(())
     }
 

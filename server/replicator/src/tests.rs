@@ -33,6 +33,8 @@ struct Fixture {
     expired: u64,
     window_bytes: u64,
     errors: Vec<String>,
+    /// The remote lacks the topic, and has it without partitions once it is asked to create it.
+    is_missing: bool,
     /// Set once the remote is the edge link's service: its last sequence id.
     edge_sequence_id: Option<i64>,
 }
@@ -54,6 +56,7 @@ impl Fixture {
             expired: 0,
             window_bytes: 0,
             errors: Vec::new(),
+            is_missing: false,
             edge_sequence_id: None,
         };
         fixture.start("t");
@@ -109,6 +112,13 @@ impl Fixture {
                 let responses = responses.collect();
                 return Some(self.frames(responses));
             }
+            ReplicationEffect::Network(NetworkRequest::CreateTopic { op_id, .. }) => {
+                self.is_missing = false;
+                return Some(ReplicationInput::Network(NetworkEvent::TopicCreated {
+                    op_id,
+                    result: Ok(true),
+                }));
+            }
             ReplicationEffect::Update { update, .. } => match *update {
                 ReplicatorUpdate::Connected { consumer_id, .. } => self.attempt = consumer_id,
                 ReplicatorUpdate::Disconnected { reason } => self.errors.push(reason),
@@ -147,6 +157,10 @@ impl Fixture {
             }
             Cmd::PartitionMetadata(it) => {
                 Cmd::PartitionMetadataResponse(proto::CommandPartitionedTopicMetadataResponse {
+                    response: Some(self.is_missing.into()),
+                    error: self
+                        .is_missing
+                        .then_some(proto::ServerError::TopicNotFound as i32),
                     request_id: it.request_id,
                     ..Default::default()
                 })
@@ -431,4 +445,16 @@ fn an_entry_that_may_be_rejected_is_followed_only_by_those_that_would_be_too() {
         }
         assert_eq!(fixture.sends.len(), 6);
     }
+}
+
+#[test]
+fn partitions_are_not_sent_to_a_plain_topic_that_won_the_creation() {
+    let mut fixture = Fixture::new();
+    fixture.is_missing = true;
+    fixture.start("p-partition-0");
+    assert!(!fixture.is_missing);
+    assert_eq!(
+        fixture.errors,
+        ["this topic is partitioned, and the remote one is not"]
+    );
 }

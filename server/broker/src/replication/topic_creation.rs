@@ -17,13 +17,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const REDIRECTS_MAX: usize = 5;
 
-/// Creates the topic, or gives its partitioned topic the local number of partitions.
+/// Creates the topic, or gives its partitioned topic the local number of partitions. Returns false
+/// if that is left to the producer.
 pub(crate) async fn create(
     endpoints: &Endpoints,
     remote: &str,
     topic: &TopicName,
     exists: bool,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let base = TopicName::parse(topic.base()).map_err(|error| error.to_string())?;
     let (domain, namespace) = (base.domain().as_str(), base.namespace());
     let path = format!(
@@ -36,7 +37,7 @@ pub(crate) async fn create(
             let record = endpoints.metadata.get(&paths::partitioned(&base)).await;
             let Some((record, _)) = record.map_err(|error| error.to_string())? else {
                 // Only its name is that of a partition, so its producer creates it.
-                return Ok(());
+                return Ok(false);
             };
             let record: Value = serde_json::from_slice(&record).unwrap_or_default();
             let (method, flag) = match exists {
@@ -53,7 +54,7 @@ pub(crate) async fn create(
     let mut failures = Vec::new();
     for url in hulse_connection::split_hosts(urls) {
         let Err(error) = send(&endpoint, &method, &format!("{url}{path}"), &body).await else {
-            return Ok(());
+            return Ok(true);
         };
         let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
         failures.extend(causes.last().map(ToString::to_string));

@@ -98,7 +98,7 @@ impl RegionSimulation {
             }
             // The remote creates the topic for the producer.
             NetworkRequest::CreateTopic { op_id, .. } => {
-                let result = Ok(());
+                let result = Ok(false);
                 self.notify(sender(op_id), NetworkEvent::TopicCreated { op_id, result });
             }
             NetworkRequest::RefreshCredentials { .. } => unreachable!("no broker authenticates"),
