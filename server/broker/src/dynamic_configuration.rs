@@ -93,6 +93,9 @@ pub(crate) async fn read(
     let stored = metadata.get(paths::DYNAMIC_CONFIGURATION).await?;
     let stored = stored.and_then(|(value, _)| serde_json::from_slice(&value).ok());
     let stored: Value = stored.unwrap_or_default();
+    if let Some(roles) = stored.get("superUserRoles") {
+        tracing::warn!("the dynamic configuration overrides superUserRoles with {roles}");
+    }
     let at_start = READ_AT_START
         .into_iter()
         .filter_map(|key| Some((key, stored.get(key)?.clone())));

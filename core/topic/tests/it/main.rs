@@ -102,6 +102,7 @@ impl Permits {
             settings.unacked_per_consumer_max = UNACKED_PER_CONSUMER_MAX;
             settings.unacked_per_subscription_max = UNACKED_PER_SUBSCRIPTION_MAX;
             settings.round_robin_entries_max = 1;
+            settings.failover_delay = std::time::Duration::ZERO;
         });
         fixture.producer(900, 1, None);
         // Create the subscription first so that it retains the entries.

@@ -7,14 +7,18 @@ use crate::policies::applied::applied_field;
 use hulse_events::AdminOp;
 use hulse_model::{NamespaceName, TopicName};
 use hulse_resources::ResourceRequest;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 impl Workflows {
     /// The leader looks for them periodically. A topic must be found twice, because a new one may not
     /// have its partitions yet.
     pub async fn delete_inactive_continuously(&self) {
-        let (mut changes, mut earlier) = (self.broker.watch_settings(), BTreeSet::new());
+        let (mut changes, mut earlier) = (
+            self.broker.watch_settings(),
+            BTreeMap::<TopicName, Instant>::new(),
+        );
         loop {
             let settings = changes.borrow_and_update().clone();
             let has_changed = timeout(settings.topics.inactive_duration_min, changes.changed())
@@ -32,12 +36,15 @@ impl Workflows {
                     tracing::warn!("cannot look for inactive partitioned topics: {error}");
                     BTreeSet::new()
                 });
-            for topic in found.intersection(&earlier) {
-                if let Err(error) = self.delete_inactive(topic).await {
+            earlier.retain(|topic, _| found.contains(topic));
+            for (topic, since) in &earlier {
+                if let Err(error) = self.delete_inactive(topic, since.elapsed()).await {
                     tracing::warn!("cannot delete the inactive topic {topic}: {error}");
                 }
             }
-            earlier = found;
+            for topic in found {
+                earlier.entry(topic).or_insert_with(Instant::now);
+            }
         }
     }
 
@@ -65,9 +72,11 @@ impl Workflows {
         Ok(topics)
     }
 
-    async fn delete_inactive(&self, topic: &TopicName) -> ApiResult<()> {
+    async fn delete_inactive(&self, topic: &TopicName, empty_for: Duration) -> ApiResult<()> {
         let policy = applied_field(&self.broker, topic, "inactive_topic_policies").await?;
-        if policy["deleteWhileInactive"] != true {
+        // An admin may have deleted the partitions, so the time counts from when they were gone.
+        let seconds = policy["maxInactiveDurationSeconds"].as_u64().unwrap_or(0);
+        if policy["deleteWhileInactive"] != true || empty_for.as_secs() < seconds {
             return Ok(());
         }
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;

@@ -99,12 +99,12 @@ fn unsupported_key_warns_once_unless_default() {
     assert_eq!(
         warnings(&[
             "webSocketServiceEnabled=true",
-            "forceDeleteTenantAllowed=true",
+            "functionsWorkerEnabled=true",
             "numIOThreads=16",
             "bookkeeper_throttle=5"
         ]),
         [
-            "Pulsar settings not supported in this version: forceDeleteTenantAllowed (--set), \
+            "Pulsar settings not supported in this version: functionsWorkerEnabled (--set), \
              webSocketServiceEnabled (--set)",
             "Pulsar settings that do not apply to Hulse: bookkeeper_throttle (--set), numIOThreads (--set)"
         ]

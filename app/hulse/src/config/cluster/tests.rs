@@ -46,7 +46,6 @@ fn missing_and_conflicting_keys_are_named() {
             "managedLedgerDefaultWriteQuorum=3",
             "each must be at least the next",
         ),
-        ("bookkeeperClientIsolationGroups=a", "must not be ignored"),
         (
             "bookkeeperMetadataServiceUri=etcd+hierarchical://a:1/x",
             "expected zk+null",

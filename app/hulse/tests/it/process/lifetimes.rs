@@ -87,27 +87,29 @@ fn forced_deletion_needs_its_settings_and_leaves_nothing_behind() {
 fn a_partitioned_topic_is_deleted_after_its_last_inactive_partition() {
     let folder = tempfile::tempdir().unwrap();
     let broker = &Broker::start(folder.path(), &[]);
-    for name in ["exempt", "used", "zero"] {
+    for name in ["exempt", "patient", "used", "zero"] {
         admin(
             broker,
             "PUT",
             &format!("{TOPICS}/{name}/partitions"),
-            1 + u32::from(name != "exempt"),
+            1 + u32::from(name >= "used"),
         );
     }
-    let policy = json!({"inactiveTopicDeleteMode": "delete_when_no_subscriptions", "maxInactiveDurationSeconds": 1, "deleteWhileInactive": false});
-    admin(
-        broker,
-        "POST",
-        &format!("{TOPICS}/exempt/inactiveTopicPolicies"),
-        policy,
-    );
-    admin(
-        broker,
-        "DELETE",
-        &format!("{TOPICS}/exempt-partition-0"),
-        (),
-    );
+    for (name, seconds, deletes) in [("exempt", 1, false), ("patient", 999, true)] {
+        let policy = json!({"inactiveTopicDeleteMode": "delete_when_no_subscriptions", "maxInactiveDurationSeconds": seconds, "deleteWhileInactive": deletes});
+        admin(
+            broker,
+            "POST",
+            &format!("{TOPICS}/{name}/inactiveTopicPolicies"),
+            policy,
+        );
+        admin(
+            broker,
+            "DELETE",
+            &format!("{TOPICS}/{name}-partition-0"),
+            (),
+        );
+    }
     admin(
         broker,
         "PUT",
@@ -126,7 +128,7 @@ fn a_partitioned_topic_is_deleted_after_its_last_inactive_partition() {
             (),
         );
     }
-    let kept = ["exempt", "used"].map(|it| format!("persistent://public/default/{it}"));
+    let kept = ["exempt", "patient", "used"].map(|it| format!("persistent://public/default/{it}"));
     wait_for(
         || get(broker, &format!("/admin/v2/{TOPICS}/partitioned")),
         json!(kept),
