@@ -150,7 +150,9 @@ impl BrokerContext {
         partition: &TopicName,
     ) -> Result<(), String> {
         crate::replication::create_topic(&self.remotes, remote, partition, false).await?;
-        crate::replication::create_topic(&self.remotes, remote, partition, true).await
+        crate::replication::create_topic(&self.remotes, remote, partition, true)
+            .await
+            .map(drop)
     }
 
     /// The index of the shard that owns a topic, fixed for the life of the process.
