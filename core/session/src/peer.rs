@@ -60,12 +60,10 @@ impl Peer {
         !self.client_version.starts_with("Pulsar-Go")
     }
 
-    /// `Expectation:` the Go client looks a transaction coordinator up again only when its
-    /// connection closes.
+    /// `Expectation:` the Go client looks a transaction coordinator up again, and repeats a
+    /// request, only when its connection closes.
     pub fn follows_coordinators(&self) -> bool {
-        !["Pulsar-Go", "Pulsar Go"]
-            .iter()
-            .any(|name| self.client_version.starts_with(name))
+        !self.client_version.starts_with("Pulsar-Go")
     }
 
     pub fn supports_active_consumer_change(&self) -> bool {

@@ -116,7 +116,7 @@ impl TopicConfig {
     }
 }
 
-fn metadata_of(entry: &[u8]) -> Option<MetadataPeek<'_>> {
+pub(crate) fn metadata_of(entry: &[u8]) -> Option<MetadataPeek<'_>> {
     peek(EntryHeaders::parse(entry).ok()?.metadata).ok()
 }
 

@@ -128,6 +128,17 @@ impl Resolver {
         }
     }
 
+    /// Whether the transaction has ended without a commit.
+    #[must_use]
+    pub fn is_aborted(&self, id: TxnId) -> bool {
+        self.known.get(&id).is_some_and(|known| {
+            matches!(
+                known.status,
+                Some(TxnStatus::Ended(Outcome::Aborted | Outcome::TimedOut))
+            )
+        })
+    }
+
     /// Counts an append that has started (1) or completed (-1).
     pub fn count_append(&mut self, id: TxnId, change: i32) {
         if let Some(known) = self.known.get_mut(&id) {

@@ -216,6 +216,15 @@ pub(crate) fn respond(
         },
         ..error
     });
+    let is_elsewhere = failure
+        .as_ref()
+        .is_some_and(|error| error.code == ErrorCode::TransactionCoordinatorNotFound);
+    if is_elsewhere
+        && command != Type::TcClientConnectRequest
+        && !session.peer.follows_coordinators()
+    {
+        return on_coordinator_closed(session, ctx);
+    }
     // Expectation: the Java client finds the request by the id's coordinator, also for an error.
     macro_rules! response {
         ($variant:ident, $message:ident) => {

@@ -94,19 +94,23 @@ impl Publisher {
         self.enqueue(append, publish.entry, ctx)
     }
 
-    /// Like [`Self::append`], for a publish that is already rejected.
-    pub(crate) fn refuse(
+    /// Like [`Self::append`], for a publish that gets an error or else a duplicate's receipt.
+    pub(crate) fn skip(
         &mut self,
         client_key: ClientKey,
         publish: Publish,
-        error: BrokerError,
+        error: Option<BrokerError>,
         ctx: &mut Context<'_>,
     ) -> bool {
         if let Some(producer) = self.producers.get_mut(client_key) {
             producer.pending += 1;
         }
         let mut append = PendingAppend::new(Some(client_key), &publish, ctx);
-        append.skipped = Some(SkipReason::Rejected(Box::new(error)));
+        append.skipped = Some(
+            error
+                .map(Box::new)
+                .map_or(SkipReason::Duplicate, SkipReason::Rejected),
+        );
         self.enqueue(append, publish.entry, ctx)
     }
 

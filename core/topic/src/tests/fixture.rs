@@ -146,6 +146,7 @@ impl Fixture {
                 TopicEffect::Unloaded { .. } => self.unload_count += 1,
                 TopicEffect::DeletedAsInactive => {}
                 TopicEffect::Replicator(request) => self.replicator_requests.push(*request),
+                TopicEffect::Call(_) => unreachable!("the shard's tests cover transactions"),
                 TopicEffect::Report { text } => self.reports.push(text),
             }
         }

@@ -6,6 +6,7 @@ mod moves;
 mod outages;
 mod policies;
 mod releases;
+mod transactions;
 
 use crate::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardResponse, ShardSettings};
 use bytes::Bytes;
@@ -50,6 +51,7 @@ struct Broker {
     events: Vec<SessionEvent>,
     responses: Vec<ShardResponse>,
     reports: Vec<String>,
+    remote_calls: Vec<hulse_events::transactions::TxnCall>,
     lease: String,
 }
 
@@ -71,6 +73,8 @@ struct Cluster {
     created: Vec<(Option<Quorum>, String)>,
     /// The compacted ledgers that were ever created.
     compacted_ids: Vec<i64>,
+    /// The number of entries read from any ledger.
+    entries_read: i64,
 }
 
 fn bundle() -> Bundle {
@@ -110,6 +114,7 @@ impl Cluster {
                 events: Vec::new(),
                 responses: Vec::new(),
                 reports: Vec::new(),
+                remote_calls: Vec::new(),
                 lease: String::new(),
             }
         };
@@ -125,6 +130,7 @@ impl Cluster {
             corrupt: None,
             created: Vec::new(),
             compacted_ids: Vec::new(),
+            entries_read: 0,
         };
         cluster.write(NAMESPACE_NODE, "{}");
         cluster.acquire(A);
@@ -218,6 +224,7 @@ impl Cluster {
             (state.events).extend(outputs.events.into_iter().map(|to| to.event));
             (state.reports).extend(outputs.reports.into_iter().map(|(_, text)| text));
             state.responses.extend(outputs.responses);
+            state.remote_calls.extend(outputs.remote_calls);
             (state.calls).extend(outputs.ledger.into_iter().map(Call::Ledger));
             (state.calls).extend(outputs.metadata.into_iter().map(Call::Metadata));
             let is_connected = !state.is_partitioned;
@@ -297,6 +304,7 @@ impl Cluster {
                 let name = String::from_utf8(name.unwrap().1.clone()).unwrap();
                 self.created.push((quorum, name));
             }
+            LedgerRequest::Read { first, last, .. } => self.entries_read += last - first + 1,
             _ => {}
         }
         self.ledgers.submit(vec![request]);

@@ -153,3 +153,32 @@ fn format_2_directory_opens_with_compacted_and_offloaded_topics() {
     let expected = expected.map(|(key, value)| (key.to_owned(), value.into()));
     assert_eq!(table, expected.into());
 }
+
+#[test]
+fn format_3_directory_keeps_outcomes_and_open_transactions() {
+    let folder = unpack("format-3.tar.gz");
+    let broker = Broker::start(folder.path(), &["transactionCoordinatorEnabled=true"]);
+    let consume = |topic, count| broker.consume(topic, count, &["-s", "s", "-t", "shared"]);
+    assert_eq!(consume("in", 1), ["i3"]);
+    let mut peer = Peer::connected(&broker);
+    for (sequence, action, succeeds) in [
+        (1_798_389_030_994_000_u64, "COMMIT", true),
+        (1_798_389_030_994_001, "COMMIT", false),
+        (1_798_389_030_994_002, "COMMIT", true),
+        (1_798_389_038_701_000, "ABORT", true),
+    ] {
+        peer.send_text(&format!(
+            "END_TXN request_id=1 txnid_least_bits={sequence} txnid_most_bits=0 txn_action={action}"
+        ));
+        assert_eq!(
+            !peer.receive_text().contains("error"),
+            succeeds,
+            "{sequence}"
+        );
+    }
+    for topic in ["in", "out"] {
+        broker.produce(topic, &["new"]);
+    }
+    assert_eq!(consume("in", 2), ["i1", "new"]);
+    assert_eq!(consume("out", 3), ["committed", "open", "new"]);
+}

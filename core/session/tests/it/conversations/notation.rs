@@ -185,6 +185,7 @@ impl TranscriptRunner {
                         AllowOnly::from_name(value).expect("a known authorization provider"),
                     )
                 }
+                "transactions_enabled" => self.settings.transactions_enabled = value == "true",
                 "message_permits_enabled" => {
                     self.settings.message_permits_enabled = value == "true"
                 }

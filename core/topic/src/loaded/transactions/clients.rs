@@ -61,6 +61,14 @@ impl LoadedTopic {
         verdict: Verdict,
         ctx: &mut Context<'_>,
     ) {
+        // Expectation: a send error disables the Go client's producer. Outside a batch its id is
+        // never stale, so the message is dropped with its transaction, whose commit will fail.
+        let is_dropped = publish.transaction.as_ref().is_some_and(|using| {
+            using.is_untagged
+                && self.participation().resolver().is_aborted(using.id)
+                && crate::config::metadata_of(&publish.entry)
+                    .is_some_and(|it| it.num_messages_in_batch.is_none())
+        });
         publish.transaction.take_if(|_| verdict != Verdict::Accept);
         let id = publish.transaction.as_ref().map(|using| using.id);
         let entry = match (verdict, &publish.transaction) {
@@ -77,10 +85,10 @@ impl LoadedTopic {
                 .publisher
                 .append(client_key, Publish { entry, ..publish }, ctx),
             // Expectation: after any other code, the Java client reconnects and sends it again.
-            Err(text) => self.publisher.refuse(
+            Err(text) => self.publisher.skip(
                 client_key,
                 publish,
-                broker_error(ErrorCode::NotAllowedError, text),
+                (!is_dropped).then(|| broker_error(ErrorCode::NotAllowedError, text)),
                 ctx,
             ),
         };

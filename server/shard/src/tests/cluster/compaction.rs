@@ -32,7 +32,7 @@ fn cluster() -> Cluster {
     cluster_with(|_| {})
 }
 
-fn reader(start: Position) -> AddConsumer {
+pub(super) fn reader(start: Position) -> AddConsumer {
     AddConsumer {
         durable: false,
         start: Some((start, None)),
@@ -59,7 +59,7 @@ impl Cluster {
         })
     }
 
-    fn put_batch(&mut self, keys: &[&str]) -> Position {
+    pub(super) fn put_batch(&mut self, keys: &[&str]) -> Position {
         let mut batch = BatchBuilder::new();
         for key in keys {
             let metadata = SingleMessageMetadata {
@@ -99,12 +99,12 @@ impl Cluster {
         self.queue(broker, TopicCommand::Admin { request_id, op });
     }
 
-    fn admin_op(&mut self, broker: usize, op: AdminOp) -> Vec<SessionEvent> {
+    pub(super) fn admin_op(&mut self, broker: usize, op: AdminOp) -> Vec<SessionEvent> {
         self.queue_admin(broker, op);
         self.run(broker)
     }
 
-    fn topic_stats(&self, broker: usize) -> TopicStats {
+    pub(super) fn topic_stats(&self, broker: usize) -> TopicStats {
         let manager = self.brokers[broker].shard.manager();
         manager.topic(&self.topic).unwrap().stats()
     }
@@ -113,14 +113,14 @@ impl Cluster {
         *self.topic_stats(broker).compaction.unwrap_or_default()
     }
 
-    fn compact(&mut self, broker: usize) {
+    pub(super) fn compact(&mut self, broker: usize) {
         self.admin_op(broker, AdminOp::Compact);
         self.advance(broker, 1000);
         assert_eq!(self.compaction(broker).status, CompactionStatus::Succeeded);
     }
 
     /// Deletes every ledger that no subscription needs, and returns how many entries remain.
-    fn trim_all(&mut self, broker: usize) -> u64 {
+    pub(super) fn trim_all(&mut self, broker: usize) -> u64 {
         self.admin_op(broker, AdminOp::Unload);
         let ignore_retention = true;
         self.admin_op(broker, AdminOp::Trim { ignore_retention });
@@ -130,7 +130,7 @@ impl Cluster {
         manager.topic(&self.topic).unwrap().details().entries
     }
 
-    fn attach(&mut self, broker: usize, add: AddConsumer) {
+    pub(super) fn attach(&mut self, broker: usize, add: AddConsumer) {
         let events = self.send(broker, TopicCommand::AddConsumer(Box::new(add)));
         assert!(
             matches!(events[..], [SessionEvent::Subscribed { .. }]),
@@ -138,7 +138,7 @@ impl Cluster {
         );
     }
 
-    fn detach(&mut self, broker: usize) {
+    pub(super) fn detach(&mut self, broker: usize) {
         let (request_id, consumer_id) = (3, 2);
         let close = TopicCommand::CloseConsumer {
             request_id,
@@ -148,19 +148,19 @@ impl Cluster {
     }
 
     /// What a consumer receives.
-    fn read_all(&mut self, broker: usize, add: AddConsumer) -> Vec<Position> {
+    pub(super) fn read_all(&mut self, broker: usize, add: AddConsumer) -> Vec<Position> {
         self.attach(broker, add);
         let read = positions(&self.send(broker, flow(2)));
         self.detach(broker);
         read
     }
 
-    fn table(&mut self, broker: usize) -> Vec<Position> {
+    pub(super) fn table(&mut self, broker: usize) -> Vec<Position> {
         self.read_all(broker, reader(Position::EARLIEST))
     }
 
     /// The last message id, and the mark-delete position that comes with it.
-    fn last_message_id(&mut self) -> (Position, Option<u32>, Position) {
+    pub(super) fn last_message_id(&mut self) -> (Position, Option<u32>, Position) {
         let (request_id, consumer_id) = (4, 2);
         let get = TopicCommand::GetLastMessageId {
             request_id,
@@ -179,7 +179,7 @@ impl Cluster {
         }
     }
 
-    fn backlog_of(&self, name: &str) -> u64 {
+    pub(super) fn backlog_of(&self, name: &str) -> u64 {
         let mut all = self.topic_stats(A).subscriptions.into_iter();
         all.find(|one| one.name == name).unwrap().backlog_entries
     }

@@ -1,0 +1,196 @@
+//! Pending acks: conflicts, redelivery and accounting (24443, 21177, 21268, 19581).
+
+use super::*;
+use AckKind::{Cumulative, Individual};
+
+const CONFLICT: Option<ErrorCode> = Some(ErrorCode::TransactionConflict);
+
+fn unacked(cluster: &Cluster) -> u64 {
+    cluster.topic_stats(A).subscriptions[0].unacked_messages
+}
+
+fn ack_sets(events: &[SessionEvent]) -> Vec<Vec<i64>> {
+    crate::tests::delivered(events)
+        .iter()
+        .map(|it| it.ack_set.as_ref().unwrap().to_wire())
+        .collect()
+}
+
+#[test]
+fn a_held_message_stays_in_the_backlog_and_returns_only_after_an_abort() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        for interruption in ["none", "nack", "unload", "crash"] {
+            let mut cluster = cluster();
+            let (sent, ids) = (cluster.publish_many(A, 2), [cluster.open(), cluster.open()]);
+            cluster.connect(kind);
+            assert_eq!(
+                [0, 1].map(|at| cluster.ack_in(ids[at], &[sent[at]])),
+                [None; 2]
+            );
+            match interruption {
+                "nack" => assert_eq!(cluster.nack_all(), []),
+                "unload" => drop(cluster.admin_op(A, AdminOp::Unload)),
+                "crash" => cluster.crash(),
+                _ => {}
+            }
+            assert_eq!(cluster.connect(kind), []);
+            assert_eq!((cluster.backlog_of("sub"), unacked(&cluster)), (2, 0));
+            assert!(cluster.why(sent[1]).contains(&ids[1].to_string()));
+            assert_eq!(cluster.end(ids[0], true), []);
+            assert_eq!(
+                cluster.end(ids[1], false),
+                [sent[1]],
+                "{kind:?}, {interruption}"
+            );
+            assert_eq!(cluster.backlog_of("sub"), 1);
+        }
+    }
+}
+
+#[test]
+fn a_conflict_or_the_limit_refuses_the_whole_ack() {
+    let mut cluster = cluster_with(A, |settings| settings.transactions.pending_acks_max = 2);
+    let (sent, one, two) = (cluster.publish_many(A, 4), cluster.open(), cluster.open());
+    cluster.consume(A);
+    cluster.send(A, ack(&sent[..1], None));
+    cluster.ack_in(one, &[sent[1]]);
+    for (id, taken) in [
+        (two, sent[0]),
+        (two, sent[1]),
+        (one, sent[1]),
+        (two, sent[3].after()),
+    ] {
+        assert_eq!(cluster.ack_in(id, &[sent[2], taken]), CONFLICT);
+    }
+    assert_eq!(
+        cluster.ack_in(two, &sent[2..]),
+        Some(ErrorCode::NotAllowedError)
+    );
+    assert_eq!(unacked(&cluster), 2);
+    let events = cluster.coordinate(end(one, false));
+    assert_eq!(crate::tests::delivered(&events)[0].redelivery_count, 1);
+    assert_eq!(
+        cluster.ack_in(one, &sent[2..]),
+        Some(ErrorCode::TransactionNotFound)
+    );
+    assert_eq!(cluster.ack_in(two, &sent[2..]), None);
+}
+
+#[test]
+fn transactions_hold_different_messages_of_a_batch() {
+    let java = (BatchSize::Exact(3), [Some(0b011), Some(0b110), Some(0b101)]);
+    let go = (BatchSize::AtMost(64), [Some(0b011), Some(0b010), None]);
+    for (size, acks) in [java, go] {
+        for kind in [Exclusive, Shared] {
+            for (aborted, bit) in [0b100, 0b001, 0b010].into_iter().enumerate() {
+                let mut cluster = cluster_with(A, |settings| settings.batch_index_acks = false);
+                let (batch, ids) = (
+                    cluster.put_batch(&["a", "b", "c"]),
+                    [(); 4].map(|()| cluster.open()),
+                );
+                cluster.connect(kind);
+                for (id, bits) in ids.into_iter().zip(acks) {
+                    assert_eq!(
+                        cluster.ack_with(id, Individual, &[(batch, bits)], size),
+                        None
+                    );
+                    assert_eq!(
+                        cluster.ack_with(ids[3], Individual, &[(batch, bits)], size),
+                        CONFLICT
+                    );
+                }
+                assert_eq!(unacked(&cluster), 0);
+                cluster.end(ids[(aborted + 1) % 3], true);
+                assert_eq!(
+                    ack_sets(&cluster.coordinate(end(ids[aborted], false))),
+                    [[bit]]
+                );
+                assert_eq!(cluster.ack_in(ids[3], &[batch]), None);
+                cluster.end(ids[3], true);
+                assert_eq!(cluster.backlog_of("sub"), 1);
+                cluster.end(ids[(aborted + 2) % 3], true);
+                assert_eq!((cluster.backlog_of("sub"), unacked(&cluster)), (0, 0));
+            }
+        }
+    }
+}
+
+#[test]
+fn no_other_ack_of_a_batch_takes_an_aborted_message() {
+    let mut cluster = cluster();
+    let (batches, one, two) = (
+        [(); 2].map(|()| cluster.put_batch(&["a", "b", "c"])),
+        cluster.open(),
+        cluster.open(),
+    );
+    cluster.consume(A);
+    let size = BatchSize::AtMost(64);
+    cluster.ack_with(one, Individual, &batches.map(|at| (at, Some(0b110))), size);
+    cluster.send(A, ack(&batches[..1], None));
+    assert_eq!(unacked(&cluster), 2);
+    assert_eq!(cluster.end(one, false), batches);
+    assert_eq!(
+        cluster.ack_with(two, Individual, &[(batches[1], Some(0b100))], size),
+        CONFLICT
+    );
+}
+
+#[test]
+fn delivery_does_not_pass_a_pending_cumulative_ack() {
+    for commit in [true, false] {
+        let mut cluster = cluster();
+        let (sent, one, two) = (cluster.publish_many(A, 3), cluster.open(), cluster.open());
+        cluster.connect(Exclusive);
+        for (id, at, expected) in [
+            (one, 0, None),
+            (one, 1, None),
+            (one, 1, CONFLICT),
+            (one, 0, CONFLICT),
+            (two, 2, CONFLICT),
+        ] {
+            assert_eq!(
+                cluster.ack_with(id, Cumulative, &[(sent[at], None)], BatchSize::AtMost(0)),
+                expected
+            );
+        }
+        cluster.crash();
+        assert_eq!(cluster.connect(Exclusive), []);
+        cluster.check();
+        assert_eq!(cluster.end(one, commit), sent[if commit { 2 } else { 0 }..]);
+    }
+}
+
+#[test]
+fn neither_a_held_nor_an_aborted_message_becomes_a_dead_letter() {
+    let mut cluster = cluster();
+    let properties = vec![(
+        "hulse.dead-letter.max-deliveries".to_owned(),
+        "1".to_owned(),
+    )];
+    cluster.attach(
+        A,
+        AddConsumer {
+            properties,
+            ..AddConsumer::with_defaults(2, "sub", Shared)
+        },
+    );
+    let (batch, held, aborted) = (
+        cluster.put_batch(&["a", "b"]),
+        cluster.open(),
+        cluster.open(),
+    );
+    cluster.send_in(aborted);
+    cluster.end(aborted, false);
+    cluster.consume(A);
+    cluster.ack_with(
+        held,
+        Individual,
+        &[(batch, Some(0b10))],
+        BatchSize::Exact(2),
+    );
+    assert_eq!(ack_sets(&cluster.nack_all()), [[0b10]]);
+    cluster.end(held, true);
+    cluster.nack_all();
+    cluster.topic = TopicName::parse("t-sub-DLQ").unwrap();
+    assert_eq!(cluster.consume(A).len(), 1);
+}

@@ -1,0 +1,140 @@
+//! Loading topics and coordinators after a crash.
+
+use super::*;
+use std::cell::Cell;
+
+/// 19201
+#[test]
+fn a_crash_at_any_storage_call_of_a_commit_leaves_all_or_nothing() {
+    let mut outcomes = Vec::new();
+    for calls in 0..16 {
+        let mut cluster = cluster();
+        cluster.consume(A);
+        let (input, id) = (cluster.publish(A, 0), cluster.open());
+        cluster.ack_in(id, &[input]);
+        let output = cluster.send_in(id);
+        cluster.queue_request(A, coordinator_topic(0).unwrap(), end(id, true));
+        let (left, mut events) = (Cell::new(calls), Vec::new());
+        for _ in 0..4 {
+            cluster.millis += 500;
+            cluster.brokers[A].inputs.push(ShardInput::Timeout);
+            events.extend(cluster.run_until(A, |_| left.replace(left.get() - 1) <= 0));
+        }
+        cluster.crash();
+        let is_committed = cluster.result(end(id, false)).is_err();
+        assert!(is_committed || events.is_empty(), "{events:?}");
+        assert_eq!(
+            cluster.consume(A),
+            [if is_committed { output } else { input }]
+        );
+        outcomes.push(is_committed);
+    }
+    outcomes.dedup();
+    assert_eq!(outcomes, [false, true]);
+}
+
+/// 18833, 16913, 22943
+#[test]
+fn loading_and_waiting_read_no_entry_that_a_record_covers() {
+    let mut cluster = cluster();
+    cluster.consume(A);
+    for _ in 0..200 {
+        let id = cluster.open();
+        cluster.send_in(id);
+        cluster.end(id, false);
+    }
+    let id = cluster.open();
+    cluster.send_in(id);
+    cluster.publish_many(A, 200);
+    cluster.advance(A, 6000);
+    cluster.crash();
+    cluster.coordinate(TxnRequest::Connect { watch: false });
+    cluster.entries_read = 0;
+    assert_eq!(cluster.consume(A), []);
+    cluster.advance(A, 60_000);
+    assert!(cluster.entries_read < 20, "{}", cluster.entries_read);
+    assert_eq!(cluster.end(id, true).len(), 201);
+}
+
+/// 24401
+#[test]
+fn a_thousand_topics_recover_at_once() {
+    let mut cluster = cluster();
+    let (id, topics) = (
+        cluster.begin(HOUR),
+        Vec::from_iter((0..1000).map(|at| TopicName::parse(&format!("t{at}")).unwrap())),
+    );
+    let participants = topics.iter().map(|topic| (topic.clone(), None)).collect();
+    cluster
+        .result(TxnRequest::Add {
+            id,
+            actor: alice(),
+            participants,
+        })
+        .unwrap();
+    for topic in &topics {
+        cluster.topic = topic.clone();
+        cluster.producer(A);
+        cluster.send_in(id);
+    }
+    cluster.crash();
+    cluster.end(id, true);
+    for topic in topics {
+        cluster.topic = topic;
+        assert_eq!(cluster.consume(A).len(), 1);
+    }
+}
+
+/// 14192, 26234, 24945
+#[test]
+fn plain_messages_during_the_first_record_and_the_recovery_are_delivered() {
+    let mut cluster = cluster_with(B, |_| {});
+    let id = cluster.open();
+    cluster.brokers[A].is_partitioned = true;
+    for command in [
+        message(0, |_| {}),
+        message_in(using(id), |_| {}),
+        message(1, |_| {}),
+    ] {
+        cluster.send(A, command);
+    }
+    cluster.forward(A);
+    cluster.brokers[A].is_partitioned = false;
+    let mut sent = receipts(&cluster.run(A));
+    cluster.coordinate(end(id, true));
+    cluster.crash();
+    cluster.producer(A);
+    sent.push(cluster.publish(A, 2));
+    let add = AddConsumer::with_defaults(2, "sub", Shared);
+    assert_eq!(
+        cluster.send(A, TopicCommand::AddConsumer(Box::new(add))),
+        [],
+        "it waits for the outcome"
+    );
+    cluster.forward(A);
+    assert_eq!((sent.len(), cluster.consume(A)), (4, sent));
+}
+
+#[test]
+fn a_damaged_record_or_replayed_entry_closes_the_topic_unless_it_may_be_skipped() {
+    for (skip, is_record) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut cluster = cluster_with(A, |settings| settings.skip_unreadable_entries = skip);
+        let id = cluster.open();
+        let (aborted, plain) = (cluster.send_in(id), cluster.publish(A, 1));
+        cluster.end(id, false);
+        cluster.corrupt = Some(aborted);
+        if is_record {
+            cluster.advance(A, 6000);
+            cluster.corrupt = Some(Position::new(aborted.ledger + 1, 0));
+        }
+        cluster.crash();
+        match skip {
+            true => assert_eq!(cluster.consume(A), [plain]),
+            false => assert!(
+                rejection(&cluster.try_producer(A))
+                    .message
+                    .contains("autoSkipNonRecoverableData")
+            ),
+        }
+    }
+}
