@@ -263,6 +263,10 @@ impl ManagedLedger {
                     effects.push(Effect::Reply(warning));
                     return self.delete_next(now, effects);
                 }
+                Err(OffloadError::Refused(reason)) => LogError::Io(format!(
+                    "cannot delete the offloaded ledgers: {reason}; restore the access, or repeat \
+                     the deletion with force to leave the objects behind"
+                )),
                 Err(error) => error.to_log_error("cannot delete the offloaded ledgers"),
             },
             (

@@ -11,6 +11,7 @@
 //! trimmed ledger, becomes *obsolete*: it stays in the list until its objects are deleted. So every
 //! object is referenced at all times, and a crash or a new owner just continues from the list.
 
+mod access;
 mod cleanup;
 mod requests;
 mod settings;
@@ -192,11 +193,7 @@ impl ManagedLedger {
 
     /// What the driver needs to reach a copy.
     pub(crate) fn objects_of(&self, ledger: i64, copy: &OffloadedCopy) -> LedgerObjects {
-        LedgerObjects {
-            ledger,
-            copy: copy.clone(),
-            access_key: self.settings.offload.access_key_for(&copy.location),
-        }
+        self.settings.offload.objects_of(ledger, copy)
     }
 
     /// The objects of a ledger that is offloaded.

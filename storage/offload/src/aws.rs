@@ -126,7 +126,9 @@ impl Profile {
                 section = header.split(']').next().unwrap_or_default().trim();
             } else if let Some((key, value)) = line.split_once('=').filter(|_| section == self.name)
             {
-                values.insert(key.trim().to_ascii_lowercase(), value.trim());
+                let comments = [" #", " ;", "\t#", "\t;"].map(|start| value.find(start));
+                let end = comments.into_iter().flatten().min().unwrap_or(value.len());
+                values.insert(key.trim().to_ascii_lowercase(), value[..end].trim());
             }
         }
         let value = |key: &str| values.get(key).copied().unwrap_or_default();

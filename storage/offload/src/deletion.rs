@@ -10,9 +10,10 @@ use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::signer::{Method, SignedUrlOptions, Signer};
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) async fn delete(store: &Store, objects: &LedgerObjects) -> Result<(), OffloadError> {
+pub(crate) async fn delete(store: Arc<Store>, objects: &LedgerObjects) -> Result<(), OffloadError> {
     let keys = [objects.data_key(), objects.index_key()];
     match &store.kind {
         _ if objects.copy.is_complete => {}

@@ -3,7 +3,7 @@
 use crate::errors;
 use crate::format::{Block, Index};
 use crate::offloader::{Shared, joined};
-use crate::stores::Kind;
+use crate::stores::{Kind, Store};
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, TryStreamExt};
 use hulse_managed_ledger::offload::{LedgerObjects, OffloadError};
@@ -11,13 +11,21 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectStoreExt};
 use std::ops::Range;
 use std::sync::Arc;
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 
 /// The index of a ledger of more than 2 TB.
 const INDEX_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 pub(crate) async fn index(shared: &Shared, objects: &LedgerObjects) -> Result<Index, OffloadError> {
-    let (store, key) = (shared.stores.get(objects)?, objects.index_key());
+    let request = |store| index_from(shared, store, objects.index_key());
+    shared.stores.with_any_key(objects, request).await
+}
+
+async fn index_from(
+    shared: &Shared,
+    store: Arc<Store>,
+    key: String,
+) -> Result<Index, OffloadError> {
     let _permit = store.downloads.acquire().await;
     let download = async {
         let response = store.objects.get(&Path::from(&*key)).await?;
@@ -54,9 +62,14 @@ pub(crate) fn blocks(
     }
     let (shared, objects) = (Arc::clone(shared), objects.clone());
     tokio::spawn(async move {
-        let mut parts = parts.into_iter();
-        if let Err(error) = download(&shared, &objects, &mut parts).await {
-            parts.for_each(|part| drop(part.sender.send(Err(error.clone()))));
+        let parts = Mutex::new(parts.into_iter());
+        let request = |store| download(&shared, store, objects.data_key(), &parts);
+        if let Err(error) = shared.stores.with_any_key(&objects, request).await {
+            parts
+                .lock()
+                .await
+                .by_ref()
+                .for_each(|part| drop(part.sender.send(Err(error.clone()))));
         }
     });
     blocks
@@ -73,10 +86,11 @@ type Parts = std::vec::IntoIter<Part>;
 
 async fn download(
     shared: &Shared,
-    objects: &LedgerObjects,
-    parts: &mut Parts,
+    store: Arc<Store>,
+    key: String,
+    parts: &Mutex<Parts>,
 ) -> Result<(), OffloadError> {
-    let (store, key) = (shared.stores.get(objects)?, objects.data_key());
+    let parts = &mut *parts.lock().await;
     let path = Path::from(&*key);
     let _permit = store.downloads.acquire().await;
     let download = async {

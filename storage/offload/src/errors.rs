@@ -21,6 +21,14 @@ pub(crate) fn convert(key: &str, error: &object_store::Error) -> OffloadError {
     }
 }
 
+/// Whether the store answered that the bucket, region or key is wrong, and so did not act.
+pub(crate) fn is_rejection(error: &object_store::Error) -> bool {
+    let cause = cause(error);
+    // The last is `object_store`'s text for S3's answer from another region than the bucket's.
+    let starts = ["30", "400", "401", "403", "404", "Received redirect"];
+    starts.iter().any(|start| cause.starts_with(start))
+}
+
 pub(crate) fn unavailable(key: &str, error: &(dyn Error + 'static)) -> OffloadError {
     let cause = cause(error);
     OffloadError::Unavailable(format!("the object store failed on {key} ({cause})"))

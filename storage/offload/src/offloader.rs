@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
 /// Checksums, signatures and TLS run on these threads, away from the broker's connections.
@@ -40,7 +40,6 @@ pub(crate) struct Shared {
     pub(crate) stores: Stores,
     pub(crate) caches: Mutex<Caches>,
     pub(crate) counters: Counters,
-    pub(crate) upload_permits: Semaphore,
     keeps_objects: bool,
     /// By data key: how to cancel each upload, and a channel that closes when it has ended.
     uploads: Mutex<HashMap<String, (AbortHandle, oneshot::Receiver<()>)>>,
@@ -64,7 +63,6 @@ impl Offloader {
     ) -> Offloader {
         Offloader {
             shared: Arc::new(Shared {
-                upload_permits: Semaphore::new(settings.uploads_max.max(1)),
                 keeps_objects: settings.keeps_objects,
                 stores: Stores::new(settings, locations),
                 caches: Mutex::default(),
@@ -209,7 +207,10 @@ async fn delete(shared: Arc<Shared>, objects: LedgerObjects) -> Result<(), Offlo
         let text = "no object is deleted while the data directory has log/KEEP_LEDGERS";
         return Err(OffloadError::Unavailable(text.to_owned()));
     }
-    let result = async { deletion::delete(&*shared.stores.get(&objects)?, &objects).await }.await;
+    let result = shared
+        .stores
+        .with_any_key(&objects, |store| deletion::delete(store, &objects))
+        .await;
     let counters = &shared.counters;
     match result {
         Ok(()) => add(&counters.deletions, 1),

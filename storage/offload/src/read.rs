@@ -98,7 +98,8 @@ pub(crate) async fn verify(
     objects: &LedgerObjects,
     entries: i64,
 ) -> Result<(), OffloadError> {
-    let _permit = shared.upload_permits.acquire().await;
+    let permits = shared.stores.upload_permits(&objects.copy.location);
+    let _permit = permits.acquire().await;
     let result = check_objects(shared, objects, entries).await;
     if let Err(OffloadError::Damaged(damage)) = &result {
         let mut next = 0;
@@ -118,9 +119,12 @@ async fn check_objects(
     entries: i64,
 ) -> Result<(), OffloadError> {
     let index = Arc::new(download::index(shared, objects).await?);
-    let (store, key) = (shared.stores.get(objects)?, objects.data_key());
-    let data = store.objects.head(&Path::from(&*key)).await;
-    let data = data.map_err(|error| errors::convert(&key, &error))?;
+    let key = &objects.data_key();
+    let head = shared.stores.with_any_key(objects, |store| async move {
+        let data = store.objects.head(&Path::from(&**key)).await;
+        data.map_err(|error| errors::convert(key, &error))
+    });
+    let data = head.await?;
     if (index.entries, index.data_bytes) != (entries, data.size) {
         return Err(OffloadError::Damaged(format!("{key} has the wrong size")));
     }

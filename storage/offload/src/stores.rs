@@ -40,7 +40,7 @@ pub struct Settings {
     pub gcs_key_file: String,
     /// `hulse.offloadTrustCertsFilePath`.
     pub tls: hulse_tls::ClientSettings,
-    /// `managedLedgerOffloadMaxThreads`: the number of concurrent uploads.
+    /// `managedLedgerOffloadMaxThreads`: the number of concurrent uploads to one endpoint.
     pub uploads_max: usize,
     /// Deletions fail, because newer metadata than the broker's may refer to the objects.
     pub keeps_objects: bool,
@@ -55,6 +55,50 @@ impl Default for Settings {
             uploads_max: 2,
             keeps_objects: false,
         }
+    }
+}
+
+impl Settings {
+    /// What is wrong with the configured endpoints, key and directory. Connects to nothing, and
+    /// repeats no value, since a URL may hold a password.
+    #[must_use]
+    pub fn warnings(&self, locations: &OffloadSettings) -> Vec<String> {
+        let own = [
+            (
+                "managedLedgerOffloadServiceEndpoint",
+                &locations.common.endpoint,
+            ),
+            (
+                "s3ManagedLedgerOffloadServiceEndpoint",
+                &locations.s3.endpoint,
+            ),
+        ];
+        let allowed = locations
+            .allowed_endpoints
+            .iter()
+            .map(|url| ("hulse.offloadAllowedEndpoints", url));
+        let warning =
+            |(key, url): (&str, &String)| Some(format!("{key}: {}", client_options(url).err()?));
+        let mut warnings = Vec::from_iter(own.into_iter().chain(allowed).filter_map(warning));
+        let key = &self.access_key;
+        if *key != AccessKey::default()
+            && let Err(error) = aws::credential(&key.id, &key.secret, None)
+        {
+            warnings.push(format!("s3ManagedLedgerOffloadCredentialId: {error}"));
+        }
+        if !self.gcs_key_file.is_empty()
+            && let Err(error) = std::fs::File::open(&self.gcs_key_file)
+        {
+            warnings.push(format!(
+                "gcsManagedLedgerOffloadServiceAccountKeyFile: {error}"
+            ));
+        }
+        if !locations.directory.is_empty()
+            && let Err(error) = directory(&locations.directory)
+        {
+            warnings.push(error.to_string());
+        }
+        warnings
     }
 }
 
@@ -78,6 +122,7 @@ pub(crate) struct Stores {
     settings: Settings,
     locations: Arc<OffloadSettings>,
     clients: Mutex<Clients>,
+    upload_permits: Mutex<HashMap<(Driver, String), Arc<Semaphore>>>,
 }
 
 impl Stores {
@@ -86,15 +131,46 @@ impl Stores {
             settings,
             locations,
             clients: Mutex::default(),
+            upload_permits: Mutex::default(),
         }
     }
 
-    pub(crate) fn get(&self, objects: &LedgerObjects) -> Result<Arc<Store>, OffloadError> {
-        let key = (objects.copy.location.clone(), objects.access_key.clone());
+    /// Limits uploads and checks. Each endpoint has its own, so that one that hangs delays no other.
+    /// Buckets do not, because tenants can name any number of them.
+    pub(crate) fn upload_permits(&self, location: &Location) -> Arc<Semaphore> {
+        let endpoint = location.endpoint.as_deref().unwrap_or_default();
+        let key = (location.driver, endpoint.to_ascii_lowercase());
+        let new = || Arc::new(Semaphore::new(self.settings.uploads_max.max(1)));
+        Arc::clone(lock(&self.upload_permits).entry(key).or_insert_with(new))
+    }
+
+    /// Makes the request with each permitted key until one is not refused. If all are, returns the
+    /// first refusal.
+    pub(crate) async fn with_any_key<T, F: Future<Output = Result<T, OffloadError>>>(
+        &self,
+        objects: &LedgerObjects,
+        request: impl Fn(Arc<Store>) -> F,
+    ) -> Result<T, OffloadError> {
+        let mut refusal = None;
+        for key in std::iter::once(&objects.access_key).chain(&objects.fallback_keys) {
+            match async { request(self.get(&objects.copy.location, key.as_ref())?).await }.await {
+                Err(OffloadError::Refused(reason)) => refusal = refusal.or(Some(reason)),
+                result => return result,
+            }
+        }
+        Err(OffloadError::Refused(refusal.unwrap_or_default()))
+    }
+
+    pub(crate) fn get(
+        &self,
+        location: &Location,
+        policy_key: Option<&AccessKey>,
+    ) -> Result<Arc<Store>, OffloadError> {
+        let key = (location.clone(), policy_key.cloned());
         if let Some(store) = lock(&self.clients).get(&key) {
             return Ok(Arc::clone(store));
         }
-        let (objects, kind) = self.connect(&key.0, key.1.as_ref())?;
+        let (objects, kind) = self.connect(location, policy_key)?;
         let store = Arc::new(Store {
             objects,
             kind,
@@ -242,6 +318,11 @@ fn directory(uri: &str) -> Connected {
             "cannot open the directory of fileSystemURI ({cause})"
         ))
     })?;
+    if !std::path::Path::new(path).is_dir() {
+        return Err(OffloadError::Unavailable(
+            "fileSystemURI is not a directory".to_owned(),
+        ));
+    }
     Ok((
         Arc::new(store.with_fsync(true)),
         Kind::Directory(path.into()),
@@ -260,8 +341,12 @@ fn refuse_unconfigured(endpoint: Option<String>) -> Result<(), OffloadError> {
 }
 
 fn client_options(endpoint: &str) -> Result<ClientOptions, OffloadError> {
-    let is_http = |url: Url| matches!(url.scheme(), "http" | "https");
-    if !(endpoint.is_empty() || is_token(endpoint) && Url::parse(endpoint).is_ok_and(is_http)) {
+    let endpoint = endpoint.to_ascii_lowercase();
+    let is_url = matches!(endpoint.split_once("://"), Some(("http" | "https", _)))
+        && is_token(&endpoint)
+        && !endpoint.contains(['?', '#'])
+        && Url::parse(&endpoint).is_ok();
+    if !(endpoint.is_empty() || is_url) {
         return refuse("the offload endpoint is not an http:// or https:// URL");
     }
     Ok(ClientOptions::new().with_allow_http(endpoint.starts_with("http:")))

@@ -1,5 +1,7 @@
 //! The driver against a directory, and against a local socket that plays an S3 endpoint.
 
+mod access;
+
 use crate::format::{BLOCK_BYTES, BlockWriter, Index};
 use crate::{Offloader, Settings};
 use bytes::Bytes;
@@ -95,6 +97,7 @@ fn objects(driver: Driver, endpoint: Option<&str>) -> LedgerObjects {
         bucket: "bucket".to_owned(),
         region: String::new(),
         endpoint: endpoint.map(str::to_owned),
+        broker_endpoint: None,
         is_written_as_broker: false,
     };
     let copy = OffloadedCopy {
@@ -108,6 +111,7 @@ fn objects(driver: Driver, endpoint: Option<&str>) -> LedgerObjects {
         ledger: LEDGER,
         copy,
         access_key: None,
+        fallback_keys: Vec::new(),
     }
 }
 

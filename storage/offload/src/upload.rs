@@ -35,8 +35,12 @@ pub(crate) async fn upload(
     objects: &LedgerObjects,
     source: Source,
 ) -> Result<(), OffloadError> {
-    let store = shared.stores.get(objects)?;
-    let _permit = shared.upload_permits.acquire().await;
+    let nothing_written = |error: OffloadError| OffloadError::NothingWritten(error.to_string());
+    let location = &objects.copy.location;
+    let store = shared.stores.get(location, objects.access_key.as_ref());
+    let store = store.map_err(nothing_written)?;
+    let permits = shared.stores.upload_permits(location);
+    let _permit = permits.acquire().await;
     let (key, attributes) = (objects.data_key(), attributes(&store, &source));
     let failed = |key: &str, error: &object_store::Error| {
         add(&shared.counters.write_errors, 1);
@@ -47,21 +51,32 @@ pub(crate) async fn upload(
     let mut data = BufWriter::with_capacity(Arc::clone(&store.objects), (&*key).into(), part_bytes)
         .with_max_concurrency(PARTS_IN_FLIGHT)
         .with_attributes(attributes.clone());
-    let mut blocks = BlockWriter::default();
+    // The writer makes no request until it has a whole part or is shut down.
+    let data_failed = |accepted: usize, error: object_store::Error| match accepted < part_bytes
+        && errors::is_rejection(&error)
+    {
+        true => nothing_written(failed(&key, &error)),
+        false => failed(&key, &error),
+    };
+    let (mut blocks, mut accepted) = (BlockWriter::default(), 0);
     while blocks.entries() < source.entries {
         let bodies = read(shared, objects.ledger, blocks.entries(), source.entries).await?;
         for body in bodies {
             add(&shared.counters.offloaded_bytes, body.len() as u64);
             if let Some(block) = blocks.add(&body) {
-                (data.put(block).await).map_err(|error| failed(&key, &error))?;
+                let bytes = block.len();
+                (data.put(block).await).map_err(|error| data_failed(accepted, error))?;
+                accepted += bytes;
             }
         }
     }
     if let Some(block) = blocks.finish_block() {
-        (data.put(block).await).map_err(|error| failed(&key, &error))?;
+        let bytes = block.len();
+        (data.put(block).await).map_err(|error| data_failed(accepted, error))?;
+        accepted += bytes;
     }
     (data.shutdown().await).map_err(|error| match error.downcast() {
-        Ok(error) => failed(&key, &error),
+        Ok(error) => data_failed(accepted, error),
         Err(error) => errors::unavailable(&key, &error),
     })?;
     let key = objects.index_key();

@@ -8,6 +8,7 @@ use super::proto::{KeyValue, OffloadContext, OffloadDriverMetadata};
 const BUCKET: &str = "bucket";
 const REGION: &str = "region";
 const ENDPOINT: &str = "serviceEndpoint";
+const BROKER_ENDPOINT: &str = "hulse.brokerEndpoint";
 const CREDENTIALS: &str = "hulse.credentials";
 const OF_BROKER: &str = "broker";
 
@@ -57,6 +58,9 @@ pub struct Location {
     /// `None`: the endpoint or directory in the broker's configuration. Only that one is ever sent
     /// the broker's credentials.
     pub endpoint: Option<String>,
+    /// The broker's endpoint at the time of the upload, if the bucket may be a tenant's and stay
+    /// there when the broker's store moves.
+    pub broker_endpoint: Option<String>,
     /// The objects are known to be written with the broker's S3 credentials, not a policy's.
     pub is_written_as_broker: bool,
 }
@@ -108,6 +112,7 @@ impl OffloadedCopy {
                 bucket: property(BUCKET).unwrap_or_default(),
                 region: property(REGION).unwrap_or_default(),
                 endpoint: property(ENDPOINT),
+                broker_endpoint: property(BROKER_ENDPOINT),
                 is_written_as_broker: property(CREDENTIALS).as_deref() == Some(OF_BROKER),
             },
             is_complete: context.complete.unwrap_or(false),
@@ -121,6 +126,10 @@ impl OffloadedCopy {
         let properties = [
             (BUCKET, location.bucket.as_str()),
             (REGION, location.region.as_str()),
+            (
+                BROKER_ENDPOINT,
+                location.broker_endpoint.as_deref().unwrap_or_default(),
+            ),
             (ENDPOINT, location.endpoint.as_deref().unwrap_or_default()),
             (
                 CREDENTIALS,

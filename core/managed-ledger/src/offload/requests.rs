@@ -15,6 +15,8 @@ pub struct LedgerObjects {
     pub copy: OffloadedCopy,
     /// The policy's credentials. Without them, only the broker's own store can be reached.
     pub access_key: Option<AccessKey>,
+    /// Tried in order if access is denied, except by an upload. `None`: the broker's credentials.
+    pub fallback_keys: Vec<Option<AccessKey>>,
 }
 
 impl LedgerObjects {
@@ -133,6 +135,9 @@ pub enum OffloadError {
     /// An object is missing or does not match its checksum.
     #[error("{0}")]
     Damaged(String),
+    /// An upload's first request was rejected or never sent, so there is nothing to delete.
+    #[error("{0}")]
+    NothingWritten(String),
 }
 
 impl OffloadError {
@@ -142,7 +147,9 @@ impl OffloadError {
         let text = format!("{subject}: {self}");
         match self {
             OffloadError::Damaged(_) => LogError::Damaged(text),
-            OffloadError::Unavailable(_) | OffloadError::Refused(_) => LogError::Io(text),
+            OffloadError::Unavailable(_)
+            | OffloadError::Refused(_)
+            | OffloadError::NothingWritten(_) => LogError::Io(text),
         }
     }
 }

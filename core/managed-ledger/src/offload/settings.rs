@@ -4,7 +4,7 @@
 //! together with credentials for it. It cannot name a directory, a key file or a role.
 
 use super::{Driver, Location};
-use hulse_events::offload::{AccessKey, OffloadPolicy};
+use hulse_events::offload::OffloadPolicy;
 
 /// Configuration keys that locate a store. Empty: not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,8 +42,8 @@ pub struct OffloadSettings {
     pub reads_local_first: bool,
     /// The topic's policy over the namespace's.
     pub policy: OffloadPolicy,
-    /// The namespace's policy if the topic has its own. Older ledgers may need its credentials.
-    pub overridden_policy: OffloadPolicy,
+    /// The topic's policy and the namespace's, as they were set. Older ledgers may need their keys.
+    pub separate_policies: Vec<OffloadPolicy>,
     /// Random for each start of a broker, so that brokers which share a bucket use different keys.
     pub seed: u64,
 }
@@ -62,7 +62,7 @@ impl Default for OffloadSettings {
             deletion_lag_ms: 4 * 60 * 60 * 1000,
             reads_local_first: false,
             policy: OffloadPolicy::default(),
-            overridden_policy: OffloadPolicy::default(),
+            separate_policies: Vec::new(),
             seed: 0,
         }
     }
@@ -74,7 +74,7 @@ impl OffloadSettings {
     pub fn with_policy(&self, policy: &OffloadPolicy) -> OffloadSettings {
         OffloadSettings {
             policy: policy.clone().or(self.policy.clone()),
-            overridden_policy: self.policy.clone(),
+            separate_policies: [std::slice::from_ref(policy), &self.separate_policies].concat(),
             ..self.clone()
         }
     }
@@ -107,11 +107,12 @@ impl OffloadSettings {
         })
     }
 
-    /// Whether policies may name this endpoint.
+    /// Whether policies may name this S3 endpoint: it is listed, or the broker's.
     #[must_use]
     pub fn is_endpoint_allowed(&self, endpoint: &str) -> bool {
         let mut allowed = self.allowed_endpoints.iter();
         allowed.any(|allowed| is_same_endpoint(allowed, endpoint))
+            || self.is_own_endpoint(Driver::S3, endpoint)
     }
 
     /// Where ledgers are uploaded, or why they cannot be. The text repeats no value of a policy.
@@ -127,7 +128,10 @@ impl OffloadSettings {
         if let Some(field) = &policy.forbidden_field {
             return Err(format!("an offload policy cannot set {field}"));
         }
-        let endpoint = self.other_endpoint(policy, driver);
+        let endpoint = policy
+            .endpoint
+            .as_deref()
+            .filter(|url| !self.is_own_endpoint(driver, url));
         let own = match endpoint {
             None => self.own_store(driver).ok_or_else(|| match driver {
                 Driver::Directory => "the broker's configuration has no fileSystemURI".to_owned(),
@@ -154,6 +158,7 @@ impl OffloadSettings {
             bucket: String::new(),
             region: String::new(),
             endpoint: endpoint.map(|url| url.trim_end_matches('/').to_owned()),
+            broker_endpoint: None,
             is_written_as_broker: driver == Driver::S3 && policy.access_key.is_none(),
         };
         if driver == Driver::Directory {
@@ -170,40 +175,17 @@ impl OffloadSettings {
                 Some(region) if is_region(region, is_aws) => region.clone(),
                 Some(_) => return Err("the offload region is not a region name".to_owned()),
             };
+            let may_stay = policy.endpoint.is_some() || policy.access_key.is_some();
+            // A URL with `@` holds a password.
+            location.broker_endpoint =
+                Some(own.endpoint).filter(|url| may_stay && !url.is_empty() && !url.contains('@'));
         }
         Ok(location)
     }
 
-    /// The policy's endpoint, unless it is the broker's.
-    fn other_endpoint<'a>(&self, policy: &'a OffloadPolicy, driver: Driver) -> Option<&'a str> {
-        let endpoint = policy.endpoint.as_deref()?;
+    fn is_own_endpoint(&self, driver: Driver, endpoint: &str) -> bool {
         let own = self.own_store(driver);
-        let is_own = own.is_some_and(|own| is_same_endpoint(&own.endpoint, endpoint));
-        (!is_own).then_some(endpoint)
-    }
-
-    /// The credentials of a policy for this endpoint and bucket. Without one, `None` for what the
-    /// broker wrote or has in its own bucket, and else those of a policy for this endpoint.
-    pub(super) fn access_key_for(&self, location: &Location) -> Option<AccessKey> {
-        if location.driver != Driver::S3 || self.policy.access_key.is_none() {
-            return None;
-        }
-        let own_bucket = self.own_store(Driver::S3).unwrap_or_default().bucket;
-        let has_endpoint = |policy: &OffloadPolicy| match (&location.endpoint, &policy.endpoint) {
-            (Some(stored), Some(named)) => is_same_endpoint(stored, named),
-            (Some(_), None) => false,
-            (None, _) => self.other_endpoint(policy, Driver::S3).is_none(),
-        };
-        let policies = [&self.policy, &self.overridden_policy].into_iter();
-        let mut policies = policies.filter(|it| it.access_key.is_some() && has_endpoint(it));
-        let for_bucket = (policies.clone())
-            .find(|it| *it.bucket.as_ref().unwrap_or(&own_bucket) == location.bucket);
-        let is_brokers = location.endpoint.is_none()
-            && (location.is_written_as_broker || location.bucket == own_bucket);
-        for_bucket
-            .or(policies.next().filter(|_| !is_brokers))?
-            .access_key
-            .clone()
+        own.is_some_and(|own| is_same_endpoint(&own.endpoint, endpoint))
     }
 
     /// Whether the broker or the policy names a driver.
@@ -238,8 +220,10 @@ fn enabled(policy: Option<i64>, broker: i64) -> Option<i64> {
     Some(policy.unwrap_or(broker)).filter(|value| *value >= 0)
 }
 
-fn is_same_endpoint(one: &str, other: &str) -> bool {
-    one.trim_end_matches('/') == other.trim_end_matches('/')
+/// Case matters only in the path.
+pub(super) fn is_same_endpoint(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|url| url.trim_end_matches('/'));
+    one.eq_ignore_ascii_case(other) && one.split('/').skip(3).eq(other.split('/').skip(3))
 }
 
 /// Whether the text can be put into a URL without changing its host or leaving its path segment.

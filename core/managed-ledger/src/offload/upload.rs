@@ -239,6 +239,13 @@ impl ManagedLedger {
                 uploads.backoff = Backoff::default();
             }
             (Err(error), Some(_)) => {
+                // Its deletion would be rejected too, and hold up that of the topic.
+                if let (OffloadError::NothingWritten(_), Some(listed)) =
+                    (&error, self.listed_mut(ledger))
+                {
+                    listed.copy = None;
+                    self.list_dirty = true;
+                }
                 let reason = format!("cannot offload ledger {ledger}: {error}");
                 uploads.fail(now, reason, effects);
             }

@@ -391,6 +391,7 @@ fn only_a_forced_deletion_leaves_inaccessible_objects_behind() {
     world.failure = Some(OffloadError::Refused("no credentials".to_owned()));
     world.send(LogRequest::Delete);
     assert!(world.list().has_copies());
+    assert!(format!("{:?}", world.fixture.replies).contains("with force"));
     world.fixture.delete_unopened();
     world.settle();
     assert_eq!(world.fixture.stored_list(), None);
@@ -434,30 +435,52 @@ fn a_list_with_copies_requires_the_feature_and_holds_no_credentials() {
 }
 
 #[test]
-fn older_ledgers_keep_their_credentials_after_a_change_of_bucket_and_key() {
-    // A namespace's policy and perhaps a topic's, each as `bucket:key`.
-    let under = |policies: &str| {
-        let policies = policies.split(' ').filter_map(|it| it.split_once(':'));
-        policies.fold(eager(), |settings, (bucket, id)| {
+fn older_ledgers_stay_reachable_after_a_change_of_policy_or_endpoint() {
+    // The broker's endpoint, then a namespace's and a topic's policy as `bucket:key:endpoint`.
+    let under = |text: &str| {
+        let (mut words, mut broker) = (text.split(' '), eager());
+        broker.s3.endpoint = words.next().unwrap().to_owned();
+        broker.allowed_endpoints = vec!["s".to_owned(), "x".to_owned()];
+        words.fold(broker, |settings, policy| {
+            let mut fields = policy.split(':').map(str::to_owned);
+            let [bucket, id, endpoint] =
+                [(); 3].map(|()| fields.next().filter(|it| !it.is_empty()));
+            let secret = "secret".to_owned();
+            let access_key = id.map(|id| AccessKey { id, secret });
             settings.with_policy(&OffloadPolicy {
-                bucket: Some(bucket.to_owned()),
-                access_key: (!id.is_empty()).then(|| AccessKey {
-                    id: id.to_owned(),
-                    secret: "secret".to_owned(),
-                }),
+                bucket,
+                endpoint,
+                access_key,
                 ..OffloadPolicy::default()
             })
         })
     };
+    // The endpoint and the keys in order. `-` is the broker's.
     for (before, after, expected) in [
-        ("", "b:new", None),
-        ("a:", "b:new", None),
-        ("own:old", "b:new", None),
-        ("a:", "a:new", Some("new")),
-        ("a:old", "a:new", Some("new")),
-        ("a:old", "a:old b:new", Some("old")),
+        ("s", "s b:new", "- - new"),
+        ("s a", "s b:new", "- - new"),
+        ("s own:old", "s b:new", "- - new"),
+        ("s", "s own:bad", "- bad -"),
+        ("s a", "s a:new", "- new -"),
         // The broker's credentials did not write to this bucket, and are not tried on it.
-        ("a:old", "b:new", Some("new")),
+        ("s a:old", "s a:new", "- new"),
+        ("s a:old", "s b:new", "- new"),
+        ("s a:old", "s a:old b:new", "- old new"),
+        ("s a:old", "s a:old a:bad", "- bad old"),
+        // A topic inherits another endpoint.
+        ("s a:old", "s b:new:x a:old", "- old"),
+        ("s b:new:x a:old", "s a:old", "x old"),
+        // The broker's endpoint changes.
+        ("s a:old:s", "y a:old:s", "s old"),
+        ("s a:old:s", "y a:old:y", "- old"),
+        ("s a:old", "y a:old", "- old"),
+        ("s a:old", "y b:old:S/", "s old"),
+        ("s a::s", "y a:new:s", "s new"),
+        ("s own::s", "y a:new:s", "- -"),
+        ("s own:old:x", "x own:old:x", "x old"),
+        ("s a:old:x", "x b:old", "x old"),
+        // A key for one endpoint does not go to another.
+        ("s a:old:x", "s a:old:x a:new:s", "x old"),
     ] {
         let mut world = World::new(1, under(before), 1);
         world.settle();
@@ -465,9 +488,27 @@ fn older_ledgers_keep_their_credentials_after_a_change_of_bucket_and_key() {
         Arc::make_mut(&mut world.fixture.settings).offload = Arc::new(under(after));
         world.open();
         let objects = world.fixture.owners[&world.owner].offloaded_objects(world.offloaded()[0]);
-        let id = objects.unwrap().access_key.map(|key| key.id);
-        assert_eq!(id.as_deref(), expected, "from {before} to {after}");
+        let objects = objects.unwrap();
+        let keys = [objects.access_key]
+            .into_iter()
+            .chain(objects.fallback_keys);
+        let found = [objects.copy.location.endpoint]
+            .into_iter()
+            .chain(keys.map(|key| Some(key?.id)));
+        let found = Vec::from_iter(found.map(|it| it.unwrap_or_else(|| "-".to_owned())));
+        assert_eq!(found.join(" "), expected, "from {before} to {after}");
     }
+}
+
+#[test]
+fn an_upload_that_wrote_nothing_does_not_hold_up_the_deletion() {
+    let mut world = World::new(1, s3(), 1);
+    world.failure = Some(OffloadError::NothingWritten("denied".to_owned()));
+    world.send(offload_all());
+    assert!(matches!(world.outcome(), Some(Err(_))));
+    assert!(!world.list().has_copies());
+    world.send(LogRequest::Delete);
+    assert_eq!(world.fixture.stored_list(), None);
 }
 
 #[test]

@@ -54,15 +54,15 @@ async fn each_source_of_credentials_overrides_the_ones_before() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join(".aws")).unwrap();
     let file = home.path().join(".aws/credentials");
-    let profiles = "\u{feff}[default]\r\naws_access_key_id = a\r\n#aws_access_key_id = x\r\n\
-        aws_secret_access_key=b=\r\n[ other ] ; c\nAWS_ACCESS_KEY_ID=c\naws_secret_access_key=d\naws_session_token=e";
+    let profiles = "\u{feff}[default]\r\naws_access_key_id = a # b\r\n#aws_access_key_id = x\r\n\
+        aws_secret_access_key=b=\r\n[ other ] ; c\nAWS_ACCESS_KEY_ID=c\naws_secret_access_key=d#;\t; x\naws_session_token=e";
     std::fs::write(&file, profiles).unwrap();
     let mut variables = Vec::new();
     for (name, value, expected) in [
         ("AWS_ROLE_ARN", "role", "instance.invalid"),
         ("HOME", home.path().to_str().unwrap(), "a b= -"),
-        ("AWS_PROFILE", "other", "c d e"),
-        ("AWS_ENDPOINT_URL_STS", "https://sts.invalid", "c d e"),
+        ("AWS_PROFILE", "other", "c d#; e"),
+        ("AWS_ENDPOINT_URL_STS", "https://sts.invalid", "c d#; e"),
         (
             "AWS_WEB_IDENTITY_TOKEN_FILE",
             file.to_str().unwrap(),

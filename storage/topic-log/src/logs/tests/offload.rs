@@ -29,6 +29,7 @@ fn offloaded(is_local_deleted: bool, reads_local_first: bool) -> Fixture {
             bucket: String::new(),
             region: String::new(),
             endpoint: None,
+            broker_endpoint: None,
             is_written_as_broker: false,
         },
         is_complete: true,
