@@ -13,6 +13,7 @@ use super::spelling::nearest;
 use super::table::{self, Class, Deployment, Key};
 use super::tls;
 use hulse_broker::{BrokerSettings, DISK_BYTES_MIN};
+use hulse_model::name::{ENCODED_NAME_BYTES_MAX, is_dots};
 use std::time::Duration;
 
 /// Prefix of Hulse-specific keys.
@@ -256,7 +257,7 @@ impl Validator {
         warnings.extend(authorization::warning(&self.settings));
         warnings.extend(addresses::warnings(&self.settings));
         warnings.extend(incomplete_retention(&self.settings));
-        warnings.extend(super::offload::warning(&self.settings));
+        warnings.extend(super::offload::warnings(&self.settings));
         let lists = [
             (
                 "Pulsar settings not supported in this version",
@@ -316,6 +317,12 @@ fn with_origin(name: &str, value: &Value) -> String {
 
 /// Checks constraints between settings.
 fn check_consistency(settings: &BrokerSettings) -> Result<(), ConfigError> {
+    if is_dots(&settings.cluster) || settings.cluster.len() > ENCODED_NAME_BYTES_MAX {
+        return Err(ConfigError::Conflict(format!(
+            "clusterName is part of metadata paths, so it cannot be '.', '..' or longer than \
+             {ENCODED_NAME_BYTES_MAX} bytes"
+        )));
+    }
     if settings.ledgers.rollover_age_min > settings.ledgers.rollover_age_max {
         return Err(ConfigError::Conflict(format!(
             "managedLedgerMinLedgerRolloverTimeMinutes={} exceeds managedLedgerMaxLedgerRolloverTimeMinutes={}: \

@@ -40,12 +40,14 @@ pub fn check(settings: &BrokerSettings) -> Result<(), ConfigError> {
     settings.offloader.tls.config().map(drop).map_err(invalid)
 }
 
-/// Warns if a driver is named but cannot be used. The broker still starts, so that it serves what
+/// Warns if a store is named but cannot be used. The broker still starts, so that it serves what
 /// it has.
-pub fn warning(settings: &BrokerSettings) -> Option<String> {
+pub fn warnings(settings: &BrokerSettings) -> Vec<String> {
     let offload = &settings.ledgers.offload;
-    let reason = offload.target().err().filter(|_| offload.has_driver())?;
-    Some(format!("managedLedgerOffloadDriver is set, but {reason}"))
+    let mut warnings = settings.offloader.warnings(offload);
+    let reason = offload.target().err().filter(|_| offload.has_driver());
+    warnings.extend(reason.map(|it| format!("managedLedgerOffloadDriver is set, but {it}")));
+    warnings
 }
 
 fn offload(settings: &mut BrokerSettings) -> &mut OffloadSettings {

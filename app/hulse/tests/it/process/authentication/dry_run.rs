@@ -120,3 +120,42 @@ fn an_unknown_key_gets_a_suggestion_and_fails_only_with_strict() {
     let _broker = Broker::spawn(command.stderr(File::create(&log).unwrap()));
     assert!(fs::read_to_string(log).unwrap().contains(advice));
 }
+
+#[test]
+fn a_cluster_name_must_fit_into_a_metadata_path() {
+    let folder = tempfile::tempdir().unwrap();
+    for name in [".", "..", &"a".repeat(8192)] {
+        let set = format!("clusterName={name}");
+        let (code, error) = failure(run_in(folder.path(), &["config"], &set));
+        assert!(code == Some(2) && error.contains("clusterName"), "{error}");
+    }
+}
+
+#[test]
+fn an_unusable_object_store_gets_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    for (key, value, is_usable) in [
+        ("s3ManagedLedgerOffloadServiceEndpoint", "a.test:1", false),
+        (
+            "managedLedgerOffloadServiceEndpoint",
+            "http://a.test#",
+            false,
+        ),
+        ("hulse.offloadAllowedEndpoints", "http://a.test,b", false),
+        ("hulse.offloadAllowedEndpoints", "HTTP://a.test", true),
+        ("s3ManagedLedgerOffloadCredentialId", "half", false),
+        (
+            "gcsManagedLedgerOffloadServiceAccountKeyFile",
+            "lost",
+            false,
+        ),
+        ("fileSystemURI", "lost", false),
+        ("fileSystemURI", "/dev/null", false),
+        ("fileSystemURI", ".", true),
+    ] {
+        let output = run_in(folder.path(), &["config"], &format!("{key}={value}"));
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{log}");
+        assert_eq!(log.contains(key), !is_usable, "{value}: {log}");
+    }
+}
