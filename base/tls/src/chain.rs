@@ -7,7 +7,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use webpki::{
     EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter, KeyUsage,
-    RequiredEkuNotFoundContext,
+    RequiredEkuNotFoundContext, VerifiedPath,
 };
 
 const SERVER_AUTH: KeyPurposeId<'_> = KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 1]);
@@ -21,10 +21,12 @@ pub(crate) enum Purpose {
     Server,
 }
 
+/// `depths` has the number of certificates that a chain may have below each of `roots`.
 pub(crate) fn verify(
     leaf: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
     roots: &RootCertStore,
+    depths: &[usize],
     purpose: Purpose,
     now: UnixTime,
 ) -> Result<(), rustls::Error> {
@@ -44,7 +46,27 @@ pub(crate) fn verify(
     let copies = Vec::from_iter(chain.iter().map(StandIn::der));
     let leaf = EndEntityCert::try_from(&copies[0]).map_err(refusal::of_chain)?;
     let (roots, issuers) = (&roots.roots, &copies[1..]);
-    let path = leaf.verify_for_usage(&algorithms, roots, issuers, now, purpose, None, None);
+    let check_depth = |path: &VerifiedPath<'_>| {
+        // As in RFC 5280, a certificate for an authority's own new key does not count.
+        let between = path
+            .intermediate_certificates()
+            .filter(|it| it.subject() != it.issuer())
+            .count();
+        let mut limits = roots.iter().zip(depths);
+        match limits.any(|(root, depth)| root == path.anchor() && between < *depth) {
+            true => Ok(()),
+            false => Err(webpki::Error::PathLenConstraintViolated),
+        }
+    };
+    let path = leaf.verify_for_usage(
+        &algorithms,
+        roots,
+        issuers,
+        now,
+        purpose,
+        None,
+        Some(&check_depth),
+    );
     path.map(drop).map_err(refusal::of_chain)
 }
 

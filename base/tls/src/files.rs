@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// A system's whole bundle of trusted certificates has about 250 KB.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -97,6 +98,12 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         .map_err(|_| Error::file(path, "the PEM encoding is damaged or incomplete"))?;
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let labels = lines.flat_map(|line| line.split("--BEGIN ").skip(1));
+    let is_bundle = |label: &str| label.starts_with("PKCS") || label.starts_with("CMS");
+    if labels.clone().any(is_bundle) || contains_der(&bytes) {
+        let reason = "it has a PKCS#7 bundle, or a DER certificate beside other contents: convert \
+                      that part with `openssl pkcs7 -print_certs` or `openssl x509 -inform DER`";
+        return Err(Error::file(path, reason));
+    }
     let begun = labels.filter(|rest| rest.contains("CERTIFICATE--")).count();
     if all.len() < begun {
         let reason = format!(
@@ -110,6 +117,11 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         true => Err(Error::file(path, "there is no BEGIN CERTIFICATE section")),
         false => Ok(all),
     }
+}
+
+fn contains_der(bytes: &[u8]) -> bool {
+    let mut tails = (0..bytes.len()).map(|start| &bytes[start..]);
+    tails.any(|it| matches!(it, [0x30, 0x81..=0x83, ..]) && X509Certificate::from_der(it).is_ok())
 }
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {

@@ -136,7 +136,7 @@ struct ClientVerifier {
 impl ClientVerifier {
     fn new(settings: &ServerSettings) -> Result<ClientVerifier, Error> {
         let trust = settings.trust_certificates.as_deref().map(Trust::read);
-        let trust = trust.transpose()?;
+        let trust = trust.transpose()?.inspect(Trust::warn_of_dates);
         if settings.require_client_certificate && !settings.allow_insecure && trust.is_none() {
             let text = "client certificates are required, but no trusted certificates are set";
             return Err(Error::Settings(text.to_owned()));

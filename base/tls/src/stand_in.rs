@@ -81,7 +81,7 @@ impl<'a> StandIn<'a> {
     }
 }
 
-fn key_allows(certificate: &X509Certificate<'_>, usage: fn(&KeyUsage) -> bool) -> bool {
+pub(crate) fn key_allows(certificate: &X509Certificate<'_>, usage: fn(&KeyUsage) -> bool) -> bool {
     (certificate.key_usage()).is_ok_and(|stated| stated.is_none_or(|it| usage(it.value)))
 }
 

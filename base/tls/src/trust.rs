@@ -10,6 +10,7 @@
 use crate::algorithms::{certificate_signatures, signatures};
 use crate::certificate::parse;
 use crate::chain::{self, Purpose};
+use crate::stand_in::key_allows;
 use crate::{Error, files, refusal};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{
@@ -19,7 +20,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCer
 use std::path::Path;
 use std::sync::Once;
 use webpki::RawPublicKeyEntity;
-use x509_parser::prelude::{X509Certificate, X509Version};
+use x509_parser::prelude::{KeyUsage, X509Certificate, X509Version};
 use x509_parser::public_key::PublicKey;
 
 /// The certificates of a trust file.
@@ -28,6 +29,8 @@ pub(crate) struct Trust {
     listed: Vec<CertificateDer<'static>>,
     /// Those that may issue certificates.
     roots: RootCertStore,
+    /// For each of those, the number of certificates that a chain may have below it.
+    depths: Vec<usize>,
 }
 
 /// An authority states `CA:TRUE`, or is a self-issued X.509 v1 certificate, which cannot state it.
@@ -46,17 +49,68 @@ fn is_v1(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V1 && certificate.extensions().is_empty()
 }
 
+fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
+    issuer.subject().as_raw() == certificate.issuer().as_raw()
+        && is_signed_by(
+            issuer,
+            &certificate_signatures(),
+            certificate.tbs_certificate.as_ref(),
+            &certificate.signature_value.data,
+        )
+}
+
+/// The depth that `keyUsage` and `pathlen` allow. webpki reads neither in a trusted certificate.
+fn stated_depth(authority: &X509Certificate<'_>) -> usize {
+    if !key_allows(authority, KeyUsage::key_cert_sign) {
+        return 0;
+    }
+    let constraints = authority.basic_constraints().ok().flatten();
+    let length = constraints.and_then(|it| it.value.path_len_constraint);
+    length.map_or(usize::MAX, |length| (length as usize).saturating_add(1))
+}
+
+/// An authority is also bound by the `pathlen` of its issuers among `others`, except that listing
+/// it lets it issue peers' certificates.
+fn depth(authority: &X509Certificate<'_>, others: &[&X509Certificate<'_>]) -> usize {
+    let mut others = others.to_vec();
+    others.retain(|it| it.subject().as_raw() != authority.subject().as_raw());
+    let issuers = others.iter().filter(|it| has_issued(it, authority));
+    let inherited = issuers.map(|it| depth(it, &others).max(2) - 1).max();
+    stated_depth(authority).min(inherited.unwrap_or(usize::MAX))
+}
+
 impl Trust {
     pub fn read(path: &Path) -> Result<Trust, Error> {
         let listed = files::certificates(path)?;
-        let mut roots = RootCertStore::empty();
+        let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
         for (index, der) in listed.iter().enumerate() {
             let invalid = || Error::file(path, format!("certificate {} is invalid", index + 1));
-            if may_issue(&parse(der).map_err(|_| invalid())?) {
+            let parsed = parse(der).map_err(|_| invalid())?;
+            if may_issue(&parsed) {
                 roots.add(der.clone()).map_err(|_| invalid())?;
+                authorities.push(parsed);
             }
         }
-        Ok(Trust { listed, roots })
+        let all = Vec::from_iter(&authorities);
+        let depths = all.iter().map(|it| depth(it, &all)).collect();
+        Ok(Trust {
+            listed,
+            roots,
+            depths,
+        })
+    }
+
+    /// As in Java and RFC 5280, the dates of a trusted authority are not enforced.
+    pub fn warn_of_dates(&self) {
+        for authority in self.parsed().filter(may_issue) {
+            if !authority.validity().is_valid() {
+                let subject = authority.subject().to_string();
+                tracing::warn!(
+                    "the authority {subject:?} has expired or is not valid yet, but vouches for \
+                     clients until it is removed from the trust file"
+                );
+            }
+        }
     }
 
     fn parsed(&self) -> impl Iterator<Item = X509Certificate<'_>> {
@@ -86,22 +140,17 @@ impl Trust {
             return check_dates(&certificate, now);
         }
         if !is_v1(&certificate) {
-            chain::verify(leaf, intermediates, &self.roots, purpose, now)?;
+            chain::verify(leaf, intermediates, &self.roots, &self.depths, purpose, now)?;
             if purpose == Purpose::Client && may_issue(&certificate) {
                 warn_of_authority(&certificate);
             }
             return Ok(());
         }
         let is_issuer = |issuer: X509Certificate<'_>| {
-            issuer.subject().as_raw() == certificate.issuer().as_raw()
-                && may_issue(&issuer)
+            may_issue(&issuer)
+                && stated_depth(&issuer) > 0
                 && matches!(issuer.name_constraints(), Ok(None))
-                && is_signed_by(
-                    &issuer,
-                    &certificate_signatures(),
-                    certificate.tbs_certificate.as_ref(),
-                    &certificate.signature_value.data,
-                )
+                && has_issued(&issuer, &certificate)
         };
         if !self.parsed().any(is_issuer) {
             return Err(rustls::Error::General(

@@ -101,3 +101,55 @@ fn a_stand_in_keeps_the_checks_of_signature_dates_and_purpose() {
         assert!(verify(&changed, Purpose::Client, now).is_err(), "{index}");
     }
 }
+
+/// The outcomes are those of `openssl verify`.
+#[test]
+fn an_authority_keeps_its_limits_in_the_trust_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("trust");
+    // What follows `CA:TRUE` in each certificate, from the root to the client.
+    for (options, is_accepted) in [
+        ("|,pathlen:0|", true),
+        ("|,pathlen:0||", false),
+        (",pathlen:1||", true),
+        (",pathlen:1|||", false),
+        (",pathlen:2|||", true),
+        ("| keyUsage=digitalSignature|", false),
+    ] {
+        let mut chain = Vec::new();
+        for (index, options) in options.split('|').enumerate() {
+            let (name, options) = (index.to_string(), format!("{CA}{options}"));
+            chain.push(issue(&directory, &name, chain.last(), &options));
+        }
+        let paths = chain.iter().map(|it| &it.certificate);
+        let sent = Vec::from_iter(
+            paths
+                .clone()
+                .rev()
+                .flat_map(|it| files::certificates(it).unwrap()),
+        );
+        for listed in [1, 2] {
+            let texts = paths.clone().take(listed).map(|it| read_pem(it).unwrap());
+            fs::write(&path, String::from_iter(texts)).unwrap();
+            let trust = Trust::read(&path).unwrap();
+            let result = trust.verify(&sent[0], &sent[1..], Purpose::Client, UnixTime::now());
+            match is_accepted {
+                true => result.expect(options),
+                false => assert_refused(result, "may not issue"),
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_expired_authority_in_the_trust_file_vouches_as_in_java() {
+    let (directory, mut expired) = (tempfile::tempdir().unwrap(), parameters("old", &[]));
+    expired.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    expired.not_after = date_time_ymd(2000, 1, 1);
+    let ca = TestCa::with_parameters(directory.path(), expired);
+    let (server, client) = (ca.server_settings(), ca.client_settings(Some("a")));
+    assert_eq!(
+        handshake(&server, &client, "localhost").await,
+        Ok(Some("a".to_owned()))
+    );
+}

@@ -47,3 +47,16 @@ fn a_key_may_follow_its_certificate_without_a_line_break() {
     fs::write(&server.key, format!("{}{key}", certificate.trim())).unwrap();
     Acceptor::new(&server).unwrap();
 }
+
+#[test]
+fn a_certificate_in_another_encoding_is_not_skipped() {
+    let (_directory, ca) = authority();
+    let (path, text) = (ca.certificate_path(), ca.issuer.pem());
+    let [pkcs7, cms] = ["PKCS7", "CMS"].map(|label| pem(label, &[1]).into_bytes());
+    for other in [ca.issuer.der().to_vec(), pkcs7, cms] {
+        for parts in [[text.as_bytes(), &other], [&other, text.as_bytes()]] {
+            fs::write(&path, parts.join(&b'\n')).unwrap();
+            assert_refused(files::certificates(&path), "convert that part");
+        }
+    }
+}
