@@ -1,7 +1,8 @@
 //! The HTTP layer under the REST resources. A request passes `connections`, `request_log`, `server`
-//! (body limits) and `router` (target, authorization, ownership) before its handler.
+//! and `router` (body limits, target, authorization, ownership) before its handler.
 
 mod authentication;
+pub(crate) mod bodies;
 pub mod caller;
 mod connections;
 pub(crate) mod error;

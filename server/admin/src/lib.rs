@@ -41,7 +41,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 pub const BUDGETS: [Budget; 2] = [
     Budget {
         description: "HTTP request bodies",
-        bytes: http::server::BODIES_BYTES_MAX,
+        bytes: http::bodies::BODIES_BYTES_MAX,
         key: None,
     },
     Budget {
@@ -59,6 +59,7 @@ struct Api {
     metrics: Arc<MetricsManager>,
     /// Limits concurrent requests that return a message.
     message_limiter: RequestLimiter,
+    bodies: Arc<http::bodies::Bodies>,
     authorizer: Arc<dyn Authorizer>,
     ownership: Arc<dyn Ownership>,
 }
@@ -84,6 +85,7 @@ async fn start_api(
         broker,
         metrics: Arc::default(),
         message_limiter: RequestLimiter::new(MESSAGES_MAX, "reading messages"),
+        bodies: Arc::default(),
         authorizer,
     };
     let workflows = Arc::clone(&api.workflows);

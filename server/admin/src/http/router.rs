@@ -1,12 +1,14 @@
 //! Builds axum's router from the declared routes. Every request is authorized and checked for
 //! ownership here, before its handler runs.
 
+use super::bodies::Standing;
 use super::caller::principal_of;
 use super::error::{ApiError, ApiResult};
 use super::redirect;
 use super::route::Route;
 use super::target::Target;
 use crate::Api;
+use crate::authorization::Permission;
 use crate::ownership::{Owner, RunsOn, ServiceUnit};
 use axum::extract::Request;
 use axum::http::header::ALLOW;
@@ -14,6 +16,7 @@ use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use axum::{Extension, Router};
+use hulse_broker::authorization::Access;
 use hulse_session::Principal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +30,15 @@ const PERMISSIONS_TIMEOUT: Duration = Duration::from_secs(1);
 /// name: `PUT …/partitioned` creates the topic `partitioned`.
 pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
     let routes: Arc<[Arc<Route>]> = routes.into_iter().map(Arc::new).collect();
-    let all = Arc::clone(&routes);
-    let unmatched = move |method, uri| unmatched(all, method, uri);
+    let (all, shared) = (Arc::clone(&routes), api.clone());
+    let unmatched = move |request: Request| async move {
+        let principal = principal_of(request.extensions());
+        let standing = || standing(&shared, &principal, None);
+        // A client that is still sending would miss the response.
+        let (request, _held) = shared.bodies.read(request, standing).await?;
+        let head = request.into_parts().0;
+        ApiResult::Ok(unmatched(&all, head.method, head.uri))
+    };
     let router_of = |method: Method| -> Router {
         let mut router = Router::new().fallback(unmatched.clone());
         for route in routes.iter().filter(|route| route.method == method) {
@@ -57,9 +67,18 @@ async fn check_and_handle(
     route: &Route,
     api: Api,
     principal: &Principal,
-    mut request: Request,
+    request: Request,
 ) -> ApiResult<Response> {
-    let target = Target::parse(&route.path, request.uri().path())?;
+    let target = Target::parse(&route.path, request.uri().path());
+    let standing = || {
+        standing(
+            &api,
+            principal,
+            Some(route.permission).zip(target.as_ref().ok()),
+        )
+    };
+    let (mut request, _held) = api.bodies.read(request, standing).await?;
+    let target = target?;
     let changes = api.broker.authorization().changes();
     if !changes.is_settled() {
         _ = timeout(PERMISSIONS_TIMEOUT, changes.settled()).await;
@@ -84,6 +103,25 @@ async fn check_and_handle(
     Ok((route.handler)(request, api).await)
 }
 
+/// Only chooses the memory for the body. The request is authorized once that has arrived.
+fn standing(api: &Api, principal: &Principal, required: Option<(Permission, &Target)>) -> Standing {
+    use Permission::{AdminOfNamedTenant, Authenticated, Public, ReadMetrics};
+    let as_superuser = api
+        .broker
+        .authorization()
+        .check(principal, Access::Superuser);
+    match required {
+        _ if as_superuser.is_ok() => Standing::Superuser,
+        None | Some((Public | Authenticated | ReadMetrics | AdminOfNamedTenant, _)) => {
+            Standing::Unproven
+        }
+        Some((permission, target)) => {
+            let checked = api.authorizer.authorize(principal, permission, target);
+            checked.map_or(Standing::Unproven, |()| Standing::Permitted)
+        }
+    }
+}
+
 async fn owner(
     api: &Api,
     runs_on: RunsOn,
@@ -104,7 +142,7 @@ async fn owner(
 }
 
 /// Answers 405 if the path is served with other methods.
-async fn unmatched(routes: Arc<[Arc<Route>]>, method: Method, uri: Uri) -> Response {
+fn unmatched(routes: &[Arc<Route>], method: Method, uri: Uri) -> Response {
     let path = uri.path();
     let same_path = routes.iter().filter(|route| matches(&route.path, path));
     let allowed: BTreeSet<&str> = same_path.map(|route| route.method.as_str()).collect();

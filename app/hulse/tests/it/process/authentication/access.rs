@@ -53,6 +53,49 @@ fn bodies_that_never_arrive_do_not_delay_another_role() {
 }
 
 #[test]
+fn many_roles_cannot_delay_one_with_more_permissions() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = with_tokens(folder.path(), &[AUTHORIZED, SUPERUSER]);
+    let tenant = r#"{"allowedClusters": ["standalone"], "adminRoles": ["a", "b", "c", "d", "e"]}"#;
+    assert_eq!(put(&broker, "tenants/t", tenant), 204);
+    let send = |role: &str, request: &str, rest: &str| {
+        begin(
+            &broker,
+            request,
+            &format!("{}\r\n{rest}", bearer(&token_for(role))),
+        )
+    };
+    let create = |role: &str, name: &str, size: usize| {
+        let chunk = format!("{:x}\r\n{{{}}}", size + 2, " ".repeat(size));
+        let rest = format!("Transfer-Encoding: chunked\r\n\r\n{chunk}\r\n0\r\n\r\n");
+        status(&send(
+            role,
+            &format!("PUT /admin/v2/namespaces/t/{name}"),
+            &rest,
+        ))
+    };
+    let mut open = Vec::new();
+    let mut stall = |roles: [&str; 4], request: &str, header: &str| {
+        for role in roles.repeat(2) {
+            let rest = format!("{header}Expect: 100-continue\r\nContent-Length: 99999\r\n\r\n");
+            let mut socket = send(role, request, &rest);
+            assert_eq!(status(&socket), 100);
+            socket.write_all(b"{").unwrap();
+            open.push(socket);
+        }
+    };
+    let guarded = "PUT /admin/v2/namespaces/t/n";
+    stall(["f", "g", "h", "i"], guarded, "X-Original-Principal: e\r\n");
+    stall(["j", "k", "l", "m"], guarded, "");
+    stall(["n", "o", "p", "q"], CLUSTERS, "");
+    stall(["r", "s", "t", "u"], "PUT /missing", "");
+    assert_eq!(create("e", "permitted", 100_000), 204);
+    stall(["a", "b", "c", "d"], guarded, "");
+    assert_eq!(create("e", "small", 1), 204);
+    assert_eq!(create("admin", "superuser", 100_000), 204);
+}
+
+#[test]
 fn metrics_roles_restrict_the_metrics_and_grant_nothing_else() {
     let folder = tempfile::tempdir().unwrap();
     let (roles, authenticated) = (
