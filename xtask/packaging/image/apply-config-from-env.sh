@@ -6,15 +6,31 @@
 # even in a comment. Values are not printed, because they may be secrets.
 set -euo pipefail
 
-prefix=PULSAR_PREFIX_
-if [[ ${1:-} == --prefix ]]; then
-  prefix=${2:?--prefix needs a value}
-  shift 2
-fi
-if (($# == 0)); then
+usage() {
   echo "usage: $0 [--prefix PREFIX] FILE..." >&2
-  exit 1
-fi
+  exit "$1"
+}
+
+prefix=PULSAR_PREFIX_
+files=()
+while (($# > 0)); do
+  case $1 in
+    --prefix=*) prefix=${1#*=} ;;
+    --prefix)
+      prefix=${2:?--prefix needs a value}
+      shift
+      ;;
+    --)
+      files+=("${@:2}")
+      break
+      ;;
+    -h | --help) usage 0 ;;
+    -*) usage 2 ;;
+    *) files+=("$1") ;;
+  esac
+  shift
+done
+[[ -n $prefix && ${#files[@]} -gt 0 ]] || usage 1
 
 # env also lists names that are not shell variables, such as PULSAR_PREFIX_hulse.shards.
 declare -A environment
@@ -28,6 +44,8 @@ apply() {
   local file=$1 index name key lines is_changed=''
   local -A line_of=()
   mapfile -t lines <"$file"
+  # A byte order mark would hide the first key.
+  ((${#lines[@]} == 0)) || lines[0]=${lines[0]#$'\xef\xbb\xbf'}
   for index in "${!lines[@]}"; do
     # An active line takes precedence over a comment, and a later line over an earlier one.
     if [[ ${lines[index]} =~ ^[[:space:]]*([[:alnum:]_.-]+)[[:space:]]*= ]]; then
@@ -50,7 +68,7 @@ apply() {
   [[ -z $is_changed ]] || printf '%s\n' "${lines[@]}" >"$file"
 }
 
-for file in "$@"; do
+for file in "${files[@]}"; do
   if [[ ! -e $file ]]; then
     echo "$0: $file does not exist. This image has conf/standalone.conf, conf/broker.conf and" \
       "conf/bookkeeper.conf; run ZooKeeper, the proxy and Java tools from Apache's image." >&2

@@ -24,6 +24,10 @@ const WITHOUT_SERVERS: &[Case] = &[
     ("bin/pulsar tokens create-secret-key --output /tmp/key
       bin/pulsar tokens create --secret-key /tmp/key --subject a", Ok("eyJ")),
     ("touch /tmp/f; X_a=b bin/apply-config-from-env-with-prefix.py X_ /tmp/f; cat /tmp/f", Ok("a=b")),
+    ("X_a=c bin/apply-config-from-env.py --prefix=X_ /tmp/f; cat /tmp/f", Ok("a=c")),
+    ("X_a=d bin/apply-config-from-env.py /tmp/f --prefix X_; cat /tmp/f", Ok("a=d")),
+    (r"printf '\357\273\277a=b' >/tmp/f; a=e bin/apply-config-from-env.py -- /tmp/f; cat /tmp/f", Ok("a=e")),
+    ("bin/apply-config-from-env.py /tmp/f -p X_", Err("usage")),
     ("PULSAR_PREFIX_a='b;exit 1' bin/apply-config-from-env.py conf/pulsar_env.sh; bin/pulsar version", Ok("hulse")),
     ("export BOOKIE_CONF=/tmp/guarded zkEnableSecurity=true; cp conf/bookkeeper.conf $BOOKIE_CONF
       bin/apply-config-from-env.py $BOOKIE_CONF; bin/bookkeeper bookie", Err("must not be ignored")),
