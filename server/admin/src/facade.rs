@@ -12,6 +12,7 @@ mod replication;
 mod shards;
 mod topic_requests;
 mod topics;
+mod transaction_calls;
 
 pub(crate) use forwarding::{Answer, FORWARDED_PATH, Forwarded};
 pub(crate) use metadata::PartitionedTopicMetadata;
@@ -44,7 +45,7 @@ struct Inner {
 
 impl BrokerFacade {
     pub fn new(handle: BrokerHandle) -> BrokerFacade {
-        BrokerFacade(Arc::new(Inner {
+        let broker = BrokerFacade(Arc::new(Inner {
             topic_admin: TopicAdminClient::start(Arc::clone(&handle.context)),
             brokers: BrokerClient::new(
                 handle.context.tls_connector.clone(),
@@ -55,7 +56,9 @@ impl BrokerFacade {
             bookies: handle.bookies,
             storage_health: handle.storage_health,
             leased_calls: KeyedLimiter::new(1),
-        }))
+        }));
+        tokio::spawn(broker.clone().forward_calls(handle.remote_calls));
+        broker
     }
 
     /// Lets the binary protocol's topic lists include the non-persistent topics of other brokers.

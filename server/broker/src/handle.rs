@@ -9,6 +9,7 @@ pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
+pub use crate::remote_calls::{RemoteCall, RemoteCalls};
 pub use crate::sockets::Port;
 pub use crate::topic_admin_client::{LastMessage, NewMessage, TopicAdminClient};
 pub use hulse_connection::split_hosts;
@@ -33,6 +34,8 @@ pub struct BrokerHandle {
     pub storage_health: Option<Arc<dyn crate::StorageHealth>>,
     /// Changes when the broker stops.
     pub stage: watch::Receiver<BrokerStage>,
+    /// The calls of transactions that the admin API must take to other brokers.
+    pub remote_calls: RemoteCalls,
 }
 
 impl BrokerHandle {
@@ -40,6 +43,7 @@ impl BrokerHandle {
         context: Arc<BrokerContext>,
         web_urls: Urls,
         stage: watch::Receiver<BrokerStage>,
+        remote_calls: RemoteCalls,
     ) -> BrokerHandle {
         BrokerHandle {
             context,
@@ -47,6 +51,7 @@ impl BrokerHandle {
             bookies: None,
             storage_health: None,
             stage,
+            remote_calls,
         }
     }
 }

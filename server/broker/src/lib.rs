@@ -35,6 +35,7 @@ pub mod dynamic_configuration;
 pub mod handle;
 mod idle_memory;
 mod memory_manager;
+mod remote_calls;
 mod replication;
 mod resources_client;
 mod shard_client;

@@ -13,6 +13,7 @@ use crate::metadata::initial::{self, ClusterUrls};
 use crate::metadata::policy_notifier::PolicyNotifier;
 use crate::metadata::topic_watch::TopicWatchManager;
 use crate::registry::SessionRegistry;
+use crate::remote_calls::RemoteCall;
 use crate::replication::{self, Endpoints};
 use crate::resources_client::ResourcesClient;
 use crate::shard_client::ShardClient;
@@ -32,7 +33,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -227,14 +228,15 @@ impl Broker {
             settings,
         });
         crate::dynamic_configuration::start(Arc::clone(&context), &dynamic).await?;
-        let shard_threads = start_shards(&context, &storage, &services.supervisor)?;
+        let (call_sender, calls) = mpsc::unbounded_channel();
+        let shard_threads = start_shards(&context, &storage, &services.supervisor, &call_sender)?;
         if let Some(cluster) = &context.cluster {
             let started = timeout(JOIN_TIMEOUT, cluster.started()).await;
             started.map_err(|_| StartError::JoinTimeout(JOIN_TIMEOUT))?;
         }
 
         let stage = watch::Sender::new(BrokerStage::Serving);
-        let handle = BrokerHandle::new(Arc::clone(&context), web_urls, stage.subscribe());
+        let handle = BrokerHandle::new(Arc::clone(&context), web_urls, stage.subscribe(), calls);
         start_http(handle, sockets.web).await;
         let unnamed = sockets.binary.into_iter().map(|port| (port, None));
         let named = sockets
@@ -361,6 +363,7 @@ fn start_shards(
     context: &BrokerContext,
     storage: &Storage,
     supervisor: &Supervisor,
+    remote_calls: &mpsc::UnboundedSender<RemoteCall>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
         let mut shard = components::new_shard(
@@ -389,6 +392,7 @@ fn start_shards(
             .map(|cluster| cluster::dead_letters::start(cluster, peers, Arc::clone(inbox)));
         let shard_context = ShardContext {
             remote_dead_letters,
+            remote_calls: remote_calls.clone(),
             replication: replication::start(Arc::clone(&context.remotes), Arc::clone(inbox)),
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),

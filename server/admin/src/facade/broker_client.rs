@@ -18,7 +18,11 @@ use std::time::Duration;
 /// Each takes one of the other broker's HTTP connections.
 const REQUESTS_PER_BROKER_MAX: usize = 16;
 
-const IDLE_CONNECTIONS_PER_BROKER_MAX: usize = 4;
+/// The same for each of the two lanes of transactions.
+const CALLS_PER_BROKER_MAX: usize = 8;
+
+/// Steady calls open no new connections.
+const IDLE_CONNECTIONS_PER_BROKER_MAX: usize = 2 * CALLS_PER_BROKER_MAX;
 
 /// Below the server's idle timeout, so that a request is not sent on a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +39,18 @@ pub struct BrokerClient {
     credentials: Credentials,
     /// With the TLS configuration that it was built from.
     client: Mutex<(Arc<ClientConfig>, HttpClient)>,
-    limiter: KeyedLimiter,
+    /// By lane.
+    limiters: [KeyedLimiter; 3],
+}
+
+/// Requests wait only for those in their own lane.
+#[derive(Clone, Copy)]
+pub enum Lane {
+    Admin,
+    /// The calls of transactions that clients wait for.
+    Calls,
+    /// The calls that wait for the disk.
+    Commits,
 }
 
 /// Why a request has no result.
@@ -67,7 +82,12 @@ impl BrokerClient {
             client: Mutex::new(http_client(tls.config())),
             tls,
             credentials,
-            limiter: KeyedLimiter::new(REQUESTS_PER_BROKER_MAX),
+            limiters: [
+                REQUESTS_PER_BROKER_MAX,
+                CALLS_PER_BROKER_MAX,
+                CALLS_PER_BROKER_MAX,
+            ]
+            .map(KeyedLimiter::new),
         }
     }
 
@@ -82,7 +102,13 @@ impl BrokerClient {
     }
 
     /// Posts JSON and returns the body of a successful response. The caller sets the time limit.
-    pub async fn post(&self, url: &str, path: &str, json: Vec<u8>) -> Result<Bytes, SendError> {
+    pub async fn post(
+        &self,
+        url: &str,
+        path: &str,
+        json: Vec<u8>,
+        lane: Lane,
+    ) -> Result<Bytes, SendError> {
         let headers = self.credentials.http_headers().await;
         let headers =
             headers.map_err(|error| SendError::Failed(format!("cannot call {url}: {error}")))?;
@@ -95,7 +121,7 @@ impl BrokerClient {
             .header(CONTENT_TYPE, "application/json")
             .body(Body::from(json))
             .map_err(|error| SendError::Failed(format!("invalid broker URL {url}: {error}")))?;
-        let _permit = self.limiter.acquire(url).await;
+        let _permit = self.limiters[lane as usize].acquire(url).await;
         let response =
             self.client()
                 .request(request)

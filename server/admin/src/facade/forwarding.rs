@@ -4,7 +4,7 @@
 //! so requests cannot loop.
 
 use super::BrokerFacade;
-use super::broker_client::SendError;
+use super::broker_client::{Lane, SendError};
 use super::topic_requests::{TopicCall, TopicReply, not_ready};
 use crate::http::error::{ApiError, ApiResult};
 use futures_util::StreamExt;
@@ -224,7 +224,11 @@ impl BrokerFacade {
             Ok(json) => json,
             Err(error) => return failed(format!("cannot encode the request: {error}")),
         };
-        match self.0.brokers.post(url, FORWARDED_PATH, json).await {
+        let lane = match &request {
+            Forwarded::Topic { call, .. } => call.lane(),
+            _ => Lane::Admin,
+        };
+        match self.0.brokers.post(url, FORWARDED_PATH, json, lane).await {
             Ok(body) => serde_json::from_slice(&body)
                 .unwrap_or_else(|error| failed(format!("invalid response from {url}: {error}"))),
             Err(SendError::NotSent(reason)) => Answer::NotStarted(reason),

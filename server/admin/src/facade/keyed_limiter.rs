@@ -20,6 +20,12 @@ impl KeyedLimiter {
         self.semaphore(key).acquire_owned().await.ok()
     }
 
+    /// How many hold or await a permit of this key.
+    pub fn users(&self, key: &str) -> usize {
+        let all = (self.semaphores.lock()).unwrap_or_else(PoisonError::into_inner);
+        all.get(key).map_or(0, Weak::strong_count)
+    }
+
     fn semaphore(&self, key: &str) -> Arc<Semaphore> {
         // Nothing that can panic runs under this lock.
         let mut all = (self.semaphores.lock()).unwrap_or_else(PoisonError::into_inner);

@@ -4,8 +4,10 @@
 //! defaults, and rename nothing.
 
 use super::BrokerFacade;
+use super::broker_client::Lane;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hulse_broker::handle::{LastMessage, NewMessage};
+use hulse_events::transactions::TxnRequest;
 use hulse_events::{AdminOp, AdminResult, BrokerError, EntrySelector, ErrorCode};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -95,6 +97,17 @@ impl TopicCall {
             topic: topic.clone(),
             request,
             lease: None,
+        }
+    }
+
+    pub(super) fn lane(&self) -> Lane {
+        let TopicRequest::Execute(AdminOp::Transaction(request)) = &self.request else {
+            return Lane::Admin;
+        };
+        match request {
+            TxnRequest::Status { .. } | TxnRequest::Apply { .. } => Lane::Calls,
+            TxnRequest::StoreCommits { .. } => Lane::Commits,
+            _ => Lane::Admin,
         }
     }
 

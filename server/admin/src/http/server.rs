@@ -7,7 +7,7 @@ use super::error::{ApiError, ApiResult};
 use super::limiter::RoleLimiter;
 use super::request_log::{RequestLog, log_request};
 use super::{json, origin};
-use crate::facade::BrokerFacade;
+use crate::facade::{BrokerFacade, FORWARDED_PATH};
 use axum::Router;
 use axum::body::{HttpBody, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
@@ -110,7 +110,11 @@ async fn read_body(
     origin::check(&head.method, &head.headers)?;
     head.uri = trim_slashes(head.uri);
     let guard = active_requests.begin();
-    let parsed_bytes = json::parsed_bytes(&body);
+    let parsed_bytes = match head.uri.path() {
+        // Only a superuser's is parsed, and not into a tree.
+        FORWARDED_PATH => 0,
+        _ => json::parsed_bytes(&body),
+    };
     if parsed_bytes > PARSED_BODY_BYTES_MAX {
         let text = format!(
             "the request body has too many JSON values: parsing it would take {parsed_bytes} bytes \

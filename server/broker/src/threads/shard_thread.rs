@@ -6,6 +6,7 @@ use crate::context;
 use crate::counters::{Counters, add};
 use crate::log_limiter::LogLimiter;
 use crate::registry::SessionRegistry;
+use crate::remote_calls::RemoteCall;
 use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
 use hulse_events::ToTopic;
@@ -39,6 +40,8 @@ pub struct ShardContext {
     pub inboxes: Vec<Arc<ShardInbox>>,
     /// Publishes dead letters to other brokers; `None` in standalone.
     pub remote_dead_letters: Option<UnboundedSender<ToTopic>>,
+    /// Takes the calls of transactions to other brokers.
+    pub remote_calls: UnboundedSender<RemoteCall>,
     /// The driver of the replicators' connections.
     pub replication: UnboundedSender<hulse_replicator::NetworkRequest>,
     /// Routes events to sessions.
@@ -229,6 +232,10 @@ impl ShardContext {
                 // The receiver is gone only when the process exits.
                 drop(remote.send(command));
             }
+        }
+        for call in outputs.remote_calls.drain(..) {
+            let call = RemoteCall::new(call, Arc::clone(&self.inbox));
+            drop(self.remote_calls.send(call));
         }
         for request in outputs.replication.drain(..) {
             drop(self.replication.send(request));
