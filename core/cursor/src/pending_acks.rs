@@ -8,6 +8,7 @@
 //! ```
 
 mod conflicts;
+mod reports;
 
 pub use conflicts::PendingAckError;
 

@@ -89,6 +89,8 @@ pub enum AdminOp {
     Trim { ignore_retention: bool },
     /// A request to a transaction coordinator or participant. Result: `Transaction`.
     Transaction(crate::transactions::TxnRequest),
+    /// Reads the state of transactions. Result: `TxnReport`.
+    QueryTransactions(crate::transaction_reports::TxnQuery),
 }
 
 /// Selects the messages to expire.
@@ -128,6 +130,8 @@ pub enum AdminResult {
     Position(Position),
     /// The reply of a transaction coordinator or participant.
     Transaction(crate::transactions::TxnReply),
+    /// The state of transactions.
+    TxnReport(crate::transaction_reports::TxnReport),
     /// The contents of a backlog.
     BacklogAnalysis(Box<BacklogAnalysis>),
     /// The reasons for stalled delivery or publishing.

@@ -152,6 +152,7 @@ impl LoadedTopic {
             &self.publisher,
             &self.subscriptions,
             self.backlog(config),
+            self.coordinator.as_deref(),
         )
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod leak_check;
 pub(crate) mod snapshot;
 pub(crate) mod storage;
 pub(crate) mod traffic;
+mod transactions;
 pub(crate) mod unloaded;
 pub(crate) mod why;
 
@@ -15,6 +16,7 @@ use crate::config::TopicConfig;
 use crate::ledgers::Ledgers;
 use crate::publish::Publisher;
 use crate::subscription::Subscriptions;
+use hulse_transactions::Coordinator;
 use std::collections::BTreeSet;
 
 /// Read access to all components of a topic.
@@ -24,6 +26,7 @@ pub(crate) struct Inspector<'a> {
     publisher: &'a Publisher,
     subscriptions: &'a Subscriptions,
     backlog: BacklogView<'a>,
+    coordinator: Option<&'a Coordinator>,
 }
 
 impl<'a> Inspector<'a> {
@@ -33,6 +36,7 @@ impl<'a> Inspector<'a> {
         publisher: &'a Publisher,
         subscriptions: &'a Subscriptions,
         backlog: BacklogView<'a>,
+        coordinator: Option<&'a Coordinator>,
     ) -> Inspector<'a> {
         Inspector {
             config,
@@ -40,6 +44,7 @@ impl<'a> Inspector<'a> {
             publisher,
             subscriptions,
             backlog,
+            coordinator,
         }
     }
 }

@@ -12,12 +12,14 @@
 
 mod entries;
 mod replay;
+mod reports;
 
 use crate::Host;
 use crate::journal::{Journal, RecordNumber};
 use entries::Entries;
 use hulse_cursor::{EntryRanges, PositionSet};
 use hulse_events::log::OpId;
+use hulse_events::transaction_reports::BufferStats;
 use hulse_events::transactions::{Outcome, TxnId, TxnInfo};
 use hulse_events::{BrokerError, LogError, SavedCursor};
 use hulse_model::{Instant, Position};
@@ -51,6 +53,7 @@ pub struct Buffer {
     saved_to: Position,
     unsaved_bytes: u64,
     save_at: Option<Instant>,
+    counters: BufferStats,
 }
 
 impl Buffer {
@@ -92,6 +95,7 @@ impl Buffer {
             replay: None,
             unsaved_bytes: 0,
             save_at: None,
+            counters: BufferStats::default(),
         }
     }
 
@@ -171,6 +175,7 @@ impl Buffer {
         host: &impl Host,
     ) -> Option<PositionSet> {
         let positions = self.entries.end(id, outcome, ranges)?;
+        self.count_outcome(outcome);
         self.save_later(host);
         Some(positions)
     }
@@ -217,6 +222,7 @@ impl Buffer {
     ) -> Result<(), BrokerError> {
         if self.journal.on_saved(op_id, result, host)? {
             self.saved_to = self.saving_to;
+            self.counters.saved_at = Some(host.time().wall);
         }
         Ok(())
     }
@@ -224,6 +230,7 @@ impl Buffer {
     /// Starts the reads and writes that are due. Call after each input.
     pub fn drive(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
         self.read_next(ranges, host);
+        self.time_recovery(host.time().wall);
         if self.unsaved_bytes >= UNSAVED_BYTES_MAX
             || self.save_at.is_some_and(|at| at <= host.time().instant)
         {

@@ -7,11 +7,13 @@
 
 mod notifier;
 mod outcomes;
+mod reports;
 mod table;
 
 use crate::journal::{Journal, RecordNumber};
 use crate::{Host, Requester};
 use hulse_events::log::OpId;
+use hulse_events::transaction_reports::CoordinatorStats;
 use hulse_events::transactions::{
     Actor, Outcome, Participant, TxnId, TxnInfo, TxnReply, TxnRequest, TxnResult, TxnStatus,
 };
@@ -38,6 +40,7 @@ pub struct Coordinator {
     decisions: VecDeque<(RecordNumber, TxnId)>,
     watchers: BTreeSet<SessionId>,
     next_tick: Option<Instant>,
+    counters: CoordinatorStats,
 }
 
 impl Coordinator {
@@ -53,6 +56,7 @@ impl Coordinator {
             decisions: VecDeque::new(),
             watchers: BTreeSet::new(),
             next_tick: None,
+            counters: CoordinatorStats::default(),
         }
     }
 
@@ -155,6 +159,7 @@ impl Coordinator {
                 timeout_ms,
             }),
         );
+        self.counters.created += 1;
         Ok((record, TxnReply::Begun(id)))
     }
 
@@ -242,11 +247,13 @@ impl Coordinator {
     /// Does the work that is due. Call after each input.
     pub fn drive(&mut self, host: &mut impl Host) {
         let (now, stored) = (host.time(), self.journal.stored());
+        self.counters.loaded_at.get_or_insert(now.wall);
         while let Some((_, id)) = self.decisions.pop_front_if(|(record, _)| *record <= stored) {
             if let Some(found) = self.table.get(id)
                 && let Some(outcome) = found.outcome
             {
                 self.notifier.notify(id, outcome, found.topics(), host);
+                self.count_outcome(outcome, now.wall.0.saturating_sub(found.info.opened_at.0));
             }
         }
         if self.next_tick.take_if(|at| *at <= now.instant).is_some() {

@@ -85,6 +85,12 @@ impl LoadedTopic {
             ),
             AdminOp::Offload { before } => crate::offload::start(caller, before, ctx),
             AdminOp::Transaction(request) => self.handle_transaction_request(caller, request, ctx),
+            AdminOp::QueryTransactions(query) => {
+                let report = self
+                    .inspector(ctx.config)
+                    .report_transactions(&query, ctx.now.wall);
+                caller.respond(Ok(AdminResult::TxnReport(report)), ctx);
+            }
             AdminOp::Unload => self.unload(caller, ctx),
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
             AdminOp::Compact => self.admin_compact(caller, ctx),
@@ -171,6 +177,7 @@ fn existing_subscription(op: &AdminOp) -> Option<&str> {
         | AdminOp::SetProperties { subscription, .. }
         | AdminOp::SetReplicated { subscription, .. } => Some(subscription),
         AdminOp::Explain { subscription, .. } => subscription.as_deref(),
+        AdminOp::QueryTransactions(query) => query.subscription(),
         _ => None,
     }
 }

@@ -11,6 +11,7 @@ use crate::dispatch::filtering::FilterTotals;
 use crate::replicated_subscriptions::SnapshotStats;
 use hulse_events::offload::OffloadStats;
 use hulse_events::replication::remote_of_cursor;
+use hulse_events::transaction_reports::{BufferStats, CoordinatorStats};
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,10 @@ pub struct TopicStats {
     pub compaction: Option<Box<CompactionStats>>,
     /// Set once the topic has replicated subscriptions.
     pub snapshots: Option<Box<SnapshotStats>>,
+    /// Set while a topic is loaded that has had a transaction.
+    pub transactions: Option<Box<BufferStats>>,
+    /// Set while a transaction coordinator lives in the topic.
+    pub coordinator: Option<Box<CoordinatorStats>>,
     /// Memory used by the delayed message index that all subscriptions share.
     pub delayed_index_bytes: u64,
     /// `deduplicationStatus`: `Enabled`, `Disabled`, `Recovering` or `Failed`.
@@ -347,6 +352,8 @@ impl Inspector<'_> {
             backlog: self.backlog_stats(shared, retained),
             compaction: shared.compaction.clone(),
             snapshots: shared.snapshots.as_ref().map(|it| Box::new(it.stats())),
+            transactions: self.ledgers.buffer().map(|it| Box::new(it.stats())),
+            coordinator: self.coordinator.map(|it| Box::new(it.stats())),
             delayed_index_bytes: self
                 .subscriptions
                 .delayed_index()

@@ -60,6 +60,16 @@ impl Entries {
             })
     }
 
+    pub fn first_of(&self, id: TxnId) -> Option<Position> {
+        Some(self.open.get(&id)?.first)
+    }
+
+    pub fn is_open(&self, position: Position) -> bool {
+        self.open
+            .values()
+            .any(|open| open.positions.contains(position))
+    }
+
     pub fn describe(&mut self, id: TxnId, info: &TxnInfo) {
         if let Some(open) = self.open.get(&id)
             && let Some((_, known @ None)) = self.by_first_entry.get_mut(&open.first)

@@ -50,6 +50,10 @@ impl Transaction {
         (found == topic).then_some(*record)
     }
 
+    pub fn participants(&self) -> impl Iterator<Item = &Participant> {
+        self.participants.keys()
+    }
+
     pub fn topics(&self) -> Vec<&TopicName> {
         let mut topics = Vec::from_iter(self.participants.keys().map(|(topic, _)| topic));
         topics.dedup();
@@ -109,6 +113,10 @@ impl Table {
                 Err(BrokerError::new(ErrorCode::TransactionNotFound, text))
             }
         }
+    }
+
+    pub fn open_count_and_next_sequence(&self) -> (u64, u64) {
+        (self.deadlines.len() as u64, self.next_sequence)
     }
 
     pub fn first_expired(&self, now: WallTime) -> Option<TxnId> {
