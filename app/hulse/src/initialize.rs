@@ -5,6 +5,7 @@ use crate::stores::MetadataStores;
 use crate::{exit, server};
 use clap::{ArgGroup, Args, value_parser};
 use hulse_broker::{NewCluster, has_had_broker, initialize_cluster};
+use hulse_events::transactions::COORDINATORS_MAX;
 use hulse_model::paths;
 use serde_json::{Map, Value};
 use std::error::Error;
@@ -64,8 +65,8 @@ pub struct InitializeArguments {
     /// The session timeout of this command
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = value_parser!(u64).range(1..))]
     zookeeper_session_timeout_ms: u64,
-    /// Causes a warning: Hulse has no transactions
-    #[arg(long, value_name = "N")]
+    /// The number of transaction coordinators, unless there are more already [default: 16]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(..=i64::from(COORDINATORS_MAX)))]
     initial_num_transaction_coordinators: Option<u32>,
     /// Causes a warning: Hulse has no stream storage
     #[arg(long, value_name = "N")]
@@ -91,11 +92,6 @@ fn cluster_name(name: &str) -> Result<String, &'static str> {
 
 /// Runs the command.
 pub fn run(arguments: &InitializeArguments) -> ExitCode {
-    if arguments.initial_num_transaction_coordinators.is_some() {
-        tracing::warn!(
-            "--initial-num-transaction-coordinators has no effect: Hulse has no transactions"
-        );
-    }
     if arguments.initial_num_stream_storage_containers.is_some() {
         tracing::warn!(
             "--initial-num-stream-storage-containers has no effect: Hulse has no stream storage"
@@ -134,6 +130,9 @@ async fn initialize(arguments: &InitializeArguments) -> Result<bool, Box<dyn Err
         data: cluster_data(arguments),
         bundles: arguments
             .default_namespace_bundle_number
+            .filter(|&count| count > 0),
+        coordinators: arguments
+            .initial_num_transaction_coordinators
             .filter(|&count| count > 0),
         bookkeeper_instance: arguments
             .existing_bk_metadata_service_uri

@@ -19,7 +19,10 @@ fn lags(arguments: &LagArguments) -> Result<Vec<String>, HttpError> {
     if all.is_empty() {
         return Ok(vec![format!("{topic}: there are no subscriptions")]);
     }
-    Ok(all.iter().map(|lag| line(lag, &topic)).collect())
+    Ok(all
+        .iter()
+        .map(|lag| line(lag, &topic) + &held_back(lag).unwrap_or_default())
+        .collect())
 }
 
 fn line(lag: &Value, requested: &TopicName) -> String {
@@ -63,6 +66,21 @@ fn line(lag: &Value, requested: &TopicName) -> String {
         }
         None => line + &format!("; {rate:.0} acknowledged a second, not catching up"),
     }
+}
+
+/// Names the transaction that holds the topic back.
+fn held_back(lag: &Value) -> Option<String> {
+    let open = lag.get("oldestTransaction")?;
+    let text = |field: &str| open.get(field).and_then(Value::as_str);
+    let (id, first) = (text("id")?, text("firstMessage")?);
+    let owner = text("owner").map_or(String::new(), |role| format!(" of role {role:?}"));
+    let age = match open.get("ageMillis").and_then(Value::as_f64) {
+        Some(age) => format!("open for {}", format_duration(age / 1000.0)),
+        None => "whose coordinator has not answered".to_owned(),
+    };
+    Some(format!(
+        "; held back from {first} by transaction {id}{owner}, {age}"
+    ))
 }
 
 fn format_duration(seconds: f64) -> String {

@@ -13,6 +13,7 @@ mod shards;
 mod topic_requests;
 mod topics;
 mod transaction_calls;
+mod transactions;
 
 pub(crate) use forwarding::{Answer, FORWARDED_PATH, Forwarded};
 pub(crate) use metadata::PartitionedTopicMetadata;

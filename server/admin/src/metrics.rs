@@ -18,6 +18,7 @@ mod subscriptions;
 mod text;
 mod topics;
 mod totals;
+mod transactions;
 mod varint_vec;
 
 pub(crate) use totals::as_json;

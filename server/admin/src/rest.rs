@@ -40,6 +40,7 @@ mod topic_policies;
 mod topic_properties;
 mod topic_stats;
 mod topics;
+mod transactions;
 mod why;
 
 use crate::http::route::{Route, Routes};
@@ -87,6 +88,7 @@ pub fn routes() -> Vec<Route> {
         topic_properties::declare,
         topic_stats::declare,
         topics::declare,
+        transactions::declare,
         why::declare,
     ] {
         declare(&mut routes);

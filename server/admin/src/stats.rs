@@ -6,6 +6,7 @@ pub(crate) mod partitioned;
 pub(crate) mod replication;
 pub(crate) mod summary;
 pub(crate) mod topic_stats;
+pub(crate) mod transaction;
 
 use hulse_events::SubscriptionType;
 use hulse_managed_ledger::LogDetails;

@@ -3,6 +3,7 @@
 pub mod change_feed;
 pub mod cluster_init;
 pub mod compatibility;
+pub(crate) mod coordinators;
 pub mod initial;
 pub mod policy_notifier;
 pub mod topic_watch;

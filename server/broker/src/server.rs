@@ -167,7 +167,9 @@ impl Broker {
             initial::initialize(&metadata, &settings.cluster, &urls).await?;
         }
         if settings.topics.transactions.is_enabled {
-            initial::create_coordinators(&metadata, if storage.is_shared { 16 } else { 1 }).await?;
+            // Pulsar's numbers.
+            let count = if storage.is_shared { 16 } else { 1 };
+            crate::metadata::coordinators::create(&metadata, &settings.cluster, count).await?;
         }
         let remotes = Arc::new(Endpoints::new(&settings, metadata.clone())?);
         let policies = PolicyNotifier::start(&metadata, &settings, inboxes.clone()).await?;

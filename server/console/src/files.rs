@@ -17,7 +17,7 @@ static FILES: &[(&str, &str)] = embed!(
     "dom.js" "format.js" "frame.js" "icon.svg" "index.html" "json.js" "lag.js" "main.js"
     "messages.js" "names.js" "poll.js" "protobuf.js" "protobuf-schemas.js" "publish.js"
     "recording.js" "schema.js" "sign-in.js" "style.css" "subscription.js" "topic.js" "topics.js"
-    "transcript.js"
+    "transactions.js" "transcript.js"
 );
 
 /// A file of the console.

@@ -163,6 +163,14 @@ fn add_entry_fields(json: &mut Value, metadata: &MessageMetadata) {
     json["encrypted"] = json!(!metadata.encryption_keys.is_empty());
     json["chunkId"] = json!(metadata.chunk_id);
     json["chunks"] = json!(metadata.num_chunks_from_msg);
+    if metadata
+        .txnid_most_bits
+        .or(metadata.txnid_least_bits)
+        .is_some()
+    {
+        let (most, least) = (metadata.txnid_most_bits(), metadata.txnid_least_bits());
+        json["txnId"] = format!("({most},{least})").into();
+    }
 }
 
 /// The metadata that the entry's message would have in a batch.

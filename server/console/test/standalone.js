@@ -70,7 +70,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
   const backlog = async (topic, route = "stats") => Object.values((await admin("GET", `${TOPICS}/${topic}/${route}`)).subscriptions)[0].msgBacklog;
 
   before(async () => {
-    broker = await startBroker();
+    broker = await startBroker(["transactionCoordinatorEnabled=true"]);
     admin = rest(broker.web);
     tab = await openTab(browser, broker.web);
     const java = await client(broker);
@@ -373,6 +373,34 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.press("Theme");
     assert.equal(await tab.page.locator("body").evaluate((body) => getComputedStyle(body).backgroundColor), "rgb(15, 19, 26)");
     await tab.screenshot("recording");
+  });
+
+  it("names the transaction that holds a topic back, and aborts it", async () => {
+    await fillTopic("held", "s", 1);
+    const [app, ids] = [await client(broker), []];
+    await app.call('PRODUCER topic="held" producer_id=1 request_id=1', "PRODUCER_SUCCESS");
+    while (ids.length < 2) {
+      ids.push(stringify((await app.call("NEW_TXN request_id=2 tc_id=0 txn_ttl_millis=600000", "NEW_TXN_RESPONSE")).get("txnid_least_bits")));
+      const id = `txnid_most_bits=0 txnid_least_bits=${ids.at(-1)}`;
+      await app.call(`ADD_PARTITION_TO_TXN request_id=3 ${id} partitions=["held"]`, "ADD_PARTITION_TO_TXN_RESPONSE");
+      await app.call(`SEND producer_id=1 sequence_id=0 ${id} + 0e01624d0a43000000080a0170100018e8076d30`, "SEND_RECEIPT");
+    }
+    await admin("POST", `/hulse/publish/${TOPICS}/held`, { payload: base64("plain") });
+    await tab.go("subscription", { topic: "held", subscription: "s" });
+    await tab.shows(tab.region("Held back by a transaction"), `(0,${ids[0]})`);
+    await tab.go("topic", { topic: "held" });
+    for (const [id, marks] of [[ids[0], /held-back.*open.*open/], [ids[1], /held-back.*open.*aborted/]]) {
+      await tab.shows(tab.region("Held back by a transaction"), `(0,${id})`);
+      await tab.press("Peek");
+      await tab.shows(tab.region("Messages"), marks);
+      await tab.press("Abort…");
+      await tab.shows("dialog", `Abort transaction (0,${id})?`);
+      await tab.screenshot("transaction");
+      await tab.press("Abort");
+    }
+    await tab.region("Held back by a transaction").waitFor({ state: "detached" });
+    assert.equal(await backlog("held"), 2);
+    app.close();
   });
 });
 

@@ -8,7 +8,8 @@ import { toBase64, utf8 } from "./bytes.js";
 /** @typedef {{producerName: string, address: string, clientVersion: string, accessMode: string, connectedSince: string}} ProducerStats */
 /** @typedef {{consumerName: string, address: string, clientVersion: string, availablePermits: number, unackedMessages: number, msgOutCounter: number, blockedConsumerOnUnackedMsgs: boolean, lastAckedTimestamp: number}} ConsumerStats */
 /** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
-/** @typedef {{msgInCounter: number, msgOutCounter: number, storageSize: number, backlogSize: number, ownerBroker?: string, publishers: ProducerStats[], subscriptions: Record<string, SubscriptionStats>, partitions?: Record<string, TopicStats>}} TopicStats */
+/** @typedef {{id: string, firstMessage: string, owner: string | null, ageMillis: number | null, timeoutMillis: number | null}} Transaction */
+/** @typedef {{msgInCounter: number, msgOutCounter: number, storageSize: number, backlogSize: number, ownerBroker?: string, oldestTransaction?: Transaction, publishers: ProducerStats[], subscriptions: Record<string, SubscriptionStats>, partitions?: Record<string, TopicStats>}} TopicStats */
 
 const ROOT = new URL("..", import.meta.url);
 const TOKEN_KEY = `hulse.token:${ROOT.pathname}`;

@@ -12,7 +12,7 @@ const notice = /** @type {HTMLElement} */ (document.getElementById("notice"));
 /**
  * @param {string} title
  * @param {string} verb The label of the button that confirms.
- * @param {Child[]} fields
+ * @param {Child[]} fields Without any, the dialog starts at the summary.
  * @param {() => Change} prepare Reads the fields, and throws if they are invalid.
  */
 export function openChange(title, verb, fields, prepare) {
@@ -33,7 +33,7 @@ export function openChange(title, verb, fields, prepare) {
     form.querySelector("select")?.focus();
   };
   const confirm = (/** @type {Change} */ change) => {
-    const back = button("Back", edit);
+    const back = fields.length > 0 ? button("Back", edit) : button("Cancel", () => dialog.close());
     const run = button(verb, async () => {
       run.disabled = back.disabled = true;
       try {
@@ -57,4 +57,5 @@ export function openChange(title, verb, fields, prepare) {
   fill(notice);
   edit();
   dialog.showModal();
+  if (fields.length === 0) review();
 }

@@ -61,8 +61,8 @@ export function fill(parent, ...children) {
 }
 
 /**
- * Like `fill`, but changes the existing nodes, which keeps focus, selection and scrolling. The
- * children must have no listeners.
+ * Like `fill`, but changes the existing nodes, which keeps focus, selection and scrolling. A node
+ * that stays keeps its first listeners.
  * @param {Node} parent
  * @param {Child[]} children
  */

@@ -25,6 +25,8 @@ import { codecOf } from "./schema.js";
  * @property {string | null} replicatedFrom
  * @property {string} compression
  * @property {boolean} encrypted
+ * @property {string} [txnId]
+ * @property {"open" | "aborted" | "held-back" | null} [txnState]
  */
 /** @typedef {{label: string, codec: import("./schema.js").Codec}} Decoder */
 
@@ -76,6 +78,7 @@ function messageRow(entry, index, decoder) {
       ["Key", message.key === null ? null : `${message.key}${message.keyIsBase64 ? " (Base64)" : ""}`],
       ["Properties", properties.length > 0 && h("pre", {}, properties.map(([name, one]) => `${name}=${one}`).join("\n"))],
       ["Producer", entry.producer],
+      ["Transaction", entry.txnId],
       ["Event time", message.eventTime === null ? null : time(message.eventTime)],
       ["Deliver at", entry.deliverAt === null ? null : time(entry.deliverAt)],
       ["Replicated from", entry.replicatedFrom],
@@ -91,6 +94,7 @@ function messageRow(entry, index, decoder) {
       h("time", {}, time(entry.publishTime)),
       h("span", { class: "key" }, message.key?.slice(0, PREVIEW_CHARACTERS)),
       h("code", { class: "preview" },
+        entry.txnState ? badge(entry.txnState, entry.txnState === "aborted" ? "bad" : "warn") : null,
         problem ? badge("not decoded", "warn") : null,
         entry.markerType !== null && badge("marker"),
         text(false).slice(0, PREVIEW_CHARACTERS))));

@@ -10,12 +10,13 @@ import { lagOf } from "./lag.js";
 import { messagesSection } from "./messages.js";
 import { localName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll, refresh } from "./poll.js";
+import { transactionsSection } from "./transactions.js";
 
 /** @typedef {{topic: string, subscription: import("./api.js").SubscriptionStats}} Part A partition's part of a subscription. */
 /** @typedef {{topic: string, message: string | null, reason: string, text: string}} Reason */
 
 /** The reasons of `hulse why` that need no attention. */
-const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered"];
+const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered", "pending-ack", "aborted"];
 
 /**
  * @param {import("./names.js").Topic} topic
@@ -87,11 +88,11 @@ function timeToDrain({ messages, drainRate, publishRate }) {
 }
 
 /** @param {import("./api.js").Visit} visit */
-export async function subscriptionPage({ query, signal }) {
+export async function subscriptionPage({ query, signal, identity }) {
   const [topic, name] = [parseTopic(query.get("topic") ?? ""), query.get("subscription") ?? ""];
   const partitions = await partitionCount(topic, signal);
   const isPartitioned = partitions > 0;
-  const [errors, lagErrors, holeErrors, tiles, consumers, holes] = Array.from({ length: 6 }, () => h("div"));
+  const [errors, lagErrors, holeErrors, tiles, transactions, consumers, holes] = Array.from({ length: 7 }, () => h("div"));
   const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
   /** @type {import("./lag.js").Lag | undefined} */
   let lag;
@@ -119,6 +120,7 @@ export async function subscriptionPage({ query, signal }) {
         const subscription = own(subscriptions, name);
         return subscription ? [{ topic: partition, subscription }] : [];
       });
+    patch(transactions, transactionsSection(topic.name, found, identity.superuser));
     patch(consumers, consumersTable(parts, isPartitioned));
     if (isPartitioned) patch(holes, partitionsTable(parts, name), note("Open a partition to see its holes."));
   });
@@ -140,6 +142,7 @@ export async function subscriptionPage({ query, signal }) {
       topic.isPersistent && [button("Reset…", () => openReset(cursor)), button("Skip…", () => openSkip(cursor))]),
     errors,
     tiles,
+    transactions,
     whySection(topic, isPartitioned, name, signal),
     h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
     section("Consumers", consumers),

@@ -10,6 +10,7 @@ import { messagesSection } from "./messages.js";
 import { parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll } from "./poll.js";
 import { openPublish } from "./publish.js";
+import { transactionsSection } from "./transactions.js";
 
 /** @typedef {import("./api.js").TopicStats} TopicStats */
 /** @typedef {import("./lag.js").Lag} Lag */
@@ -62,10 +63,10 @@ function largest(lags) {
 }
 
 /** @param {import("./api.js").Visit} visit */
-export async function topicPage({ query, signal }) {
+export async function topicPage({ query, signal, identity }) {
   const topic = parseTopic(query.get("topic") ?? "");
   const partitions = await partitionCount(topic, signal);
-  const [errors, lagErrors, schemaErrors, tiles, subscriptions, producers, partitionRows, schemaBox] = Array.from({ length: 8 }, () => h("div"));
+  const [errors, lagErrors, schemaErrors, tiles, transactions, subscriptions, producers, partitionRows, schemaBox] = Array.from({ length: 9 }, () => h("div"));
   const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
   /** @type {Map<string, Lag>} */
   let lags = new Map();
@@ -84,6 +85,7 @@ export async function topicPage({ query, signal }) {
       partitions > 0 ? ["Partitions", number(partitions)] : ["Broker", found.ownerBroker],
     ]));
     patch(subscriptions, subscriptionsTable(topic.name, found, lags));
+    patch(transactions, transactionsSection(topic.name, found, identity.superuser));
     patch(producers, producersTable(found));
     patch(partitionRows, partitionsTable(found));
   });
@@ -108,6 +110,7 @@ export async function topicPage({ query, signal }) {
     errors,
     schemaErrors,
     tiles,
+    transactions,
     h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
     section("Subscriptions", subscriptions),
     partitions > 0 && section("Partitions", partitionRows),

@@ -44,7 +44,7 @@ pub use operation::{ResourceOp, Step};
 pub use permissions::TopicGrant;
 pub use placement::PlacementRequest;
 pub use policies::{AUTO_UPDATE_IS_SET, exceeds_retention, is_default};
-pub use topics::{TOPIC_EXISTS, is_system_topic, partitions_max};
+pub use topics::{TOPIC_EXISTS, is_coordinator, is_system_topic, partitions_max};
 pub use view::{ResourceError, ResourceErrorKind};
 pub use watchers::Watchers;
 

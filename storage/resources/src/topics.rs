@@ -6,6 +6,7 @@ use crate::paths;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use hulse_events::TOO_MANY_TOPICS;
+use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Value, json};
@@ -39,7 +40,8 @@ pub(crate) fn list(
     let names = logs.iter().filter_map(|leaf| url_decode(leaf));
     let topics = names
         .filter(|local| with_system_topics || !is_system_topic(local))
-        .map(|local| format!("persistent://{namespace}/{local}"));
+        .map(|local| format!("persistent://{namespace}/{local}"))
+        .filter(|name| with_system_topics || !is_coordinator(name));
     let mut topics: Vec<String> = topics.collect();
     topics.sort();
     respond(topics)
@@ -73,6 +75,13 @@ pub fn is_system_topic(local: &str) -> bool {
         .rsplit_once("-partition-")
         .map_or(local, |(base, _)| base);
     SYSTEM_SUFFIXES.iter().any(|suffix| base.ends_with(suffix))
+}
+
+/// Whether a full name is that of a transaction coordinator's partition, which is a system topic.
+#[must_use]
+pub fn is_coordinator(name: &str) -> bool {
+    name.strip_prefix(COORDINATOR_TOPIC)
+        .is_some_and(|rest| rest.starts_with("-partition-"))
 }
 
 pub(crate) fn list_partitioned(

@@ -6,7 +6,7 @@
 
 use crate::pattern::TopicPattern;
 use crate::topic_index::TopicIndex;
-use crate::topics::is_system_topic;
+use crate::topics::{is_coordinator, is_system_topic};
 use hulse_events::{SessionEvent, ToSession};
 use hulse_model::{NamespaceName, RequestId, SessionId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -227,7 +227,7 @@ impl Watchers {
         let Some(watched) = self.namespaces.get_mut(topic.namespace()) else {
             return;
         };
-        if is_system_topic(topic.local()) {
+        if is_system_topic(topic.local()) || is_coordinator(topic.as_str()) {
             return;
         }
         let name = topic.as_str().to_owned();

@@ -94,9 +94,17 @@ impl<'de> Deserializer<'de> for Coercing {
         coerce_bool(self.0).deserialize_bool(visitor)
     }
 
-    /// Request types use `i64` for all integers.
+    /// Request types use only these three types for integers.
     fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         coerce_integer(self.0).deserialize_i64(visitor)
+    }
+
+    fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        coerce_integer(self.0).deserialize_u32(visitor)
+    }
+
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        coerce_integer(self.0).deserialize_u64(visitor)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -120,7 +128,7 @@ impl<'de> Deserializer<'de> for Coercing {
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf unit
+        i8 i16 i32 i128 u8 u16 u128 f32 f64 char str bytes byte_buf unit
         unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
     }
 }

@@ -103,6 +103,13 @@ impl Samples {
             .add(None, Some(("shard", &number.to_string())));
     }
 
+    /// Subsequent samples describe this transaction coordinator.
+    pub fn begin_coordinator(&mut self, id: u64) {
+        self.omits_zeros = false;
+        self.label_sets
+            .add(None, Some(("coordinator_id", &id.to_string())));
+    }
+
     /// Subsequent samples describe this namespace.
     pub fn begin_namespace(&mut self, name: &str) {
         self.omits_zeros = false;

@@ -9,10 +9,12 @@ use crate::facade::BrokerFacade;
 use crate::stats::average;
 use crate::stats::replication::Replication;
 use crate::stats::topic_stats::oldest_backlog;
+use hulse_events::transaction_reports::CoordinatorStats;
 use hulse_model::{Instant, TopicName, WallTime};
 use hulse_shard::TopicStatsEntry;
 use hulse_topic::{SubscriptionStats, TopicStats};
 use hulse_topic_log::Stats as LogStats;
+use std::collections::BTreeMap;
 
 /// One shard's totals from the previous scrape.
 #[derive(Default)]
@@ -23,6 +25,7 @@ pub struct ShardRates {
     subscriptions: Rates<(TopicName, String), { subscriptions::RATES }>,
     /// By topic and remote cluster.
     remotes: Rates<(TopicName, String), 5>,
+    coordinators: BTreeMap<u64, CoordinatorStats>,
 }
 
 /// A scrape of one shard's topics.
@@ -30,6 +33,7 @@ pub(super) struct ShardScrape<'a> {
     topics: Scrape<'a, TopicName, 5>,
     subscriptions: Scrape<'a, (TopicName, String), { subscriptions::RATES }>,
     remotes: Scrape<'a, (TopicName, String), 5>,
+    coordinators: &'a mut BTreeMap<u64, CoordinatorStats>,
 }
 
 /// Adds metrics for loaded topics and for unloaded topics with retained stats. Unresponsive shards
@@ -68,6 +72,7 @@ impl ShardRates {
             topics: self.topics.begin_scrape(now),
             subscriptions: self.subscriptions.begin_scrape(now),
             remotes: self.remotes.begin_scrape(now),
+            coordinators: &mut self.coordinators,
         }
     }
 }
@@ -91,6 +96,9 @@ impl ShardScrape<'_> {
         storage::add_samples(stats, samples);
         if let Some(stats) = &stats.compaction {
             super::compaction::add_samples(stats, samples);
+        }
+        if let Some(stats) = &stats.transactions {
+            super::transactions::add_topic_samples(stats, samples);
         }
         let totals = [
             stats.messages_in,
@@ -134,6 +142,10 @@ impl ShardScrape<'_> {
                 false => [0.0; subscriptions::RATES],
             };
             subscriptions::add_samples(subscription, rates, now, samples);
+        }
+        if let Some(stats) = &stats.coordinator {
+            let previous = self.coordinators.entry(stats.id).or_default();
+            super::transactions::add_coordinator_samples(stats, previous, samples);
         }
         rates
     }

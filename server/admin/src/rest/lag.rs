@@ -6,6 +6,7 @@
 //! if stored messages have to be counted first.
 
 use super::prelude::*;
+use crate::stats::transaction::OldestTransaction;
 use futures_util::FutureExt;
 use hulse_events::AdminOp;
 use hulse_model::{Instant, TopicName, WallTime};
@@ -53,6 +54,8 @@ struct SubscriptionLag {
     publish_rate: f64,
     drain_rate: f64,
     seconds_to_drain: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest_transaction: Option<OldestTransaction>,
 }
 
 async fn lag(
@@ -134,5 +137,6 @@ fn summarize(
         publish_rate: published,
         drain_rate: acked,
         seconds_to_drain: lag.seconds_to_drain(published, acked),
+        oldest_transaction: OldestTransaction::of(&after.stats, now),
     }
 }

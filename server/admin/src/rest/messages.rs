@@ -6,7 +6,8 @@ pub(super) use entry::batch_size;
 
 use super::prelude::*;
 use crate::http::header_case;
-use hulse_events::{AdminOp, AdminResult, EntrySelector};
+use hulse_events::transaction_reports::EntryState;
+use hulse_events::{AdminOp, AdminResult, EntrySelector, StoredEntry};
 use hulse_model::{Position, TopicName};
 
 #[rustfmt::skip]
@@ -115,8 +116,8 @@ async fn get_by_id(
     let at = EntrySelector::At(position);
     let message = if query.raw.as_deref() == Some("true") {
         let permit = api.message_limiter.acquire().await?;
-        let stored = api.broker.read(&topic, at).await?;
-        stored.map(|stored| entry::raw(stored, permit))
+        let stored = read_with_state(&api, &topic, at).await?;
+        stored.map(|(stored, state)| entry::raw(stored, state, permit))
     } else {
         read(&api, &topic, at).await?
     };
@@ -153,12 +154,24 @@ async fn last_message_id(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult
 /// can be slow.
 async fn read(api: &Api, topic: &TopicName, at: EntrySelector) -> ApiResult<Option<Response>> {
     let permit = api.message_limiter.acquire().await?;
-    let Some(entry) = api.broker.read(topic, at).await? else {
+    let Some((entry, state)) = read_with_state(api, topic, at).await? else {
         return Ok(None);
     };
-    let rendered = tokio::task::spawn_blocking(move || entry::render(&entry, permit)).await;
+    let rendered = tokio::task::spawn_blocking(move || entry::render(&entry, state, permit)).await;
     let failed = |error| ApiError::new(500, format!("cannot render the entry: {error}"));
     let (mut response, names) = rendered.map_err(failed)??;
     *response.extensions_mut() = header_case::extensions(names).await;
     Ok(Some(response))
+}
+
+async fn read_with_state(
+    api: &Api,
+    topic: &TopicName,
+    at: EntrySelector,
+) -> ApiResult<Option<(StoredEntry, EntryState)>> {
+    let Some(entry) = api.broker.read(topic, at).await? else {
+        return Ok(None);
+    };
+    let state = api.broker.entry_state(topic, entry.position).await?;
+    Ok(state.map(|state| (entry, state)))
 }

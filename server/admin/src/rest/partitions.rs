@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::facade::PartitionedTopicMetadata;
 use crate::http::json;
+use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::{Domain, TopicName};
 use hulse_resources::TOPIC_EXISTS;
 use serde_json::{Value, json};
@@ -17,6 +18,12 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/partitions", WritePolicy("PARTITION"), ServingCluster, expand)
         .route(POST, "/createMissedPartitions", OnNamespace(NamespaceOp::CreateTopic), ServingCluster, create_missed)
         .route(DELETE, "/partitions", OnNamespace(NamespaceOp::DeleteTopic), ServingCluster, delete);
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ListQuery {
+    include_system_topic: Flag,
 }
 
 #[derive(Default, Deserialize)]
@@ -60,12 +67,15 @@ async fn list(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
     target: Target,
+    Query(query): Query<ListQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
     let request = ResourceRequest::PartitionedTopics {
         namespace,
         persistent: target.domain() == Some(Domain::Persistent),
     };
-    broker.metadata(request).await.map(Json)
+    let mut names: Vec<String> = broker.metadata(request).await?;
+    names.retain(|name| name != COORDINATOR_TOPIC || query.include_system_topic.is_true());
+    Ok(Json(names))
 }
 
 async fn get(
@@ -85,6 +95,7 @@ async fn create(
     JsonBody(body): JsonBody<Value>,
 ) -> ApiResult<Empty> {
     let body = PartitionsBody::parse(body)?;
+    super::topics::refuse_coordinators(&topic)?;
     super::topic_properties::refuse_shadow(body.properties.as_ref())?;
     // The metadata store does not know the non-persistent topics that are in use.
     if topic.domain() == Domain::NonPersistent {

@@ -60,6 +60,7 @@ async fn peek(
     }
     let _permit = api.message_limiter.acquire().await?;
     let mut page = Page::new(MESSAGE_BYTES_MAX);
+    let mut labels = Vec::new();
     while page.has_room(count)
         && let Some(selector) = next.take()
         && let Some(entry) = api.broker.read(&topic, selector.clone()).await?
@@ -74,6 +75,12 @@ async fn peek(
             }
             _ => after(&snapshot.log.ledgers, entry.position).map(EntrySelector::At),
         };
+        if snapshot.stats.transactions.is_some() {
+            match api.broker.entry_state(&topic, entry.position).await? {
+                Some(state) => labels.push(state.label()),
+                None => continue,
+            }
+        }
         // Decompression can be slow.
         let add = move || {
             page.add(entry.position.to_string(), &entry.body);
@@ -88,7 +95,11 @@ async fn peek(
         _ => None,
     };
     let mut body = json!({ "next": next });
-    body["entries"] = Value::Array(page.into_entries());
+    let mut entries = page.into_entries();
+    for (entry, label) in entries.iter_mut().zip(labels) {
+        entry["txnState"] = label.into();
+    }
+    body["entries"] = Value::Array(entries);
     Ok(Json(body))
 }
 

@@ -2,9 +2,10 @@
 
 use super::prelude::*;
 use super::topic_properties::{change_properties, refuse_shadow, to_changes};
+use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::bundle::topic_hash;
-use hulse_model::{BundleRange, Domain};
-use hulse_resources::TOPIC_EXISTS;
+use hulse_model::{BundleRange, Domain, TopicName};
+use hulse_resources::{TOPIC_EXISTS, is_coordinator};
 use hulse_topic::{is_broker_property, validate_topic_properties};
 
 #[rustfmt::skip]
@@ -34,6 +35,8 @@ async fn list(
         Some(Domain::NonPersistent) => broker.non_persistent_topics(&namespace).await?,
         _ => broker.persistent_topics(&namespace, with_system).await?,
     };
+    // As in Pulsar, this list does not have them even among the system topics.
+    names.retain(|name| !is_coordinator(name));
     if !query.bundle.is_empty() {
         // An unknown bundle matches nothing, as in Pulsar.
         let bundles = broker.bundles(&namespace).await?;
@@ -49,6 +52,7 @@ async fn create(
     Topic(topic): Topic,
     JsonBody(properties): JsonBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
+    refuse_coordinators(&topic)?;
     refuse_shadow(properties.as_ref())?;
     let mut changes = to_changes(properties);
     changes.retain(|(key, _)| !is_broker_property(key));
@@ -70,6 +74,17 @@ async fn create(
         return Ok(Empty::NoContent);
     }
     change_properties(&broker, topic, changes).await
+}
+
+/// Only brokers and `initialize-cluster-metadata` create the coordinators' topic.
+pub(super) fn refuse_coordinators(topic: &TopicName) -> ApiResult<()> {
+    match topic.base() {
+        COORDINATOR_TOPIC => Err(ApiError::new(
+            400,
+            "Cannot create topic in system topic format!",
+        )),
+        _ => Ok(()),
+    }
 }
 
 async fn delete(

@@ -37,8 +37,12 @@ const AGE: &str = "oldestBacklogMessageAgeSeconds";
 const OLDEST: &str = "oldestBacklogMessageSubscriptionName";
 
 /// Fields that are omitted from the aggregate.
-const PER_PARTITION_FIELDS: [&str; 3] =
-    ["activeConsumerName", "deduplicationStatus", "ownerBroker"];
+const PER_PARTITION_FIELDS: [&str; 4] = [
+    "activeConsumerName",
+    "deduplicationStatus",
+    "oldestTransaction",
+    "ownerBroker",
+];
 
 /// Merges fields recursively.
 fn add_fields(sum: &mut Map<String, Value>, more: &Map<String, Value>) {

@@ -1,8 +1,9 @@
-//! Topic and subscription stats. The fields of features that Hulse lacks (transactions, system
-//! topics, a broker-wide dispatch rate) are 0, as in a Pulsar that does not use them.
+//! Topic and subscription stats. The fields of features that Hulse lacks (system topics, a
+//! broker-wide dispatch rate) are 0, as in a Pulsar that does not use them.
 
 use super::clients::{ConsumerStatsJson, PublisherStatsJson};
 use super::replication::ReplicatorStatsJson;
+use super::transaction::OldestTransaction;
 use super::{average, bytes_after, bytes_stored, kind_name, per_second, sum_of};
 use hulse_managed_ledger::LogDetails;
 use hulse_model::{Domain, WallTime};
@@ -47,6 +48,8 @@ pub struct TopicStatsJson {
     ongoing_txn_count: u64,
     aborted_txn_count: u64,
     committed_txn_count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest_transaction: Option<OldestTransaction>,
     waiting_publishers: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     deduplication_status: Option<String>,
@@ -113,6 +116,7 @@ impl TopicStatsJson {
             .subscriptions
             .iter()
             .map(|one| one.delayed_index_bytes);
+        let transactions = stats.transactions.as_deref();
         let oldest = oldest_backlog(stats);
         let offload = stats.offload.clone().unwrap_or_default();
         let (offloaded_ledger, offloaded_at) = offload.last_success.unwrap_or_default();
@@ -157,9 +161,10 @@ impl TopicStatsJson {
             last_offload_ledger_id: offloaded_ledger.unsigned_abs(),
             last_offload_success_time_stamp: offloaded_at.0,
             last_offload_failure_time_stamp: offload.last_failure.unwrap_or_default().0,
-            ongoing_txn_count: 0,
-            aborted_txn_count: 0,
-            committed_txn_count: 0,
+            ongoing_txn_count: transactions.map_or(0, |it| it.open),
+            aborted_txn_count: transactions.map_or(0, |it| it.aborted),
+            committed_txn_count: transactions.map_or(0, |it| it.committed),
+            oldest_transaction: OldestTransaction::of(stats, now),
             waiting_publishers: stats.pending_admissions,
             deduplication_status: is_persistent.then(|| stats.deduplication.to_string()),
             non_contiguous_deleted_messages_ranges: subscriptions

@@ -2,6 +2,7 @@
 
 mod authorization;
 mod console;
+mod coordinators;
 mod credentials;
 mod leases;
 mod limits;
@@ -146,6 +147,7 @@ impl Cluster {
             name: "c".to_owned(),
             data: json!({}),
             bundles: Some(4),
+            coordinators: None,
             bookkeeper_instance: None,
         };
         initialize_cluster(stores.open().metadata, &cluster)

@@ -26,6 +26,8 @@ impl Workflows {
         with_partitions: bool,
         force: bool,
     ) -> ApiResult<()> {
+        self.broker
+            .protect_coordinators(topic.namespace(), Some(topic))?;
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;
         let result = leased.delete(with_partitions, force).await;
         leased.release().await;

@@ -2,6 +2,7 @@
 
 use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
+use hulse_events::transactions::{COORDINATOR_TOPIC, COORDINATORS_MAX};
 use hulse_events::{AdminOp, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
 use hulse_resources::ResourceRequest;
@@ -10,7 +11,10 @@ impl Workflows {
     /// Adds partitions and copies the first partition's subscriptions to them. The copies start at
     /// the earliest position because consumers may discover new partitions later than producers.
     pub async fn expand_partitions(&self, topic: &TopicName, partitions: u32) -> ApiResult<()> {
-        let max = self.broker.current_settings().partitions_per_topic_max;
+        let max = match topic.as_str() {
+            COORDINATOR_TOPIC => COORDINATORS_MAX,
+            _ => self.broker.current_settings().partitions_per_topic_max,
+        };
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;
         let result = leased.expand(partitions, max).await;
         leased.release().await;

@@ -5,6 +5,7 @@ use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
 use crate::policies::applied::applied_field;
 use hulse_events::AdminOp;
+use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::{NamespaceName, TopicName};
 use hulse_resources::ResourceRequest;
 use std::collections::BTreeSet;
@@ -54,6 +55,8 @@ impl Workflows {
 
     async fn find_in(&self, namespace: &NamespaceName) -> ApiResult<Vec<TopicName>> {
         let mut topics = self.broker.partitioned_topics(namespace, true).await?;
+        // Its partitions are created when clients first use them.
+        topics.retain(|topic| topic.as_str() != COORDINATOR_TOPIC);
         if !topics.is_empty() {
             let logs = self.broker.persistent_topics(namespace, true).await?;
             let used = BTreeSet::from_iter(

@@ -53,6 +53,7 @@ async fn initialized() -> SharedStores {
         name: "c".to_owned(),
         data: serde_json::json!({}),
         bundles: Some(1),
+        coordinators: None,
         bookkeeper_instance: None,
     };
     (initialize_cluster(stores.open().metadata, &cluster).await).unwrap();

@@ -23,6 +23,8 @@ pub struct NewCluster {
     pub data: Value,
     /// The number of bundles of `public/default`, if not the default.
     pub bundles: Option<u32>,
+    /// The least number of transaction coordinators. `None` leaves it to the brokers.
+    pub coordinators: Option<u32>,
     /// The instance id of a new BookKeeper cluster. `None` if BookKeeper's metadata is elsewhere.
     pub bookkeeper_instance: Option<String>,
 }
@@ -62,6 +64,9 @@ pub async fn initialize_cluster(
                 }
             }
         }
+    }
+    if let Some(count) = cluster.coordinators {
+        super::coordinators::grow_to(&metadata, name, count).await?;
     }
     // Last, because brokers wait for it.
     let record = (paths::cluster(name), cluster.data.to_string());

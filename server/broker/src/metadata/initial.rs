@@ -79,21 +79,6 @@ pub async fn initialize(
     create_missing(metadata, keys).await
 }
 
-/// Creates the partitioned topic of the transaction coordinators unless it exists.
-pub async fn create_coordinators(
-    metadata: &MetadataClient,
-    count: u32,
-) -> Result<(), MetadataError> {
-    let topic = hulse_model::TopicName::parse(hulse_events::transactions::COORDINATOR_TOPIC);
-    let record = |topic| {
-        (
-            paths::partitioned(&topic),
-            json!({"partitions": count}).to_string(),
-        )
-    };
-    create_missing(metadata, Vec::from_iter(topic.map(record))).await
-}
-
 /// Writes each of the paths and values, in order, unless the key exists.
 pub(super) async fn create_missing(
     metadata: &MetadataClient,

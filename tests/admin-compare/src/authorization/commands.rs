@@ -81,12 +81,23 @@ const BROKER_COMMANDS: [&str; 8] = [
     "_END_OF_TOPIC",
 ];
 
+/// The brokers of the matrix refuse these to every role, because transactions are off. Their
+/// permissions are tested in `server/admin/src/tests/cluster/authorization/transactions.rs`.
+const COORDINATOR_COMMANDS: [&str; 5] = [
+    "TC_CLIENT_CONNECT_REQUEST",
+    "NEW_TXN",
+    "ADD_PARTITION_TO_TXN",
+    "ADD_SUBSCRIPTION_TO_TXN",
+    "END_TXN",
+];
+
 /// Fails if a command that Hulse supports has no script.
 pub(super) fn scripts(table: &str) -> io::Result<Vec<(&'static str, Vec<&'static str>)>> {
     for line in table.lines().skip(1) {
         if let [_, name, status, ..] = Vec::from_iter(line.split('\t'))[..]
             && status != "not yet"
             && !NOTIFICATIONS.contains(&name)
+            && !COORDINATOR_COMMANDS.contains(&name)
             && !BROKER_COMMANDS.iter().any(|end| name.ends_with(end))
             && !SCRIPTS.iter().any(|(script, _)| *script == name)
         {

@@ -60,6 +60,14 @@ pub(super) fn served(table: &str) -> impl Iterator<Item = String> {
 
 /// The route whose recorded outcomes are expected of this one.
 pub(super) fn counterpart(route: &str) -> &str {
+    // Pulsar lets any role read these. Hulse protects them like statistics.
+    if route.contains(" /admin/v3/transactions/") {
+        return if route.contains("{topic}") {
+            STATS
+        } else {
+            "GET /admin/v2/bookies/all"
+        };
+    }
     let found = COUNTERPARTS.iter().find(|(own, _)| route.starts_with(own));
     found.map_or(route, |(_, counterpart)| *counterpart)
 }

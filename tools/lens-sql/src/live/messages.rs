@@ -20,7 +20,7 @@ pub const MESSAGES: Table = Table {
     columns: "topic TEXT, message_id TEXT, ledger_id INTEGER, entry_id INTEGER, \
               batch_index INTEGER, producer_name TEXT, sequence_id INTEGER, publish_time INTEGER, \
               event_time INTEGER, deliver_at_time INTEGER, key TEXT, properties TEXT, \
-              chunk_id INTEGER, undecoded TEXT, size INTEGER, payload",
+              chunk_id INTEGER, undecoded TEXT, size INTEGER, payload, txn_id TEXT, txn_state TEXT",
 };
 
 /// A stored entry.
@@ -30,6 +30,8 @@ struct Entry {
     payload: Bytes,
     /// Why the payload is not that of the messages.
     undecoded: Option<String>,
+    /// Why a transaction keeps it from consumers.
+    txn_state: Option<String>,
 }
 
 pub fn load(
@@ -77,9 +79,10 @@ fn entry_of(response: Response) -> Entry {
         false => Entry {
             metadata: metadata_from_headers(&response.headers),
             payload: body,
-            undecoded: None,
+            ..Entry::default()
         },
     };
+    entry.txn_state = txn_state(&response.headers);
     let metadata = &entry.metadata;
     if !metadata.encryption_keys.is_empty() {
         entry.undecoded = Some("encrypted".to_owned());
@@ -95,12 +98,28 @@ fn entry_of(response: Response) -> Entry {
     entry
 }
 
+/// Pulsar does not tell an open entry from one that is held back.
+fn txn_state(headers: &BTreeMap<String, String>) -> Option<String> {
+    let is_set = |state: &&str| {
+        headers
+            .get(&format!("x-pulsar-txn-{state}"))
+            .is_some_and(|it| it == "true")
+    };
+    let of_pulsar = || {
+        ["aborted", "uncommitted"]
+            .into_iter()
+            .find(is_set)
+            .map(str::to_owned)
+    };
+    headers.get("x-hulse-txn-state").cloned().or_else(of_pulsar)
+}
+
 fn from_raw(body: &Bytes) -> Result<Entry, String> {
     let headers = EntryHeaders::parse(body).map_err(|error| error.to_string())?;
     Ok(Entry {
         metadata: lenient::message_metadata(headers.metadata).map_err(|error| error.to_string())?,
         payload: body.slice_ref(headers.payload),
-        undecoded: None,
+        ..Entry::default()
     })
 }
 
@@ -134,6 +153,8 @@ fn metadata_from_headers(headers: &BTreeMap<String, String>) -> MessageMetadata 
         partition_key: text("partition-key"),
         num_messages_in_batch: number("num-batch-message"),
         marker_type: number("marker-type"),
+        txnid_most_bits: text("txnid-most-bits").and_then(|bits| bits.parse().ok()),
+        txnid_least_bits: text("txnid-least-bits").and_then(|bits| bits.parse().ok()),
         chunk_id: number("chunk-id"),
         null_value: Some(is_set("null-value")),
         encryption_keys: is_encrypted.then(Default::default).into_iter().collect(),
@@ -152,6 +173,10 @@ fn push_entry(
     if metadata.marker_type.is_some() {
         return Ok(());
     }
+    let (most, least) = (metadata.txnid_most_bits, metadata.txnid_least_bits);
+    let txn_id = most
+        .or(least)
+        .map(|_| format!("({},{})", most.unwrap_or(0), least.unwrap_or(0)));
     let mut push = |index: Option<u32>,
                     single: &SingleMessageMetadata,
                     payload: &[u8],
@@ -183,6 +208,8 @@ fn push_entry(
             undecoded,
             (payload.len() as u64).cast_signed(),
             (!single.null_value()).then(|| text_or_blob(payload)),
+            txn_id,
+            entry.txn_state,
         ])
     };
     let whole = SingleMessageMetadata {

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hulse_compression::decompress;
 use hulse_events::StoredEntry;
+use hulse_events::transaction_reports::EntryState;
 use hulse_model::WallTime;
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -33,18 +34,25 @@ impl AsRef<[u8]> for GuardedBytes {
 }
 
 /// Returns the entry as it is stored. Headers cannot carry every key and name.
-pub(super) fn raw(entry: StoredEntry, permit: RequestPermit) -> Response {
+pub(super) fn raw(entry: StoredEntry, state: EntryState, permit: RequestPermit) -> Response {
     let guarded = GuardedBytes {
         bytes: entry.body,
         _permit: permit,
     };
-    ([("x-hulse-entry", "raw")], Bytes::from_owner(guarded)).into_response()
+    let state = state.label().map(|label| [("x-hulse-txn-state", label)]);
+    (
+        [("x-hulse-entry", "raw")],
+        state,
+        Bytes::from_owner(guarded),
+    )
+        .into_response()
 }
 
 /// Returns the response and the exact spelling of its header names. Decompresses the payload unless
 /// it is encrypted.
 pub(super) fn render(
     entry: &StoredEntry,
+    state: EntryState,
     permit: RequestPermit,
 ) -> ApiResult<(Response, Vec<&'static str>)> {
     let read = EntryHeaders::parse(&entry.body).map_err(|error| error.to_string());
@@ -67,7 +75,7 @@ pub(super) fn render(
     };
     let mut response = Bytes::from_owner(guarded).into_response();
     let mut names = Vec::new();
-    for (name, value) in headers_of(entry, entry.body.len() - metadata_bytes, &metadata) {
+    for (name, value) in headers_of(entry, state, entry.body.len() - metadata_bytes, &metadata) {
         // Skip producer-supplied values that are not valid in a header.
         if let (Ok(key), Some(value)) = (HeaderName::try_from(name), header_value(&value)) {
             response.headers_mut().append(key, value);
@@ -107,7 +115,12 @@ pub fn batch_size(entry: &StoredEntry) -> Option<u32> {
     u32::try_from(metadata.num_messages_in_batch?).ok()
 }
 
-fn headers_of(entry: &StoredEntry, batch_bytes: usize, metadata: &MessageMetadata) -> Headers {
+fn headers_of(
+    entry: &StoredEntry,
+    state: EntryState,
+    batch_bytes: usize,
+    metadata: &MessageMetadata,
+) -> Headers {
     let pairs = metadata.properties.iter();
     let properties: Map<String, Value> = pairs
         .map(|pair| (pair.key().to_owned(), Value::from(pair.value())))
@@ -129,7 +142,7 @@ fn headers_of(entry: &StoredEntry, batch_bytes: usize, metadata: &MessageMetadat
             metadata.producer_name().to_owned(),
         ),
         ("X-Pulsar-sequence-id", metadata.sequence_id().to_string()),
-        ("X-Pulsar-txn-uncommitted", "false".to_owned()),
+        ("X-Pulsar-txn-uncommitted", state.is_held_back.to_string()),
     ];
     let mut add_header = |name, value: Option<String>| {
         headers.extend(value.map(|value| (name, value)));
@@ -189,6 +202,14 @@ fn headers_of(entry: &StoredEntry, batch_bytes: usize, metadata: &MessageMetadat
         encoded.map(|is| is.to_string()),
     );
     add_header("X-Pulsar-marker-type", number(metadata.marker_type));
+    let (most, least) = (metadata.txnid_most_bits, metadata.txnid_least_bits);
+    let signed = |bits: u64| bits.cast_signed().to_string();
+    add_header("X-Pulsar-txnid-most-bits", most.map(signed));
+    add_header("X-Pulsar-txnid-least-bits", least.map(signed));
+    add_header(
+        "X-Pulsar-txn-aborted",
+        most.or(least).map(|_| state.is_aborted.to_string()),
+    );
     let highest = metadata.highest_sequence_id;
     add_header(
         "X-Pulsar-highest-sequence-id",

@@ -1,5 +1,7 @@
 //! Two brokers with tokens and permissions.
 
+mod transactions;
+
 use super::test_stores::SharedStores;
 use super::{NAMESPACE, TOPICS, eventually};
 use bytes::BytesMut;
@@ -49,18 +51,26 @@ fn secured() -> BrokerSettings {
 
 /// Each broker owns one of the two bundles of `public/default`. Returns a topic in each.
 async fn start() -> ([Broker; 2], [String; 2]) {
+    start_with(secured(), None).await
+}
+
+async fn start_with(
+    settings: BrokerSettings,
+    coordinators: Option<u32>,
+) -> ([Broker; 2], [String; 2]) {
     let stores = SharedStores::default();
     let cluster = NewCluster {
         name: "c".to_owned(),
         data: json!({}),
         bundles: Some(2),
+        coordinators,
         bookkeeper_instance: None,
     };
     initialize_cluster(stores.open().metadata, &cluster)
         .await
         .unwrap();
     let start = async || {
-        Broker::start_in_cluster(secured(), stores.open(), crate::start)
+        Broker::start_in_cluster(settings.clone(), stores.open(), crate::start)
             .await
             .unwrap()
     };

@@ -7,6 +7,7 @@ fn cluster(name: &str) -> NewCluster {
         name: name.to_owned(),
         data: json!({"serviceUrl": "http://h:8080"}),
         bundles: Some(3),
+        coordinators: None,
         bookkeeper_instance: Some(format!("instance of {name}")),
     }
 }

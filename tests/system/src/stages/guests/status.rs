@@ -46,10 +46,11 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
          not exported: {missing:?}"
     );
     let table = read(workspace, "routes")?;
-    // A non-persistent topic without clients does not exist.
+    // A non-persistent topic without clients does not exist, and transactions are off.
     let is_checked = |row: &Vec<&str>| {
         row[0] == "GET"
             && row[2] == "works"
+            && !row[1].starts_with("/admin/v3/transactions/")
             && !row[1].contains("/non-persistent/{tenant}/{namespace}/{topic}")
     };
     for row in working(&table).filter(is_checked) {

@@ -26,7 +26,7 @@ fn headers_are_readable_by_java_clients() {
     };
     let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
     let permit = permits.try_acquire_owned().unwrap();
-    let (response, _) = render(&entry, permit).unwrap();
+    let (response, _) = render(&entry, Default::default(), permit).unwrap();
     let header = |name| response.headers().get(name).unwrap().as_bytes();
     assert_eq!(header("x-pulsar-producer-name"), b"zo\xeb");
     assert_eq!(header("x-pulsar-partition-key"), b"?");
