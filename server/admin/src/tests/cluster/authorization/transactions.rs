@@ -19,6 +19,8 @@ const BEGIN: &str = "NEW_TXN request_id=1 tc_id=0 txn_ttl_millis=600000";
 async fn start() -> ([Broker; 2], String) {
     let mut settings = secured();
     settings.topics.transactions.is_enabled = true;
+    settings.allows_forced_namespace_deletion = true;
+    settings.allows_forced_tenant_deletion = true;
     let (brokers, [_, topic]) = start_with(settings, Some(2)).await;
     move_to(&brokers[0], COORDINATOR, 16).await;
     change(
@@ -328,10 +330,6 @@ async fn coordinators_are_hidden_and_only_grow() {
         format!("{topic}/partitions"),
         format!("{V3}/transactionCoordinator/replicas"),
     );
-    for key in ["forceDeleteNamespaceAllowed", "forceDeleteTenantAllowed"] {
-        let path = format!("/admin/v2/brokers/configuration/{key}/true");
-        assert_eq!(call(&broker, SUPERUSER, "POST", &path, "").await.0, 200);
-    }
     let kept = format!("{SYSTEM}/kept/partitions");
     for (method, path, body, status) in [
         ("PUT", kept.as_str(), "1", 204),
