@@ -110,7 +110,11 @@ impl Bodies {
         drop(turn);
         origin::check(&head.method, &head.headers)?;
         let guard = connection.map(|it| it.begin());
-        let parsed_bytes = json::parsed_bytes(&body);
+        let parsed_bytes = match head.uri.path() {
+            // Only a superuser's is parsed, and not into a tree.
+            crate::facade::FORWARDED_PATH => 0,
+            _ => json::parsed_bytes(&body),
+        };
         if parsed_bytes > PARSED_BODY_BYTES_MAX {
             let text = format!(
                 "the request body has too many JSON values: parsing it would take {parsed_bytes} bytes \
