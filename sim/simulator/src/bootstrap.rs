@@ -1,6 +1,7 @@
 //! Creates the tenant and namespace that a new metadata store needs before topics can be created.
 //! The real server writes more keys, for operators and Pulsar's tools.
 
+use crate::transfers::coordinator_keys;
 use bytes::Bytes;
 use hulse_metadata_store::{
     EmbeddedStore, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest,
@@ -22,13 +23,19 @@ const KEYS: [(&str, &str); 2] = [
 ///
 /// # Errors
 /// The metadata store failed.
-pub fn prepare(store: &mut EmbeddedStore, now: WallTime) -> Result<(), MetadataError> {
+pub fn prepare(
+    store: &mut EmbeddedStore,
+    has_transfers: bool,
+    now: WallTime,
+) -> Result<(), MetadataError> {
+    let keys = KEYS.map(|(path, value)| (path.to_owned(), value.to_owned()));
+    let coordinators = has_transfers.then(|| coordinator_keys("standalone"));
     let puts = (0..)
-        .zip(KEYS)
+        .zip(keys.into_iter().chain(coordinators.into_iter().flatten()))
         .map(|(op_id, (path, value))| MetadataRequest::Put {
             op_id,
-            path: path.to_owned(),
-            value: Bytes::from_static(value.as_bytes()),
+            path,
+            value: Bytes::from(value),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         });

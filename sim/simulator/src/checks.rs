@@ -1,7 +1,7 @@
 //! Invariant checks, one per file.
 //!
 //! - As observed by clients: [`message_loss`], [`order`], [`ack_receipts`], [`deduplication`],
-//!   [`expiry`].
+//!   [`expiry`], [`transactions`].
 //! - At the shard, where the order is exact: [`shard_checker`], [`acks`], [`active_consumer`],
 //!   [`key_shared`], [`dead_letters`], [`unsubscribes`], [`terminations`], [`deletions`].
 //! - Against the reference [`model`]: [`permits`], [`stalls`], [`lag`].
@@ -26,6 +26,7 @@ pub mod owners;
 pub mod shard_checker;
 pub mod table;
 pub mod terminations;
+pub mod transactions;
 pub mod unsubscribes;
 
 pub mod backlog;

@@ -8,6 +8,7 @@ mod bookie_tasks;
 mod bookies;
 mod broker;
 mod broker_driver;
+mod calls;
 mod client_driver;
 mod faults;
 mod metadata;
@@ -16,6 +17,7 @@ mod repair;
 mod restore;
 mod shard_driver;
 mod table_driver;
+mod transfer_driver;
 mod workload;
 
 use crate::checks::copies::Copies;
@@ -31,6 +33,7 @@ use crate::link::Stream;
 use crate::plan::{ClusterPlan, Plan};
 use crate::table_client::TableClient;
 use crate::trace::{Trace, TraceMode};
+use crate::transfers::Transfers;
 use crate::violation::Violation;
 use bookies::{Bookie, BookieConnection, BookieRequest};
 use broker::{ClusterBroker, Input};
@@ -85,9 +88,12 @@ pub struct ClusterSimulation {
     /// Each with the instance that it is connected to.
     exclusive_producers: Vec<(ExclusiveProducer, Option<u32>)>,
     exclusive_sessions: u64,
+    /// `None` once they are done.
+    transfers: Option<Box<Transfers>>,
     table_client: Option<TableClient>,
     /// The instance that serves the current round of the table client.
     table_instance: u32,
+    calls: calls::Calls,
     history: History,
     /// By topic index.
     owners: Vec<TopicOwner>,
@@ -155,6 +161,9 @@ enum Event {
     ClientStep(usize),
     ExclusiveProducerStep(usize),
     TableClientStep,
+    TransferStep,
+    /// Ignored if the call has a result.
+    CallFails(u64),
     Fault,
 }
 
@@ -213,8 +222,10 @@ impl ClusterSimulation {
             clients: clients.collect(),
             exclusive_producers: exclusive_producers.collect(),
             exclusive_sessions: 0,
+            transfers: plan.has_transfers.then(|| Transfers::new(seed)),
             table_client: TableClient::for_seed(seed),
             table_instance: 0,
+            calls: calls::Calls::default(),
             history: History {
                 deduplication: plan.deduplicates.then(DeduplicationChecker::default),
                 ..History::default()
@@ -302,6 +313,8 @@ impl ClusterSimulation {
             Event::ClientStep(client) => self.step_client(client)?,
             Event::ExclusiveProducerStep(number) => self.step_exclusive_producer(number)?,
             Event::TableClientStep => self.step_table_client()?,
+            Event::TransferStep => self.step_transfers()?,
+            Event::CallFails(id) => self.fail_call(id),
             Event::Fault => self.inject_fault(),
         }
         Ok(())

@@ -24,6 +24,7 @@ pub mod regions;
 pub mod client;
 pub mod exclusive_producers;
 pub mod table_client;
+pub mod transfers;
 
 pub mod checks;
 pub mod history;

@@ -60,6 +60,8 @@ pub struct Plan {
     pub has_many_consumers: bool,
     /// Whether disk stalls are injected.
     pub has_slow_disk: bool,
+    /// Whether the workload of transactions runs too.
+    pub has_transfers: bool,
     /// Number of exclusive producers competing for the last topic; 0 for most seeds.
     pub exclusive_producers: usize,
     /// The enabled admin actions; empty for most seeds.
@@ -166,6 +168,7 @@ impl Plan {
         let rng = &mut SimRng::new(seed ^ 0x0070_6c61_6e00_0000);
         let mut plan = Plan::without_features(seed, shards, rng);
         plan.add_features(rng);
+        plan.has_transfers &= !plan.has_ttl();
         plan.add_many_consumers(seed);
         plan.add_exclusive_producers(seed);
         plan.choose_admin_actions(seed);
@@ -204,6 +207,8 @@ impl Plan {
             limits: Limits::from_seed(seed),
             has_many_consumers: false,
             has_slow_disk: SimRng::new(seed ^ 0x736c_6f77_0000).chance(1, 8),
+            // None of these seeds is a regression seed or rolls the metadata store back.
+            has_transfers: matches!(seed % 16, 8 | 15),
             exclusive_producers: 0,
             admin_actions: Vec::new(),
             recreated_subscription: None,

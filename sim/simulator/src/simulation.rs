@@ -8,6 +8,7 @@ mod disk_space;
 mod faults;
 mod outage;
 mod slow_disk;
+mod transfer_driver;
 mod workload;
 
 use crate::broker::SimBroker;
@@ -24,6 +25,7 @@ use crate::plan::Plan;
 use crate::power_cuts::name_of_sync;
 use crate::table_client::{STEP_INTERVAL, TableClient};
 use crate::trace::{Trace, TraceMode};
+use crate::transfers::Transfers;
 use crate::violation::Violation;
 pub use faults::FaultLevel;
 use hulse_io::Rng;
@@ -50,6 +52,8 @@ pub struct Simulation {
     clients: Vec<ClientSlot>,
     exclusive_producers: Vec<ExclusiveProducer>,
     exclusive_sessions: u64,
+    /// `None` once they are done.
+    transfers: Option<Box<Transfers>>,
     table_client: Option<TableClient>,
     /// Whether an admin action has set namespace policies that are still in effect.
     has_policies: bool,
@@ -108,6 +112,7 @@ enum Event {
     AdminStep,
     ExclusiveProducerStep(usize),
     TableClientStep,
+    TransferStep,
 }
 
 impl Simulation {
@@ -139,6 +144,7 @@ impl Simulation {
             clients: clients.collect(),
             exclusive_producers: exclusive_producers.collect(),
             exclusive_sessions: 0,
+            transfers: plan.has_transfers.then(|| Transfers::new(seed)),
             table_client: TableClient::for_seed(seed),
             has_policies: false,
             plan,
@@ -173,6 +179,10 @@ impl Simulation {
         sim.events
             .schedule_after(Duration::ZERO, Event::StartBroker);
         sim.schedule_admin_step();
+        if sim.transfers.is_some() {
+            sim.events
+                .schedule_after(Duration::ZERO, Event::TransferStep);
+        }
         if sim.table_client.is_some() {
             sim.events
                 .schedule_after(STEP_INTERVAL, Event::TableClientStep);
@@ -314,6 +324,7 @@ impl Simulation {
             Event::AdminStep => self.step_admin(),
             Event::ExclusiveProducerStep(number) => self.step_exclusive_producer(number),
             Event::TableClientStep => self.step_table_client()?,
+            Event::TransferStep => self.step_transfers()?,
             Event::FreeDiskSpace => self.free_disk_space(),
             Event::EndDiskStall => self.end_disk_stall(),
             Event::CheckDiskSpace(generation) if generation == self.generation => {

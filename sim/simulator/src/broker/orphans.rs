@@ -2,8 +2,10 @@
 
 use super::SimBroker;
 use super::inspection::leak_violation;
+use crate::checks::transactions::SUBSCRIPTIONS;
 use crate::plan::Plan;
 use crate::table_client::table_topic;
+use crate::transfers;
 use crate::violation::Violation;
 use bytes::Bytes;
 use hulse_bookie::paths::ledger_path;
@@ -11,11 +13,11 @@ use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
-use hulse_model::{Now, TopicName};
+use hulse_model::{Now, TopicName, paths};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Metadata path of the topics and their cursors.
-const TOPICS: &str = "/managed-ledgers/public/default/persistent";
+/// The cursor of a coordinator, or of a topic's open and aborted entries.
+const TRANSACTIONS_CURSOR: &str = "transaction.subscription";
 
 /// Prefix of cursors without a subscription, such as the deduplication cursor.
 const INTERNAL_CURSOR_PREFIX: &str = "pulsar.";
@@ -41,8 +43,9 @@ impl SimBroker {
         fault_history: FaultHistory,
     ) -> Result<(), Violation> {
         let mut referenced = BTreeSet::new();
-        for topic in plan.topics.iter().chain([&table_topic()]) {
-            let path = format!("{TOPICS}/{}", topic.local());
+        let others = Vec::from_iter(transfers::topics().chain([table_topic()]));
+        for topic in plan.topics.iter().chain(&others) {
+            let path = paths::log(topic);
             let list = self.read_node(&path, now);
             if let Some(list) = list.and_then(|value| LedgerList::decode(&value).ok()) {
                 if list
@@ -110,9 +113,14 @@ impl SimBroker {
             let stats = topic.stats();
             !stats.is_open || stats.subscriptions.iter().any(|item| item.name == cursor)
         });
+        let has_transactions = transfers::topics().any(|it| it == *topic);
         let is_planned = plan.subscriptions_of(topic).any(|name| name == cursor)
+            || (has_transactions && SUBSCRIPTIONS.iter().any(|(_, name)| *name == cursor))
             || (*topic == table_topic() && cursor == COMPACTION_SUBSCRIPTION);
-        if cursor.starts_with(INTERNAL_CURSOR_PREFIX) || (exists && is_planned) {
+        if cursor.starts_with(INTERNAL_CURSOR_PREFIX)
+            || (has_transactions && cursor == TRANSACTIONS_CURSOR)
+            || (exists && is_planned)
+        {
             return Ok(());
         }
         let what = format!("cursors without a subscription, such as '{cursor}'");

@@ -4,6 +4,7 @@ use super::BrokerEffect;
 use crate::exclusive_producers::is_exclusive_session;
 use crate::regions::is_application_session;
 use crate::table_client::is_table_session;
+use crate::transfers::is_transfer_session;
 use bytes::{Bytes, BytesMut};
 use hulse_events::{OwnerRequest, SessionEvent, ToSession, ToTopic};
 use hulse_model::{Now, SessionId};
@@ -191,6 +192,7 @@ impl Sessions {
     pub fn route_event(&mut self, event: ToSession) {
         if is_exclusive_session(event.session)
             || is_table_session(event.session)
+            || is_transfer_session(event.session)
             || is_application_session(event.session)
         {
             self.mailboxes

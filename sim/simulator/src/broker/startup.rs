@@ -14,7 +14,7 @@ use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardSettings};
 use hulse_sim_io::SimDisk;
 use hulse_topic::{
     CompactionSettings, DeduplicationSettings, KeySharedSettings, ProducerNameGenerator,
-    TopicSettings,
+    TopicSettings, TransactionSettings,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl SimBroker {
         };
         let mut metadata =
             EmbeddedStore::open(disk, &settings).map_err(|error| error.to_string())?;
-        bootstrap::prepare(&mut metadata, now.wall).map_err(|error| error.to_string())?;
+        bootstrap::prepare(&mut metadata, plan.has_transfers, now.wall)
+            .map_err(|error| error.to_string())?;
         let bookie =
             Bookie::open(Arc::new(disk.clone()), log).map_err(|error| error.to_string())?;
         let report = bookie.recovery_report();
@@ -166,6 +167,11 @@ pub(crate) fn shard_settings(plan: &Plan, number: usize, generation: u32) -> Sha
             memory_bytes: 1000 * plan.shards,
             block_bytes: 300,
             ..CompactionSettings::default()
+        },
+        transactions: TransactionSettings {
+            is_enabled: plan.has_transfers,
+            snapshot_interval: Duration::from_millis(100),
+            ..TransactionSettings::default()
         },
         message_ttl: plan.message_ttl,
         expiry_check_interval: Duration::from_millis(100),

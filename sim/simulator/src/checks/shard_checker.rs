@@ -14,6 +14,7 @@ use super::unsubscribes::{DeletionOutcome, Unsubscribes};
 use crate::exclusive_producers::is_exclusive_session;
 use crate::plan::{AdminAction, Plan};
 use crate::table_client::is_table_session;
+use crate::transfers::is_transfer_session;
 use crate::violation::Violation;
 use hulse_events::{
     AckId, AckKind, AdminOp, AdminResult, Delivery, SessionEvent, SubscriptionType, ToSession,
@@ -244,7 +245,7 @@ impl ShardChecker {
     /// # Errors
     /// An invariant is violated.
     pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
-        if is_table_session(event.session) {
+        if is_table_session(event.session) || is_transfer_session(event.session) {
             return Ok(());
         }
         if is_exclusive_session(event.session) {

@@ -4,7 +4,9 @@
 use super::{CLUSTER, SESSION_TIMEOUT};
 use crate::broker::{BrokerEffect, SessionOutput, Sessions, session_settings, shard_settings};
 use crate::plan::{ClusterPlan, Plan};
-use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession, TopicOwner};
+use crate::transfers::CALL_SESSION;
+use hulse_events::transactions::{TxnCall, TxnResult};
+use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession, ToTopic, TopicOwner};
 use hulse_io::Rng;
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::ledger::LedgerReply;
@@ -43,6 +45,11 @@ pub(super) enum Input {
     Admin(Request),
     Drain,
     CheckBookieSpace,
+    /// A lookup or a command without a connection.
+    Assign(TopicName),
+    Command(ToTopic),
+    /// The result of a shard's call to another broker.
+    CallResult(usize, u64, TxnResult),
 }
 
 /// An action for the simulation to perform.
@@ -56,6 +63,9 @@ pub(super) enum Output {
     /// The broker has begun to use a lease.
     Acquired,
     LedgerCreated(i64),
+    /// A shard calls a topic of another broker.
+    Call(usize, TxnCall),
+    CallReply(SessionEvent),
     Count(&'static str),
     /// The broker has drained.
     Left,
@@ -200,6 +210,13 @@ impl ClusterBroker {
                 };
                 self.request(now, Requester::Admin(counter), request);
             }
+            Input::Assign(topic) => self.assign(now, topic),
+            Input::Command(command) => {
+                self.with_sessions(now, |sessions| sessions.send_to_topic(command))
+            }
+            Input::CallResult(number, op_id, result) => {
+                self.send_to_shard(number, ShardInput::CallResult(op_id, result))
+            }
             Input::Drain => self.run_ownership(now, hulse_ownership::Input::Drain),
             Input::CheckBookieSpace => {
                 for number in 0..self.shards.len() {
@@ -272,7 +289,16 @@ impl ClusterBroker {
                 .push(Output::Metadata(Caller::Shard(number), request));
         }
         for event in outputs.events {
-            self.with_sessions(now, |sessions| sessions.route_event(event));
+            match event.session == CALL_SESSION {
+                true => self.outputs.push(Output::CallReply(event.event)),
+                false => self.with_sessions(now, |sessions| sessions.route_event(event)),
+            }
+        }
+        for (shard, input) in outputs.cross_shard {
+            self.send_to_shard(shard.index(), input);
+        }
+        for call in outputs.remote_calls {
+            self.outputs.push(Output::Call(number, call));
         }
         for response in outputs.responses {
             if let ShardResponse::Pong { id } = response {

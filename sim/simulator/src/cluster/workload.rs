@@ -1,9 +1,10 @@
 //! The workload of a seed: publish and consume under faults, then deliver everything without them.
 
 use super::restore::Restore;
-use super::{ClusterSimulation, Event};
+use super::{CLUSTER, ClusterSimulation, Event};
 use crate::broker::{check_topic_drained, is_deferring, stats_report};
 use crate::checks::stalls::CheckContext;
+use crate::transfers::coordinator_keys;
 use crate::violation::Violation;
 use hulse_io::Rng;
 use hulse_topic::Topic;
@@ -99,6 +100,12 @@ impl ClusterSimulation {
         if self.table_client.is_some() {
             self.events.schedule_after(soon, Event::TableClientStep);
         }
+        if self.transfers.is_some() {
+            for (path, value) in coordinator_keys(CLUSTER) {
+                self.write_key(&path, Some(value.into()));
+            }
+            self.events.schedule_after(soon, Event::TransferStep);
+        }
         self.schedule_fault();
     }
 
@@ -170,6 +177,9 @@ impl ClusterSimulation {
         }
         if let Some(client) = self.table_client.as_ref().filter(|it| !it.is_done()) {
             return Some(format!("{client:?}"));
+        }
+        if let Some(transfers) = &self.transfers {
+            return Some(transfers.describe_pending());
         }
         (!self.history.confirmed.is_complete())
             .then(|| "undelivered messages".to_owned())

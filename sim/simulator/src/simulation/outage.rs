@@ -12,6 +12,9 @@ use std::time::Duration;
 /// Time that clients get to disconnect during a graceful stop.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(10);
 
+/// Some power cuts wait up to this long, so that topics get to store commits.
+const TRANSFER_PERIOD_MAX: Duration = Duration::from_millis(800);
+
 impl Simulation {
     /// Cuts the power once: at a random disk operation, or between operations if none matches in
     /// time. The process may be killed or stopped first, so that the cut hits the state this leaves
@@ -20,6 +23,10 @@ impl Simulation {
     /// # Errors
     /// An invariant is violated.
     pub fn run_until_power_cut(&mut self, timeout: Duration) -> Result<(), Violation> {
+        if self.plan.has_transfers && self.rng.chance(1, 3) {
+            let pause = self.random_delay(TRANSFER_PERIOD_MAX);
+            self.run_for(pause)?;
+        }
         let before = self.power_cuts();
         let kills_of_three = if self.skipped_sync.is_some() { 2 } else { 1 };
         if self.rng.chance(kills_of_three, 3) {

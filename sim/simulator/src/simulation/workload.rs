@@ -144,6 +144,7 @@ impl Simulation {
             let pending = self.clients.iter().map(|at| at.client.describe_pending());
             let table = self.table_client.iter().filter(|client| !client.is_done());
             let pending = pending.chain(table.map(|client| format!("{client:?}")));
+            let pending = pending.chain(self.transfers.iter().map(|it| it.describe_pending()));
             let pending: Vec<String> = pending.chain(exclusive_producers).collect();
             let text = format!(
                 "still pending after draining for {DRAIN_TIMEOUT:?}: {}",
@@ -177,6 +178,7 @@ impl Simulation {
                 .iter()
                 .all(ExclusiveProducer::is_done)
             && self.table_client.as_ref().is_none_or(TableClient::is_done)
+            && self.transfers.is_none()
             && !self.has_deferred_messages()
     }
 
