@@ -6,7 +6,13 @@ use crate::counts::Counts;
 /// Runs with at least this many seeds must cover every event.
 pub(super) const SEEDS_FOR_FULL_COVERAGE: u64 = 1000;
 
-const REQUIRED_EVENTS: [&str; 90] = [
+const REQUIRED_EVENTS: [&str; 96] = [
+    "transactions: committed",
+    "transactions: aborted or timed out",
+    "transactions: abandoned",
+    "transactions: ended again",
+    "transactions: conflicts",
+    "transactions: late sends refused",
     "compactions interrupted by an outage",
     "tables read after a compaction",
     "tables read during a compaction",
@@ -110,7 +116,11 @@ pub(super) fn uncovered(counts: &Counts) -> Vec<&'static str> {
 /// A run of this many cluster seeds must cover everything in `CLUSTER_COUNTERS`.
 pub(super) const CLUSTER_SEEDS_FOR_FULL_COVERAGE: u64 = 100;
 
-const CLUSTER_COUNTERS: [&str; 37] = [
+const CLUSTER_COUNTERS: [&str; 41] = [
+    "transactions: committed",
+    "transactions: aborted or timed out",
+    "calls to a former owner",
+    "fault: a call is lost",
     "tables read after a compaction",
     "fault: a broker is killed",
     "fault: a pause outlasts the session",

@@ -64,6 +64,19 @@ fn compacted_tables_survive_power_cuts() {
 }
 
 #[test]
+fn transfers_add_up() {
+    // These seeds have the transfer workload.
+    for (seed, scenario) in [
+        (8, Scenario::Cuts(6)),
+        (15, Scenario::Full),
+        (24, Scenario::Cluster(None)),
+    ] {
+        let counts = assert_passed(run_scenario(seed, None, &scenario, None)).counts;
+        assert!(counts.get("transactions: committed") > 5, "{counts}");
+    }
+}
+
+#[test]
 fn invariants_hold_under_the_full_workload() {
     for seed in 1..=3 {
         let outcome = assert_passed(run_scenario(seed, None, &Scenario::Full, None));

@@ -35,7 +35,7 @@ fn orphaned_cursor_is_detected() {
         let topic = plan.topics[0].local();
         let put = MetadataRequest::Put {
             op_id: 0,
-            path: format!("{TOPICS}/{topic}/{cursor}"),
+            path: format!("/managed-ledgers/public/default/persistent/{topic}/{cursor}"),
             value: Bytes::new(),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
