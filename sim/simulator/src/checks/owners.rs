@@ -23,7 +23,10 @@ pub const CHECK: &str = "two owners";
 pub fn check_leases(leases: &[(u32, &Bundle)]) -> Result<(), Violation> {
     for (at, (broker, bundle)) in leases.iter().enumerate() {
         for (other_broker, other) in &leases[..at] {
-            if broker != other_broker && bundle.range.overlaps(other.range) {
+            if broker != other_broker
+                && bundle.namespace == other.namespace
+                && bundle.range.overlaps(other.range)
+            {
                 let text = format!(
                     "broker {broker} serves {bundle} while broker {other_broker} serves {other}"
                 );
