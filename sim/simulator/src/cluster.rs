@@ -164,6 +164,7 @@ enum Event {
     TransferStep,
     /// Ignored if the call has a result.
     CallFails(u64),
+    KillParticipant(u32),
     Fault,
 }
 
@@ -315,6 +316,7 @@ impl ClusterSimulation {
             Event::TableClientStep => self.step_table_client()?,
             Event::TransferStep => self.step_transfers()?,
             Event::CallFails(id) => self.fail_call(id),
+            Event::KillParticipant(instance) => self.kill_participant(instance),
             Event::Fault => self.inject_fault(),
         }
         Ok(())

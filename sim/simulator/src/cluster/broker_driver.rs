@@ -145,7 +145,7 @@ impl ClusterSimulation {
                 (self.ledger_ids).on_created(instance, ledger, self.restore.is_unaccepted());
             }
             Output::Call(shard, call) => self.start_call(instance, shard, call),
-            Output::CallReply(event) => self.on_call_reply(event),
+            Output::CallReply(event) => self.on_call_reply(instance, event),
             Output::Count(name) => self.counts.add(name),
             Output::Left => {
                 self.counts.add("brokers drained");

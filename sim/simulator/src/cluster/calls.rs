@@ -2,9 +2,11 @@
 //! delayed, lost and repeated, and each call gets one result.
 
 use super::broker::Input;
-use super::{ClusterSimulation, Event};
+use super::{ClusterSimulation, Event, SESSION_TIMEOUT};
 use crate::transfers::{Brokers, CALL_SESSION};
-use hulse_events::transactions::{TxnCall, TxnId, TxnReply, TxnRequest, TxnResult, TxnStatus};
+use hulse_events::transactions::{
+    Outcome, TxnCall, TxnId, TxnReply, TxnRequest, TxnResult, TxnStatus,
+};
 use hulse_events::{
     AdminOp, AdminResult, BrokerError, ErrorCode, SessionEvent, ToTopic, TopicCommand,
 };
@@ -28,6 +30,7 @@ pub(super) struct Calls {
     pending: BTreeMap<u64, (u32, usize, TxnCall)>,
     /// The commits that topics claim to have stored.
     stored: BTreeSet<(TopicName, TxnId)>,
+    has_lost_late_abort: bool,
 }
 
 impl ClusterSimulation {
@@ -37,9 +40,20 @@ impl ClusterSimulation {
         self.log(format_args!(
             "call {request_id} of broker {instance}: {call:?}"
         ));
+        // During the drain no reload makes up for it, so the topic has to ask.
+        let is_lost = self.draining
+            && matches!(
+                call.request,
+                TxnRequest::Apply {
+                    outcome: Outcome::Aborted,
+                    ..
+                }
+            )
+            && !std::mem::replace(&mut self.calls.has_lost_late_abort, true);
         let mut timeout = TIMEOUT / 20;
         for _ in 0..=u8::from(self.has_call_fault("fault: a call is repeated")) {
             if let Some(route) = self.find(&call.target)
+                && !is_lost
                 && !self.has_call_fault("fault: a call is lost")
             {
                 self.counts
@@ -62,7 +76,7 @@ impl ClusterSimulation {
             .schedule_after(timeout, Event::CallFails(request_id));
     }
 
-    pub(super) fn on_call_reply(&mut self, event: SessionEvent) {
+    pub(super) fn on_call_reply(&mut self, instance: u32, event: SessionEvent) {
         let (id, result) = match event {
             SessionEvent::AdminDone {
                 request_id,
@@ -75,10 +89,29 @@ impl ClusterSimulation {
             | SessionEvent::RequestRejected { request_id, error } => (request_id, Err(error)),
             other => panic!("a call was answered with {other:?}"),
         };
+        let request = self.calls.pending.get(&id).map(|(.., call)| &call.request);
+        if matches!(
+            (request, &result),
+            (Some(TxnRequest::StoreCommits { .. }), Ok(_))
+        ) && !self.draining
+            && self.rng.chance(1, 4)
+        {
+            self.events
+                .schedule_after(Duration::ZERO, Event::KillParticipant(instance));
+        }
         match self.has_call_fault("fault: the reply to a call is lost") {
             true => self.fail_call(id),
             false => self.complete_call(id, result),
         }
+    }
+
+    pub(super) fn kill_participant(&mut self, instance: u32) {
+        self.counts
+            .add("fault: a broker is killed after storing commits");
+        self.log(format_args!(
+            "broker {instance} is killed after storing commits"
+        ));
+        self.end_broker(instance, Duration::ZERO, SESSION_TIMEOUT);
     }
 
     pub(super) fn fail_call(&mut self, id: u64) {
