@@ -428,9 +428,11 @@ impl Connection {
         }
         for event in batch.events {
             match event {
-                // The session sends no admin operations, so this is the result of an entry reload.
-                SessionEvent::AdminDone { result, .. } => self.handle_reloaded(result),
-                // The session never uses request id 0: the topic closed during an entry reload.
+                // The session never uses request id 0, so these are the results of an entry reload.
+                SessionEvent::AdminDone {
+                    request_id: 0,
+                    result,
+                } => self.handle_reloaded(result),
                 SessionEvent::RequestRejected {
                     request_id: 0,
                     error,
