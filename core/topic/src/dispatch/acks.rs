@@ -64,7 +64,13 @@ impl Dispatcher {
             index: None,
         };
         for id in ids {
-            let Some(id) = effective_ack(kind, id, view.settings) else {
+            // A filter or a commit may have acknowledged the other messages of the batch.
+            let completes_batch = || {
+                let mut left = self.remaining(id.position)?;
+                left.intersect(id.remaining.as_ref()?);
+                left.is_empty().then_some(Cow::Borrowed(id))
+            };
+            let Some(id) = effective_ack(kind, id, view.settings).or_else(completes_batch) else {
                 continue;
             };
             let id = &*id;
