@@ -12,15 +12,76 @@ const REQUESTED_MAX: usize = 10_000;
 /// Translates a consumer's acks to the ids that ACK carries.
 #[derive(Debug, Default)]
 pub(crate) struct AckTracker {
-    /// The unacked indexes of partially acked batches.
-    partly_acked: BTreeMap<Position, AckSet>,
+    partly_acked: BTreeMap<Position, Batch>,
     /// Those of them that the broker is to redeliver, possibly to another consumer.
     requested: BTreeSet<Position>,
     /// Those of them that are acked only as a whole.
     withheld: BTreeSet<Position>,
+    /// Whether an ack names only what the application has acked. An index that the broker left out
+    /// may be held by a transaction, and returns if that is aborted.
+    is_exact: bool,
+}
+
+/// The indexes that are left of a batch.
+#[derive(Debug)]
+struct Batch {
+    /// Those that this incarnation has not acked, or only in a transaction.
+    unacked: AckSet,
+    /// Those of the last delivery that have no ack of either kind.
+    expected: AckSet,
+}
+
+impl Batch {
+    fn new(size: u32) -> Batch {
+        Batch {
+            unacked: AckSet::full(size),
+            expected: AckSet::full(size),
+        }
+    }
 }
 
 impl AckTracker {
+    /// Starts an incarnation. Apache Pulsar may leave out indexes whose acks it has not stored, so
+    /// its acks are exact only once the consumer has used a transaction.
+    pub fn restart(&mut self, is_hulse: bool) {
+        *self = AckTracker {
+            is_exact: self.is_exact || is_hulse,
+            ..AckTracker::default()
+        };
+    }
+
+    pub fn is_exact(&self) -> bool {
+        self.is_exact
+    }
+
+    /// The id for an ack in a transaction, which conflicts if it repeats earlier ones.
+    pub fn record_pending(&mut self, id: MessageId, kind: AckType) -> MessageIdData {
+        let (position, is_cumulative) = (id.position, kind == AckType::Cumulative);
+        self.is_exact = true;
+        let Some((index, size)) = id.batch else {
+            return to_wire_id(position);
+        };
+        let mut remaining = AckSet::full(size);
+        let first = if is_cumulative { 0 } else { index };
+        (first..=index).for_each(|acked| remaining.clear(acked));
+        let batch = self
+            .partly_acked
+            .entry(position)
+            .or_insert_with(|| Batch::new(size));
+        batch.expected.intersect(&remaining);
+        if batch.expected.is_empty() {
+            self.partly_acked.remove(&position);
+            self.requested.remove(&position);
+        }
+        // An abort has it redelivered.
+        self.record_request(position);
+        MessageIdData {
+            ack_set: remaining.to_wire(),
+            batch_size: Some(size.cast_signed()),
+            ..to_wire_id(position)
+        }
+    }
+
     pub fn record(&mut self, ack: Ack, batch_index_acks: bool) -> (AckType, Vec<MessageIdData>) {
         match ack {
             Ack::Individual(ids) => {
@@ -46,18 +107,23 @@ impl AckTracker {
     ) -> Option<AckSet> {
         self.requested.remove(&position);
         let known = self.partly_acked.remove(&position);
-        let mut unacked = unacked.or_else(|| known.clone())?;
-        unacked.truncate(size);
-        known.iter().for_each(|known| unacked.intersect(known));
-        if !unacked.is_empty() {
-            self.partly_acked.insert(position, unacked.clone());
+        let known = known.map(|batch| batch.unacked);
+        let mut expected = unacked.or_else(|| known.clone())?;
+        let unacked = known.unwrap_or_else(|| AckSet::full(size));
+        expected.intersect(&unacked);
+        if !expected.is_empty() {
+            let expected = expected.clone();
+            self.partly_acked
+                .insert(position, Batch { unacked, expected });
         }
-        Some(unacked)
+        Some(expected)
     }
 
     /// Sends no ack for a batch until all its messages are acked.
     pub fn withhold(&mut self, position: Position) {
-        self.withheld.insert(position);
+        if !self.is_exact {
+            self.withheld.insert(position);
+        }
     }
 
     /// Notes a request to redeliver an entry.
@@ -80,28 +146,31 @@ impl AckTracker {
         batch_index_acks: bool,
     ) -> Option<MessageIdData> {
         let position = ids.first()?.position;
-        // The application may list a message twice; a fully acked batch must stay fully acked.
-        let mut is_done = false;
-        for id in ids {
-            let Some((index, size)) = id.batch else {
-                is_done = true;
-                continue;
+        let size = ids.iter().try_fold(0, |_, id| Some(id.batch?.1));
+        let (mut ack_set, mut is_done) = (Vec::new(), true);
+        if let Some(size) = size {
+            let batch = self
+                .partly_acked
+                .entry(position)
+                .or_insert_with(|| Batch::new(size));
+            for (index, _) in ids.iter().filter_map(|id| id.batch) {
+                batch.unacked.clear(index);
+            }
+            batch.expected.intersect(&batch.unacked);
+            is_done = batch.expected.is_empty();
+            ack_set = match self.is_exact && batch_index_acks {
+                true => batch.unacked.to_wire(),
+                false => batch.expected.to_wire(),
             };
-            let remaining = self.partly_acked.entry(position);
-            let remaining = remaining.or_insert_with(|| AckSet::full(size));
-            remaining.clear(index);
-            is_done |= remaining.is_empty();
         }
         if is_done {
             self.partly_acked.remove(&position);
             self.withheld.remove(&position);
-            return Some(to_wire_id(position));
+        } else if !batch_index_acks || self.withheld.contains(&position) {
+            return None;
         }
-        let remaining = self.partly_acked.get(&position);
-        let remaining =
-            remaining.filter(|_| batch_index_acks && !self.withheld.contains(&position))?;
         Some(MessageIdData {
-            ack_set: remaining.to_wire(),
+            ack_set,
             ..to_wire_id(position)
         })
     }
@@ -122,10 +191,16 @@ impl AckTracker {
         let known = self
             .partly_acked
             .entry(id.position)
-            .or_insert_with(|| AckSet::full(size));
-        known.intersect(&remaining);
+            .or_insert_with(|| Batch::new(size));
+        known.unacked.intersect(&remaining);
+        known.expected.intersect(&remaining);
+        let left = if self.is_exact {
+            &known.unacked
+        } else {
+            &known.expected
+        };
         MessageIdData {
-            ack_set: known.to_wire(),
+            ack_set: left.to_wire(),
             ..to_wire_id(id.position)
         }
     }

@@ -510,6 +510,13 @@ fn response_id(command: &Cmd) -> Option<RequestId> {
         Cmd::GetOrCreateSchemaResponse(it) => it.request_id,
         Cmd::GetLastMessageIdResponse(it) => it.request_id,
         Cmd::ConsumerStatsResponse(it) => it.request_id,
+        Cmd::LookupTopicResponse(it) => it.request_id,
+        Cmd::AckResponse(it) => it.request_id,
+        Cmd::TcClientConnectResponse(it) => it.request_id,
+        Cmd::NewTxnResponse(it) => it.request_id,
+        Cmd::AddPartitionToTxnResponse(it) => it.request_id,
+        Cmd::AddSubscriptionToTxnResponse(it) => it.request_id,
+        Cmd::EndTxnResponse(it) => it.request_id,
         _ => None,
     }
 }

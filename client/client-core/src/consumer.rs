@@ -3,14 +3,14 @@
 use crate::acks::{AckTracker, to_wire_id};
 use crate::connection::{CloseReason, Connection};
 use crate::context::Context;
-use crate::interface::{Ack, ClientError, ClientEvent, Subscribe};
+use crate::interface::{Ack, ClientError, ClientEvent, MessageId, Subscribe};
 use crate::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
 use crate::outgoing::properties;
 use crate::received::{DecodeFailure, InvalidPermits, Received, decode_entry, decode_whole};
 use crate::requests::{Handle, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
-use hulse_model::{ConsumerId, Position, RequestId};
+use hulse_model::{AckSet, ConsumerId, Position, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::{AckType, ValidationError};
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
@@ -79,7 +79,10 @@ impl Consumer {
         }
         match self.lifecycle.handle(ctx, connection, input) {
             Some(Transition::Opening(request_id)) => self.send_subscribe(ctx, request_id),
-            Some(Transition::Accepted) => self.handle_subscribed(ctx),
+            Some(Transition::Accepted) => {
+                self.acks.restart(connection.is_hulse());
+                self.handle_subscribed(ctx)
+            }
             Some(Transition::Failed(error)) => {
                 ctx.emit(ClientEvent::SubscribeFailed { consumer_id, error })
             }
@@ -122,7 +125,6 @@ impl Consumer {
             true => 0,
             false => self.options.queue_size,
         };
-        self.acks = AckTracker::default();
         let (consumer_id, incarnation) = (self.options.consumer_id, self.incarnation);
         ctx.emit(ClientEvent::Subscribed {
             consumer_id,
@@ -161,7 +163,13 @@ impl Consumer {
             match decode_whole(command, entry, self.incarnation).map_err(invalid)? {
                 Ok(mut whole) if is_wanted => {
                     self.record_batch(connection, &mut whole);
-                    ctx.emit(ClientEvent::Message(Box::new(whole)));
+                    // The application would ack all of it, also what a transaction holds.
+                    if whole.ack_set.as_ref().is_some_and(AckSet::is_empty) && self.acks.is_exact()
+                    {
+                        self.return_permits(ctx, whole.permits.into());
+                    } else {
+                        ctx.emit(ClientEvent::Message(Box::new(whole)));
+                    }
                     return Ok(());
                 }
                 Ok(whole) => {
@@ -355,6 +363,14 @@ impl Consumer {
             request_id,
             ..Default::default()
         }));
+    }
+
+    /// The ids for an ACK in a transaction, which the caller sends. The messages do not count as
+    /// acked if they are delivered again.
+    pub fn pending_ack_ids(&mut self, ids: &[MessageId], kind: AckType) -> Vec<MessageIdData> {
+        ids.iter()
+            .map(|id| self.acks.record_pending(*id, kind))
+            .collect()
     }
 
     /// See [`ClientRequest::Redeliver`](crate::ClientRequest::Redeliver).

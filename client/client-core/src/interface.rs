@@ -141,6 +141,9 @@ pub struct EncodedEntry {
     pub messages: u32,
     /// Whether it is a chunk of a message.
     pub is_chunk: bool,
+    /// The transaction in its metadata: the most and the least significant bits. If the entry has
+    /// to be sent again, it fails unless the broker reports the duplicate.
+    pub transaction: Option<(u64, u64)>,
     /// The bytes.
     pub bytes: Bytes,
 }

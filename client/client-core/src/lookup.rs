@@ -24,7 +24,8 @@ pub struct Route {
 }
 
 impl Route {
-    fn from_lookup(response: &CommandLookupTopicResponse, url: &str) -> Option<Route> {
+    /// The route to `url`, one of the response's. `None` if it is invalid.
+    pub fn from_lookup(response: &CommandLookupTopicResponse, url: &str) -> Option<Route> {
         let (_, address) = url.split_once("://")?;
         Some(Route {
             broker: address.trim_end_matches('/').to_owned(),

@@ -61,6 +61,8 @@ struct InFlightSend {
     highest_sequence_id: Option<u64>,
     messages: i32,
     is_chunk: bool,
+    transaction: Option<(u64, u64)>,
+    writes: u8,
     origin: Option<Origin>,
     entry: Bytes,
 }
@@ -209,7 +211,7 @@ impl Producer {
             self.topic_epoch = success.topic_epoch.or(self.topic_epoch);
         }
         if self.lifecycle.was_open() {
-            for sent in &self.in_flight {
+            for sent in &mut self.in_flight {
                 send(ctx, producer_id, sent);
             }
             ctx.emit(ClientEvent::ProducerReopened { producer_id });
@@ -275,17 +277,19 @@ impl Producer {
         if !self.lifecycle.was_open() || self.stage() == Stage::Finished || self.pending() >= max {
             return reject_entry(ctx, self.id, token, max);
         }
-        let sent = InFlightSend {
+        let mut sent = InFlightSend {
             token,
             sequence_id: entry.sequence_id,
             highest_sequence_id: entry.highest_sequence_id,
             messages: entry.messages.cast_signed(),
             is_chunk: entry.is_chunk,
+            transaction: entry.transaction,
+            writes: 0,
             origin,
             entry: entry.bytes,
         };
         if self.lifecycle.is_open() {
-            send(ctx, self.id, &sent);
+            send(ctx, self.id, &mut sent);
         }
         self.in_flight.push_back(sent);
     }
@@ -295,7 +299,7 @@ impl Producer {
             return;
         }
         let max = self.max_message_size as usize;
-        while let Some(sent) = self.take_queued(ctx.now()) {
+        while let Some(mut sent) = self.take_queued(ctx.now()) {
             let size = sent.entry.len();
             if size > max {
                 let text =
@@ -303,7 +307,7 @@ impl Producer {
                 ctx.fail_send(self.id, sent.token, ClientError::local(text));
                 continue;
             }
-            send(ctx, self.id, &sent);
+            send(ctx, self.id, &mut sent);
             self.in_flight.push_back(sent);
         }
     }
@@ -335,6 +339,8 @@ impl Producer {
             highest_sequence_id,
             messages: count as i32,
             is_chunk: false,
+            transaction: None,
+            writes: 0,
             origin: None,
             entry,
         })
@@ -354,6 +360,7 @@ impl Producer {
             return Ok(());
         };
         let (producer_id, token, sequence_id) = (self.id, head.token, head.sequence_id);
+        let must_be_duplicate = head.transaction.is_some() && head.writes > 1;
         let got = receipt.sequence_id();
         let named = Position::from_wire(got, receipt.highest_sequence_id());
         let order = match head.origin {
@@ -370,6 +377,11 @@ impl Producer {
                 let position = id.map_or(Position::EARLIEST, |id| {
                     Position::from_wire(id.ledger_id(), id.entry_id())
                 });
+                if must_be_duplicate && position.entry >= 0 {
+                    let text = "The message was sent again, so its transaction may have it twice";
+                    ctx.fail_send(producer_id, token, ClientError::local(text));
+                    return Ok(());
+                }
                 ctx.emit(ClientEvent::Sent {
                     producer_id,
                     token,
@@ -453,13 +465,16 @@ fn is_continuation_chunk(messages: &[OutMessage]) -> bool {
     chunk.is_some_and(|chunk| chunk.index > 0)
 }
 
-fn send(ctx: &mut Context<'_>, producer_id: ProducerId, sent: &InFlightSend) {
+fn send(ctx: &mut Context<'_>, producer_id: ProducerId, sent: &mut InFlightSend) {
+    sent.writes = sent.writes.saturating_add(1);
     let command = CommandSend {
         producer_id: Some(producer_id),
         sequence_id: Some(sent.sequence_id),
         num_messages: Some(sent.messages),
         highest_sequence_id: sent.highest_sequence_id,
         is_chunk: sent.is_chunk.then_some(true),
+        txnid_most_bits: sent.transaction.map(|(most, _)| most),
+        txnid_least_bits: sent.transaction.map(|(_, least)| least),
         marker: sent.origin.and_then(|it| it.is_marker.then_some(true)),
         ..Default::default()
     };

@@ -2,9 +2,11 @@
 
 use crate::driver::{self, Connector, DriverHandle};
 use crate::service_url::ServiceUrl;
+use crate::transaction::Coordinators;
 use crate::util::random;
 use crate::{
     ConsumerBuilder, Credentials, Error, ProducerBuilder, ReaderBuilder, Result, TableViewBuilder,
+    Transaction, TransactionId,
 };
 use hulse_client_core::ClientSettings;
 use hulse_model::TopicName;
@@ -31,6 +33,7 @@ struct Shared {
     operation_timeout: Duration,
     discovery_interval: Duration,
     last_id: AtomicU64,
+    coordinators: Coordinators,
     /// The task of each producer and consumer holds a receiver until it has closed.
     is_closing: watch::Sender<bool>,
 }
@@ -99,6 +102,19 @@ impl Client {
         TableViewBuilder::new(self.clone(), topic.into())
     }
 
+    /// Opens a transaction, which the broker aborts unless it ends within `timeout`. If the call is
+    /// dropped, an empty transaction may stay open for that long.
+    pub async fn transaction(&self, timeout: Duration) -> Result<Transaction> {
+        Transaction::open(self.clone(), timeout).await
+    }
+
+    /// A transaction that any client of the same role has opened, in order to continue or end it. A
+    /// commit cannot wait for what was done through the other handle: [flush](Transaction::flush)
+    /// that first. The id is checked when it is used.
+    pub fn resume_transaction(&self, id: TransactionId) -> Transaction {
+        Transaction::new(self.clone(), id, None)
+    }
+
     /// The number of partitions of a topic; 0 if it is not partitioned.
     pub async fn partitions(&self, topic: &str) -> Result<u32> {
         self.partition_count(&parse_topic(topic)?).await
@@ -121,6 +137,10 @@ impl Client {
 
     pub(crate) fn driver(&self) -> &DriverHandle {
         &self.0.driver
+    }
+
+    pub(crate) fn coordinators(&self) -> &Coordinators {
+        &self.0.coordinators
     }
 
     pub(crate) fn operation_timeout(&self) -> Duration {
@@ -252,6 +272,7 @@ impl ClientBuilder {
             operation_timeout: self.operation_timeout,
             discovery_interval: self.discovery_interval,
             last_id: AtomicU64::new(0),
+            coordinators: Coordinators::new(url.is_tls, self.prefer_service_url),
             is_closing: watch::Sender::new(false),
         }));
         connected.await?;

@@ -25,6 +25,7 @@ mod subscription;
 mod supervisor;
 mod timers;
 mod topics;
+mod transactional_ack;
 mod unacked;
 mod unpack;
 mod window;
@@ -43,13 +44,15 @@ pub(crate) use partition::{Nack, Partition};
 pub(crate) use permits::{Credit, Lease};
 pub(crate) use queue::{Entry, Queue};
 pub(crate) use subscription::Subscription;
+pub(crate) use transactional_ack::TransactionalAck;
 pub(crate) use unpack::Unpacker;
 pub(crate) use window::Window;
 
 use crate::schema::Raw;
 use crate::util::lock;
-use crate::{Coverage, Error, ErrorKind, Message, MessageId, Position, Result};
+use crate::{Coverage, Error, ErrorKind, Message, MessageId, Position, Result, Transaction};
 use futures_util::Stream;
+use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -157,6 +160,39 @@ impl<S> Consumer<S> {
             return Err(Error::invalid(text));
         }
         message.envelope.ack_cumulative()
+    }
+
+    /// Acknowledges a message when the transaction commits, and waits until the broker holds it for
+    /// that. Its ack timeout ends here. Calls for several messages may run concurrently.
+    ///
+    /// If the call fails or is dropped, the transaction cannot be committed. The message is
+    /// redelivered then, as after an abort, unless the error is [`ErrorKind::Conflict`].
+    pub async fn ack_in(&self, message: &Message<S>, transaction: &Transaction) -> Result<()> {
+        transactional_ack::run(
+            &message.envelope,
+            AckType::Individual,
+            transaction,
+            &self.subscription().client,
+        )
+        .await
+    }
+
+    /// Like [`Consumer::ack_in`], with all earlier messages of its partition. Only for Exclusive and
+    /// Failover subscriptions, and one transaction at a time. It fails if an earlier message is
+    /// unreadable or lacks chunks. After an abort, the partition's messages that the application
+    /// still holds are [revoked](ErrorKind::Revoked).
+    pub async fn ack_cumulative_in(
+        &self,
+        message: &Message<S>,
+        transaction: &Transaction,
+    ) -> Result<()> {
+        transactional_ack::run(
+            &message.envelope,
+            AckType::Cumulative,
+            transaction,
+            &self.subscription().client,
+        )
+        .await
     }
 
     /// Has a message redelivered after the [backoff](ConsumerBuilder::nack_backoff), or makes it a

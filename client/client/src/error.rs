@@ -42,7 +42,7 @@ pub enum ErrorKind {
     Authentication,
     /// The role lacks the permission.
     Authorization,
-    /// The topic, subscription or schema does not exist.
+    /// The topic, subscription, schema or transaction does not exist.
     NotFound,
     /// The broker does not allow the request.
     NotAllowed,
@@ -63,6 +63,10 @@ pub enum ErrorKind {
     Revoked,
     /// The client, producer or consumer is closed.
     Closed,
+    /// The message is acknowledged already, or a transaction holds its acknowledgement.
+    Conflict,
+    /// The transaction cannot be committed. Its work can be repeated in a new one.
+    Aborted,
 }
 
 impl Error {
@@ -143,7 +147,9 @@ fn kind_of(code: ServerError) -> ErrorKind {
         ServerError::ConsumerBusy | ServerError::ProducerBusy => ErrorKind::Busy,
         ServerError::ProducerBlockedQuotaExceededError
         | ServerError::ProducerBlockedQuotaExceededException => ErrorKind::QuotaExceeded,
-        ServerError::TopicNotFound | ServerError::SubscriptionNotFound => ErrorKind::NotFound,
+        ServerError::TopicNotFound
+        | ServerError::SubscriptionNotFound
+        | ServerError::TransactionNotFound => ErrorKind::NotFound,
         ServerError::TopicTerminatedError => ErrorKind::Terminated,
         ServerError::InvalidTopicName => ErrorKind::InvalidInput,
         ServerError::IncompatibleSchema => ErrorKind::Schema,
@@ -151,7 +157,8 @@ fn kind_of(code: ServerError) -> ErrorKind {
         ServerError::NotAllowedError
         | ServerError::UnsupportedVersionError
         | ServerError::ConsumerAssignError
-        | ServerError::TransactionConflict => ErrorKind::NotAllowed,
+        | ServerError::InvalidTxnStatus => ErrorKind::NotAllowed,
+        ServerError::TransactionConflict => ErrorKind::Conflict,
         _ => ErrorKind::Unavailable,
     }
 }

@@ -28,6 +28,7 @@
 //! A [`Client`] makes [`Producer`]s, [`Consumer`]s, [`Reader`]s and [`TableView`]s. All are cheap to
 //! clone and reconnect by themselves. Each method says what happens if its future is dropped, and
 //! each [`Error`] says whether to retry. Reconnects and skipped messages are logged with `tracing`.
+//! A [`Transaction`] makes sends and acknowledgements take effect together.
 //!
 //! # Memory
 //!
@@ -68,6 +69,7 @@ mod security;
 mod service_url;
 mod staging;
 mod table_view;
+mod transaction;
 mod util;
 
 pub use bytes::Bytes;
@@ -94,6 +96,7 @@ pub use security::OAuth2;
 pub use security::Tls;
 pub use staging::{Coverage, CoverageState, Staging};
 pub use table_view::{TableView, TableViewBuilder};
+pub use transaction::{Transaction, TransactionId};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -13,11 +13,13 @@ pub use receipt::Receipt;
 pub use router::RoutedMessage;
 
 pub(crate) use receipt::{PendingSend, Reservation};
+pub(crate) use supervisor::Shared as SharedProducer;
 
 use crate::driver::Reply;
 use crate::schema::{Parts, Raw, Schema};
+use crate::transaction::Operation;
 use crate::util::{lock, set_property, unix_millis};
-use crate::{Error, ErrorKind, MessageId, Result};
+use crate::{Error, ErrorKind, MessageId, Result, Transaction};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -127,6 +129,7 @@ impl<S: Schema> Producer<S> {
             draft,
             error,
             is_key_in_value: uses_key,
+            transaction: None,
         }
     }
 }
@@ -142,6 +145,7 @@ impl<S> Producer<S> {
             draft,
             error: None,
             is_key_in_value: false,
+            transaction: None,
         };
         builder.key(key)
     }
@@ -185,7 +189,7 @@ impl<S> Producer<S> {
     }
 
     pub(crate) async fn enqueue(&self, draft: Draft) -> Result<Receipt> {
-        enqueue(&self.handle.shared, draft).await
+        enqueue(&self.handle.shared, draft, None).await
     }
 
     /// Whether a send has failed since the last flush.
@@ -214,10 +218,11 @@ impl<S> fmt::Debug for Producer<S> {
 /// A message that is not yet queued; see [`Producer::message`].
 #[must_use]
 pub struct MessageBuilder<'a> {
-    producer: &'a supervisor::Shared,
+    producer: &'a Arc<supervisor::Shared>,
     draft: Draft,
     error: Option<Error>,
     is_key_in_value: bool,
+    transaction: Option<Transaction>,
 }
 
 impl MessageBuilder<'_> {
@@ -281,13 +286,39 @@ impl MessageBuilder<'_> {
         self
     }
 
+    /// Makes it part of a transaction, which cannot be committed if the message fails or its
+    /// [`enqueue`](MessageBuilder::enqueue) is dropped. It also fails if a reconnect may have stored
+    /// it twice. A transaction's messages without a key share one partition.
+    pub fn transaction(mut self, transaction: &Transaction) -> Self {
+        self.transaction = Some(transaction.clone());
+        self
+    }
+
     /// Waits for room among the pending messages, and queues this one. Cancel safe: if the call is
     /// dropped or fails, the message is not sent.
-    pub async fn enqueue(self) -> Result<Receipt> {
+    pub async fn enqueue(mut self) -> Result<Receipt> {
+        if let Some(transaction) = self.transaction.take() {
+            // Boxed, so that the future of a plain message stays small.
+            return Box::pin(self.enqueue_in(transaction)).await;
+        }
         match self.error {
             Some(error) => Err(error),
-            None => enqueue(self.producer, self.draft).await,
+            None => enqueue(self.producer, self.draft, None).await,
         }
+    }
+
+    async fn enqueue_in(mut self, transaction: Transaction) -> Result<Receipt> {
+        let operation = transaction.start()?;
+        operation.add_producer(self.producer);
+        let queued = async {
+            self.error.map_or_else(|| operation.check(), Err)?;
+            let topic = lock(&self.producer.batcher).assign(&mut self.draft, transaction.turn())?;
+            transaction.add(topic, None).await?;
+            enqueue(self.producer, self.draft, Some(&operation)).await
+        };
+        let result = queued.await;
+        operation.finish(&result);
+        result
     }
 
     /// Queues the message and waits until it is stored. If the call is dropped, the message may
@@ -303,7 +334,11 @@ impl fmt::Debug for MessageBuilder<'_> {
     }
 }
 
-async fn enqueue(producer: &supervisor::Shared, draft: Draft) -> Result<Receipt> {
+async fn enqueue(
+    producer: &supervisor::Shared,
+    draft: Draft,
+    operation: Option<&Operation>,
+) -> Result<Receipt> {
     let size = draft.payload.len() + draft.metadata.encoded_len() + BATCHED_OVERHEAD;
     if size > PAYLOAD_BYTES_MAX {
         let text = format!("The message size of {size} bytes exceeds {PAYLOAD_BYTES_MAX}");
@@ -320,9 +355,10 @@ async fn enqueue(producer: &supervisor::Shared, draft: Draft) -> Result<Receipt>
     }
     let permit = memory.acquire_many(reserved as u32).await;
     let permit = permit.map_err(|_| Error::closed("producer"))?;
+    operation.map_or(Ok(()), Operation::check)?;
     let mut batcher = lock(&producer.batcher);
     let was_waiting = batcher.needs_flush();
-    let receipt = batcher.push(draft, size, reserved)?;
+    let receipt = batcher.push(draft, size, reserved, operation)?;
     permit.forget();
     if !was_waiting && batcher.needs_flush() {
         producer.batch_opened.notify_one();

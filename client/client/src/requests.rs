@@ -201,7 +201,7 @@ impl Client {
     }
 }
 
-fn unexpected(response: &Cmd) -> Error {
+pub(crate) fn unexpected(response: &Cmd) -> Error {
     let name = response.command_type().as_str_name();
     let text = format!("the broker responded with an unexpected {name}");
     Error::new(ErrorKind::Unavailable, text)

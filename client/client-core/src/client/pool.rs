@@ -234,6 +234,19 @@ impl Pool {
         self.call_on(now, home, token, build)
     }
 
+    /// Like [`Pool::call`], to the broker that a lookup named. It fails until the connection, which
+    /// the first call opens, is up.
+    pub fn call_broker(
+        &mut self,
+        now: Now,
+        route: Route,
+        token: u64,
+        build: impl FnOnce(RequestId) -> Cmd,
+    ) -> Result<(), ClientError> {
+        let home = self.connection_to(route);
+        self.call_on(now, Some(home), token, build)
+    }
+
     fn call_on(
         &mut self,
         now: Now,

@@ -267,7 +267,7 @@ impl Envelope {
     }
 
     /// Returns whether this is its first answer.
-    fn answer(&self) -> bool {
+    pub(super) fn answer(&self) -> bool {
         if self.delivery.is_tracked {
             lock(&self.delivery.partition.unacked).remove(self.ack_id());
         }
@@ -277,7 +277,7 @@ impl Envelope {
         is_first
     }
 
-    fn ack_id(&self) -> AckId {
+    pub(super) fn ack_id(&self) -> AckId {
         AckId {
             position: self.delivery.position,
             batch: self.batch,

@@ -12,6 +12,7 @@ use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
 use hulse_client_core::MessageId as AckId;
 use hulse_model::{ConsumerId, Domain, Position, TopicName};
+use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, Weak};
@@ -295,7 +296,7 @@ impl Partition {
     }
 
     /// The error for an ack that comes too late.
-    pub(super) fn revoked(&self) -> Error {
+    pub fn revoked(&self) -> Error {
         self.queue.end_error().cloned().unwrap_or_else(|| {
             let text = format!("the consumer has given up this message of {}", self.name);
             Error::new(ErrorKind::Revoked, text)
@@ -321,6 +322,20 @@ impl Partition {
     /// The individual acks and the cumulative one.
     pub fn take_acks(&self) -> (Vec<AckId>, Option<AckId>) {
         lock(&self.progress).acks.take()
+    }
+
+    pub(super) fn driver(&self) -> &DriverHandle {
+        &self.driver
+    }
+
+    /// Has an ordered subscription go back, because a transaction's acks may not take effect. The
+    /// future need not be awaited.
+    pub fn take_back(&self, kind: AckType) -> impl Future<Output = Result<()>> + use<> {
+        let id = self.id;
+        self.driver.ask(move |state, reply| {
+            state.take_back(id, kind);
+            reply.send(Ok(()));
+        })
     }
 
     pub(super) fn nack(&self, nack: Nack) {

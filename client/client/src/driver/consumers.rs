@@ -4,7 +4,9 @@ mod acks;
 mod assignments;
 mod flow;
 mod intake;
+mod kept;
 mod seek;
+mod transactions;
 mod wake;
 
 pub(crate) use seek::{SeekTarget, Skip};

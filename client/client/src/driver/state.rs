@@ -3,7 +3,7 @@
 use super::consumers::Consumers;
 use super::producers::Producers;
 use crate::{Error, Result};
-use hulse_client_core::{ClientEvent, Pool};
+use hulse_client_core::{ClientEvent, Pool, Route};
 use hulse_model::{ConsumerId, Instant, Now, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::BTreeMap;
@@ -57,6 +57,23 @@ impl State {
     ) {
         let token = self.next_token();
         match (self.pool).call(self.now, consumer, token, |id| build(Some(id))) {
+            Ok(()) => drop(self.calls.insert(token, Box::new(then))),
+            Err(error) => then(self, Err(Error::from_core(error))),
+        }
+    }
+
+    /// Like `call`, to the broker that a lookup named, or else to the service URL.
+    pub fn call_broker(
+        &mut self,
+        route: Option<Route>,
+        build: impl FnOnce(Option<RequestId>) -> Cmd,
+        then: impl FnOnce(&mut State, Result<Cmd>) + Send + 'static,
+    ) {
+        let Some(route) = route else {
+            return self.call(None, build, then);
+        };
+        let token = self.next_token();
+        match (self.pool).call_broker(self.now, route, token, |id| build(Some(id))) {
             Ok(()) => drop(self.calls.insert(token, Box::new(then))),
             Err(error) => then(self, Err(Error::from_core(error))),
         }

@@ -9,10 +9,12 @@ use super::receipt::{Outcome, Pending, PendingSend};
 use super::router::{RoutedMessage, Router};
 use super::{Draft, Registration};
 use crate::driver::{DriverHandle, OpenedProducer};
+use crate::transaction::Operation;
 use crate::util::{lock, random, unix_millis};
-use crate::{Batching, Error, KeyHash, Receipt, Result};
+use crate::{Batching, Error, KeyHash, Receipt, Result, TransactionId};
 use bytes::Bytes;
 use hulse_client_core::EncodedEntry;
+use hulse_model::TopicName;
 use hulse_model::hash::{java_string_hash, murmur3_32};
 use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
@@ -42,7 +44,10 @@ struct Sink {
 
 struct Partition {
     producer: OpenedProducer,
+    name: TopicName,
     index: Option<u32>,
+    /// That of the last message, and so of all in `batches`.
+    transaction: Option<TransactionId>,
     max_batch_bytes: usize,
     next_sequence_id: u64,
     /// At most one, unless they are by key.
@@ -90,14 +95,16 @@ impl Batcher {
         })
     }
 
-    pub fn add_partition(&mut self, producer: OpenedProducer, index: Option<u32>) {
+    pub fn add_partition(&mut self, producer: OpenedProducer, name: TopicName) {
         let max_message_size = lock(&producer.registration).max_message_size;
         let max_bytes = self.batching.map_or(0, |batching| batching.max_bytes);
         self.partitions.push(Partition {
             max_batch_bytes: (self.sink.encoder.max_batch_bytes(max_message_size)).min(max_bytes),
             next_sequence_id: producer.last_sequence_id.map_or(0, |last| last + 1),
             producer,
-            index,
+            index: name.partition(),
+            name,
+            transaction: None,
             batches: Vec::new(),
             batch_of_key: HashMap::new(),
             messages: 0,
@@ -116,7 +123,13 @@ impl Batcher {
 
     /// Queues a message whose encoded size is `size`. On success, `reserved` bytes are returned to
     /// the pending memory with its receipt.
-    pub fn push(&mut self, mut draft: Draft, size: usize, reserved: usize) -> Result<Receipt> {
+    pub fn push(
+        &mut self,
+        mut draft: Draft,
+        size: usize,
+        reserved: usize,
+        operation: Option<&Operation>,
+    ) -> Result<Receipt> {
         if self.is_closed {
             return Err(Error::closed("producer"));
         }
@@ -129,6 +142,11 @@ impl Batcher {
             at = self.turn % self.partitions.len();
         }
         let (partition, sink) = (&mut self.partitions[at], &mut self.sink);
+        let transaction = operation.map(Operation::id);
+        if partition.transaction != transaction {
+            partition.flush(sink);
+            partition.transaction = transaction;
+        }
         let next = partition.next_sequence_id;
         let sequence_id = *draft.metadata.sequence_id.get_or_insert(next);
         // The broker drops a whole batch as a duplicate if its first message is one.
@@ -140,9 +158,10 @@ impl Batcher {
             partition.flush(sink);
         }
         let receipt = match batching {
-            None => partition.send_alone(sink, draft, reserved)?,
+            None => partition.send_alone(sink, draft, reserved, operation)?,
             Some(batching) => {
-                let receipt = partition.add_to_batch(sink, batching.by_key, draft, reserved);
+                let receipt =
+                    partition.add_to_batch(sink, batching.by_key, draft, reserved, operation);
                 (partition.messages, partition.bytes) =
                     (partition.messages + 1, partition.bytes + size);
                 if partition.messages >= batching.max_messages {
@@ -156,6 +175,16 @@ impl Batcher {
         partition.next_sequence_id = next.max(sequence_id.saturating_add(1));
         self.turn = self.turn.wrapping_add(usize::from(is_turn && has_sent));
         Ok(receipt)
+    }
+
+    /// Fixes the partition of a message before `push`, with this `turn`, and returns its name.
+    pub fn assign(&self, draft: &mut Draft, turn: usize) -> Result<TopicName> {
+        let at = match self.route(draft)? {
+            (_, true) => turn % self.partitions.len(),
+            (at, false) => at,
+        };
+        draft.partition = Some(at as u32);
+        Ok(self.partitions[at].name.clone())
     }
 
     /// Returns the partition's place, and whether `turn` selected it.
@@ -195,6 +224,14 @@ impl Batcher {
         }
     }
 
+    pub fn flush_transaction(&mut self, id: TransactionId) {
+        for partition in &mut self.partitions {
+            if partition.transaction == Some(id) {
+                partition.flush(&mut self.sink);
+            }
+        }
+    }
+
     /// Sends all open batches if no entry awaits a receipt, which would free memory.
     pub fn flush_if_idle(&mut self) {
         let mut last = self.partitions.iter().filter_map(|it| it.last.as_ref());
@@ -216,7 +253,13 @@ impl Batcher {
 }
 
 impl Partition {
-    fn send_alone(&mut self, sink: &mut Sink, draft: Draft, reserved: usize) -> Result<Receipt> {
+    fn send_alone(
+        &mut self,
+        sink: &mut Sink,
+        draft: Draft,
+        reserved: usize,
+        operation: Option<&Operation>,
+    ) -> Result<Receipt> {
         let single = draft.metadata;
         let metadata = MessageMetadata {
             sequence_id: single.sequence_id,
@@ -232,7 +275,7 @@ impl Partition {
         };
         self.encode(sink, metadata, draft.payload)?;
         let outcome = Outcome::new(self.index);
-        let send = PendingSend::new(&sink.pending, outcome.clone(), reserved);
+        let send = PendingSend::new(&sink.pending, outcome.clone(), reserved).part_of(operation);
         self.send(sink, send);
         Ok(Receipt::new(outcome, None))
     }
@@ -243,6 +286,7 @@ impl Partition {
         by_key: bool,
         draft: Draft,
         reserved: usize,
+        operation: Option<&Operation>,
     ) -> Receipt {
         let (metadata, count) = (draft.metadata, self.batches.len());
         let key = metadata.partition_key.as_ref().map(String::as_bytes);
@@ -258,7 +302,8 @@ impl Partition {
                 first_sequence_id: metadata.sequence_id(),
                 last_sequence_id: 0,
                 keys: Keys::of(&metadata),
-                send: PendingSend::new(&sink.pending, Outcome::new(self.index), 0),
+                send: PendingSend::new(&sink.pending, Outcome::new(self.index), 0)
+                    .part_of(operation),
             });
         }
         let batch = &mut self.batches[at];
@@ -311,6 +356,8 @@ impl Partition {
         metadata.producer_name = Some(self.producer.name.clone());
         metadata.publish_time = Some(unix_millis(SystemTime::now()));
         metadata.schema_version = schema_version;
+        metadata.txnid_most_bits = self.transaction.map(TransactionId::coordinator);
+        metadata.txnid_least_bits = self.transaction.map(TransactionId::sequence);
         sink.entries.clear();
         (sink.encoder).encode(metadata, payload, max_message_size, &mut sink.entries)
     }

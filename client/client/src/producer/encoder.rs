@@ -106,6 +106,7 @@ impl Encoder {
             highest_sequence_id: metadata.highest_sequence_id,
             messages: metadata.num_messages_in_batch().unsigned_abs(),
             is_chunk: metadata.chunk_id.is_some(),
+            transaction: metadata.txnid_most_bits.zip(metadata.txnid_least_bits),
             bytes,
         })
     }

@@ -1,5 +1,6 @@
 //! The outcome of a send. The messages of an entry share one.
 
+use crate::transaction::Operation;
 use crate::util::lock;
 use crate::{Error, MessageId, Result};
 use hulse_model::Position;
@@ -108,6 +109,7 @@ pub(crate) struct PendingSend {
     /// False for all chunks of a message but the last.
     pub(super) is_last: bool,
     result: Option<Result<Position>>,
+    operation: Option<Operation>,
 }
 
 impl PendingSend {
@@ -118,7 +120,14 @@ impl PendingSend {
             bytes,
             is_last: true,
             result: None,
+            operation: None,
         }
+    }
+
+    /// Has the transaction of `operation` wait for the outcome.
+    pub(super) fn part_of(mut self, operation: Option<&Operation>) -> PendingSend {
+        self.operation = operation.map(Operation::fork);
+        self
     }
 
     pub fn complete(mut self, result: Result<Position>) {
@@ -157,6 +166,11 @@ impl Drop for PendingSend {
                 lock(&self.pending.failure).get_or_insert_with(|| error.clone());
                 self.outcome.set(Err(error));
             }
+        }
+        if let Some(operation) = self.operation.take()
+            && let Some(result) = self.outcome.result.get()
+        {
+            operation.finish(result);
         }
     }
 }

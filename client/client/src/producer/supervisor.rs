@@ -7,7 +7,7 @@ use super::receipt::Pending;
 use crate::client::{CloseSignal, DiscoveryTimer, parse_topic};
 use crate::driver::Reply;
 use crate::util::lock;
-use crate::{AccessMode, Client, Error, ErrorKind, Result};
+use crate::{AccessMode, Client, Error, ErrorKind, Result, TransactionId};
 use futures_util::future::join_all;
 use hulse_client_core::CreateProducer;
 use hulse_model::{Domain, ProducerId, TopicName};
@@ -32,16 +32,20 @@ pub(super) struct Handle {
     pub closes: UnboundedSender<Reply<()>>,
 }
 
-pub(super) struct Shared {
-    pub topic: TopicName,
-    pub options: Options,
-    pub batcher: Mutex<Batcher>,
-    pub pending: Arc<Pending>,
+pub(crate) struct Shared {
+    pub(super) topic: TopicName,
+    pub(super) options: Options,
+    pub(super) batcher: Mutex<Batcher>,
+    pub(super) pending: Arc<Pending>,
     /// Starts the delay of the open batches.
-    pub batch_opened: Notify,
+    pub(super) batch_opened: Notify,
 }
 
 impl Shared {
+    pub fn flush_transaction(&self, id: TransactionId) {
+        lock(&self.batcher).flush_transaction(id);
+    }
+
     pub async fn flush(&self) -> Result<()> {
         let receipts = lock(&self.batcher).last_receipts();
         for receipt in receipts {
@@ -202,7 +206,7 @@ impl Supervisor {
         }
         let mut batcher = lock(&shared.batcher);
         for (producer, name) in producers.into_iter().zip(names) {
-            batcher.add_partition(producer, name.partition());
+            batcher.add_partition(producer, name.clone());
         }
         Ok(count)
     }

@@ -9,6 +9,7 @@
 //! every activation, therefore open a gap too.
 
 use super::assignments::Assignments;
+use super::kept::Kept;
 use crate::SubscriptionType;
 use crate::consumer::{DRAIN_TIMEOUT, Partition};
 use hulse_client_core::Received;
@@ -71,7 +72,7 @@ pub(super) struct Intake {
     dropped: BTreeMap<Position, u64>,
     last_arrived: Option<Position>,
     last_arrived_at: Instant,
-    last_kept: Option<Position>,
+    kept: Kept,
     first_dropped: Option<Position>,
     /// Whether the broker may have gone back behind entries that were kept.
     skips_repeats: bool,
@@ -103,7 +104,7 @@ impl Intake {
             dropped: BTreeMap::new(),
             last_arrived: None,
             last_arrived_at: Instant(0),
-            last_kept: None,
+            kept: Kept::default(),
             first_dropped: None,
             skips_repeats: false,
             next_rewind: Instant(0),
@@ -189,21 +190,26 @@ impl Intake {
         if self.gap.is_some_and(|gap| gap.is_requested) {
             self.slow_down();
         }
-        let is_repeat = self.skips_repeats && Some(position) <= self.last_kept;
+        let is_repeat = self.skips_repeats && self.kept.contains(position);
         if self.gap.is_some() || self.is_standby || !has_room && !is_repeat {
             self.first_dropped.get_or_insert(position);
             self.open_gap(now);
             return false;
         }
-        if !is_repeat {
-            self.last_kept = Some(position);
+        if !is_repeat && self.is_ordered() {
+            self.kept.insert(position);
         }
         !is_repeat
     }
 
+    /// Notes that an abort may bring back the entries up to this one.
+    pub fn expect_again(&mut self, position: Position) {
+        self.kept.remove_up_to(position);
+    }
+
     /// The first entry that a reader has not kept.
     pub fn next_position(&self) -> Option<Position> {
-        (self.last_kept.map(Position::after)).or(self.first_dropped)
+        (self.kept.last().map(Position::after)).or(self.first_dropped)
     }
 
     /// Whether `recover` has yet to return what to do.
@@ -256,7 +262,7 @@ impl Intake {
             since: now,
             is_requested: true,
         });
-        self.last_kept = None;
+        self.kept = Kept::default();
         self.note_rewind(now, false);
     }
 

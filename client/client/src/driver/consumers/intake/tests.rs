@@ -39,6 +39,16 @@ fn a_read_that_was_under_way_makes_apache_pulsar_go_back_again() {
 }
 
 #[test]
+fn what_a_transaction_held_is_not_skipped_as_a_repeat() {
+    let intake = &mut Intake::of(SubscriptionType::Exclusive, true, true);
+    admit(intake, &[0, 1, 3], true);
+    admit(intake, &[4], false);
+    intake.expect_again(Position::new(1, 0));
+    assert_eq!(intake.recover(at(0), 0, false), Some(Recovery::Rewind));
+    assert_eq!(admit(intake, &[0, 1, 2, 3, 4], true), [0, 2, 4]);
+}
+
+#[test]
 fn a_standby_keeps_nothing_until_the_broker_has_gone_back() {
     let intake = &mut Intake::of(SubscriptionType::Failover, true, false);
     assert!(admit(intake, &[50, 51], true).is_empty());

@@ -1,0 +1,182 @@
+//! Finds the broker of each coordinator, and again after a request that it did not serve.
+
+use super::TransactionId;
+use super::requests::{Request, check};
+use crate::client::parse_topic;
+use crate::requests::unexpected;
+use crate::util::{lock, random};
+use crate::{Client, Error, ErrorKind, Result};
+use hulse_client_core::Route;
+use hulse_model::RequestId;
+use hulse_pulsar_wire::proto::CommandLookupTopic;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The owner of each partition runs the coordinator with that number.
+const TOPIC: &str = "persistent://pulsar/system/transaction_coordinator_assign";
+
+/// As in the Java client.
+const REDIRECTS_MAX: u32 = 20;
+
+pub(crate) struct Coordinators {
+    is_tls: bool,
+    prefers_service_url: bool,
+    /// 0 until it is known.
+    count: AtomicU64,
+    /// `None` is the service URL.
+    routes: Mutex<BTreeMap<u64, Option<Route>>>,
+}
+
+impl Coordinators {
+    pub fn new(is_tls: bool, prefers_service_url: bool) -> Coordinators {
+        Coordinators {
+            is_tls,
+            prefers_service_url,
+            count: AtomicU64::new(0),
+            routes: Mutex::default(),
+        }
+    }
+}
+
+/// Forgets a coordinator's route unless it has served a request, which a timeout just drops.
+struct Attempt<'a> {
+    coordinators: &'a Coordinators,
+    coordinator: u64,
+    is_served: bool,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if !self.is_served {
+            lock(&self.coordinators.routes).remove(&self.coordinator);
+        }
+    }
+}
+
+impl Client {
+    pub(super) async fn open_transaction(&self, timeout_ms: u64) -> Result<TransactionId> {
+        self.retry(|| async {
+            let any = TransactionId::new(random() % self.count_coordinators(0).await?, 0);
+            match self.ask_once(any, Request::Open { timeout_ms }).await? {
+                Cmd::NewTxnResponse(it) => Ok(TransactionId::new(
+                    it.txnid_most_bits(),
+                    it.txnid_least_bits(),
+                )),
+                other => Err(unexpected(&other)),
+            }
+        })
+        .await
+    }
+
+    pub(super) async fn ask_coordinator(&self, id: TransactionId, request: Request) -> Result<()> {
+        self.retry(|| self.ask_once(id, request.clone()))
+            .await
+            .map(drop)
+    }
+
+    async fn ask_once(&self, id: TransactionId, request: Request) -> Result<Cmd> {
+        let (coordinators, coordinator) = (self.coordinators(), id.coordinator());
+        let known = lock(&coordinators.routes).get(&coordinator).cloned();
+        let route = match known {
+            Some(route) => route,
+            None => {
+                let route = Box::pin(self.connect_coordinator(id)).await?;
+                lock(&coordinators.routes).insert(coordinator, route.clone());
+                route
+            }
+        };
+        let mut attempt = Attempt {
+            coordinators,
+            coordinator,
+            is_served: false,
+        };
+        let response = self.call_broker(route, move |it| request.command(id, it));
+        let response = response.await.and_then(check);
+        attempt.is_served = !response.as_ref().is_err_and(Error::is_retryable);
+        drop(attempt);
+        response
+    }
+
+    /// The number of coordinators. It fails unless `needed` is one of them.
+    async fn count_coordinators(&self, needed: u64) -> Result<u64> {
+        let known = &self.coordinators().count;
+        if known.load(Relaxed) <= needed {
+            match self.partition_count(&parse_topic(TOPIC)?).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                count => known.store(count?.into(), Relaxed),
+            }
+        }
+        match known.load(Relaxed) {
+            0 => {
+                let text = "transactions need a broker with transactionCoordinatorEnabled=true";
+                Err(Error::new(ErrorKind::NotAllowed, text))
+            }
+            count if count <= needed => {
+                let text = format!("there is no transaction coordinator {needed}");
+                Err(Error::new(ErrorKind::NotFound, text))
+            }
+            count => Ok(count),
+        }
+    }
+
+    async fn connect_coordinator(&self, id: TransactionId) -> Result<Option<Route>> {
+        self.count_coordinators(id.coordinator()).await?;
+        let route = self.look_up_coordinator(id.coordinator()).await?;
+        let connect = move |it| Request::Connect.command(id, it);
+        if self.coordinators().prefers_service_url && route.proxy_target().is_none() {
+            match self.call_broker(None, connect).await.and_then(check) {
+                Err(error) if error.is_retryable() => {}
+                response => return response.map(|_| None),
+            }
+        }
+        check(self.call_broker(Some(route.clone()), connect).await?)?;
+        Ok(Some(route))
+    }
+
+    async fn look_up_coordinator(&self, coordinator: u64) -> Result<Route> {
+        let (mut asked, mut authoritative) = (None, None);
+        for _ in 0..=REDIRECTS_MAX {
+            let request = move |request_id| {
+                Cmd::LookupTopic(CommandLookupTopic {
+                    topic: Some(format!("{TOPIC}-partition-{coordinator}")),
+                    request_id,
+                    authoritative,
+                    ..Default::default()
+                })
+            };
+            let response = match self.call_broker(asked, request).await? {
+                Cmd::LookupTopicResponse(it) => it,
+                other => return Err(unexpected(&other)),
+            };
+            let url = match self.coordinators().is_tls {
+                true => response.broker_service_url_tls(),
+                false => response.broker_service_url(),
+            };
+            match (response.response(), Route::from_lookup(&response, url)) {
+                (LookupType::Failed, _) => {
+                    return Err(Error::from_broker(response.error, response.message()));
+                }
+                (_, None) => break,
+                (LookupType::Connect, Some(route)) => return Ok(route),
+                (LookupType::Redirect, route) => {
+                    (asked, authoritative) = (route, response.authoritative)
+                }
+            }
+        }
+        let text = format!("the lookup of transaction coordinator {coordinator} led to no broker");
+        Err(Error::new(ErrorKind::Unavailable, text))
+    }
+
+    fn call_broker(
+        &self,
+        route: Option<Route>,
+        build: impl FnOnce(Option<RequestId>) -> Cmd + Send + 'static,
+    ) -> impl Future<Output = Result<Cmd>> {
+        self.driver().ask(move |state, reply| {
+            state.call_broker(route, build, move |_, response| reply.send(response));
+        })
+    }
+}
