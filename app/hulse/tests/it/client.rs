@@ -2,7 +2,8 @@
 //!
 //! Each test starts `hulse standalone`. With `HULSE_TEST_SERVICE_URL` and `HULSE_TEST_ADMIN_URL`
 //! they use that broker instead, such as Apache Pulsar, each in a namespace of its own. Those in
-//! `security` always start their own.
+//! `security` always start their own. For those in `transactions`, Apache Pulsar needs transactions and
+//! batch index acks.
 
 mod acks;
 mod chunks;
@@ -24,4 +25,5 @@ mod security;
 mod staging;
 mod support;
 mod timeouts;
+mod transactions;
 mod urls;

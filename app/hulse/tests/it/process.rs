@@ -41,4 +41,5 @@ mod stale_metadata;
 mod start_and_stop;
 mod suspend;
 mod tls;
+mod transactions;
 mod transcripts;

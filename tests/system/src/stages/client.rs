@@ -8,7 +8,7 @@ mod page_cache;
 mod plot;
 
 use crate::support::broker::Broker;
-use crate::support::pulsar::{self, Endpoints, SharedPulsar};
+use crate::support::pulsar::{self, Endpoints, Pulsar, SharedPulsar};
 use anyhow::{Result, anyhow};
 use xtask::artifacts::Tests;
 use xtask::report::Report;
@@ -25,6 +25,8 @@ enum Part {
     Java,
     /// The crate's feature tests run against Apache Pulsar.
     Features,
+    /// Its transaction tests run against an Apache Pulsar that has transactions on.
+    Transactions,
     /// Many seeds of the model test run on both brokers.
     Model,
     /// A project elsewhere depends on the last commit by git URL and runs the README's example.
@@ -33,8 +35,8 @@ enum Part {
 
 /// Options of `cargo xtask test client`.
 ///
-/// `--long` adds the model test and the external project, and runs the boot storm with 2 GiB and
-/// the `pulsar` crate.
+/// `--long` adds transactions, the model test and the external project, and runs the boot storm with
+/// 2 GiB and the `pulsar` crate.
 #[derive(clap::Args)]
 pub struct Options {
     #[arg(from_global)]
@@ -60,7 +62,13 @@ pub struct Options {
 impl Options {
     fn includes(&self, part: Part) -> bool {
         match self.only.is_empty() {
-            true => self.long || !matches!(part, Part::Model | Part::ExternalProject),
+            true => {
+                self.long
+                    || !matches!(
+                        part,
+                        Part::Transactions | Part::Model | Part::ExternalProject
+                    )
+            }
             false => self.only.contains(&part),
         }
     }
@@ -92,6 +100,12 @@ pub fn run(
     if needs_pulsar && pulsar::can_run("hulse-client: Java and Apache Pulsar", report) {
         let pulsar = shared.endpoints(workspace, &options.reference)?;
         with_both_brokers(workspace, &hulse, &pulsar, options, report);
+    }
+    let name = "hulse-client: transactions against Apache Pulsar";
+    if options.includes(Part::Transactions) && pulsar::can_run(name, report) {
+        // The two would use the same directory.
+        *shared = SharedPulsar::default();
+        report.step(name, || run_transactions(workspace, &options.reference));
     }
     if options.includes(Part::ExternalProject) {
         report.step("hulse-client: a project that depends on it by git", || {
@@ -126,7 +140,8 @@ fn with_both_brokers(
                 true => (&[], &["--test-threads=4", "--include-ignored"]),
                 false => (&["--skip", "security::"], &["--test-threads=4"]),
             };
-            run_tests(workspace, filters, options, &on_pulsar)
+            let filters = [filters, &["--skip", "transactions::"]].concat();
+            run_tests(workspace, &filters, options, &on_pulsar)
         });
     }
     if options.includes(Part::Model) {
@@ -137,6 +152,26 @@ fn with_both_brokers(
             });
         }
     }
+}
+
+fn run_transactions(workspace: &Workspace, reference: &[String]) -> Result<()> {
+    let started;
+    let pulsar = match reference {
+        [url, web] => Endpoints::new(url, web),
+        _ => {
+            let settings = [
+                "transactionCoordinatorEnabled=true",
+                "acknowledgmentAtBatchIndexLevelEnabled=true",
+            ];
+            started = Pulsar::start(workspace, &settings)?;
+            started.endpoints()
+        }
+    };
+    let environment = [
+        ("HULSE_TEST_SERVICE_URL", &pulsar.url[..]),
+        ("HULSE_TEST_ADMIN_URL", &pulsar.web),
+    ];
+    run_tests(workspace, &["transactions::"], &[], &environment)
 }
 
 /// Divides the seeds among several processes, because each mostly waits.

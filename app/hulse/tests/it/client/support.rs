@@ -45,10 +45,17 @@ pub fn block_on(test: impl Future<Output = ()>) {
 
 /// Runs a test in a new namespace that retains all messages.
 pub fn run(test: impl AsyncFnOnce(&Fixture)) {
+    run_with(&[], test);
+}
+
+/// Like `run`, with settings for the broker that it starts.
+pub fn run_with(settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
     let folder = tempfile::tempdir().unwrap();
     let variable = |name| std::env::var(name).ok();
     let given = variable("HULSE_TEST_SERVICE_URL").zip(variable("HULSE_TEST_ADMIN_URL"));
-    let broker = given.is_none().then(|| Broker::start(folder.path(), &[]));
+    let broker = given
+        .is_none()
+        .then(|| Broker::start(folder.path(), settings));
     let own = broker.as_ref().map(|it| (it.url.clone(), it.web.clone()));
     let (url, web) = given.or(own).unwrap();
     block_on(async {

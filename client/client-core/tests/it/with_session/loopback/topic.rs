@@ -52,6 +52,7 @@ impl Topic {
             | TopicCommand::PublishesDropped { .. }
             | TopicCommand::ChunkPublished { .. }
             | TopicCommand::DeleteTopic { .. }
+            | TopicCommand::TransactionalAck(_)
             | TopicCommand::Admin { .. }) => {
                 panic!("unexpected command from this client: {other:?}")
             }
