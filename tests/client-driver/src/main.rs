@@ -5,11 +5,13 @@
 //! same commands.
 //!
 //! `hulse-client-driver echo` is the echo program for `hulse lens check-client`.
+//! `hulse-client-driver transfers SERVICE_URL` is the transactional load of the cluster's fault test.
 
 mod echo;
 mod exchange;
 mod jetstream;
 mod load;
+mod transfers;
 
 use anyhow::{Context, Result, bail};
 use hulse_client::Client;
@@ -26,6 +28,12 @@ fn main() -> Result<()> {
             println!("done");
         }
         return Ok(());
+    }
+    if url == "transfers" {
+        return transfers::serve(
+            &runtime,
+            &std::env::args().nth(2).context("no service URL")?,
+        );
     }
     let client = runtime.block_on(Client::connect(&url))?;
     for line in std::io::stdin().lines() {

@@ -7,6 +7,7 @@ pub mod faults;
 mod moves;
 pub mod offload;
 mod operator_faults;
+mod transfers;
 
 use super::guests;
 use crate::support::cluster::{BookieKind, Cluster, Store, initialize};
@@ -203,11 +204,18 @@ impl Suite<'_> {
             let more = if has_operator { " and an operator" } else { "" };
             let name = step_name(store, &format!("{rounds} faults{more} under load"));
             report.step(&name, || {
-                cluster.start_brokers(3, &faults::BROKER_SETTINGS)?;
+                let driver = match self.hulse.with_file_name("hulse-client-driver") {
+                    beside if self.workspace.given_hulse.is_some() && beside.exists() => beside,
+                    _ => self.workspace.program("hulse-client-driver")?,
+                };
+                let transactions = ["transactionCoordinatorEnabled=true"];
+                cluster
+                    .start_brokers(3, &[&faults::BROKER_SETTINGS[..], &transactions].concat())?;
                 let (class_path, label) = (self.class_path, store.name());
                 let result = faults::run(
                     &mut cluster,
                     class_path,
+                    &driver,
                     label,
                     (rounds, seed),
                     has_operator,

@@ -1,15 +1,18 @@
-//! Injects faults into a cluster while `FaultLoad.java` publishes, consumes and checks.
+//! Injects faults into a cluster while `FaultLoad.java` publishes, consumes and checks, and
+//! `transfers` runs transactions.
 //!
 //! A round injects one fault and repairs it. Where the other servers can take over, messages must
 //! flow before the repair. The seed selects the order of the faults, their targets and their timing.
 
 use super::operator_faults::{self, ACTIONS, Action};
+use super::transfers;
 use crate::support::cluster::{Cluster, service_url};
 use crate::support::java::{FAST_START, Program};
 use crate::support::{admin, eventually};
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Proxy, Server};
 use serde_json::json;
+use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -100,16 +103,19 @@ pub fn start_load(cluster: &Cluster, class_path: &str) -> Result<Program> {
     Ok(client)
 }
 
-/// Runs `rounds` rounds on brokers that have [`BROKER_SETTINGS`]. `label` begins each printed line.
+/// Runs `rounds` rounds on brokers that have [`BROKER_SETTINGS`] and transactions.
+/// `driver` is `hulse-client-driver`, and `label` begins each printed line.
 /// With `has_operator`, every twelve rounds get six more, which need Hulse's bookies on etcd.
 pub fn run(
     cluster: &mut Cluster,
     class_path: &str,
+    driver: &Path,
     label: &str,
     (rounds, seed): (u32, u64),
     has_operator: bool,
 ) -> Result<()> {
     let mut client = start_load(cluster, class_path)?;
+    let mut transfers = transfers::start(cluster, driver)?;
     let actions = ACTIONS
         .into_iter()
         .filter(|_| has_operator)
@@ -124,11 +130,13 @@ pub fn run(
         let fault = pending.swap_remove(random.below(pending.len()));
         let started = Instant::now();
         let sent = run_round(cluster, &mut client, fault, &mut random)
+            .and_then(|sent| Ok(format!("{sent}; {}", transfers.request("progress")?)))
             .with_context(|| format!("seed {seed}, round {round}, {fault:?}"))?;
         let time = started.elapsed();
         println!("{label}: round {round}, {fault:?}, {time:.1?}: {sent}");
     }
     println!("{label}: {}", client.request("finish")?);
+    println!("{label}: {}", transfers::finish(cluster, transfers)?);
     Ok(())
 }
 
