@@ -42,4 +42,5 @@ mod start_and_stop;
 mod suspend;
 mod tls;
 mod transaction_admin;
+mod transactions;
 mod transcripts;
