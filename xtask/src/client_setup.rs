@@ -91,20 +91,23 @@ pub fn java(workspace: &Workspace) -> Result<String> {
 
 /// Fetches the Java client and returns the directory of its jars.
 pub fn java_jars(workspace: &Workspace) -> Result<PathBuf> {
+    maven_jars(workspace, "java", JAVA_VERSION)
+}
+
+/// Fetches what `guests/GUEST/pom.xml` names, once per version, and returns the directory of the jars.
+pub fn maven_jars(workspace: &Workspace, guest: &str, version: &str) -> Result<PathBuf> {
     for program in ["java", "javac", "mvn"] {
         ensure!(
             is_installed(program),
             "{program} is needed for the Java client and is not on the PATH"
         );
     }
-    let home = workspace
-        .client_cache()
-        .join(format!("java-{JAVA_VERSION}"));
+    let home = workspace.client_cache().join(format!("{guest}-{version}"));
     std::fs::create_dir_all(&home)?;
     let jars = home.join("lib");
     once(&home.join("complete"), || {
         std::fs::copy(
-            workspace.root.join("guests/java/pom.xml"),
+            workspace.root.join(format!("guests/{guest}/pom.xml")),
             home.join("pom.xml"),
         )?;
         let mut maven = Command::new("mvn");
@@ -115,7 +118,7 @@ pub fn java_jars(workspace: &Workspace) -> Result<PathBuf> {
             maven.arg(format!("-DoutputDirectory={}", jars.display())),
             LONG_TIMEOUT,
         )
-        .context("the Java client could not be fetched with Maven")?;
+        .with_context(|| format!("Maven could not fetch the libraries of guests/{guest}"))?;
         Ok(())
     })?;
     Ok(jars)

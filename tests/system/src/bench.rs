@@ -15,6 +15,7 @@ mod replication;
 mod runner;
 mod suspend;
 mod syncs;
+mod transactions;
 
 use anyhow::Result;
 use xtask::report::Report;
@@ -34,6 +35,7 @@ pub enum Benchmark {
     Offload(offload::Options),
     Pulsar(pulsar::Options),
     Replication(replication::Options),
+    Transactions(transactions::Options),
 }
 
 /// Measures and prints the results.
@@ -49,5 +51,6 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Offload(options) => offload::measure(workspace, options),
         Benchmark::Pulsar(options) => pulsar::measure(workspace, options, report),
         Benchmark::Replication(options) => replication::measure(workspace, options, report),
+        Benchmark::Transactions(options) => transactions::measure(workspace, options, report),
     }
 }

@@ -20,6 +20,7 @@ mod recovery;
 mod replication;
 mod security;
 mod strace;
+mod transactions;
 mod upgrade;
 
 use crate::support::pulsar::SharedPulsar;
@@ -39,7 +40,10 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
     &[&["oracle", "lens", "client", "replication"]],
     &[&["authorization", "security"]],
     // `readme` and `lessons` use the same fixed ports.
-    &[&["readme", "lessons", "console"], &["deploy", "dist"]],
+    &[
+        &["readme", "lessons", "console"],
+        &["deploy", "dist", "transactions"],
+    ],
     // `recovery` mostly waits for sessions to expire.
     &[&["kills", "nats", "offload"], &["recovery"]],
     &[&["etcd", "upgrade", "cluster"]],
@@ -68,6 +72,7 @@ pub enum Stage {
     Replication(replication::Options),
     Security(security::Options),
     Strace,
+    Transactions(transactions::Options),
     Upgrade(upgrade::Options),
 }
 
@@ -119,6 +124,7 @@ fn run_stage(
         Stage::Replication(options) => replication::run(workspace, options, pulsar, report)?,
         Stage::Security(options) => security::run(workspace, options, report)?,
         Stage::Strace => strace::run(workspace, report)?,
+        Stage::Transactions(options) => transactions::run(workspace, options, report)?,
         Stage::Upgrade(options) => upgrade::run(workspace, options, report)?,
     }
     Ok(())

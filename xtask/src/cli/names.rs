@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 26] = [
+pub const STAGES: [(&str, &str); 27] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -15,6 +15,7 @@ pub const STAGES: [(&str, &str); 26] = [
     ("replication", "Geo-replication with Apache Pulsar"),
     ("authorization", "Apache Pulsar allows and denies calls as recorded"),
     ("security", "Real clients over TLS with each authentication method"),
+    ("transactions", "Transactions of the Java and Go clients, and Flink's exactly-once sink"),
     ("kills", "The broker is killed repeatedly under load"),
     ("readme", "The tours in the README and the security page"),
     ("lessons", "Every block of the lessons"),
@@ -36,10 +37,11 @@ pub const LONG_ONLY: [&str; 4] = ["authorization", "etcd", "upgrade", "mutants"]
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 10] = [
+pub const BENCHMARKS: [(&str, &str); 11] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
     ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
+    ("transactions", "CPU time and commit latency beside Apache Pulsar's, and loading a topic"),
     ("client", "CPU time per message of hulse-client and three other clients"),
     ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
     ("bookie", "Apache's bookie and Hulse's under the same adds"),

@@ -2,10 +2,11 @@
 
 use super::pulsar::Endpoints;
 use anyhow::{Context, Result, bail};
-use hulse_test_servers::{Process, first_line, signal};
-use std::path::Path;
+use hulse_test_servers::{Process, first_line, free_port, signal};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
+use xtask::workspace::Workspace;
 
 /// A running `hulse standalone` on free ports; killed when dropped.
 pub struct Broker {
@@ -120,6 +121,60 @@ impl Drop for Broker {
         if self.pid != self.process.pid() && self.process.is_running() {
             signal(self.pid, "KILL").ok();
         }
+    }
+}
+
+/// A `hulse standalone` that keeps its ports and data across kills.
+pub struct RestartableBroker {
+    running: Option<Broker>,
+    binary: PathBuf,
+    directory: PathBuf,
+    settings: Vec<String>,
+    endpoints: Endpoints,
+}
+
+impl RestartableBroker {
+    /// Starts a broker with its data and `broker.log` in the scratch directory `name`.
+    pub fn start(workspace: &Workspace, name: &str, settings: &[&str]) -> Result<Self> {
+        let [port, web] = [free_port()?, free_port()?];
+        let mut all = vec![
+            format!("brokerServicePort={port}"),
+            format!("webServicePort={web}"),
+        ];
+        all.extend(settings.iter().map(|it| (*it).to_owned()));
+        let mut broker = RestartableBroker {
+            running: None,
+            binary: workspace.hulse()?,
+            directory: workspace.scratch(name)?,
+            settings: all,
+            endpoints: Endpoints::new(
+                &format!("pulsar://127.0.0.1:{port}"),
+                &format!("127.0.0.1:{web}"),
+            ),
+        };
+        broker.kill_and_start(&[])?;
+        Ok(broker)
+    }
+
+    /// Sends SIGKILL and starts it again, with `extra` settings until the next kill.
+    pub fn kill_and_start(&mut self, extra: &[&str]) -> Result<()> {
+        drop(self.running.take());
+        let mut command = on_free_ports(&self.binary, &self.directory.join("data"));
+        command.args(self.settings.iter().flat_map(|it| ["--set", it]));
+        command.args(extra.iter().flat_map(|it| ["--set", it]));
+        let path = self.directory.join("broker.log");
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(&path)?;
+        let started = Broker::spawn(command.stderr(log));
+        self.running = Some(started.with_context(|| format!("see {}", path.display()))?);
+        Ok(())
+    }
+
+    /// Its addresses.
+    pub fn endpoints(&self) -> Endpoints {
+        self.endpoints.clone()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Builds and drives the programs in `guests/java-cluster`, which use the real Java client.
+//! Builds and drives programs that use the real Java client.
 //!
 //! A program reads one command per line and answers each with one line: `ok RESULT` or `FAILED
 //! REASON`. It sets its own timeouts, and exits at the end of its input.
@@ -14,15 +14,31 @@ use xtask::workspace::Workspace;
 /// Makes a JVM cheaper to start and slower at its peak.
 pub const FAST_START: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
-/// Compiles the programs with all lints as errors and returns their class path.
+/// Compiles `guests/java-cluster` with all lints as errors and returns its class path.
 pub fn build(workspace: &Workspace) -> Result<String> {
-    let client = client_setup::java(workspace)?;
-    let classes = workspace.client_cache().join("java-cluster");
+    compile(workspace, "java-cluster", &client_setup::java(workspace)?)
+}
+
+/// Like [`build`], for the programs in `guests/java-transactions`.
+pub fn build_transactions(workspace: &Workspace) -> Result<String> {
+    let jars = client_setup::java_jars(workspace)?;
+    compile(
+        workspace,
+        "java-transactions",
+        &format!("{}/*", jars.display()),
+    )
+}
+
+/// Like [`build`], for `guests/GUEST/src` with the class path `client`.
+pub fn compile(workspace: &Workspace, guest: &str, client: &str) -> Result<String> {
+    let classes = workspace.client_cache().join(guest);
+    let guests = workspace.root.join("guests");
     let mut javac = Command::new("javac");
     javac.args(FAST_START.map(|option| format!("-J{option}")));
     javac.args(["-Xlint:all", "-Werror", "-proc:none"]);
-    javac.args(["-cp", &client, "-d"]).arg(&classes);
-    for source in std::fs::read_dir(workspace.root.join("guests/java-cluster/src"))? {
+    javac.args(["-cp", client, "-d"]).arg(&classes);
+    javac.arg(guests.join("java-cluster/src/Commands.java"));
+    for source in std::fs::read_dir(guests.join(guest).join("src"))? {
         javac.arg(source?.path());
     }
     run_checked(&mut javac, LONG_TIMEOUT)?;

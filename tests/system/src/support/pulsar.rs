@@ -1,6 +1,8 @@
 //! Runs the reference Apache Pulsar with the script in `oracle/`.
 
-use anyhow::{Context, Result};
+use super::admin::call_v2;
+use super::eventually;
+use anyhow::{Context, Result, ensure};
 use hulse_test_servers::free_port;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -100,6 +102,16 @@ impl Pulsar {
     /// Its addresses.
     pub fn endpoints(&self) -> Endpoints {
         Endpoints::new(&self.url, &self.web)
+    }
+
+    /// Waits for the transaction coordinator's topic, which Pulsar creates after `public/default`.
+    pub fn wait_for_coordinator(&self) -> Result<()> {
+        let path = "persistent/pulsar/system/transaction_coordinator_assign/partitions";
+        eventually(|| {
+            let metadata = call_v2(&self.endpoints(), "GET", path, "")?;
+            ensure!(metadata["partitions"] != 0, "there is no coordinator");
+            Ok(())
+        })
     }
 
     /// Pulsar's process id.

@@ -54,6 +54,9 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
 
         let mut go = Command::new("go");
         go.envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]);
-        run(go.args(["vet", "-mod=readonly", ".", "./echo"]), "go")
+        run(
+            go.args(["vet", "-mod=readonly", ".", "./echo", "./transactions"]),
+            "go",
+        )
     });
 }

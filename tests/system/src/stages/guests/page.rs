@@ -59,6 +59,21 @@ The Rust client writes SNAPPY in frames, which the others throw away as damaged,
 Java client writes it. `hulse consume` reads all of them.
 ";
 
+/// What the `transactions` stage shows.
+const TRANSACTIONS: &str = "
+## Transactions
+
+Only the Java and Go clients have [transactions](../use/transactions.md). `cargo xtask test transactions` runs
+[their scenarios](../../guests/transactions/README.md).
+
+| Client | What to know |
+| --- | --- |
+| Java | A plain message can share a batch with a transactional one, and then shares its outcome. Use a producer for each kind. |
+| Go, sends | Set `DisableBatching`. A batch belongs to the transaction of its first message, and later plain batches still name that transaction. They join it while it is open and are refused after an abort; every later send of that producer then times out. |
+| Go, acks | There are no cumulative acks in a transaction. Set `EnableBatchIndexAcknowledgment`, or a whole batch belongs to the transaction of its last ack. After an abort, do not acknowledge messages that were received before it: the client repeats the aborted acks of their batch. |
+| Flink 1.20.5, connector 4.1.0-1.18 | The exactly-once sink needs deduplication on its topics, because it sends again after a reconnect. A failed job can leave a transaction open, which holds its topic back for `pulsar.sink.transactionTimeoutMillis` (3 hours) unless an admin aborts it. An outage longer than that loses the last checkpoint's messages. |
+";
+
 /// Results by client and scenario.
 #[derive(Default)]
 pub struct ScenarioResults(BTreeMap<(&'static str, String), ScenarioResult>);
@@ -148,6 +163,7 @@ fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<
         writeln!(out, "{}. {note}", at + 1)?;
     }
     out.push_str(BETWEEN_LANGUAGES);
+    out.push_str(TRANSACTIONS);
     out.push_str("\n## Other passing scenarios\n\n");
     for (client, title) in titles {
         let others: BTreeSet<&str> = results
