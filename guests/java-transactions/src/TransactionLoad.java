@@ -15,7 +15,8 @@ import org.apache.pulsar.client.impl.transaction.TransactionImpl;
 public final class TransactionLoad {
     private static final byte[] KIB = new byte[1024];
     private static final byte[] SMALL = new byte[16];
-    private static final int IN_FLIGHT = 1000;
+    /** At 1,000 pending requests to a coordinator, the client blocks its own callback thread. */
+    private static final int IN_FLIGHT = 500;
 
     public static void main(String[] arguments) throws Exception {
         Commands.serve(words -> {
