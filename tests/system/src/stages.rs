@@ -42,7 +42,8 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
     // `readme` and `lessons` use the same fixed ports.
     &[
         &["readme", "lessons", "console"],
-        &["deploy", "dist", "transactions"],
+        &["deploy", "dist"],
+        &["transactions"],
     ],
     // `recovery` mostly waits for sessions to expire.
     &[&["kills", "nats", "offload"], &["recovery"]],
