@@ -195,23 +195,23 @@ fn replaced_properties_are_set_and_removed() {
 fn newer_format_version_is_rejected() {
     let (first, deltas) = saved();
     let mut newer = first.to_vec();
-    newer[0] = 0x03;
+    newer[0] = 0x04;
     let rejected = Cursor::restore(&newer, &[]).map(|cursor| cursor.mark_delete());
     assert_eq!(
         rejected,
         Err(CursorError::Version {
-            found: 0x03,
-            known: 0x02
+            found: 0x04,
+            known: 0x03
         })
     );
     let mut newer = deltas[0].to_vec();
-    newer[0] = 0x82;
+    newer[0] = 0x83;
     let rejected = Cursor::restore(&first, &[newer.into()]).map(|cursor| cursor.mark_delete());
     assert_eq!(
         rejected,
         Err(CursorError::Version {
-            found: 0x82,
-            known: 0x81
+            found: 0x83,
+            known: 0x82
         })
     );
 }

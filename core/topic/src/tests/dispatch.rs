@@ -404,6 +404,6 @@ fn entries_beyond_requested_range_are_ignored() {
     });
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
     fixture.auto_complete_log = true;
-    fixture.publish_many(1);
+    fixture.publish(900, 1, 2);
     assert_eq!(fixture.take_entry_ids(1), [2]);
 }
