@@ -87,6 +87,10 @@ pub enum AdminOp {
     /// Deletes fully consumed ledgers now; with `ignore_retention`, also retained ones. Result:
     /// `Done`.
     Trim { ignore_retention: bool },
+    /// A request to a transaction coordinator or participant. Result: `Transaction`.
+    Transaction(crate::transactions::TxnRequest),
+    /// Reads the state of transactions. Result: `TxnReport`.
+    QueryTransactions(crate::transaction_reports::TxnQuery),
 }
 
 /// Selects the messages to expire.
@@ -124,6 +128,10 @@ pub enum AdminResult {
     Entry(Option<StoredEntry>),
     /// A position in the log.
     Position(Position),
+    /// The reply of a transaction coordinator or participant.
+    Transaction(crate::transactions::TxnReply),
+    /// The state of transactions.
+    TxnReport(crate::transaction_reports::TxnReport),
     /// The contents of a backlog.
     BacklogAnalysis(Box<BacklogAnalysis>),
     /// The reasons for stalled delivery or publishing.

@@ -60,6 +60,12 @@ impl Peer {
         !self.client_version.starts_with("Pulsar-Go")
     }
 
+    /// `Expectation:` the Go client looks a transaction coordinator up again, and repeats a
+    /// request, only when its connection closes.
+    pub fn follows_coordinators(&self) -> bool {
+        !self.client_version.starts_with("Pulsar-Go")
+    }
+
     pub fn supports_active_consumer_change(&self) -> bool {
         self.protocol_version >= 12
     }

@@ -41,4 +41,6 @@ mod stale_metadata;
 mod start_and_stop;
 mod suspend;
 mod tls;
+mod transaction_admin;
+mod transactions;
 mod transcripts;

@@ -146,6 +146,7 @@ impl Fixture {
                 TopicEffect::Unloaded { .. } => self.unload_count += 1,
                 TopicEffect::DeletedAsInactive => {}
                 TopicEffect::Replicator(request) => self.replicator_requests.push(*request),
+                TopicEffect::Call(_) => unreachable!("the shard's tests cover transactions"),
                 TopicEffect::Report { text } => self.reports.push(text),
             }
         }
@@ -308,6 +309,7 @@ impl Fixture {
             highest_sequence_id: None,
             messages: 1,
             deliver_at_ms: deliver_at_ms.and_then(|due_ms| due_ms.try_into().ok()),
+            transaction: None,
             entry,
         };
         self.send(session, TopicCommand::Publish(publish));

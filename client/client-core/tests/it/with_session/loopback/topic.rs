@@ -52,6 +52,7 @@ impl Topic {
             | TopicCommand::PublishesDropped { .. }
             | TopicCommand::ChunkPublished { .. }
             | TopicCommand::DeleteTopic { .. }
+            | TopicCommand::TransactionalAck(_)
             | TopicCommand::Admin { .. }) => {
                 panic!("unexpected command from this client: {other:?}")
             }
@@ -183,6 +184,7 @@ impl Topic {
             | TopicCommand::Seek { .. }
             | TopicCommand::GetLastMessageId { .. }
             | TopicCommand::ReadConsumerStats { .. } => return vec![],
+            TopicCommand::TransactionalAck(_) => unreachable!("transactions are off"),
             TopicCommand::Written { .. } | TopicCommand::ConnectionAlive { .. } => return vec![],
         }]
     }
