@@ -85,6 +85,10 @@ struct World {
 
 impl World {
     fn new(setup: Setup) -> World {
+        World::with(setup, |_| {})
+    }
+
+    fn with(setup: Setup, adjust: fn(&mut Options)) -> World {
         let mut options = Options::new("s".to_owned());
         options.is_reader = setup.is_reader && !setup.is_shared;
         options.nack_backoff = (Duration::ZERO, Duration::ZERO);
@@ -99,6 +103,7 @@ impl World {
         if setup.discards {
             options.on_unreadable = OnUnreadable::Discard;
         }
+        adjust(&mut options);
         let subscribe = Subscribe {
             consumer_id: 1,
             topic: "t".to_owned(),
@@ -407,6 +412,31 @@ fn redelivered_chunks_leave_apache_pulsar_the_permits_that_it_had() {
         world.act(Action::RunDriver);
         world.act(Action::Wait);
         assert_eq!(world.balance, Some(before + extra));
+    }
+}
+
+#[test]
+fn a_dry_key_shared_consumer_still_wakes_apache_pulsar_much_later() {
+    for is_hulse in [false, true] {
+        let setup = Setup {
+            sends_permit_count: is_hulse,
+            is_shared: true,
+            is_reader: false,
+            discards: false,
+            has_byte_budget: false,
+        };
+        let mut world = World::with(setup, |options| {
+            options.subscription_type = SubscriptionType::KeyShared
+        });
+        let mut granted_in = |checks| {
+            let before = world.balance.unwrap();
+            (0..checks).for_each(|_| world.act(Action::Wait));
+            world.balance.unwrap() - before
+        };
+        assert_eq!(
+            [20, 300, 300].map(&mut granted_in),
+            if is_hulse { [0; 3] } else { [4, 4, 0] }
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 //! When one consumer has no permits, the dispatcher looks ahead for the others. If it then reaches the
 //! end of the topic, it leaves the skipped entries until the next FLOW or message, although permits
 //! may have arrived meanwhile. A consumer that has run dry therefore grants a few more
-//! permits, one at a time.
+//! permits, one at a time and at doubling intervals, because a busy broker reaches the end late.
 
 use super::State;
 use crate::SubscriptionType;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_millis(150);
 
 /// The permits that a partition grants while it stays dry, and has beyond its window at most.
-const EXTRA_PERMITS: u32 = 4;
+const EXTRA_PERMITS: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Wakes {
@@ -57,12 +57,12 @@ impl State {
             let is_dry = slot.partition.queued_bytes() == 0 && slot.window().0 > 0;
             let count = if is_dry { before + 1 } else { 0 };
             // The first check may come right after a FLOW.
-            if count > 1 {
+            if count > 1 && count.is_power_of_two() {
                 self.pool.with_consumer(now, id, |consumer, ctx, _| {
                     consumer.grant_extra_permits(ctx, 1, EXTRA_PERMITS);
                 });
             }
-            if count <= EXTRA_PERMITS {
+            if count < 1 << EXTRA_PERMITS {
                 wakes.dry_checks.insert(id, count);
                 wakes.checks.push_back((now.instant.after(INTERVAL), id));
             }
