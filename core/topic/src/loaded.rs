@@ -46,7 +46,7 @@ pub(crate) struct LoadedTopic {
     replicator_pause: replicators::Pause,
     properties: TopicProperties,
     termination: Termination,
-    last_message_lookup: LastMessageLookup,
+    last_message_lookup: Option<Box<LastMessageLookup>>,
     /// Admin clients waiting for the log to close.
     unloading: Vec<Caller>,
 }
@@ -76,7 +76,7 @@ impl LoadedTopic {
             replicator_pause: replicators::Pause::No,
             properties: TopicProperties::default(),
             termination: Termination::default(),
-            last_message_lookup: LastMessageLookup::default(),
+            last_message_lookup: None,
             unloading: Vec::new(),
         }
     }

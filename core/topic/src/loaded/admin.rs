@@ -77,12 +77,10 @@ impl LoadedTopic {
                 self.subscriptions
                     .start_time_search(&self.ledgers, caller, search, None, ctx);
             }
-            AdminOp::LastMessage => self.last_message_lookup.get_last_message_id(
-                &self.ledgers,
-                &self.subscriptions,
-                caller,
-                ctx,
-            ),
+            AdminOp::LastMessage => self
+                .last_message_lookup
+                .get_or_insert_default()
+                .get_last_message_id(&self.ledgers, &self.subscriptions, caller, ctx),
             AdminOp::Offload { before } => crate::offload::start(caller, before, ctx),
             AdminOp::Transaction(request) => self.handle_transaction_request(caller, request, ctx),
             AdminOp::QueryTransactions(query) => {

@@ -103,12 +103,10 @@ impl LoadedTopic {
                 let caller = Caller::consumer(session, consumer_id, request_id);
                 match ctx.config.is_non_persistent() {
                     true => self.subscriptions.reject_last_message_id(caller, ctx),
-                    false => self.last_message_lookup.get_last_message_id(
-                        &self.ledgers,
-                        &self.subscriptions,
-                        caller,
-                        ctx,
-                    ),
+                    false => self
+                        .last_message_lookup
+                        .get_or_insert_default()
+                        .get_last_message_id(&self.ledgers, &self.subscriptions, caller, ctx),
                 }
             }
             TopicCommand::ReadConsumerStats {
@@ -278,13 +276,10 @@ impl LoadedTopic {
                     .on_seek_search_read(&self.ledgers, &name, op_id, result, ctx);
                 self.continue_seek(&name, ctx);
             }
-            Some(PendingOp::LastMessageId) => self.last_message_lookup.on_last_entries_read(
-                &self.ledgers,
-                &self.subscriptions,
-                op_id,
-                result,
-                ctx,
-            ),
+            Some(PendingOp::LastMessageId) => self
+                .last_message_lookup
+                .get_or_insert_default()
+                .on_last_entries_read(&self.ledgers, &self.subscriptions, op_id, result, ctx),
             Some(PendingOp::AdminTimeSearch(search)) => {
                 self.subscriptions
                     .on_time_search_read(&self.ledgers, *search, result, ctx)

@@ -146,7 +146,9 @@ impl LoadedTopic {
     ) {
         self.subscriptions.stop_replicators(ctx);
         self.subscriptions.fail_requests(reason, ctx);
-        self.last_message_lookup.fail_all(reason, ctx);
+        if let Some(lookup) = &mut self.last_message_lookup {
+            lookup.fail_all(reason, ctx);
+        }
         self.compaction.stop(reason, ctx);
         self.close_transactions(reason, ctx);
         std::mem::take(ctx.in_flight).fail_all(reason, ctx);

@@ -102,7 +102,6 @@ impl Permits {
             settings.unacked_per_consumer_max = UNACKED_PER_CONSUMER_MAX;
             settings.unacked_per_subscription_max = UNACKED_PER_SUBSCRIPTION_MAX;
             settings.round_robin_entries_max = 1;
-            settings.failover_delay = std::time::Duration::ZERO;
         });
         fixture.producer(900, 1, None);
         // Create the subscription first so that it retains the entries.
@@ -146,6 +145,10 @@ impl Clients {
                 let mut add = subscribe(1, kind);
                 add.name = format!("c{session}");
                 fixture.subscribe(session, add);
+                // Only the first consumer's failover delay ends.
+                if kind == SubscriptionType::Failover && self.accounts.len() == 1 {
+                    fixture.advance(1000);
+                }
             }
             Step::Close(session) => {
                 self.accounts.retain(|account| account.session != session);
