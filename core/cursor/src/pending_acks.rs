@@ -10,7 +10,7 @@
 mod conflicts;
 mod reports;
 
-pub use conflicts::PendingAckError;
+pub use conflicts::{PendingAckError, batch_size_min};
 
 use crate::codec::{Reader, put_ack_set, put_number, put_position, put_txn_id};
 use crate::cursor::BATCH_MESSAGES_MAX;

@@ -14,6 +14,7 @@ mod consumers;
 mod coverage;
 mod delayed;
 pub(crate) mod filtering;
+mod held_entries;
 mod index_cursor;
 mod invariants;
 pub(crate) mod key_shared;
@@ -94,7 +95,7 @@ pub(crate) struct Dispatcher {
     /// Set while the active consumer has `readCompacted`.
     compacted: Option<Box<CompactedReader>>,
     replay: ReplayQueue,
-    passed: transactional_acks::PassedEntries,
+    held_entries: held_entries::HeldEntries,
     /// Backoff and dead-letter state. Usually there is no policy.
     retries: Option<Box<Retries>>,
     round_robin: RoundRobin,

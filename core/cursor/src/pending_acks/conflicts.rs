@@ -17,7 +17,9 @@ pub enum PendingAckError {
     #[error("message {0} is in pending ack status in transaction {1}")]
     Held(Position, TxnId),
     /// It is unknown which of several messages the ack is for.
-    #[error("the ack set of {0} repeats acks that were aborted or never arrived")]
+    #[error(
+        "the ack of {0} may cover messages whose acks were aborted or never arrived; acknowledge each message of the batch, with batch index acks"
+    )]
     Ambiguous(Position),
     /// The batch size is out of range.
     #[error("the batch of {0} cannot have more than {BATCH_MESSAGES_MAX} messages")]
@@ -31,8 +33,8 @@ pub enum PendingAckError {
 
 impl PendingAcks {
     /// What the transaction holds after an ACK, which succeeds or fails as a whole. `unacked` gives
-    /// an entry's unacknowledged messages, or `None` for all. An entry counts once against `limit`
-    /// for each 64 messages.
+    /// an entry's unacknowledged messages, or `None` for all, and the least size of its batch. An
+    /// entry counts once against `limit` for each 64 messages.
     ///
     /// # Errors
     ///
@@ -42,7 +44,7 @@ impl PendingAcks {
         id: TxnId,
         kind: AckKind,
         ids: &[(AckId, BatchSize)],
-        unacked: impl Fn(Position) -> Option<AckSet>,
+        unacked: impl Fn(Position) -> (Option<AckSet>, u32),
         limit: usize,
     ) -> Result<Vec<Hold>, PendingAckError> {
         let (mut holds, mut weight) = (BTreeMap::<Position, Hold>::new(), self.weight);
@@ -72,7 +74,7 @@ impl PendingAcks {
         kind: AckKind,
         ack: &AckId,
         batch_size: BatchSize,
-        unacked: Option<AckSet>,
+        (unacked, size_min): (Option<AckSet>, u32),
     ) -> Result<Hold, PendingAckError> {
         let (position, BatchSize::Exact(size) | BatchSize::AtMost(size)) =
             (ack.position, batch_size);
@@ -104,22 +106,35 @@ impl PendingAcks {
         if let Some(remaining) = &ack.remaining {
             (hold.size, hold.remaining) = (size, remaining.clone());
             hold.remaining.truncate(size);
-            let named = hold.taken();
-            let mut new = available.unwrap_or_else(|| named.clone());
-            new.intersect(&named);
-            match (kind, batch_size) {
-                _ if new.is_empty() => return Err(conflict()),
-                (AckKind::Individual, BatchSize::Exact(_)) if new != named => {
+        }
+        let named = difference(&AckSet::full(size), &hold.remaining);
+        let new = available.map(|available| difference(&available, &hold.remaining));
+        if new
+            .as_ref()
+            .map_or(hold.size > 0 && named.is_empty(), AckSet::is_empty)
+        {
+            return Err(conflict());
+        }
+        match (kind, batch_size) {
+            (AckKind::Cumulative, _) => {}
+            (AckKind::Individual, BatchSize::Exact(_)) => {
+                if new.is_some_and(|new| !difference(&named, &new).is_empty()) {
                     return Err(conflict());
                 }
-                // Expectation: the Go client acknowledges one message at a time, and repeats the
-                // bits of its earlier acks, even if their transaction was aborted.
-                (AckKind::Individual, BatchSize::AtMost(_))
-                    if new.count_within(hold.remaining.length() as u32) > 1 =>
+            }
+            // Expectation: the Go client acknowledges one message at a time, and repeats its earlier
+            // acks of the batch, even aborted ones. The last has no ack set.
+            (AckKind::Individual, BatchSize::AtMost(_)) => {
+                let known = size_min.max(hold.remaining.length() as u32);
+                let new = new.unwrap_or_else(|| difference(&AckSet::full(known), &hold.remaining));
+                if new.count_within(if may_be_padded(&new) {
+                    known
+                } else {
+                    BATCH_MESSAGES_MAX
+                }) > 1
                 {
                     return Err(PendingAckError::Ambiguous(position));
                 }
-                _ => {}
             }
         }
         for (_, other) in self.holds(position).filter(|(holder, _)| *holder != id) {
@@ -147,11 +162,34 @@ impl PendingAcks {
 }
 
 impl Hold {
-    fn taken(&self) -> AckSet {
-        combine(&AckSet::full(self.size), &self.remaining, |all, left| {
-            all & !left
-        })
+    /// The least size of its batch.
+    #[must_use]
+    pub fn batch_size_min(&self) -> u32 {
+        match may_be_padded(&self.remaining) {
+            true => 1 + u32::from(!self.remaining.is_empty()),
+            false => batch_size_min(&self.remaining),
+        }
     }
+
+    fn taken(&self) -> AckSet {
+        difference(&AckSet::full(self.size), &self.remaining)
+    }
+}
+
+/// The least size of a batch of which an ack leaves these messages.
+#[must_use]
+pub fn batch_size_min(remaining: &AckSet) -> u32 {
+    let length = remaining.length().min(BATCH_MESSAGES_MAX.into()) as u32;
+    length.max(remaining.count_within(length) + 1)
+}
+
+/// An ack without a batch size holds the rest of its last word too, and other acks spare those bits.
+fn may_be_padded(set: &AckSet) -> bool {
+    set.length().is_multiple_of(64)
+}
+
+fn difference(one: &AckSet, other: &AckSet) -> AckSet {
+    combine(one, other, |one, other| one & !other)
 }
 
 fn union(one: &AckSet, other: &AckSet) -> AckSet {

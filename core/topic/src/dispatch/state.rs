@@ -33,7 +33,7 @@ impl Dispatcher {
             compacted: None,
             consumers: ConsumerList::default(),
             replay: ReplayQueue::default(),
-            passed: Default::default(),
+            held_entries: Default::default(),
             round_robin: RoundRobin::default(),
             chunks: ChunkOwners::default(),
             chunked_messages: ChunkedMessages::default(),
@@ -147,7 +147,7 @@ impl Dispatcher {
         self.reader.rewind(self.cursor.mark_delete());
         self.rewind_compacted();
         self.replay.clear_positions();
-        self.passed = Default::default();
+        self.held_entries.clear_passed();
         if let Some(retries) = &mut self.retries {
             retries.rewind();
         }

@@ -6,15 +6,11 @@
 use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, broker_error};
 use crate::stats::why::reason::Reason;
-use hulse_cursor::pending_acks::{PendingAckError, PendingAcks};
-use hulse_events::transactions::{TxnAck, TxnId};
+use hulse_cursor::pending_acks::{PendingAckError, PendingAcks, batch_size_min};
+use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
 use hulse_model::{AckSet, Now, Position, WallTime};
 use std::collections::BTreeMap;
-
-/// The entries that dispatch passed because transactions hold them, with their sizes.
-#[derive(Debug, Default)]
-pub(super) struct PassedEntries(BTreeMap<Position, u32>);
 
 impl Dispatcher {
     pub fn hold_acks(
@@ -27,14 +23,31 @@ impl Dispatcher {
     ) -> Result<(), BrokerError> {
         let first = ack.ids.first().map(|(id, _)| id.clone());
         self.check_ack(ack.kind, first.as_slice(), is_being_reset)?;
+        // The active consumer may have the same messages, and its ack would not name them.
+        if ack.kind == AckKind::Cumulative
+            && self
+                .active_consumer()
+                .is_some_and(|it| it.client_key != sender)
+        {
+            let text = format!("Another consumer is active on subscription '{}'", self.name);
+            return Err(broker_error(ErrorCode::TransactionConflict, text));
+        }
+        for (id, size) in &ack.ids {
+            if let (Some(remaining), BatchSize::AtMost(_)) = (&id.remaining, size) {
+                self.note_batch(id.position, batch_size_min(remaining), view);
+            }
+        }
         let unacked = |position| {
             let is_gone = position > view.entry_ranges.end()
                 || self.is_acked(position, view)
                 || self.is_being_dead_lettered(position);
             if is_gone {
-                Some(AckSet::full(0))
+                (Some(AckSet::full(0)), 0)
             } else {
-                self.unacked_messages(position)
+                (
+                    self.unacked_messages(position),
+                    self.held_entries.batch_size_min(position),
+                )
             }
         };
         let (id, none, limit) = (
@@ -72,6 +85,14 @@ impl Dispatcher {
         Ok(())
     }
 
+    fn note_batch(&mut self, position: Position, size_min: u32, view: &TopicView<'_>) {
+        if size_min > 1 && view.entry_ranges.contains(position) {
+            let limit = view.settings.transactions.pending_acks_max;
+            self.held_entries
+                .note_batch(position, size_min, &self.cursor, limit);
+        }
+    }
+
     fn consumer_with(&self, position: Position) -> Option<usize> {
         self.consumers
             .iter()
@@ -95,6 +116,9 @@ impl Dispatcher {
         let mut should_rewind = false;
         for (kind, hold) in self.cursor.release(id) {
             let (position, consumer) = (hold.position, self.consumer_with(hold.position));
+            if !commit {
+                self.note_batch(position, hold.batch_size_min(), view);
+            }
             if commit {
                 let ack = AckId {
                     position,
@@ -114,7 +138,7 @@ impl Dispatcher {
                 // As in Pulsar, a client asks for redelivery itself after a cumulative ack.
                 should_rewind |= kind == AckKind::Individual && self.is_single_active();
             }
-            if let Some(bytes) = self.passed.0.remove(&position)
+            if let Some(bytes) = self.held_entries.take_passed(position)
                 && !self.cursor.is_acked(position)
             {
                 self.replay.add(position, bytes);
@@ -158,9 +182,8 @@ impl Dispatcher {
     /// Notes an entry to deliver if its transaction is aborted. The other types rewind then.
     pub(super) fn pass_held(&mut self, position: Position, bytes: usize) {
         if self.is_individual_ack_mode() {
-            self.passed
-                .0
-                .insert(position, u32::try_from(bytes).unwrap_or(u32::MAX));
+            self.held_entries
+                .pass(position, u32::try_from(bytes).unwrap_or(u32::MAX));
         }
     }
 
@@ -168,7 +191,7 @@ impl Dispatcher {
         let id = self.cursor.pending_acks()?.holder(position)?;
         let left = self.without_held(position, self.unacked_messages(position));
         let is_whole =
-            left.is_some_and(|left| left.is_empty()) || self.passed.0.contains_key(&position);
+            left.is_some_and(|left| left.is_empty()) || self.held_entries.is_passed(position);
         (is_whole || self.is_held_cumulatively(position)).then_some(Reason::PendingAck { id })
     }
 }

@@ -135,6 +135,96 @@ fn no_other_ack_of_a_batch_takes_an_aborted_message() {
     );
 }
 
+/// The ack sets are those of Go 0.19 for a batch of three, in order and in reverse.
+#[test]
+fn later_acks_of_the_go_client_do_not_take_an_aborted_message() {
+    for (committed, aborted, later) in [
+        (None, 0b110, &[None][..]),
+        (None, 0b110, &[Some(0b100), None]),
+        (None, 0b011, &[Some(0b001), None]),
+        (Some(0b110), 0b100, &[None]),
+        // It got the batch without the committed message.
+        (Some(0b110), 0b101, &[Some(0b001)]),
+    ] {
+        for (kind, crashes) in [(Exclusive, false), (Shared, false), (Shared, true)] {
+            let mut cluster = cluster();
+            let (batch, ids) = (
+                cluster.put_batch(&["a", "b", "c"]),
+                [(); 3].map(|()| cluster.open()),
+            );
+            let ack = |cluster: &mut Cluster, id, bits: Option<i64>| {
+                cluster.ack_with(
+                    id,
+                    Individual,
+                    &[(batch, bits)],
+                    BatchSize::AtMost(bits.map_or(0, |_| 64)),
+                )
+            };
+            cluster.connect(kind);
+            if committed.is_some() {
+                assert_eq!(ack(&mut cluster, ids[0], committed), None);
+                cluster.end(ids[0], true);
+            }
+            assert_eq!(ack(&mut cluster, ids[1], Some(aborted)), None);
+            if crashes {
+                cluster.crash();
+                cluster.connect(kind);
+            }
+            cluster.end(ids[1], false);
+            for bits in later {
+                assert_eq!(
+                    ack(&mut cluster, ids[2], *bits),
+                    CONFLICT,
+                    "{aborted:b}, {bits:?}"
+                );
+            }
+            assert_eq!(ack(&mut cluster, ids[2], Some(aborted)), None);
+        }
+    }
+}
+
+#[test]
+fn an_ack_of_all_messages_of_a_batch_conflicts_with_an_ack_of_one() {
+    let (mut cluster, size) = (cluster(), BatchSize::Exact(2));
+    let (batch, one, two) = (
+        cluster.put_batch(&["a", "b"]),
+        cluster.open(),
+        cluster.open(),
+    );
+    cluster.consume(A);
+    cluster.ack_with(one, Individual, &[(batch, Some(0b10))], size);
+    assert_eq!(
+        cluster.ack_with(two, Individual, &[(batch, None)], size),
+        CONFLICT
+    );
+    cluster.end(one, true);
+    assert_eq!(
+        cluster.ack_with(two, Individual, &[(batch, None)], size),
+        CONFLICT
+    );
+}
+
+#[test]
+fn a_demoted_failover_consumer_cannot_acknowledge_cumulatively() {
+    let mut cluster = cluster_with(A, |settings| {
+        settings.failover_delay = std::time::Duration::ZERO
+    });
+    let (sent, id) = (cluster.publish_many(A, 2), cluster.open());
+    for (consumer, priority_level, at, expected) in [(2, 1, 0, None), (3, 0, 1, CONFLICT)] {
+        cluster.attach(
+            A,
+            AddConsumer {
+                priority_level,
+                ..AddConsumer::with_defaults(consumer, "sub", SubscriptionType::Failover)
+            },
+        );
+        assert_eq!(
+            cluster.ack_with(id, Cumulative, &[(sent[at], None)], BatchSize::AtMost(0)),
+            expected
+        );
+    }
+}
+
 #[test]
 fn delivery_does_not_pass_a_pending_cumulative_ack() {
     for commit in [true, false] {
