@@ -2,9 +2,11 @@
 //! Apache Pulsar, which must give the recorded outcomes. A test of the `hulse` package compares
 //! Hulse with the same recording.
 
+use crate::support::eventually;
 use crate::support::pulsar::{self, Endpoints, Pulsar};
 use anyhow::ensure;
-use hulse_admin_compare::authorization::{Matrix, settings};
+use hulse_admin_compare::authorization::{Matrix, SUPERUSER, settings, token};
+use hulse_admin_compare::http::call_with_headers;
 use std::time::{SystemTime, UNIX_EPOCH};
 use xtask::report::Report;
 use xtask::workspace::Workspace;
@@ -42,6 +44,16 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
                 started.endpoints()
             }
         };
+        // The script takes a 401 for ready, but Pulsar creates its cluster and this namespace later.
+        eventually(|| {
+            let (path, header) = (
+                "/admin/v2/namespaces/public/default",
+                format!("Authorization: Bearer {}\r\n", token(SUPERUSER)),
+            );
+            let status = call_with_headers(&pulsar.web, "GET", path, &header, "")?.status;
+            ensure!(status == 200, "{path} returned {status}");
+            Ok(())
+        })?;
         let read = |file: &str| std::fs::read_to_string(workspace.root.join(file));
         let matrix = Matrix {
             binary: pulsar.binary(),

@@ -427,7 +427,13 @@ fn superusers_change_at_runtime_but_none_removes_itself() {
     assert_eq!(set("new", "new"), 200);
     assert!(old.receive_text().starts_with("CLOSE_PRODUCER"));
     broker.0.kill();
-    let broker = Secured::start(folder.path(), Stdio::null());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let broker = Secured::start(folder.path(), log.reopen().unwrap().into());
+    assert!(
+        std::fs::read_to_string(&log)
+            .unwrap()
+            .contains("overrides superUserRoles with")
+    );
     for role in [SUPERUSER, "t-admin"] {
         assert_eq!(broker.call(role, "POST", "brokers/shutdown", "").0, 401);
     }
