@@ -184,7 +184,6 @@ impl Topic {
             | TopicCommand::Seek { .. }
             | TopicCommand::GetLastMessageId { .. }
             | TopicCommand::ReadConsumerStats { .. } => return vec![],
-            TopicCommand::TransactionalAck(_) => unreachable!("transactions are off"),
             TopicCommand::Written { .. } | TopicCommand::ConnectionAlive { .. } => return vec![],
         }]
     }
