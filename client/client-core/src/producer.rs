@@ -47,6 +47,8 @@ pub struct Producer {
     next_sequence_id: u64,
     /// Sent but unconfirmed; resent unchanged after a reconnect.
     in_flight: VecDeque<InFlightSend>,
+    /// How many of them this incarnation has written.
+    written: usize,
     /// The sequence ids of abandoned sends whose responses precede those of `in_flight`.
     abandoned: VecDeque<[u64; 2]>,
     /// Not yet sent or assigned a sequence id.
@@ -104,6 +106,7 @@ impl Producer {
             epoch: 0,
             next_sequence_id: 0,
             in_flight: VecDeque::new(),
+            written: 0,
             abandoned: VecDeque::new(),
             queued: VecDeque::new(),
         }
@@ -137,10 +140,15 @@ impl Producer {
     /// Forgets all unconfirmed sends, without events. They are not resent, but may be stored.
     pub fn abandon_sends(&mut self) {
         if matches!(self.stage(), Stage::Open | Stage::Closing(_)) {
-            self.abandoned
-                .extend(self.in_flight.iter().map(InFlightSend::ids));
+            self.abandoned.extend(
+                self.in_flight
+                    .iter()
+                    .take(self.written)
+                    .map(InFlightSend::ids),
+            );
         }
         self.in_flight.clear();
+        self.written = 0;
         self.queued.clear();
     }
 
@@ -210,10 +218,11 @@ impl Producer {
         if self.access_mode != ProducerAccessMode::Shared {
             self.topic_epoch = success.topic_epoch.or(self.topic_epoch);
         }
-        if self.lifecycle.was_open() {
-            for sent in &mut self.in_flight {
-                send(ctx, producer_id, sent);
-            }
+        let was_open = self.lifecycle.was_open();
+        self.lifecycle.set_open();
+        if was_open {
+            self.written = 0;
+            self.write(ctx);
             ctx.emit(ClientEvent::ProducerReopened { producer_id });
         } else {
             let name = success.producer_name().to_owned();
@@ -226,7 +235,6 @@ impl Producer {
                 last_sequence_id,
             });
         }
-        self.lifecycle.set_open();
         self.max_message_size = connection.max_message_size();
         self.send_queued(ctx);
     }
@@ -277,7 +285,7 @@ impl Producer {
         if !self.lifecycle.was_open() || self.stage() == Stage::Finished || self.pending() >= max {
             return reject_entry(ctx, self.id, token, max);
         }
-        let mut sent = InFlightSend {
+        self.in_flight.push_back(InFlightSend {
             token,
             sequence_id: entry.sequence_id,
             highest_sequence_id: entry.highest_sequence_id,
@@ -287,11 +295,27 @@ impl Producer {
             writes: 0,
             origin,
             entry: entry.bytes,
-        };
-        if self.lifecycle.is_open() {
-            send(ctx, self.id, &mut sent);
+        });
+        self.write(ctx);
+    }
+
+    /// A plain send waits for the transactional ones before it. Apache Pulsar would store it first
+    /// while it prepares the topic's transaction buffer.
+    fn write(&mut self, ctx: &mut Context<'_>) {
+        while self.written < self.in_flight.len() && self.lifecycle.is_open() {
+            let is_plain = |at: usize| self.in_flight[at].transaction.is_none();
+            if is_plain(self.written) && !is_plain(self.written.saturating_sub(1)) {
+                return;
+            }
+            send(ctx, self.id, &mut self.in_flight[self.written]);
+            self.written += 1;
         }
-        self.in_flight.push_back(sent);
+    }
+
+    fn remove_oldest(&mut self, ctx: &mut Context<'_>) {
+        self.in_flight.pop_front();
+        self.written = self.written.saturating_sub(1);
+        self.write(ctx);
     }
 
     fn send_queued(&mut self, ctx: &mut Context<'_>) {
@@ -299,7 +323,7 @@ impl Producer {
             return;
         }
         let max = self.max_message_size as usize;
-        while let Some(mut sent) = self.take_queued(ctx.now()) {
+        while let Some(sent) = self.take_queued(ctx.now()) {
             let size = sent.entry.len();
             if size > max {
                 let text =
@@ -307,8 +331,8 @@ impl Producer {
                 ctx.fail_send(self.id, sent.token, ClientError::local(text));
                 continue;
             }
-            send(ctx, self.id, &mut sent);
             self.in_flight.push_back(sent);
+            self.write(ctx);
         }
     }
 
@@ -372,7 +396,7 @@ impl Producer {
         match order {
             Ordering::Less => {}
             Ordering::Equal => {
-                self.in_flight.pop_front();
+                self.remove_oldest(ctx);
                 let id = receipt.message_id.as_ref();
                 let position = id.map_or(Position::EARLIEST, |id| {
                     Position::from_wire(id.ledger_id(), id.entry_id())
@@ -428,7 +452,7 @@ impl Producer {
             _ if self.lifecycle.is_open() => return self.lifecycle.reopen(ctx, connection),
             _ => {}
         }
-        self.in_flight.pop_front();
+        self.remove_oldest(ctx);
         ctx.fail_send(self.id, token, error);
     }
 
