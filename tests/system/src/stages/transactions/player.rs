@@ -39,7 +39,7 @@ impl Player {
     /// Stops at the first step with an unexpected result.
     pub fn play(&mut self, scenario: &Scenario) -> Result<()> {
         let prefix = format!("public/default/txn-{:x}-", getrandom::u64()?);
-        for (place, step) in &scenario.steps {
+        for (place, step) in scenario.steps.iter().take_while(|(_, step)| step != "end") {
             let (command, expected) = step.split_once(" => ").unwrap_or((step, ""));
             self.step(&command.replace('@', &prefix), expected)
                 .with_context(|| format!("{place}: {step}"))?;
