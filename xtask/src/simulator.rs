@@ -74,10 +74,12 @@ pub fn each_mode(workspace: &Workspace, long: bool, report: &mut Report) {
     }
 }
 
-/// Cuts the power `count` times, and shows that each sync is needed.
-pub fn power_cuts(workspace: &Workspace, count: u64, report: &mut Report) {
+/// Cuts the power `count` times. The long tier also shows that each sync is needed.
+pub fn power_cuts(workspace: &Workspace, count: u64, long: bool, report: &mut Report) {
     step(workspace, &["cuts", "--count", &count.to_string()], report);
-    step(workspace, &["syncs"], report);
+    if long {
+        step(workspace, &["syncs"], report);
+    }
 }
 
 fn step(workspace: &Workspace, arguments: &[&str], report: &mut Report) {

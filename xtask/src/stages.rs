@@ -90,7 +90,7 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
             match stage {
                 Stage::Cuts { count } => {
                     let count = count.unwrap_or(if long { 20_000 } else { 2000 });
-                    simulator::power_cuts(workspace, count, report);
+                    simulator::power_cuts(workspace, count, long, report);
                 }
                 Stage::Sim => simulator::each_mode(workspace, long, report),
                 _ => {}

@@ -135,7 +135,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             "journalSyncData=true",
             "managedLedgerNewEntriesCheckDelayInMillis=0",
         ]);
-        let pulsar = Pulsar::start(workspace, &settings)?;
+        let pulsar = Pulsar::start_for_benchmark(workspace, &settings)?;
         let hulse =
             Broker::start_with(&tool, &workspace.scratch("beside-hulse")?, &hulse_settings)?;
         let mut targets = [

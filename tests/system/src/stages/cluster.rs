@@ -334,7 +334,8 @@ fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> R
     let variables: Vec<(&str, &str)> = variables.iter().map(|(k, v)| (&k[..], &v[..])).collect();
     workspace.test_build()?.run(&Tests {
         module: "servers::",
-        options: &["--ignored"],
+        // They mostly wait for sessions to expire.
+        options: &["--ignored", "--test-threads=4"],
         environment: &variables,
         ..Tests::default()
     })?;

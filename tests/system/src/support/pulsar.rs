@@ -81,6 +81,15 @@ pub fn can_run(what: &str, report: &mut Report) -> bool {
 impl Pulsar {
     /// Starts Pulsar. `settings` override `oracle/standalone.conf`.
     pub fn start(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
+        Pulsar::start_with(workspace, settings, &super::java::FAST_START)
+    }
+
+    /// Like [`Pulsar::start`], with the JVM's optimizing compiler and default collector.
+    pub fn start_for_benchmark(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
+        Pulsar::start_with(workspace, settings, &[])
+    }
+
+    fn start_with(workspace: &Workspace, settings: &[&str], java: &[&str]) -> Result<Pulsar> {
         let [binary, web] = [free_port()?, free_port()?];
         let pulsar = Pulsar {
             script: workspace.root.join("oracle/pulsar"),
@@ -93,6 +102,7 @@ impl Pulsar {
             format!("webServicePort={web}"),
         ];
         let mut command = script(&pulsar.script, "start", &pulsar.directory);
+        command.env("JDK_JAVA_OPTIONS", java.join(" "));
         let output = run_checked(command.args(ports).args(settings), LONG_TIMEOUT)
             .context("Apache Pulsar did not start")?;
         println!("Apache Pulsar 4.0.8: {}", output.trim());
