@@ -5,15 +5,16 @@
 //! ```text
 //! byte 0 (individual) or 1 (cumulative), txn id, position, number batch size, ack set
 //! byte 2, txn id      the transaction has ended
+//! byte 3, position, number least batch size
 //! ```
 
+mod batch_sizes;
 mod conflicts;
 mod reports;
 
-pub use conflicts::{PendingAckError, batch_size_min};
+pub use conflicts::PendingAckError;
 
 use crate::codec::{Reader, put_ack_set, put_number, put_position, put_txn_id};
-use crate::cursor::BATCH_MESSAGES_MAX;
 use crate::{Cursor, CursorError};
 use bytes::{BufMut, BytesMut};
 use hulse_events::AckKind;
@@ -24,6 +25,7 @@ use std::collections::BTreeMap;
 const INDIVIDUAL: u8 = 0;
 const CUMULATIVE: u8 = 1;
 const ENDED: u8 = 2;
+const BATCH: u8 = 3;
 
 /// The messages of one entry that a transaction holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +39,16 @@ pub struct Hold {
 }
 
 impl Hold {
+    /// All messages of an entry.
+    #[must_use]
+    pub fn whole(position: Position) -> Hold {
+        Hold {
+            position,
+            size: 0,
+            remaining: AckSet::full(0),
+        }
+    }
+
     fn weight(&self) -> usize {
         self.size.div_ceil(64).max(1) as usize
     }
@@ -61,6 +73,7 @@ pub struct PendingAcks {
     by_transaction: BTreeMap<TxnId, Vec<Position>>,
     cumulative: Option<(TxnId, Hold)>,
     weight: usize,
+    batch_sizes: batch_sizes::BatchSizes,
 }
 
 impl PendingAcks {
@@ -90,6 +103,13 @@ impl PendingAcks {
         cumulative
             .map(|(id, _)| id)
             .or_else(|| Some(self.holds(position).next()?.0))
+    }
+
+    /// Whether one individual ack holds this entry without naming its messages.
+    #[must_use]
+    pub fn holds_whole(&self, position: Position) -> bool {
+        self.holds(position)
+            .any(|(id, hold)| hold.size == 0 && self.individual.contains_key(&(position, id)))
     }
 
     /// Those of an entry's `unacked` messages that no transaction holds. `None` stands for all.
@@ -145,7 +165,12 @@ impl PendingAcks {
         removed
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_transaction.is_empty() && self.batch_sizes.is_empty()
+    }
+
     pub(crate) fn encode(&self, out: &mut BytesMut) {
+        self.batch_sizes.encode(out);
         for ((_, id), hold) in &self.individual {
             hold.encode(*id, AckKind::Individual, out);
         }
@@ -158,7 +183,12 @@ impl PendingAcks {
     pub(crate) fn decode(&mut self, reader: &mut Reader<'_>) -> Result<(), CursorError> {
         const FIELD: &str = "pending ack";
         while !reader.is_empty() {
-            let (tag, id) = (reader.byte(FIELD)?, reader.txn_id()?);
+            let tag = reader.byte(FIELD)?;
+            if tag == BATCH {
+                self.batch_sizes.decode(reader)?;
+                continue;
+            }
+            let id = reader.txn_id()?;
             let kind = match tag {
                 INDIVIDUAL => AckKind::Individual,
                 CUMULATIVE => AckKind::Cumulative,
@@ -169,10 +199,7 @@ impl PendingAcks {
                 _ => return Err(CursorError::Corrupt(FIELD)),
             };
             let position = reader.position(FIELD)?;
-            let size = u32::try_from(reader.number(FIELD)?).ok();
-            let size = size
-                .filter(|size| *size <= BATCH_MESSAGES_MAX)
-                .ok_or(CursorError::Corrupt(FIELD))?;
+            let size = batch_sizes::read_size(reader)?;
             let remaining = reader.ack_set(FIELD)?;
             self.insert(
                 id,

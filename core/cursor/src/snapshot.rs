@@ -40,9 +40,7 @@ pub(crate) fn encode(
     listed: impl Fn(i64) -> bool,
 ) -> Bytes {
     let mut out = BytesMut::new();
-    let pending = cursor
-        .pending_acks()
-        .filter(|all| all.transactions().len() > 0);
+    let pending = cursor.pending_acks().filter(|all| !all.is_empty());
     let version = match (pending, spans) {
         (Some(_), _) => VERSION,
         (None, []) => VERSION_WITHOUT_SPANS,

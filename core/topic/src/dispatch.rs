@@ -14,7 +14,6 @@ mod consumers;
 mod coverage;
 mod delayed;
 pub(crate) mod filtering;
-mod held_entries;
 mod index_cursor;
 mod invariants;
 pub(crate) mod key_shared;
@@ -95,7 +94,7 @@ pub(crate) struct Dispatcher {
     /// Set while the active consumer has `readCompacted`.
     compacted: Option<Box<CompactedReader>>,
     replay: ReplayQueue,
-    held_entries: held_entries::HeldEntries,
+    passed: transactional_acks::PassedEntries,
     /// Backoff and dead-letter state. Usually there is no policy.
     retries: Option<Box<Retries>>,
     round_robin: RoundRobin,
@@ -277,8 +276,9 @@ impl Dispatcher {
         let hasher = self.key_hasher();
         match compute_cost(&entry.body, remaining, hasher) {
             Disposition::FullyAcked if is_held => {
-                self.pass_held(position, entry.body.len());
-                self.take_head(source);
+                if let Some(entry) = self.take_head(source) {
+                    self.pass_held(&entry, view);
+                }
             }
             Disposition::Marker | Disposition::FullyAcked => {
                 if let Some(entry) = self.take_head(source) {
@@ -439,6 +439,15 @@ impl Dispatcher {
         self.totals.messages_out += u64::from(cost.batch_size);
         self.totals.bytes_out += entry.body.len() as u64;
         consumer.totals.chunks_out += u64::from(cost.chunk.is_some());
+        if let Some(chunk) = &cost.chunk
+            && (is_individual
+                || view.settings.transactions.is_enabled
+                    && self.cursor.is_durable()
+                    && !self.is_replicator
+                    && !self.cursor.is_acked(position))
+        {
+            self.chunked_messages.on_delivered(chunk, position);
+        }
         if is_individual {
             let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
             consumer.add_pending_ack(
@@ -452,9 +461,7 @@ impl Dispatcher {
             );
             self.unacked += u64::from(cost.permits);
             let (client_key, chunk) = (consumer.client_key, cost.chunk.take());
-            if let Some(chunk) = &chunk {
-                self.chunked_messages.on_delivered(chunk, position);
-            }
+
             match &mut self.key_shared {
                 Some(keys) if !keys.sharing.out_of_order => {
                     keys.on_delivered(cost.hash, client_key, chunk.as_ref(), &self.consumers);

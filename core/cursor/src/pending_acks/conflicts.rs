@@ -33,8 +33,8 @@ pub enum PendingAckError {
 
 impl PendingAcks {
     /// What the transaction holds after an ACK, which succeeds or fails as a whole. `unacked` gives
-    /// an entry's unacknowledged messages, or `None` for all, and the least size of its batch. An
-    /// entry counts once against `limit` for each 64 messages.
+    /// an entry's unacknowledged messages, or `None` for all. An entry counts once against `limit`
+    /// for each 64 messages.
     ///
     /// # Errors
     ///
@@ -44,13 +44,19 @@ impl PendingAcks {
         id: TxnId,
         kind: AckKind,
         ids: &[(AckId, BatchSize)],
-        unacked: impl Fn(Position) -> (Option<AckSet>, u32),
+        unacked: impl Fn(Position) -> Option<AckSet>,
         limit: usize,
     ) -> Result<Vec<Hold>, PendingAckError> {
         let (mut holds, mut weight) = (BTreeMap::<Position, Hold>::new(), self.weight);
         for (ack, size) in ids {
             let position = ack.position;
-            let mut hold = self.check_one(id, kind, ack, *size, unacked(position))?;
+            let mut left = unacked(position);
+            // A message that is named twice has been processed twice.
+            if let Some(Hold { remaining, .. }) = holds.get(&position) {
+                left.get_or_insert_with(|| remaining.clone())
+                    .intersect(remaining);
+            }
+            let mut hold = self.check_one(id, kind, ack, *size, left)?;
             if let Some(own) = holds
                 .get(&position)
                 .or(self.individual.get(&(position, id)))
@@ -74,7 +80,7 @@ impl PendingAcks {
         kind: AckKind,
         ack: &AckId,
         batch_size: BatchSize,
-        (unacked, size_min): (Option<AckSet>, u32),
+        unacked: Option<AckSet>,
     ) -> Result<Hold, PendingAckError> {
         let (position, BatchSize::Exact(size) | BatchSize::AtMost(size)) =
             (ack.position, batch_size);
@@ -98,11 +104,7 @@ impl PendingAcks {
         if available.as_ref().is_some_and(AckSet::is_empty) {
             return Err(conflict());
         }
-        let mut hold = Hold {
-            position,
-            size: 0,
-            remaining: AckSet::full(0),
-        };
+        let mut hold = Hold::whole(position);
         if let Some(remaining) = &ack.remaining {
             (hold.size, hold.remaining) = (size, remaining.clone());
             hold.remaining.truncate(size);
@@ -125,7 +127,10 @@ impl PendingAcks {
             // Expectation: the Go client acknowledges one message at a time, and repeats its earlier
             // acks of the batch, even aborted ones. The last has no ack set.
             (AckKind::Individual, BatchSize::AtMost(_)) => {
-                let known = size_min.max(hold.remaining.length() as u32);
+                let known = self
+                    .batch_sizes
+                    .get(position)
+                    .max(hold.remaining.length() as u32);
                 let new = new.unwrap_or_else(|| difference(&AckSet::full(known), &hold.remaining));
                 if new.count_within(if may_be_padded(&new) {
                     known
@@ -162,25 +167,9 @@ impl PendingAcks {
 }
 
 impl Hold {
-    /// The least size of its batch.
-    #[must_use]
-    pub fn batch_size_min(&self) -> u32 {
-        match may_be_padded(&self.remaining) {
-            true => 1 + u32::from(!self.remaining.is_empty()),
-            false => batch_size_min(&self.remaining),
-        }
-    }
-
     fn taken(&self) -> AckSet {
         difference(&AckSet::full(self.size), &self.remaining)
     }
-}
-
-/// The least size of a batch of which an ack leaves these messages.
-#[must_use]
-pub fn batch_size_min(remaining: &AckSet) -> u32 {
-    let length = remaining.length().min(BATCH_MESSAGES_MAX.into()) as u32;
-    length.max(remaining.count_within(length) + 1)
 }
 
 /// An ack without a batch size holds the rest of its last word too, and other acks spare those bits.

@@ -75,6 +75,15 @@ impl Dispatcher {
             };
             let id = &*id;
             let acked = match kind {
+                // It must return after an abort.
+                AckKind::Individual
+                    if self
+                        .cursor
+                        .pending_acks()
+                        .is_some_and(|it| it.holds_whole(id.position)) =>
+                {
+                    continue;
+                }
                 AckKind::Individual => self.ack_one(&mut lookup, id, None, view),
                 AckKind::Cumulative => {
                     let remaining = id.remaining.as_ref();

@@ -33,7 +33,7 @@ impl Dispatcher {
             compacted: None,
             consumers: ConsumerList::default(),
             replay: ReplayQueue::default(),
-            held_entries: Default::default(),
+            passed: Default::default(),
             round_robin: RoundRobin::default(),
             chunks: ChunkOwners::default(),
             chunked_messages: ChunkedMessages::default(),
@@ -147,7 +147,7 @@ impl Dispatcher {
         self.reader.rewind(self.cursor.mark_delete());
         self.rewind_compacted();
         self.replay.clear_positions();
-        self.held_entries.clear_passed();
+        self.passed = Default::default();
         if let Some(retries) = &mut self.retries {
             retries.rewind();
         }

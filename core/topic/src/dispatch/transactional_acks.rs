@@ -3,14 +3,19 @@
 //! A held message is not delivered again and no longer counts as unacknowledged. Its entry stays
 //! with its consumer until the transaction ends, and so does its key.
 
+use super::permits::{Disposition, PermitCost, compute_cost};
 use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, broker_error};
 use crate::stats::why::reason::Reason;
-use hulse_cursor::pending_acks::{PendingAckError, PendingAcks, batch_size_min};
+use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
-use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
+use hulse_events::{AckId, AckKind, BrokerError, ErrorCode, StoredEntry};
 use hulse_model::{AckSet, Now, Position, WallTime};
 use std::collections::BTreeMap;
+
+/// The entries that dispatch passed because transactions hold them, with their sizes.
+#[derive(Debug, Default)]
+pub(super) struct PassedEntries(BTreeMap<Position, u32>);
 
 impl Dispatcher {
     pub fn hold_acks(
@@ -32,9 +37,12 @@ impl Dispatcher {
             let text = format!("Another consumer is active on subscription '{}'", self.name);
             return Err(broker_error(ErrorCode::TransactionConflict, text));
         }
+        let limit = view.settings.transactions.pending_acks_max;
         for (id, size) in &ack.ids {
-            if let (Some(remaining), BatchSize::AtMost(_)) = (&id.remaining, size) {
-                self.note_batch(id.position, batch_size_min(remaining), view);
+            if let (Some(remaining), BatchSize::AtMost(_)) = (&id.remaining, size)
+                && view.entry_ranges.contains(id.position)
+            {
+                self.cursor.note_batch(id.position, remaining, limit);
             }
         }
         let unacked = |position| {
@@ -42,19 +50,12 @@ impl Dispatcher {
                 || self.is_acked(position, view)
                 || self.is_being_dead_lettered(position);
             if is_gone {
-                (Some(AckSet::full(0)), 0)
+                Some(AckSet::full(0))
             } else {
-                (
-                    self.unacked_messages(position),
-                    self.held_entries.batch_size_min(position),
-                )
+                self.unacked_messages(position)
             }
         };
-        let (id, none, limit) = (
-            ack.transaction.id,
-            PendingAcks::default(),
-            view.settings.transactions.pending_acks_max,
-        );
+        let (id, none) = (ack.transaction.id, PendingAcks::default());
         let pending = self.cursor.pending_acks().unwrap_or(&none);
         let holds = pending
             .check(id, ack.kind, &ack.ids, unacked, limit)
@@ -72,11 +73,8 @@ impl Dispatcher {
             })?;
         for hold in holds {
             let position = hold.position;
-            self.cursor.hold(id, ack.kind, hold);
-            if let Some(at) = self.consumer_with(position) {
-                self.discount_held(at, position);
-                self.maybe_unblock(at, view.settings);
-            }
+            self.hold(id, ack.kind, hold, view);
+            self.hold_chunks(id, self.chunked_messages.completed_by(position), view);
         }
         if let Some(consumer) = self.consumer(sender) {
             consumer.totals.acked += ack.ids.len() as u64;
@@ -85,11 +83,22 @@ impl Dispatcher {
         Ok(())
     }
 
-    fn note_batch(&mut self, position: Position, size_min: u32, view: &TopicView<'_>) {
-        if size_min > 1 && view.entry_ranges.contains(position) {
-            let limit = view.settings.transactions.pending_acks_max;
-            self.held_entries
-                .note_batch(position, size_min, &self.cursor, limit);
+    fn hold(&mut self, id: TxnId, kind: AckKind, hold: Hold, view: &TopicView<'_>) {
+        let position = hold.position;
+        self.cursor.hold(id, kind, hold);
+        if let Some(at) = self.consumer_with(position) {
+            self.discount_held(at, position);
+            self.maybe_unblock(at, view.settings);
+        }
+    }
+
+    /// Expectation: the Java client often acknowledges only a message's last chunk. If it then gets
+    /// the others alone, it discards and acknowledges them.
+    fn hold_chunks(&mut self, id: TxnId, chunks: Vec<Position>, view: &TopicView<'_>) {
+        for position in chunks {
+            if !self.is_held(position) {
+                self.hold(id, AckKind::Individual, Hold::whole(position), view);
+            }
         }
     }
 
@@ -116,9 +125,6 @@ impl Dispatcher {
         let mut should_rewind = false;
         for (kind, hold) in self.cursor.release(id) {
             let (position, consumer) = (hold.position, self.consumer_with(hold.position));
-            if !commit {
-                self.note_batch(position, hold.batch_size_min(), view);
-            }
             if commit {
                 let ack = AckId {
                     position,
@@ -138,7 +144,7 @@ impl Dispatcher {
                 // As in Pulsar, a client asks for redelivery itself after a cumulative ack.
                 should_rewind |= kind == AckKind::Individual && self.is_single_active();
             }
-            if let Some(bytes) = self.held_entries.take_passed(position)
+            if let Some(bytes) = self.passed.0.remove(&position)
                 && !self.cursor.is_acked(position)
             {
                 self.replay.add(position, bytes);
@@ -180,10 +186,27 @@ impl Dispatcher {
     }
 
     /// Notes an entry to deliver if its transaction is aborted. The other types rewind then.
-    pub(super) fn pass_held(&mut self, position: Position, bytes: usize) {
+    pub(super) fn pass_held(&mut self, entry: &StoredEntry, view: &TopicView<'_>) {
+        let (position, bytes) = (entry.position, entry.body.len());
+        // Its other chunks were unknown if the ack came before their redelivery.
+        if let Disposition::Deliver(PermitCost {
+            chunk: Some(chunk), ..
+        }) = compute_cost(&entry.body, None, None)
+            && let Some(id) = self
+                .cursor
+                .pending_acks()
+                .and_then(|it| it.holder(position))
+        {
+            self.hold_chunks(
+                id,
+                self.chunked_messages.waiting_for(&chunk, position),
+                view,
+            );
+        }
         if self.is_individual_ack_mode() {
-            self.held_entries
-                .pass(position, u32::try_from(bytes).unwrap_or(u32::MAX));
+            self.passed
+                .0
+                .insert(position, u32::try_from(bytes).unwrap_or(u32::MAX));
         }
     }
 
@@ -191,7 +214,7 @@ impl Dispatcher {
         let id = self.cursor.pending_acks()?.holder(position)?;
         let left = self.without_held(position, self.unacked_messages(position));
         let is_whole =
-            left.is_some_and(|left| left.is_empty()) || self.held_entries.is_passed(position);
+            left.is_some_and(|left| left.is_empty()) || self.passed.0.contains_key(&position);
         (is_whole || self.is_held_cumulatively(position)).then_some(Reason::PendingAck { id })
     }
 }

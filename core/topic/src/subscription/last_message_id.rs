@@ -209,6 +209,11 @@ impl LastMessageLookup {
         let mut message = message.filter(|found| ledgers.entry_ranges().contains(found.position));
         // Report at least the start of the log: a mark-delete position of (-1, -1) would not be sent.
         let mut mark_delete = mark_delete.max(ledgers.entry_ranges().start());
+        // Expectation: Java's inclusive reader at the end sees no message if its cursor is beyond the
+        // last one, as it is after open or aborted entries.
+        if let (Some(found), Some(_)) = (&message, ledgers.buffer()) {
+            mark_delete = mark_delete.min(found.position);
+        }
         if let Some(compacted) = ledgers.compacted()
             && subscriptions.reads_compacted(caller.client_key)
         {

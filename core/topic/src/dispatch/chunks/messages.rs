@@ -117,6 +117,31 @@ impl ChunkedMessages {
         Some(&self.messages.get(self.by_position.get(&position)?)?.chunks)
     }
 
+    /// The chunks of the message whose last chunk this delivered entry is.
+    pub fn completed_by(&self, position: Position) -> Vec<Position> {
+        let message = self
+            .by_position
+            .get(&position)
+            .and_then(|key| self.messages.get(key));
+        let message = message.filter(|it| it.is_complete && it.chunks.last() == Some(&position));
+        message
+            .into_iter()
+            .flat_map(|it| &it.chunks)
+            .copied()
+            .collect()
+    }
+
+    /// The delivered chunks of the message that this undelivered chunk would complete.
+    pub fn waiting_for(&self, chunk: &Chunk, position: Position) -> Vec<Position> {
+        let message = self.messages.get(&self.key_for(chunk, position));
+        let message = message.filter(|it| chunk.is_last && !it.is_complete);
+        message
+            .into_iter()
+            .flat_map(|it| it.chunks.range(..position))
+            .copied()
+            .collect()
+    }
+
     pub fn is_sequential(&self, position: Position) -> bool {
         let message = self.by_position.get(&position);
         let message = message.and_then(|key| self.messages.get(key));

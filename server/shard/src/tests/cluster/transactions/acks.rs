@@ -59,6 +59,7 @@ fn a_conflict_or_the_limit_refuses_the_whole_ack() {
         (two, sent[1]),
         (one, sent[1]),
         (two, sent[3].after()),
+        (two, sent[2]),
     ] {
         assert_eq!(cluster.ack_in(id, &[sent[2], taken]), CONFLICT);
     }
@@ -146,7 +147,7 @@ fn later_acks_of_the_go_client_do_not_take_an_aborted_message() {
         // It got the batch without the committed message.
         (Some(0b110), 0b101, &[Some(0b001)]),
     ] {
-        for (kind, crashes) in [(Exclusive, false), (Shared, false), (Shared, true)] {
+        for (kind, unloads) in [(Exclusive, false), (Shared, false), (Shared, true)] {
             let mut cluster = cluster();
             let (batch, ids) = (
                 cluster.put_batch(&["a", "b", "c"]),
@@ -166,11 +167,11 @@ fn later_acks_of_the_go_client_do_not_take_an_aborted_message() {
                 cluster.end(ids[0], true);
             }
             assert_eq!(ack(&mut cluster, ids[1], Some(aborted)), None);
-            if crashes {
-                cluster.crash();
+            cluster.end(ids[1], false);
+            if unloads {
+                cluster.admin_op(A, AdminOp::Unload);
                 cluster.connect(kind);
             }
-            cluster.end(ids[1], false);
             for bits in later {
                 assert_eq!(
                     ack(&mut cluster, ids[2], *bits),
@@ -202,6 +203,39 @@ fn an_ack_of_all_messages_of_a_batch_conflicts_with_an_ack_of_one() {
         cluster.ack_with(two, Individual, &[(batch, None)], size),
         CONFLICT
     );
+}
+
+#[test]
+fn an_ack_of_the_last_chunk_takes_the_whole_message() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        for (is_delivered, commit) in [(true, true), (true, false), (false, true), (false, false)] {
+            let mut cluster = cluster();
+            let (id, chunks) = (
+                cluster.open(),
+                [0, 1, 2].map(|index| {
+                    let chunk = message(0, |it| {
+                        (it.uuid, it.chunk_id, it.num_chunks_from_msg) =
+                            (Some("u".to_owned()), Some(index), Some(3))
+                    });
+                    receipts(&cluster.send(A, chunk))[0]
+                }),
+            );
+            cluster.subscribe(A, kind);
+            if is_delivered {
+                cluster.send(A, flow(2));
+            }
+            assert_eq!(cluster.ack_in(id, &chunks[2..]), None);
+            cluster.send(A, flow(2));
+            assert_eq!(unacked(&cluster), 0);
+            if !commit {
+                // The client gives up on the incomplete message.
+                cluster.send(A, ack(&chunks[..2], None));
+            }
+            let left = &chunks[..if commit { 0 } else { 3 }];
+            assert_eq!(cluster.end(id, commit), left, "{kind:?}");
+            assert_eq!(cluster.backlog_of("sub"), left.len() as u64);
+        }
+    }
 }
 
 #[test]

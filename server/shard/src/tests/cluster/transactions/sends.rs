@@ -182,6 +182,8 @@ fn the_last_message_is_neither_open_nor_aborted() {
         last = if commit { sent[1] } else { last };
         assert_eq!(cluster.last_message_id().0, last);
     }
+    cluster.send(A, ack(&[last.before(), last], None));
+    assert_eq!(cluster.last_message_id().2, last);
 }
 
 #[test]
