@@ -2,6 +2,7 @@
 
 use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
+use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::transactions::{COORDINATOR_TOPIC, COORDINATORS_MAX};
 use hulse_events::{AdminOp, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
@@ -65,7 +66,10 @@ impl LeasedTopic {
         let snapshot = self.broker.stats(first).await?;
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
-            if !stats.is_durable || stats.remote().is_some() {
+            if !stats.is_durable
+                || stats.remote().is_some()
+                || stats.name == COMPACTION_SUBSCRIPTION
+            {
                 continue;
             }
             let op = AdminOp::Subscribe {

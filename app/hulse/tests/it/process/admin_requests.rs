@@ -610,3 +610,22 @@ fn null_subscription_permissions_read_as_none() {
     let roles = get_json(&broker, "namespaces/public/n/permissions/subscription");
     assert_eq!(roles, json!({}));
 }
+
+#[test]
+fn a_compacted_topic_gets_more_partitions() {
+    use crate::process::regions::{TOPICS, admin, stats, wait_for};
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    admin(&broker, "PUT", &format!("{TOPICS}/t/partitions"), 1);
+    broker.produce("t", &["m"]);
+    admin(&broker, "PUT", &format!("{TOPICS}/t/compaction"), ());
+    wait_for(
+        || stats(&broker, "t-partition-0")["subscriptions"]["__compaction"].is_object(),
+        true,
+    );
+    admin(&broker, "POST", &format!("{TOPICS}/t/partitions"), 2);
+    assert_eq!(
+        stats(&broker, "t-partition-1")["subscriptions"],
+        serde_json::json!({})
+    );
+}
