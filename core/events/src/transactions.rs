@@ -11,6 +11,9 @@ use std::fmt;
 /// The partitioned topic that has one partition per coordinator.
 pub const COORDINATOR_TOPIC: &str = "persistent://pulsar/system/transaction_coordinator_assign";
 
+/// The cursor of a coordinator or buffer. Every release has refused this name to clients.
+pub const CURSOR_NAME: &str = "transaction.subscription";
+
 /// The most coordinators of a cluster.
 pub const COORDINATORS_MAX: u32 = 1024;
 

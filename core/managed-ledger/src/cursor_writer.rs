@@ -9,6 +9,7 @@
 
 mod delete;
 mod in_node;
+mod replaced;
 mod replies;
 
 use crate::context::{Caller, Context};
@@ -43,8 +44,9 @@ pub(crate) struct CursorWriter {
     base_state: Option<State>,
     /// The cursor ledger that the node refers to.
     stored_ledger: Option<i64>,
-    /// Other ledgers that the node may refer to as a result of our own writes.
+    /// Other ledgers that the node may refer to as a result of our own writes, or that are kept.
     stale_ledgers: Vec<i64>,
+    first_data_ledger: i64,
     open: Option<CursorLedger>,
     /// A record was lost, so the next one must be a snapshot.
     needs_snapshot: bool,
@@ -165,6 +167,7 @@ impl CursorWriter {
             base_state: None,
             stored_ledger: None,
             stale_ledgers: Vec::new(),
+            first_data_ledger: 0,
             open: None,
             needs_snapshot: false,
             is_rolling_over: false,

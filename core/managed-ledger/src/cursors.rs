@@ -47,6 +47,7 @@ impl ManagedLedger {
         let Some(writer) = self.cursors.get_mut(name) else {
             return;
         };
+        writer.set_first_data_ledger(self.list.ledgers.first().map(|it| it.ledger));
         let status = writer.submit(&mut ctx, op);
         self.apply_writer_status(now, name, status, effects);
     }

@@ -184,8 +184,13 @@ impl ManagedLedger {
                                 previous: before,
                                 ..
                             }) => before.into_iter().chain([ledger]).collect(),
-                            Ok(CursorNode::Removed { ledgers }) => ledgers,
-                            _ => Vec::new(),
+                            Ok(
+                                CursorNode::Removed { ledgers }
+                                | CursorNode::Inline {
+                                    previous: ledgers, ..
+                                },
+                            ) => ledgers,
+                            Err(_) => Vec::new(),
                         };
                         return self.check_mark(now, version, ledgers, effects);
                     }

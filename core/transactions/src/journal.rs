@@ -6,12 +6,10 @@ use bytes::{BufMut, BytesMut};
 use hulse_cursor::CursorError;
 use hulse_cursor::codec::Reader;
 use hulse_events::log::{CursorRecord, OpId};
+use hulse_events::transactions::CURSOR_NAME;
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, SavedCursor};
 use hulse_model::Instant;
 use std::time::Duration;
-
-/// The cursor of a coordinator or buffer. Every release has refused this name to clients.
-pub const CURSOR_NAME: &str = "transaction.subscription";
 
 /// The first byte of a record. No subscription's cursor starts with it, so versions without
 /// transactions refuse the topic.

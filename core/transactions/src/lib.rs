@@ -12,7 +12,6 @@ mod settings;
 
 pub use buffer::{Buffer, OpenTransaction};
 pub use coordinator::Coordinator;
-pub use journal::CURSOR_NAME;
 pub use resolver::{Resolver, Verdict};
 pub use settings::TransactionSettings;
 

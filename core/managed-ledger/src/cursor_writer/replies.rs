@@ -215,11 +215,9 @@ impl CursorWriter {
         op_id: OpId,
     ) {
         self.version = Some(version);
-        let previous = self.stored_ledger;
+        self.stale_ledgers.extend(self.stored_ledger);
         self.stored_ledger = ledger.as_ref().map(|open| open.ledger);
-        for old in self.stale_ledgers.drain(..).chain(previous) {
-            ctx.delete_in_background(old, 0);
-        }
+        self.delete_replaced(ctx);
         self.open = ledger;
         self.base_state = None;
         self.is_removed = false;

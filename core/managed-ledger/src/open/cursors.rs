@@ -106,9 +106,7 @@ impl ManagedLedger {
                     calls: &mut self.calls,
                     effects,
                 };
-                previous
-                    .into_iter()
-                    .for_each(|ledger| ctx.delete_in_background(ledger, 0));
+
                 let path = recoveries
                     .remove(name)
                     .map(CursorRecovery::into_path)
@@ -125,10 +123,12 @@ impl ManagedLedger {
                     self.topic.clone(),
                     self.settings.clone(),
                 );
-                let writer = match (lost, ledger) {
+                let mut writer = match (lost, ledger) {
                     (Some(_), Some(ledger)) => writer.restored_unreadable(version, ledger),
                     _ => writer.restored(state, version, ledger),
                 };
+                writer.set_first_data_ledger(self.list.ledgers.first().map(|it| it.ledger));
+                writer.restore_replaced(&mut ctx, previous);
                 self.cursors.insert(name.clone(), Box::new(writer));
             }
         }

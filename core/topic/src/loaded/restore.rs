@@ -51,7 +51,9 @@ impl LoadedTopic {
             .into_iter()
             .partition(|saved| saved.name == CURSOR_NAME);
         let transactions = cursors
-            .extract_if(.., |saved| saved.name == hulse_transactions::CURSOR_NAME)
+            .extract_if(.., |saved| {
+                saved.name == hulse_events::transactions::CURSOR_NAME
+            })
             .next();
         if let Some(Err(text)) = transactions.map(|saved| self.restore_transactions(&saved, ctx)) {
             return self.abort_open(&text, ctx);

@@ -151,7 +151,7 @@ impl LoadedTopic {
                 op_id,
                 name,
                 result,
-            } if name == hulse_transactions::CURSOR_NAME => {
+            } if name == hulse_events::transactions::CURSOR_NAME => {
                 self.on_transactions_saved(op_id, result, ctx)
             }
             reply if self.compaction.awaits(&reply) => self.on_compaction_reply(reply, ctx),

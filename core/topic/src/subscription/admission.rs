@@ -18,7 +18,7 @@ const RESERVED_NAMES: [&str; 4] = [
     "__compaction",
     "pulsar.dedup",
     "__pending_ack_state",
-    hulse_transactions::CURSOR_NAME,
+    hulse_events::transactions::CURSOR_NAME,
 ];
 
 /// Whether clients may not use this subscription name.

@@ -307,3 +307,28 @@ fn the_edge_link_pulls_only_what_is_committed() {
     ];
     expect_only_committed(&service, ids, &Broker::start(edge.path(), &sets));
 }
+
+#[test]
+fn a_metadata_backup_keeps_its_commits_after_several_restarts() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, backup) = (folder.path().join("data"), folder.path().join("backup"));
+    for round in 0..6 {
+        let broker = start(&data, &[]);
+        finish(&broker, begin(&broker));
+        broker.signal("TERM");
+        if round == 0 {
+            std::fs::copy(data.join("metadata.redb"), &backup).unwrap();
+        }
+    }
+    std::fs::copy(backup, data.join("metadata.redb")).unwrap();
+    let broker = start(&data, &[]);
+    let received = with_client(&broker, async |client| {
+        let consumer = subscribe(client, "t").await?;
+        let mut received = Vec::new();
+        for _ in 0..3 {
+            received.push(consumer.receive().await?.payload().clone());
+        }
+        Ok(received)
+    });
+    assert_eq!(received, ["first", "second", "plain"]);
+}

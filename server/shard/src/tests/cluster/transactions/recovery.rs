@@ -138,3 +138,30 @@ fn a_damaged_record_or_replayed_entry_closes_the_topic_unless_it_may_be_skipped(
         }
     }
 }
+
+#[test]
+fn replaced_records_are_kept_until_their_entries_are_trimmed() {
+    use hulse_managed_ledger::formats::cursor_node::CursorNode;
+    let mut cluster = cluster();
+    let mut listed = Vec::new();
+    for round in 0..9 {
+        let id = cluster.open();
+        cluster.send_in(id);
+        cluster.end(id, true);
+        cluster.advance(A, 6000);
+        if round >= 5 {
+            assert_eq!(cluster.trim_all(A), 0);
+        }
+        let (node, _) = cluster
+            .metadata
+            .get(&format!("{LOG_NODE}/transaction.subscription"))
+            .unwrap()
+            .unwrap();
+        if let CursorNode::InLedger { previous, .. } = CursorNode::decode(&node).unwrap() {
+            listed.push(previous.len());
+        }
+        cluster.crash();
+        cluster.producer(A);
+    }
+    assert_eq!((listed[5], listed[8]), (5, 3), "{listed:?}");
+}
