@@ -5,7 +5,7 @@
 //! not time its commits, so `TransactionLoad.java` does, with one transaction at a time.
 
 use super::monitor::Monitor;
-use super::runner::{self, PULSAR_AND_HULSE, Round, WARM_UP};
+use super::runner::{self, PULSAR_AND_HULSE, WARM_UP};
 use super::suspend::SuspendGuard;
 use super::syncs;
 use crate::support::admin::create_topic;
@@ -23,6 +23,7 @@ const ENABLED: &str = "transactionCoordinatorEnabled=true";
 const SCRATCH: &str = "transactions-bench";
 /// More input than the consumers of `pulsar-perf` prefetch, so that none of them runs dry.
 const SPARE_MESSAGES: u64 = 1000;
+const PLAIN_MESSAGES: u64 = 50_000;
 
 /// Options of `cargo xtask bench transactions`.
 #[derive(clap::Args)]
@@ -42,9 +43,9 @@ pub struct Options {
     /// MiB behind an open transaction in the loaded topic; 0 skips that.
     #[arg(long, default_value_t = 1024)]
     megabytes: u64,
-    /// Seconds of each workload with plain messages; 0 skips them.
-    #[arg(long, default_value_t = 2)]
-    seconds: u32,
+    /// Rounds with plain messages; 0 skips them.
+    #[arg(long, default_value_t = 31)]
+    plain_rounds: u32,
 }
 
 /// Measures and prints a table for each part.
@@ -73,12 +74,8 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             });
         }
     }
-    if options.seconds > 0 {
-        report.step("plain messages", || {
-            runner::compare(&["Coordinator off", "Coordinator on"], |runner| {
-                runner.alternate(1..=options.rounds, |round| plain(workspace, options, round))
-            })
-        });
+    if options.plain_rounds > 0 {
+        report.step("plain messages", || plain(workspace, options));
     }
     workspace.scratch(SCRATCH).map(drop)
 }
@@ -180,18 +177,41 @@ fn loading(
     })
 }
 
-fn plain(workspace: &Workspace, options: &Options, round: &mut Round<'_>) -> Result<()> {
-    let mut bench = Command::new(workspace.hulse()?);
-    bench.args(["bench", "--json", "--only", "publish", "--only", "consume"]);
-    bench.args(["--seconds", &options.seconds.to_string(), "--set"]);
-    bench.arg(format!("transactionCoordinatorEnabled={}", round.side == 1));
-    bench.arg("--dir").arg(workspace.scratch(SCRATCH)?);
-    let result: serde_json::Value = serde_json::from_str(&run_checked(&mut bench, LONG_TIMEOUT)?)?;
-    for load in ["publish", "consume"] {
-        let figure = &result["figures"][format!("{load}, processor of the broker")];
-        let (value, unit) = (figure["value"].as_f64().zip(figure["unit"].as_str()))
-            .with_context(|| format!("hulse bench did not report the CPU time of {load}"))?;
-        round.add(&format!("{load}, broker CPU"), value, unit);
-    }
-    Ok(())
+/// The difference is far below the noise of one round, so it takes many short ones.
+fn plain(workspace: &Workspace, options: &Options) -> Result<()> {
+    let (tool, directory) = (workspace.hulse()?, workspace.scratch(SCRATCH)?);
+    let brokers = [
+        Broker::start(&tool, &directory.join("off"))?,
+        Broker::start_with(&tool, &directory.join("on"), &[ENABLED])?,
+    ];
+    let payload = "x".repeat(100);
+    runner::compare(&["Coordinator off", "Coordinator on"], |runner| {
+        runner.alternate(WARM_UP..=options.plain_rounds, |round| {
+            let broker = &brokers[round.side];
+            let topic = create_topic(
+                &broker.endpoints(),
+                &format!("t{}", round.number),
+                1,
+                &["sub"],
+            )?;
+            for arguments in [["produce", "-m", &payload], ["consume", "-s", "sub"]] {
+                let mut client = Command::new(&tool);
+                client.args(arguments).args([
+                    &topic,
+                    "-n",
+                    &PLAIN_MESSAGES.to_string(),
+                    "--url",
+                    &broker.endpoints().url,
+                ]);
+                let monitor = Monitor::start(broker.pid());
+                run_checked(&mut client, LONG_TIMEOUT)?;
+                round.add(
+                    &format!("{}, broker CPU", arguments[0]),
+                    monitor.finish().micros_each(PLAIN_MESSAGES),
+                    "µs/message",
+                );
+            }
+            Ok(())
+        })
+    })
 }
