@@ -302,12 +302,17 @@ impl Producer {
     /// A plain send waits for the transactional ones before it. Apache Pulsar would store it first
     /// while it prepares the topic's transaction buffer.
     fn write(&mut self, ctx: &mut Context<'_>) {
-        while self.written < self.in_flight.len() && self.lifecycle.is_open() {
-            let is_plain = |at: usize| self.in_flight[at].transaction.is_none();
-            if is_plain(self.written) && !is_plain(self.written.saturating_sub(1)) {
-                return;
-            }
-            send(ctx, self.id, &mut self.in_flight[self.written]);
+        let previous = self
+            .written
+            .checked_sub(1)
+            .and_then(|at| self.in_flight.get(at));
+        let mut follows_transaction = previous.is_some_and(|it| it.transaction.is_some());
+        while self.lifecycle.is_open()
+            && let Some(next) = self.in_flight.get_mut(self.written)
+            && (next.transaction.is_some() || !follows_transaction)
+        {
+            follows_transaction = next.transaction.is_some();
+            send(ctx, self.id, next);
             self.written += 1;
         }
     }

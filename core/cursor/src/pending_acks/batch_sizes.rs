@@ -81,3 +81,6 @@ impl Cursor {
         self.pending_acks = Some(pending);
     }
 }
+
+#[cfg(test)]
+mod tests;

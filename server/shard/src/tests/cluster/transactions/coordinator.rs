@@ -87,7 +87,8 @@ fn limits_are_refused() {
 #[test]
 fn a_commit_finishes_whatever_became_of_its_participant() {
     let subscription = || "sub".to_owned();
-    let changes: [&dyn Fn(&mut Cluster) -> Vec<SessionEvent>; 6] = [
+    type Change<'a> = &'a dyn Fn(&mut Cluster) -> Vec<SessionEvent>;
+    let changes: [Change<'_>; 6] = [
         &|it| it.admin_op(A, AdminOp::Terminate),
         &|it| {
             it.admin_op(
