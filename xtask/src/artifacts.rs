@@ -1,6 +1,6 @@
 //! The test executables of a build. Running them directly needs no lock on the target directory.
 
-use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::run::{LONG_TIMEOUT, at_low_priority, run_checked};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -66,11 +66,20 @@ impl Artifacts {
         Artifacts { messages, tests }
     }
 
-    /// Runs all tests that are not ignored.
-    pub fn run_all(&self, environment: &[(&str, &str)]) -> Result<()> {
+    /// Runs the tests that are not ignored, except those of [`Self::run_without_io`].
+    pub fn run_with_io(&self, environment: &[(&str, &str)]) -> Result<()> {
+        let programs = self.tests.iter().filter(|it| it.may_do_io());
+        run_each(programs.map(|it| (it, it.command())).collect(), environment)
+    }
+
+    /// Runs the tests of the core and the simulator at a low priority. They have no timeouts.
+    pub fn run_without_io(&self) -> Result<()> {
+        let programs = self.tests.iter().filter(|it| !it.may_do_io());
         run_each(
-            self.tests.iter().map(|it| (it, it.command())).collect(),
-            environment,
+            programs
+                .map(|it| (it, at_low_priority(&it.command())))
+                .collect(),
+            &[],
         )
     }
 
@@ -135,6 +144,13 @@ impl TestProgram {
                 .parent()?
                 .to_owned(),
         })
+    }
+
+    fn may_do_io(&self) -> bool {
+        !self
+            .folder
+            .parent()
+            .is_some_and(|layer| layer.ends_with("core") || layer.ends_with("sim"))
     }
 
     /// A command that runs it where cargo would.

@@ -86,6 +86,11 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         }
     };
     let simulate = |report: &mut Report| {
+        if tests {
+            report.step("the tests of the core and the simulator", || {
+                workspace.test_build()?.run_without_io()
+            });
+        }
         for stage in &stages {
             match stage {
                 Stage::Cuts { count } => {
@@ -100,8 +105,8 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
     let test = |report: &mut Report| {
         if tests {
             let seeds = [("HULSE_STAGING_SEEDS", if long { "100" } else { "2" })];
-            report.step("the crates' tests", || {
-                workspace.test_build()?.run_all(&seeds)
+            report.step("the other crates' tests", || {
+                workspace.test_build()?.run_with_io(&seeds)
             });
         }
         if !with_servers.is_empty()
