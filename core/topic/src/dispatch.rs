@@ -277,7 +277,7 @@ impl Dispatcher {
         match compute_cost(&entry.body, remaining, hasher) {
             Disposition::FullyAcked if is_held => {
                 if let Some(entry) = self.take_head(source) {
-                    self.pass_held(&entry, view);
+                    self.pass_held(&entry, view, ctx);
                 }
             }
             Disposition::Marker | Disposition::FullyAcked => {

@@ -3,9 +3,9 @@
 //! A held message is not delivered again and no longer counts as unacknowledged. Its entry stays
 //! with its consumer until the transaction ends, and so does its key.
 
-use super::permits::{Disposition, PermitCost, compute_cost};
+use super::permits::{Disposition, compute_cost};
 use super::{Dispatcher, TopicView};
-use crate::context::{ClientKey, broker_error};
+use crate::context::{ClientKey, Context, broker_error};
 use crate::stats::why::reason::Reason;
 use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
@@ -186,27 +186,34 @@ impl Dispatcher {
     }
 
     /// Notes an entry to deliver if its transaction is aborted. The other types rewind then.
-    pub(super) fn pass_held(&mut self, entry: &StoredEntry, view: &TopicView<'_>) {
-        let (position, bytes) = (entry.position, entry.body.len());
+    pub(super) fn pass_held(
+        &mut self,
+        entry: &StoredEntry,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Disposition::Deliver(cost) = compute_cost(&entry.body, None, None) else {
+            return;
+        };
+        let position = entry.position;
         // Its other chunks were unknown if the ack came before their redelivery.
-        if let Disposition::Deliver(PermitCost {
-            chunk: Some(chunk), ..
-        }) = compute_cost(&entry.body, None, None)
+        if let Some(chunk) = &cost.chunk
             && let Some(id) = self
                 .cursor
                 .pending_acks()
                 .and_then(|it| it.holder(position))
         {
-            self.hold_chunks(
-                id,
-                self.chunked_messages.waiting_for(&chunk, position),
-                view,
-            );
+            self.hold_chunks(id, self.chunked_messages.waiting_for(chunk, position), view);
         }
-        if self.is_individual_ack_mode() {
-            self.passed
-                .0
-                .insert(position, u32::try_from(bytes).unwrap_or(u32::MAX));
+        // As for a delivery, or the delayed index would bring the entry a second time.
+        if let Some(delayed) = self.as_delayed(entry, &cost, view, ctx.now) {
+            ctx.shared.should_index_delayed |= self.delayed.add(delayed, view.settings);
+        } else if self.is_individual_ack_mode() {
+            ctx.shared.delivered_until = ctx.shared.delivered_until.max(cost.due_ms.unwrap_or(0));
+            self.passed.0.insert(
+                position,
+                u32::try_from(entry.body.len()).unwrap_or(u32::MAX),
+            );
         }
     }
 

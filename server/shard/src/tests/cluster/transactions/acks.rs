@@ -318,3 +318,14 @@ fn neither_a_held_nor_an_aborted_message_becomes_a_dead_letter() {
     cluster.topic = TopicName::parse("t-sub-DLQ").unwrap();
     assert_eq!(cluster.consume(A).len(), 1);
 }
+
+#[test]
+fn a_held_message_that_is_not_due_waits_with_the_delayed_ones() {
+    let mut cluster = cluster();
+    let delayed = message(0, |it| it.deliver_at_time = Some(4_000_000_000_000));
+    let (sent, id) = (receipts(&cluster.send(A, delayed)), cluster.open());
+    cluster.subscribe(A, Shared);
+    assert_eq!(cluster.ack_in(id, &sent), None);
+    cluster.send(A, flow(2));
+    assert_eq!(cluster.topic_stats(A).subscriptions[0].delayed_entries, 1);
+}
