@@ -15,13 +15,9 @@ const LIMIT: usize = 128 * MIB;
 const CASE: &str = "HULSE_TEST_CASE";
 
 /// Runs each case of the calling test in a new process.
-pub fn isolated(
-    cases: impl IntoIterator<Item = u64>,
-    limit: Duration,
-    test: impl AsyncFnOnce(&Fixture, u64),
-) {
+pub fn isolated(cases: impl IntoIterator<Item = u64>, test: impl AsyncFnOnce(&Fixture, u64)) {
     if let Ok(case) = std::env::var(CASE) {
-        return run_within(limit, &[], async |it| test(it, case.parse().unwrap()).await);
+        return run(async |it| test(it, case.parse().unwrap()).await);
     }
     let thread = std::thread::current();
     let has_failed = |case: &u64| {
@@ -69,7 +65,7 @@ fn assert_within_limit() {
 
 #[test]
 fn compressed_batches_that_all_become_dead_letters_stay_within_the_limit() {
-    isolated(0..2, TIMEOUT, async |it, case| {
+    isolated(0..2, async |it, case| {
         it.partition("t", 4);
         let batching = hulse_client::Batching::new()
             .max_bytes(2 * MIB)
@@ -96,7 +92,7 @@ fn compressed_batches_that_all_become_dead_letters_stay_within_the_limit() {
 
 #[test]
 fn a_backlog_whose_messages_grow_stays_within_the_limit() {
-    isolated(0..2, TIMEOUT, async |it, case| {
+    isolated(0..2, async |it, case| {
         it.partition("t", 4);
         let size = |number| if number < 8000 { 200 } else { 128 * 1024 };
         publish_padded(it.producer("t").batching(None), 0..9600, size).await;
@@ -122,7 +118,7 @@ fn a_backlog_whose_messages_grow_stays_within_the_limit() {
 
 #[test]
 fn chunked_messages_on_many_partitions_stay_within_the_limit() {
-    isolated(0..2, TIMEOUT, async |it, case| {
+    isolated(0..2, async |it, case| {
         it.partition("t", 48);
         let producer = it.producer("t").batching(None).max_chunk_bytes(MIB);
         publish_padded(producer, 0..48, |_| 4 * MIB).await;
@@ -134,7 +130,7 @@ fn chunked_messages_on_many_partitions_stay_within_the_limit() {
 
 #[test]
 fn memory_that_the_prefetch_has_freed_is_no_pressure() {
-    isolated([0], TIMEOUT, async |it, _| {
+    isolated([0], async |it, _| {
         it.partition("t", 18);
         publish_padded(it.producer("t").batching(None), 0..12_000, |_| 12_000).await;
         let staging = Staging::new(Memory::limit(LIMIT as u64)).batch(18);

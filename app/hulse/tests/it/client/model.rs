@@ -24,14 +24,7 @@ const STALL_TIME: Duration = Duration::from_secs(6);
 fn every_combination_of_features_keeps_the_promises() {
     let seeds = std::env::var("HULSE_MODEL_SEEDS").unwrap_or("8..14".to_owned());
     let (first, end) = seeds.split_once("..").unwrap();
-    // Apache Pulsar needs pauses of seconds around redeliveries. A stall still fails in `watch`.
-    let limit = TIMEOUT
-        * if std::env::var_os("HULSE_TEST_SERVICE_URL").is_some() {
-            5
-        } else {
-            1
-        };
-    isolated(first.parse().unwrap()..end.parse().unwrap(), limit, check);
+    isolated(first.parse().unwrap()..end.parse().unwrap(), check);
 }
 
 async fn check(it: &Fixture, seed: u64) {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 
 /// A generous timeout that only a failing test reaches.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A delay that no test waits out.
 pub const NEVER: Duration = Duration::from_secs(3600);
@@ -34,16 +34,12 @@ pub struct Fixture {
 }
 
 pub fn block_on(test: impl Future<Output = ()>) {
-    block_on_within(TIMEOUT, test);
-}
-
-fn block_on_within(limit: Duration, test: impl Future<Output = ()>) {
     // `RUST_LOG=hulse_client=debug` shows the client's log. Only the first call succeeds.
     let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
     drop(log.with_writer(std::io::stderr).try_init());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
-    let test = async { tokio::time::timeout(limit, test).await };
+    let test = async { tokio::time::timeout(TIMEOUT, test).await };
     runtime.block_on(test).expect("the test timed out");
 }
 
@@ -54,10 +50,6 @@ pub fn run(test: impl AsyncFnOnce(&Fixture)) {
 
 /// Like `run`, with settings for the broker that it starts.
 pub fn run_with(settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
-    run_within(TIMEOUT, settings, test);
-}
-
-pub fn run_within(limit: Duration, settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
     let folder = tempfile::tempdir().unwrap();
     let variable = |name| std::env::var(name).ok();
     let given = variable("HULSE_TEST_SERVICE_URL").zip(variable("HULSE_TEST_ADMIN_URL"));
@@ -66,7 +58,7 @@ pub fn run_within(limit: Duration, settings: &[&str], test: impl AsyncFnOnce(&Fi
         .then(|| Broker::start(folder.path(), settings));
     let own = broker.as_ref().map(|it| (it.url.clone(), it.web.clone()));
     let (url, web) = given.or(own).unwrap();
-    block_on_within(limit, async {
+    block_on(async {
         let fixture = Fixture {
             client: builder(&url).connect().await.unwrap(),
             url,
