@@ -291,10 +291,21 @@ impl Consumer {
     /// Grants up to `count` more permits, until `most` beyond the window are outstanding. Later
     /// grants make up for them.
     pub fn grant_extra_permits(&mut self, ctx: &mut Context<'_>, count: u32, most: u32) {
-        let permits = (self.free_permits() + i64::from(most)).clamp(0, count.into());
-        if self.lifecycle.is_open() && permits > 0 {
-            self.outstanding += permits;
-            send_flow(ctx, self.options.consumer_id, permits as u32);
+        let permits = (self.free_permits() + i64::from(most)).min(count.into());
+        self.grant(ctx, permits);
+    }
+
+    /// Grants permits until `total` are outstanding, whatever the window.
+    pub fn grant_permits_up_to(&mut self, ctx: &mut Context<'_>, total: u64) {
+        self.grant(ctx, (-self.outstanding).saturating_add_unsigned(total));
+    }
+
+    fn grant(&mut self, ctx: &mut Context<'_>, permits: i64) {
+        if self.lifecycle.is_open()
+            && let Ok(permits @ 1..) = u32::try_from(permits)
+        {
+            self.outstanding += i64::from(permits);
+            send_flow(ctx, self.options.consumer_id, permits);
         }
     }
 

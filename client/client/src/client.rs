@@ -120,6 +120,15 @@ impl Client {
         self.partition_count(&parse_topic(topic)?).await
     }
 
+    /// The latest schema of a topic, if it has one.
+    pub async fn topic_schema(&self, topic: &str) -> Result<Option<crate::schema::SchemaInfo>> {
+        match self.schema(parse_topic(topic)?.base(), None).await {
+            Ok(schema) => Ok(Some(crate::schema::SchemaInfo::from_wire(schema))),
+            Err(error) if error.kind() == crate::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Closes all producers and consumers as their own `close` does, and then the connections.
     /// Call it before the runtime ends, or queued messages and acknowledgements are not sent.
     pub async fn close(&self) {

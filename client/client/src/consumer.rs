@@ -35,7 +35,7 @@ pub use dead_letter::DeadLetter;
 pub use events::ConsumerEvent;
 pub use options::{ConsumerBuilder, InitialPosition, OnUnreadable, SubscriptionType};
 
-pub(crate) use budget::{Budget, Charge, Use};
+pub(crate) use budget::{Budget, Charge, RESERVE_BYTES, Use};
 pub(crate) use coverage::DRAIN_TIMEOUT;
 pub(crate) use dead_letter::Mailbox;
 pub(crate) use envelope::{Delivery, Envelope};

@@ -63,6 +63,17 @@ impl Hash for Context {
 }
 
 impl MessageId {
+    /// The id of a whole entry, of a topic without partitions or of one partition.
+    pub fn of_entry(ledger: i64, entry: i64) -> MessageId {
+        MessageId {
+            position: EntryPosition::new(ledger, entry),
+            batch_index: None,
+            partition: None,
+            first_chunk: None,
+            context: Context::default(),
+        }
+    }
+
     /// The ledger that stores the message; -1 if the broker dropped it as a duplicate.
     pub fn ledger(&self) -> i64 {
         self.position.ledger

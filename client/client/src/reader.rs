@@ -59,6 +59,13 @@ impl<S: Schema> ReaderBuilder<S> {
         self
     }
 
+    /// Whether the broker may create a topic that does not exist. Otherwise opening fails with
+    /// [`ErrorKind::NotFound`](crate::ErrorKind::NotFound). Default: true.
+    pub fn create_topic(mut self, create: bool) -> Self {
+        self.0.options.creates_topics = create;
+        self
+    }
+
     /// See [`ConsumerBuilder::read_compacted`].
     pub fn read_compacted(self, read_compacted: bool) -> Self {
         ReaderBuilder(self.0.read_compacted(read_compacted))

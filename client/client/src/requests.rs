@@ -79,15 +79,25 @@ impl Client {
     }
 
     pub(crate) async fn partition_count(&self, topic: &TopicName) -> Result<u32> {
+        self.look_up_partitions(topic, true).await
+    }
+
+    /// Without `may_create`, a topic that does not exist is an error.
+    pub(crate) async fn look_up_partitions(
+        &self,
+        topic: &TopicName,
+        may_create: bool,
+    ) -> Result<u32> {
         if topic.partition().is_some() {
             return Ok(0);
         }
         let has_warned = AtomicBool::new(false);
         self.retry(|| async {
             let name = Some(topic.to_string());
-            let request = |request_id| {
+            let request = move |request_id| {
                 Cmd::PartitionMetadata(CommandPartitionedTopicMetadata {
                     topic: name,
+                    metadata_auto_creation_enabled: (!may_create).then_some(false),
                     request_id,
                     ..Default::default()
                 })
@@ -134,9 +144,13 @@ impl Client {
         .await
     }
 
-    pub(crate) async fn schema(&self, topic: &str, version: &Bytes) -> Result<proto::Schema> {
+    pub(crate) async fn schema(
+        &self,
+        topic: &str,
+        version: Option<&Bytes>,
+    ) -> Result<proto::Schema> {
         self.retry(|| async {
-            let (topic, schema_version) = (Some(topic.to_owned()), Some(version.clone()));
+            let (topic, schema_version) = (Some(topic.to_owned()), version.cloned());
             let request = |request_id| {
                 Cmd::GetSchema(CommandGetSchema {
                     request_id,

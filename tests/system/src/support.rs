@@ -9,6 +9,7 @@ pub mod offload;
 pub mod programs;
 pub mod proxy;
 pub mod pulsar;
+pub mod release;
 pub mod secrets;
 
 use anyhow::Result;

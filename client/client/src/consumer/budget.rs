@@ -9,6 +9,9 @@ const STAGED_SHARE_MIN: u64 = 64 * 1024;
 /// The bounds of what waiting dead letters may hold, which is a quarter of the budget.
 const DEAD_LETTER_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
 
+/// How far the rest of a chunked message may exceed the hard limit.
+pub(crate) const RESERVE_BYTES: u64 = 1024 * 1024;
+
 /// What holds memory.
 #[derive(Clone, Copy)]
 pub(crate) enum Use {
@@ -97,6 +100,11 @@ impl Budget {
     /// Whether to keep an entry that raises its partition's queue to `queued` bytes.
     pub fn admits(&self, queued: u64) -> bool {
         self.used() < self.hard_limit() || queued <= self.share() / 8
+    }
+
+    /// Whether to keep the rest of a chunked message that was admitted.
+    pub fn has_reserve(&self) -> bool {
+        self.used() < self.hard_limit().saturating_add(RESERVE_BYTES)
     }
 
     pub(super) fn has_room_for_dead_letters(&self) -> bool {

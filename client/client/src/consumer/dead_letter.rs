@@ -334,7 +334,7 @@ impl DeadLetters {
             builder.options.initial_subscription = self.policy.initial_subscription.clone();
         }
         if let Some(version) = &key.2 {
-            builder.options.wire_schema = match self.client.schema(source, version).await {
+            builder.options.wire_schema = match self.client.schema(source, Some(version)).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => None,
                 schema => Some(schema?),
             };

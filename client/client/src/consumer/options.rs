@@ -63,6 +63,7 @@ pub(crate) struct Options {
     /// Only a reader starts at other positions than the two ends.
     pub start: Position,
     pub is_reader: bool,
+    pub creates_topics: bool,
     pub name: Option<String>,
     pub priority_level: u32,
     pub properties: Vec<(String, String)>,
@@ -90,6 +91,7 @@ impl Options {
             subscription_type: SubscriptionType::default(),
             start: Position::Latest,
             is_reader: false,
+            creates_topics: true,
             name: None,
             priority_level: 0,
             properties: Vec::new(),

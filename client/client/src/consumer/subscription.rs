@@ -89,7 +89,7 @@ impl Subscription {
                 SeekTarget::Entry(skip) => skip.first,
                 SeekTarget::Time(_) => EntryPosition::LATEST,
             }),
-            must_exist: !is_named,
+            must_exist: !is_named || !options.creates_topics,
             whole_entries: true,
             ..Subscribe::default()
         }
@@ -202,15 +202,22 @@ impl Subscription {
         let (id, driver, started) = (partition.id, self.client.driver(), Instant::now());
         let timeout = self.client.operation_timeout();
         driver.run(move |state| state.drain(id));
+        let expects_chunk = async || match started.elapsed() < LAST_CHUNK_TIMEOUT.min(timeout / 2) {
+            true => (driver.ask(move |state, reply| reply.send(Ok(state.finish_chunks(id))))).await,
+            false => Ok(false),
+        };
         let confirmed = async {
-            while started.elapsed() < LAST_CHUNK_TIMEOUT.min(timeout / 2)
-                && (driver.ask(move |state, reply| reply.send(Ok(state.finish_chunks(id))))).await?
-            {
-                sleep(LAST_CHUNK_TICK).await;
-            }
-            match self.options.is_reader {
-                true => Ok(()),
-                false => self.confirm_acks(id).await,
+            loop {
+                while expects_chunk().await? {
+                    sleep(LAST_CHUNK_TICK).await;
+                }
+                if !self.options.is_reader {
+                    self.confirm_acks(id).await?;
+                }
+                // A message may have begun while the acks were being confirmed.
+                if !expects_chunk().await? {
+                    return Ok(());
+                }
             }
         };
         let confirmed = self.client.in_time("confirm the ack", confirmed).await;

@@ -192,7 +192,9 @@ async fn run_operations(
 /// Opens the partitions that have appeared, and closes those that are gone. One that cannot be
 /// opened is tried again by the next call.
 async fn update(subscription: &Subscription, topics: &mut Topics, start: Position) -> Result<()> {
-    let [mut wanted, mut matching] = topics.list(&subscription.client).await?;
+    let [mut wanted, mut matching] = topics
+        .list(&subscription.client, subscription.options.creates_topics)
+        .await?;
     if let Some(dead_letters) = &subscription.dead_letters {
         matching.retain(|topic| !dead_letters.is_dead_letter_topic(topic.base()));
     }

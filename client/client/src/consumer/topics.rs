@@ -37,11 +37,15 @@ impl Topics {
     }
 
     /// The current partitions of the named topics, and those that match the pattern.
-    pub async fn list(&mut self, client: &Client) -> Result<[BTreeSet<TopicName>; 2]> {
+    pub async fn list(
+        &mut self,
+        client: &Client,
+        may_create: bool,
+    ) -> Result<[BTreeSet<TopicName>; 2]> {
         try_join_all(self.named.iter_mut().map(|(topic, count)| async move {
             // A topic never becomes partitioned, and never loses partitions.
             if *count != Some(0) {
-                *count = Some(client.partition_count(topic).await?).max(*count);
+                *count = Some(client.look_up_partitions(topic, may_create).await?).max(*count);
             }
             Ok::<_, Error>(())
         }))

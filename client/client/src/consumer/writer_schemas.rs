@@ -43,7 +43,7 @@ impl WriterSchemas {
         let (client, queue) = (self.client.clone(), self.queue.clone());
         let (topic, version) = (partition.name.clone(), version.clone());
         self.client.spawn(async move {
-            let schema = client.schema(topic.as_str(), &version).await;
+            let schema = client.schema(topic.as_str(), Some(&version)).await;
             if let Err(error) = &schema {
                 tracing::warn!("cannot get a schema of {topic}: {error}");
             }

@@ -2,9 +2,11 @@
 
 mod acks;
 mod assignments;
+mod dropped;
 mod flow;
 mod intake;
 mod kept;
+mod placeholders;
 mod seek;
 mod transactions;
 mod wake;
@@ -20,6 +22,7 @@ use flow::{Promise, Waiting};
 use hulse_client_core::{ClientError, ClientRequest, Stage, Subscribe};
 use hulse_model::{ConsumerId, Instant};
 use intake::Intake;
+use placeholders::Placeholders;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,11 +35,13 @@ pub(super) struct Consumers {
     with_arrivals: Vec<ConsumerId>,
     waiting: Waiting,
     wakes: Wakes,
+    placeholders: Placeholders,
     outbox: Outbox,
 }
 
 struct Slot {
     partition: Arc<Partition>,
+    options: Subscribe,
     window: Window,
     intake: Intake,
     /// The current incarnation's.
@@ -87,6 +92,7 @@ impl State {
             window: Window::new(partition.is_persistent && partition.options.staging.is_none()),
             intake: Intake::new(&partition),
             partition,
+            options: options.clone(),
             credit: None,
             arrived: Vec::new(),
             has_arrivals: false,
@@ -117,6 +123,7 @@ impl State {
         slot.is_draining = true;
         slot.partition.revoke();
         self.send_acks(id, None);
+        self.release_place(id);
         (self.pool).request(self.now, ClientRequest::CloseConsumer(id));
     }
 
@@ -143,6 +150,8 @@ impl State {
     }
 
     pub(super) fn handle_subscribed(&mut self, id: ConsumerId, incarnation: u64) {
+        self.consumers.placeholders.note_answer(id);
+        self.release_place(id);
         self.handle_detached(id);
         let Some(slot) = self.consumers.slots.get_mut(&id) else {
             return;
@@ -165,6 +174,12 @@ impl State {
         self.replenish(id);
         self.watch_for_stall(id);
         opened.into_iter().for_each(|opened| opened.send(Ok(())));
+    }
+
+    pub(super) fn handle_subscribe_failed(&mut self, id: ConsumerId, error: Error) {
+        self.consumers.placeholders.note_answer(id);
+        self.release_place(id);
+        self.consumers.remove(id, Some(error));
     }
 
     /// Ends an incarnation. The broker redelivers its entries, possibly to another consumer.

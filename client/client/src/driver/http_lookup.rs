@@ -222,8 +222,11 @@ fn topics_path(request: &proto::CommandGetTopicsOfNamespace) -> String {
 fn schema_path(request: &proto::CommandGetSchema) -> Option<String> {
     let path = topic_path(TopicName::parse(request.topic()).ok()?.base())?;
     let (_, topic) = path.split_once('/')?;
-    let version = i64::from_be_bytes(request.schema_version().try_into().ok()?);
-    Some(format!("/admin/v2/schemas/{topic}/schema/{version}"))
+    let version = match request.schema_version.as_deref() {
+        Some(bytes) => format!("/{}", i64::from_be_bytes(bytes.try_into().ok()?)),
+        None => String::new(),
+    };
+    Some(format!("/admin/v2/schemas/{topic}/schema{version}"))
 }
 
 fn schema(document: Value) -> Option<SchemaInfo> {

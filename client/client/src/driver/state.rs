@@ -128,7 +128,7 @@ impl State {
                 self.consumers.warn(consumer_id, &error);
             }
             Event::SubscribeFailed { consumer_id, error } => {
-                (self.consumers).remove(consumer_id, Some(Error::from_core(error)));
+                self.handle_subscribe_failed(consumer_id, Error::from_core(error));
             }
             Event::ConsumerClosed { consumer_id } => self.consumers.remove(consumer_id, None),
             Event::Unreadable {

@@ -2,7 +2,7 @@
 //! failures, receives, window changes and reconnects.
 
 use super::{Command, Reply, State, channel};
-use crate::consumer::{Mailbox, Options, Partition, Queue, Unpacker};
+use crate::consumer::{Mailbox, Options, Partition, Queue, Unpacker, Use};
 use crate::{OnUnreadable, SubscriptionType};
 use bytes::Bytes;
 use hulse_client_core::{ClientEffect, ClientInput, ClientSettings, Pool, SubType, Subscribe};
@@ -81,6 +81,10 @@ struct World {
     requested: i64,
     epoch: u64,
     next_entry: i64,
+    /// Whether another consumer holds the partition's place.
+    has_placeholder: bool,
+    /// For each close of the partition's consumer, whether it left the subscription with another.
+    closes: Vec<bool>,
 }
 
 impl World {
@@ -134,6 +138,8 @@ impl World {
             requested: 0,
             epoch: 0,
             next_entry: 0,
+            has_placeholder: false,
+            closes: Vec::new(),
         };
         let partition = world.partition.clone();
         partition.window_limit.store(WINDOW_MAX, Relaxed);
@@ -197,6 +203,14 @@ impl World {
                     ..Default::default()
                 }));
             }
+            Cmd::Subscribe(subscribe) if subscribe.consumer_id() != 1 => {
+                self.has_placeholder = true;
+                return Some(success(subscribe.request_id));
+            }
+            Cmd::CloseConsumer(close) if close.consumer_id() != 1 => {
+                self.has_placeholder = false;
+                return Some(success(close.request_id));
+            }
             Cmd::Subscribe(subscribe) => {
                 assert_eq!(self.balance.replace(0), None);
                 self.epoch = subscribe.consumer_epoch();
@@ -204,9 +218,11 @@ impl World {
             }
             Cmd::CloseConsumer(close) => {
                 self.balance = None;
+                self.closes.push(self.has_placeholder);
                 return Some(success(close.request_id));
             }
             Cmd::Flow(flow) => {
+                assert_eq!(flow.consumer_id(), 1);
                 let balance = self.balance.as_mut().expect("FLOW without an incarnation");
                 *balance += i64::from(flow.message_permits());
             }
@@ -416,6 +432,30 @@ fn redelivered_chunks_leave_apache_pulsar_the_permits_that_it_had() {
 }
 
 #[test]
+fn a_shared_subscription_of_apache_pulsar_keeps_a_consumer_while_one_subscribes_again() {
+    for is_hulse in [false, true] {
+        let setup = Setup {
+            sends_permit_count: is_hulse,
+            is_shared: true,
+            is_reader: false,
+            discards: false,
+            has_byte_budget: true,
+        };
+        let mut world = World::new(setup);
+        // Other partitions fill the budget.
+        let other = world.partition.budget().charge(Use::Queued, 1 << 30);
+        world.deliver(Content::Plain, None, 0);
+        world.exchange();
+        drop(other);
+        for _ in 0..4 {
+            world.act(Action::Wait);
+        }
+        assert_eq!(world.closes, [!is_hulse]);
+        assert!(!world.has_placeholder && world.balance > Some(0));
+    }
+}
+
+#[test]
 fn a_dry_key_shared_consumer_still_wakes_apache_pulsar_much_later() {
     for is_hulse in [false, true] {
         let setup = Setup {
@@ -458,6 +498,35 @@ fn a_closing_consumer_asks_again_for_a_last_chunk_that_preceded_the_first() {
         world.state.finish_chunks(1);
         world.exchange();
         assert_eq!(world.requested, requested);
+    }
+}
+
+#[test]
+fn a_shared_consumer_has_permits_for_the_rest_of_a_message_on_apache_pulsar() {
+    for (is_hulse, is_draining, balance) in [
+        (false, false, 2),
+        (false, true, 2),
+        (true, false, 0),
+        (true, true, 0),
+    ] {
+        let mut world = World::new(Setup {
+            sends_permit_count: is_hulse,
+            is_shared: true,
+            is_reader: false,
+            discards: false,
+            has_byte_budget: false,
+        });
+        world.act(Action::SetLimit(1));
+        while world.balance > Some(1) {
+            world.deliver(Content::Plain, None, 0);
+        }
+        if is_draining {
+            world.state.drain(1);
+        }
+        world.deliver(Content::Chunk(0), None, 0);
+        world.exchange();
+        assert_eq!(world.balance, Some(balance));
+        assert_eq!(world.state.finish_chunks(1), !is_hulse);
     }
 }
 

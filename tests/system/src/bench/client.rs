@@ -8,8 +8,9 @@ use super::runner::{self, Round, WARM_UP};
 use crate::support::admin::{call_v2, create_topic};
 use crate::support::broker::Broker;
 use crate::support::java::Program;
-use crate::support::programs;
+use crate::support::programs::{self, CommandLine};
 use crate::support::pulsar::Endpoints;
+use crate::support::release;
 use anyhow::{Context, Result};
 use xtask::workspace::Workspace;
 
@@ -25,16 +26,56 @@ const CASES: [Case; 6] = [
     (100, "unbatched", 54),
 ];
 
+const VERBS: [&str; 2] = ["Send", "Receive"];
+
 /// Options of `cargo xtask bench client`.
 #[derive(clap::Args)]
 pub struct Options {
     /// How long each client sends in each case, in milliseconds.
     #[arg(long, default_value_t = 1500)]
     millis: u64,
+    /// Compare with the last release of hulse-client instead, in this many alternating rounds.
+    #[arg(long, value_name = "ROUNDS")]
+    against_release: Option<u32>,
 }
 
-/// Prints the results with the ratio of `hulse-client` to the best other client.
+/// Prints the results with the ratio of `hulse-client` to the best other client, or to its last release.
 pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
+    let binary = workspace.hulse()?;
+    let data = workspace.scratch("client-bench")?;
+    let broker = Broker::start(&binary, &data)?;
+    match options.against_release {
+        Some(rounds) => with_release(workspace, &broker.endpoints(), options.millis, rounds)?,
+        None => with_others(workspace, &broker.endpoints(), options.millis)?,
+    }
+    drop(broker);
+    Ok(std::fs::remove_dir_all(data)?)
+}
+
+fn with_release(workspace: &Workspace, broker: &Endpoints, millis: u64, rounds: u32) -> Result<()> {
+    let released = release::program(workspace, "hulse-client-driver", !workspace.uses_test_build)?;
+    let clients = [
+        CommandLine(vec![released.into()]),
+        programs::hulse_client(workspace)?,
+    ];
+    let sides = [release::RELEASE, "hulse-client"];
+    runner::compare(&sides, |runner| {
+        // One case at a time, so that its two sides run within seconds of each other.
+        for case in CASES {
+            runner.alternate(WARM_UP..=rounds, |round| {
+                let mut program = clients[round.side].start(workspace, broker)?;
+                let costs = run_case(broker, &mut program, case, millis)?;
+                for (verb, cost) in VERBS.into_iter().zip(costs) {
+                    round.add(&row_name(verb, case), cost, "µs");
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    })
+}
+
+fn with_others(workspace: &Workspace, broker: &Endpoints, millis: u64) -> Result<()> {
     let clients = [
         ("Java", programs::java(workspace, true)?),
         ("Go", programs::go(workspace)?),
@@ -44,17 +85,12 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
         ),
         ("hulse-client", programs::hulse_client(workspace)?),
     ];
-    let binary = workspace.hulse()?;
-    let data = workspace.scratch("client-bench")?;
-    let broker = Broker::start(&binary, &data)?;
-    let endpoints = broker.endpoints();
     runner::compare(&clients.each_ref().map(|(name, _)| *name), |runner| {
         runner.baselines = clients.len() - 1;
         for (side, (name, program)) in clients.iter().enumerate() {
-            let mut program = program.start(workspace, &endpoints)?;
+            let mut program = program.start(workspace, broker)?;
             let mut run = |case: &Case| {
-                run_case(&endpoints, &mut program, *case, options.millis)
-                    .with_context(|| format!("{case:?}"))
+                run_case(broker, &mut program, *case, millis).with_context(|| format!("{case:?}"))
             };
             runner.alone(side, WARM_UP..=1, |round| {
                 // Only the JVM needs each code path warmed up.
@@ -69,9 +105,7 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
             })?;
         }
         Ok(())
-    })?;
-    drop(broker);
-    Ok(std::fs::remove_dir_all(data)?)
+    })
 }
 
 /// The microseconds per message to send and to receive.
@@ -92,10 +126,8 @@ fn run_case(broker: &Endpoints, client: &mut Program, case: Case, millis: u64) -
 
 /// `costs` has the result of each case.
 fn add_costs(round: &mut Round<'_>, costs: &[[f64; 2]]) {
-    for (at, verb) in ["Send", "Receive"].into_iter().enumerate() {
-        let name = |(size, batching, partitions): Case| {
-            format!("{verb} {size} B, {batching}, {partitions}")
-        };
+    for (at, verb) in VERBS.into_iter().enumerate() {
+        let name = |case| row_name(verb, case);
         for (case, cost) in CASES.into_iter().zip(costs) {
             round.add(&name(case), cost[at], "µs");
         }
@@ -104,4 +136,8 @@ fn add_costs(round: &mut Round<'_>, costs: &[[f64; 2]]) {
             round.add(&name, costs[many][at] / costs[one][at], "times");
         }
     }
+}
+
+fn row_name(verb: &str, (size, batching, partitions): Case) -> String {
+    format!("{verb} {size} B, {batching}, {partitions}")
 }

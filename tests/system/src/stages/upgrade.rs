@@ -3,18 +3,15 @@
 
 use super::cluster::faults;
 use crate::support::cluster::{Cluster, Store, initialize};
-use crate::support::{admin, eventually, java};
+use crate::support::{admin, eventually, java, release};
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Metadata, MetadataKind};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::report::Report;
-use xtask::run::{BUILD_TIMEOUT, LONG_TIMEOUT, cargo, run_checked};
+use xtask::run::{LONG_TIMEOUT, run_checked};
 use xtask::workspace::Workspace;
-
-/// The commit of the last release with a cluster.
-const RELEASE: &str = "94fa7a3f";
 
 const BOOKIE_SETTINGS: [&str; 3] = ["zkTimeout=4000", "gcWaitTime=2000", "hulse.segmentSizeMb=1"];
 
@@ -33,35 +30,13 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         .check_programs()
         .and_then(|()| match &options.released {
             Some(binary) => Ok(binary.clone()),
-            None => build_release(workspace),
+            None => release::program(workspace, "hulse", false),
         });
     match old {
         Err(reason) => report.skip(name, &format!("{reason:#}")),
         Ok(old) => report.step(name, || roll(workspace, &std::path::absolute(old)?, &new)),
     }
     Ok(())
-}
-
-fn build_release(workspace: &Workspace) -> Result<PathBuf> {
-    let directory = workspace.target.join(format!("xtask/release-{RELEASE}"));
-    let binary = directory.join("target/debug/hulse");
-    if !binary.exists() {
-        std::fs::create_dir_all(&directory)?;
-        let mut unpack = Command::new("sh");
-        unpack.args([
-            "-ec",
-            &format!(r#"git archive -o "$0.tar" {RELEASE}; tar -xf "$0.tar" -C "$0""#),
-        ]);
-        run_checked(
-            unpack.arg(&directory).current_dir(&workspace.root),
-            LONG_TIMEOUT,
-        )
-        .with_context(|| format!("this clone lacks the commit {RELEASE}"))?;
-        let mut build = cargo();
-        build.args(["build", "--locked", "--target-dir", "target"]);
-        run_checked(build.current_dir(&directory), BUILD_TIMEOUT)?;
-    }
-    Ok(binary)
 }
 
 fn roll(workspace: &Workspace, old: &Path, new: &Path) -> Result<()> {

@@ -61,6 +61,45 @@ fn shared_consumers_with_small_windows_strand_no_message() {
 }
 
 #[test]
+fn a_shared_consumer_that_closes_within_a_message_leaves_it_to_the_next() {
+    run(async |it| {
+        publish_padded(chunked(it, 1000), 0..28, |_| 20_000).await;
+        let mut numbers = Vec::new();
+        for _ in 0..4 {
+            let consumer = it.consumer("t").subscription_type(SubscriptionType::Shared);
+            let consumer = consumer.prefetch_messages(7).subscribe().await.unwrap();
+            numbers.extend(consume(&consumer, 7).await);
+            consumer.close().await.unwrap();
+        }
+        assert_eq!(sorted(numbers), all(0..28));
+    });
+}
+
+#[test]
+fn a_message_that_begins_while_a_close_waits_for_its_acks_is_left_to_the_next_consumer() {
+    run(async |it| {
+        let rules = ["delay ACK time=500ms", "delay SEND time=1s after=1"];
+        let proxies = rules.map(|rule| FaultProxy::start(it, rule, 0));
+        let clients = try_join_all(proxies.iter().map(|proxy| proxy.client().connect()));
+        let clients = clients.await.unwrap();
+        let subscribe = async |client| {
+            let builder = consumer(client, &it.topic("t"));
+            let builder = builder.subscription_type(SubscriptionType::Shared);
+            builder.subscribe().await.unwrap()
+        };
+        let first = subscribe(&clients[0]).await;
+        let producer = clients[1].producer(it.topic("t")).batching(None);
+        let producer = producer.max_chunk_bytes(1000).create().await.unwrap();
+        it.publish("t", 0..1, 1).await;
+        assert_eq!(consume(&first, 1).await, [0]);
+        // The first chunk arrives before the ack's receipt, and the others after it.
+        let (closed, sent) = tokio::join!(first.close(), producer.send(padded(1, 2500)));
+        closed.and(sent).unwrap();
+        assert_eq!(consume(&subscribe(&it.client).await, 1).await, [1]);
+    });
+}
+
+#[test]
 fn a_key_moves_to_a_new_consumer_in_the_middle_of_a_message() {
     run(async |it| {
         let consumer = || {

@@ -114,6 +114,8 @@ async fn watch(it: &Fixture, scenario: &Scenario, history: &RefCell<History<'_>>
                 let consumers =
                     Vec::from_iter(consumers.map(|it| fields.map(|name| it[name].as_i64())));
                 eprintln!("backlog {}; {fields:?}: {consumers:?}", stats["msgBacklog"]);
+                let path = format!("t-partition-{index}/internalStats");
+                eprintln!("{}", it.topic_admin("GET", &path, ""));
             }
             panic!("stalled: {missing}");
         }

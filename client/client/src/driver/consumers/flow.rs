@@ -3,9 +3,10 @@
 //! A partition for whose next entry there is no room waits for a turn: one permit, once the budget
 //! has any room. So does one that has dropped entries, before it asks for them again.
 
+use super::dropped::Room;
 use super::intake::Recovery;
 use super::{Slot, State};
-use crate::consumer::{Charge, Entry, Lease, Use};
+use crate::consumer::{Charge, Entry, Lease, RESERVE_BYTES, Use};
 use crate::util::lock;
 use bytes::Bytes;
 use hulse_client_core::Received;
@@ -24,6 +25,9 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration:
 
 /// How long a turn keeps its room. The partition may have no message.
 const PROMISE_TIME: Duration = Duration::from_millis(200);
+
+/// The most permits for the rest of chunked messages, whatever they declare.
+const CHUNK_PERMITS_MAX: u32 = 1000;
 
 #[derive(Default)]
 pub(super) struct Waiting {
@@ -51,9 +55,7 @@ impl Slot {
     /// The largest window that the application and staging allow.
     fn limit(&self) -> u32 {
         match () {
-            () if self.is_seeking => 0,
-            () if self.is_draining => self.intake.is_within_message().into(),
-            () if self.partition.is_paused() => 0,
+            () if self.is_seeking || self.is_draining || self.partition.is_paused() => 0,
             () => self.partition.window_limit.load(Relaxed),
         }
     }
@@ -66,7 +68,7 @@ impl Slot {
     /// The window, and whether the partition must wait for a turn.
     pub(super) fn window(&self) -> (u32, bool) {
         let limit = self.limit();
-        if limit == 0 || self.is_draining {
+        if limit == 0 {
             return (limit, false);
         }
         if self.intake.is_blocked() {
@@ -75,6 +77,23 @@ impl Slot {
         let least = u32::from(self.has_turn || self.needs_chunk());
         let window = self.window.size(self.partition.load()).clamp(least, limit);
         (window, window == 0 || self.intake.needs_recovery())
+    }
+
+    /// The permits, including the held ones, with which the unfinished messages can arrive at once.
+    /// With fewer, Apache Pulsar 4.0.8 can take a last chunk for sent, and then sends it to nobody.
+    fn permits_for_chunks(&self, window: u32) -> Option<u64> {
+        let missing = u64::from(self.intake.missing_chunks().min(CHUNK_PERMITS_MAX));
+        if missing == 0 {
+            return None;
+        }
+        let load = self.partition.load();
+        let fitting = match self.is_draining {
+            true => self.closed.is_none().then_some(missing)?,
+            // Interleaved messages never all end, so it would drop the whole backlog.
+            false if window == 0 || load.room == 0 && self.intake.needs_recovery() => return None,
+            false => load.room.saturating_add(RESERVE_BYTES) / self.window.entry_size().max(1),
+        };
+        Some(missing.min(fitting) + load.held_permits)
     }
 }
 
@@ -94,8 +113,13 @@ impl State {
                 waiting.next_poll = Some(self.now.instant);
                 waiting.interval = Duration::ZERO;
             }
+            let for_chunks = slot.permits_for_chunks(window);
             let missing = self.pool.with_consumer(self.now, id, |consumer, ctx, _| {
-                consumer.update_permits(ctx, credit.incarnation(), released, window)
+                let missing = consumer.update_permits(ctx, credit.incarnation(), released, window);
+                if let Some(total) = for_chunks {
+                    consumer.grant_permits_up_to(ctx, total);
+                }
+                missing
             });
             // After the window has shrunk, more than half of it is missing. The core returns the
             // permits of outdated entries itself, so the leases alone may never make up that many.
@@ -120,6 +144,11 @@ impl State {
         let Some(credit) = &slot.credit else { return };
         let ((permits, bytes), budget) = (Entry::cost(received.as_deref()), partition.budget());
         let has_room = budget.admits(partition.queued_bytes() + bytes) || slot.needs_chunk();
+        let room = match has_room {
+            true => Room::Free,
+            false if budget.has_reserve() => Room::Reserve,
+            false => Room::Full,
+        };
         let lease = Lease::new(credit, permits, bytes);
         slot.window.record(permits, bytes);
         slot.intake.observe(now, position, received.as_deref());
@@ -133,7 +162,7 @@ impl State {
         if !has_room && partition.is_persistent && !slot.intake.needs_recovery() {
             slot.window.record_overflow(partition.load().held_permits);
         }
-        let is_kept = slot.intake.admit(now, position, bytes, has_room);
+        let is_kept = (slot.intake).admit(now, (position, bytes), received.as_deref(), room);
         if partition.options.is_reader
             && let Some(next) = slot.intake.next_position()
         {
@@ -200,6 +229,10 @@ impl State {
 
     /// Lets a waiting partition go on if it can, and returns whether its wait has ended.
     fn resume(&mut self, id: ConsumerId) -> bool {
+        let may_reopen = |it: &Slot| it.intake.is_blocked() && it.limit() > 0;
+        if self.consumers.slots.get(&id).is_some_and(may_reopen) && !self.hold_place(id) {
+            return false;
+        }
         let Some(slot) = self.consumers.slots.get_mut(&id) else {
             return true;
         };
@@ -213,7 +246,8 @@ impl State {
             if slot.intake.needs_recovery() {
                 recovery =
                     (slot.intake).recover(now, partition.load().room, partition.is_settled());
-                if recovery.is_none() {
+                // A dropped message may need a turn for its other chunks.
+                if recovery.is_none() && (slot.has_turn || slot.intake.is_blocked()) {
                     return false;
                 }
             }
@@ -230,7 +264,10 @@ impl State {
         }
         match recovery {
             Some(Recovery::Rewind) => self.rewind(id),
-            Some(Recovery::Redeliver(positions)) => self.redeliver(id, &positions),
+            Some(Recovery::Redeliver(positions)) => {
+                self.release_place(id);
+                self.redeliver(id, &positions);
+            }
             Some(Recovery::Reopen) => {
                 self.request_ack_receipt(id);
                 self.pool

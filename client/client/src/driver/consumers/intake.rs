@@ -9,12 +9,12 @@
 //! every activation, therefore open a gap too.
 
 use super::assignments::Assignments;
+use super::dropped::{Dropped, Room};
 use super::kept::Kept;
 use crate::SubscriptionType;
 use crate::consumer::{DRAIN_TIMEOUT, Partition};
 use hulse_client_core::Received;
 use hulse_model::{Instant, Position};
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -68,8 +68,7 @@ pub(super) struct Intake {
     is_hulse: bool,
     is_standby: bool,
     gap: Option<Gap>,
-    /// A Shared subscription's dropped entries and their sizes.
-    dropped: BTreeMap<Position, u64>,
+    dropped: Dropped,
     last_arrived: Option<Position>,
     last_arrived_at: Instant,
     kept: Kept,
@@ -81,7 +80,6 @@ pub(super) struct Intake {
     /// Whether the last rewind has waited for the broker, and no read has shown that to be too short.
     has_waited: bool,
     has_chunks: bool,
-    is_within_message: bool,
     assignments: Assignments,
 }
 
@@ -101,7 +99,7 @@ impl Intake {
             is_hulse,
             is_standby: is_persistent && subscription_type == SubscriptionType::Failover,
             gap: None,
-            dropped: BTreeMap::new(),
+            dropped: Dropped::default(),
             last_arrived: None,
             last_arrived_at: Instant(0),
             kept: Kept::default(),
@@ -111,7 +109,6 @@ impl Intake {
             slowdown: 1,
             has_waited: false,
             has_chunks: false,
-            is_within_message: false,
             assignments: Assignments::default(),
         }
     }
@@ -160,7 +157,6 @@ impl Intake {
         {
             let count = metadata.num_chunks_from_msg();
             self.has_chunks |= count > 1;
-            self.is_within_message = count > 1 && metadata.chunk_id() < count - 1;
             if count > 1 && !self.is_hulse {
                 self.assignments.observe(position, metadata);
             }
@@ -168,20 +164,29 @@ impl Intake {
     }
 
     /// Whether to keep an entry.
-    pub fn admit(&mut self, now: Instant, position: Position, bytes: u64, has_room: bool) -> bool {
+    pub fn admit(
+        &mut self,
+        now: Instant,
+        (position, bytes): (Position, u64),
+        received: Option<&Received>,
+        room: Room,
+    ) -> bool {
+        let has_room = room == Room::Free;
         if !self.is_persistent {
             return has_room;
         }
         if self.subscription_type == SubscriptionType::Shared {
-            self.dropped.remove(&position);
-            self.dropped
-                .extend((!has_room).then_some((position, bytes)));
             if self.has_chunks {
                 self.gap = None;
             } else if !has_room {
                 self.open_gap(now);
             }
-            return has_room;
+            return match received.map(|it| &it.metadata) {
+                Some(metadata) if metadata.num_chunks_from_msg() > 1 && !self.is_hulse => {
+                    (self.dropped).admit_chunk(now, (position, bytes), metadata, room)
+                }
+                _ => self.dropped.admit(position, bytes, has_room),
+            };
         }
         let previous = self.last_arrived.replace(position);
         // A later entry was sent before the broker went back, or the broker has ignored the request.
@@ -224,20 +229,14 @@ impl Intake {
 
     /// What to do now that the partition's queue is empty and `room` bytes are free. `is_settled`
     /// tells whether the application has answered all its messages.
-    pub fn recover(&mut self, now: Instant, mut room: u64, is_settled: bool) -> Option<Recovery> {
+    pub fn recover(&mut self, now: Instant, room: u64, is_settled: bool) -> Option<Recovery> {
         let is_shared = self.subscription_type == SubscriptionType::Shared;
         (self.gap)
             .take_if(|gap| is_shared && !is_settled && now.since(gap.since) >= REOPEN_PATIENCE);
         let is_ordered = self.is_ordered();
         let Some(gap) = &mut self.gap else {
-            let mut positions = Vec::new();
-            while (room > 0 || positions.is_empty())
-                && let Some((position, bytes)) = self.dropped.pop_first()
-            {
-                positions.push(position);
-                room = room.saturating_sub(bytes);
-            }
-            return Some(Recovery::Redeliver(positions));
+            let positions = self.dropped.take(now, room);
+            return (!positions.is_empty()).then_some(Recovery::Redeliver(positions));
         };
         if !is_ordered {
             // The messages that the application holds would come again.
@@ -284,9 +283,9 @@ impl Intake {
         now.since(self.last_arrived_at) >= QUIET_TIME
     }
 
-    /// Whether the last entry of a Shared subscription was a chunk that others must follow.
-    pub fn is_within_message(&self) -> bool {
-        self.is_within_message
+    /// The chunks that Apache Pulsar will send only to this Shared consumer.
+    pub fn missing_chunks(&self) -> u32 {
+        self.assignments.missing_chunks()
     }
 
     /// Whether a redelivery needs permits of its own. If it uses up those for which Apache Pulsar
@@ -307,7 +306,7 @@ impl Intake {
     /// Whether closing now could leave a Shared subscription within a chunked message.
     pub fn expects_chunk(&self, now: Instant) -> bool {
         let is_quiet = self.is_hulse || now.since(self.last_arrived_at) >= CLOSING_QUIET_TIME;
-        self.is_within_message || self.has_chunks && !is_quiet
+        self.missing_chunks() > 0 || self.has_chunks && !is_quiet
     }
 
     fn is_ordered(&self) -> bool {

@@ -6,7 +6,8 @@ fn at(millis: u64) -> Instant {
 
 /// The entries that are kept.
 fn admit(intake: &mut Intake, entries: &[i64], has_room: bool) -> Vec<i64> {
-    let admit = |entry: &i64| intake.admit(at(0), Position::new(1, *entry), 10, has_room);
+    let room = if has_room { Room::Free } else { Room::Full };
+    let admit = |entry: &i64| intake.admit(at(0), (Position::new(1, *entry), 10), None, room);
     entries.iter().copied().filter(admit).collect()
 }
 
