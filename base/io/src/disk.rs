@@ -70,6 +70,11 @@ pub trait Disk: Send + Sync {
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
     /// Free bytes available to this process, if known.
     fn free_bytes(&self) -> io::Result<Option<u64>>;
+
+    /// The whole size, if it is known.
+    fn size_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file. I/O is positional, so threads can share it.

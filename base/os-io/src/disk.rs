@@ -224,6 +224,10 @@ impl Disk for OsDisk {
         sync_directory(&self.resolve(dir)?)
     }
 
+    fn size_bytes(&self) -> Option<u64> {
+        self.total_bytes().ok()
+    }
+
     fn free_bytes(&self) -> io::Result<Option<u64>> {
         let found = rustix::fs::statvfs(&self.root).map_err(|error| {
             with_context("cannot get the free space of", &self.root, error.into())

@@ -60,8 +60,8 @@ impl Peer {
         !self.client_version.starts_with("Pulsar-Go")
     }
 
-    /// `Expectation:` the Go client looks a transaction coordinator up again, and repeats a
-    /// request, only when its connection closes.
+    /// `Expectation:` the Go client looks a transaction coordinator up again only when its
+    /// connection closes.
     pub fn follows_coordinators(&self) -> bool {
         !self.client_version.starts_with("Pulsar-Go")
     }

@@ -24,7 +24,7 @@ use crate::http::error::{ApiError, ApiResult};
 use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
 use hulse_broker::authorization::AuthorizationService;
-use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient, Urls};
+use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient, Urls, get};
 use hulse_model::Now;
 use keyed_limiter::KeyedLimiter;
 use std::sync::Arc;
@@ -122,6 +122,13 @@ impl BrokerFacade {
 
     pub fn counters(&self) -> &Counters {
         &self.0.context.counters
+    }
+
+    /// The free and the total bytes of a standalone broker's disk, or of its quota.
+    pub fn disk_space(&self) -> Option<(u64, u64)> {
+        let counters = self.counters();
+        let (free, total) = (&counters.disk_free_bytes, &counters.disk_total_bytes);
+        Some((get(free), get(total))).filter(|(_, total)| *total > 0)
     }
 
     /// The number of binary protocol connections.

@@ -8,11 +8,13 @@
 //! | `facade` | the handlers' only access to topics, shards, metadata and other brokers |
 //! | `workflows` | topic deletion and partition expansion, which resume after a crash |
 //! | `policies`, `stats`, `metrics` | Pulsar's formats and rules |
+//! | [`overview`] | the tables of `hulse top` and the console |
 
 pub mod authorization;
 mod facade;
 mod http;
 mod metrics;
+pub mod overview;
 mod ownership;
 mod policies;
 mod rest;
@@ -21,7 +23,7 @@ mod workflows;
 
 use authorization::Authorizer;
 use facade::BrokerFacade;
-use http::limiter::RequestLimiter;
+use http::limiter::{RequestLimiter, RoleLimiter};
 use hulse_broker::Budget;
 use hulse_broker::handle::{BrokerHandle, Port};
 use metrics::MetricsManager;
@@ -33,6 +35,7 @@ use tokio::time::timeout;
 use workflows::Workflows;
 
 pub use http::target::Target;
+pub use policies::catalog;
 
 /// How long startup waits for interrupted topic operations to complete.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +62,7 @@ struct Api {
     metrics: Arc<MetricsManager>,
     /// Limits concurrent requests that return a message.
     message_limiter: RequestLimiter,
+    overview_limiter: Arc<RoleLimiter>,
     bodies: Arc<http::bodies::Bodies>,
     authorizer: Arc<dyn Authorizer>,
     ownership: Arc<dyn Ownership>,
@@ -85,6 +89,10 @@ async fn start_api(
         broker,
         metrics: Arc::default(),
         message_limiter: RequestLimiter::new(MESSAGES_MAX, "reading messages"),
+        overview_limiter: Arc::new(RoleLimiter::new(
+            rest::overview::REQUESTS_PER_ROLE_MAX,
+            "reading the overview",
+        )),
         bodies: Arc::default(),
         authorizer,
     };

@@ -4,10 +4,11 @@
 mod cluster;
 mod compaction;
 pub(crate) mod gzip;
-mod lag;
+pub(crate) mod lag;
 mod managed_ledgers;
+mod network;
 mod offload;
-mod process;
+pub(crate) mod process;
 mod rates;
 mod replication;
 mod samples;
@@ -29,6 +30,7 @@ use crate::http::limiter::{RequestLimiter, RequestPermit};
 use hulse_broker::handle::get;
 use hulse_shard::PublishLatency;
 use samples::{MetricType, Samples};
+use std::time::Duration;
 use text::MetricsText;
 use tokio::sync::Mutex;
 use topics::ShardRates;
@@ -36,6 +38,9 @@ use topics::ShardRates;
 /// Limits concurrent responses that cover all topics. With 100,000 topics, each holds about 12 MB
 /// until it is sent.
 const CONCURRENT_SCRAPES_MAX: usize = 2;
+
+/// Well below the 10 s that Prometheus allows a scrape by default.
+const STORAGE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Limits concurrent scrapes and keeps the previous scrape's totals.
 pub struct MetricsManager {
@@ -70,6 +75,8 @@ impl MetricsManager {
         let mut samples = Samples::new(&broker.settings().cluster);
         add_server_metrics(broker, &mut samples);
         add_bookkeeper_metrics(broker, &mut samples);
+        let is_blocked = u64::from(are_writes_blocked(broker).await);
+        samples.add("hulse_writes_blocked", MetricType::Gauge, is_blocked);
         let process = tokio::task::spawn_blocking(process::read).await;
         for (name, kind, value) in process.unwrap_or_default() {
             samples.add(name, kind, value);
@@ -100,6 +107,12 @@ impl MetricsManager {
         }
         Ok(samples.finish(histograms).with_permit(permit))
     }
+}
+
+/// A cluster's stores count as blocked if they do not answer in time.
+async fn are_writes_blocked(broker: &BrokerFacade) -> bool {
+    let problems = tokio::time::timeout(STORAGE_CHECK_TIMEOUT, broker.storage_problems(false));
+    get(&broker.counters().is_disk_full) > 0 || !problems.await.is_ok_and(|it| it.is_empty())
 }
 
 /// A summary in milliseconds. As in Pulsar, a quantile is NaN if nothing was published.
@@ -160,6 +173,9 @@ fn add_server_metrics(broker: &BrokerFacade, samples: &mut Samples) {
     if !broker.is_on_jetstream() {
         let free = get(&counters.disk_free_bytes);
         samples.add("hulse_disk_free_bytes", MetricType::Gauge, free);
+    }
+    if let Some((_, total)) = broker.disk_space() {
+        samples.add("hulse_disk_total_bytes", MetricType::Gauge, total);
     }
     for (name, counter) in [
         (

@@ -4,13 +4,14 @@
 pub(crate) mod applied;
 mod auto_topic_creation;
 pub(crate) mod backlog_quota;
+pub mod catalog;
 mod new_namespace;
 mod offload;
 mod table;
 pub(crate) mod validation;
 
 pub(crate) use new_namespace::normalize_initial_policies;
-pub(crate) use table::Policy;
+pub use table::Policy;
 
 use hulse_broker::BrokerSettings;
 use hulse_broker::handle::topic_settings;

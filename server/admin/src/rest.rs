@@ -24,6 +24,7 @@ mod namespace_properties;
 mod namespace_subscriptions;
 mod namespaces;
 mod offload;
+pub(crate) mod overview;
 mod partitions;
 mod peek;
 mod permissions;
@@ -72,6 +73,7 @@ pub fn routes() -> Vec<Route> {
         namespace_subscriptions::declare,
         namespaces::declare,
         offload::declare,
+        overview::declare,
         partitions::declare,
         peek::declare,
         permissions::declare,

@@ -120,5 +120,19 @@ pub fn web(settings: &BrokerSettings, fallback: Urls) -> Urls {
     }
 }
 
+/// An HTTP response that names the port of each scheme, so that a command that was given a `pulsar://`
+/// URL can find the REST API. The binary protocol has no field for that.
+pub fn ports_response(urls: [&Urls; 2]) -> String {
+    let port = |url: &String| {
+        let (scheme, port) = (url.split_once(':')?.0, url.rsplit_once(':')?.1);
+        Some(format!("{scheme}={port}"))
+    };
+    let urls = urls
+        .into_iter()
+        .flat_map(|it| it.plain.iter().chain(&it.tls));
+    let ports = Vec::from_iter(urls.filter_map(port)).join(" ");
+    format!("HTTP/1.1 204 No Content\r\nX-Hulse-Ports: {ports}\r\nConnection: close\r\n\r\n")
+}
+
 #[cfg(test)]
 mod tests;

@@ -67,6 +67,8 @@ pub struct ClusterSettings {
     pub ownership: hulse_ownership::Settings,
     /// Whether `/metrics` lists bundles (`exposeBundlesMetricsInPrometheus`).
     pub bundle_metrics: bool,
+    /// `loadBalancerOverrideBrokerNicSpeedGbps`.
+    pub network_gigabits: Option<f64>,
     /// The bookies that a ledger needs by default (`managedLedgerDefaultEnsembleSize`).
     pub ensemble_size: u64,
 }
@@ -77,6 +79,7 @@ impl Default for ClusterSettings {
             session_timeout: Duration::from_secs(30),
             ownership: hulse_ownership::Settings::default(),
             bundle_metrics: false,
+            network_gigabits: None,
             ensemble_size: 2,
         }
     }

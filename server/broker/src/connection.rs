@@ -397,6 +397,9 @@ impl Connection {
                 Ok(None) => self.undecoded = false,
                 Err(error) => {
                     self.undecoded = false;
+                    if !self.session.is_connected() && self.inbound.starts_with(b"OPTIONS ") {
+                        self.outbox.push_text(&self.broker.ports_response);
+                    }
                     self.handle_input(SessionInput::InvalidFrame(error));
                 }
             }

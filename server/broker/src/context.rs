@@ -76,6 +76,8 @@ pub struct BrokerContext {
     pub shard_client: Arc<ShardClient>,
     /// Broker-wide limits on connection memory.
     pub memory: Arc<MemoryManager>,
+    /// The answer to an HTTP `OPTIONS` request on a binary port.
+    pub(crate) ports_response: String,
     /// Notified when an admin asks the broker to stop.
     pub shutdown_request: tokio::sync::Notify,
     /// I/O layer metrics.

@@ -24,6 +24,10 @@ pub struct Counters {
     pub acks_of_unreadable_entries: AtomicU64,
     /// Free disk space at the last check.
     pub disk_free_bytes: AtomicU64,
+    /// The size of the disk or the quota at the last check; 0 without a disk.
+    pub disk_total_bytes: AtomicU64,
+    /// 1 while the disk is too full for publishing.
+    pub is_disk_full: AtomicU64,
     /// Duration of shard iterations. Above one millisecond, thread CPU time is recorded instead.
     pub shard_iteration: Histogram,
     /// Inputs processed by shards.

@@ -218,6 +218,7 @@ impl Broker {
             broker_credentials,
             remotes,
             current_settings: watch::Sender::new(Arc::new(settings.clone())),
+            ports_response: addresses::ports_response([&urls.0, &urls.1]),
             shutdown_request: Default::default(),
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),

@@ -37,7 +37,10 @@ pub struct TailCache {
     now: Instant,
     /// Cache hit and miss counters.
     pub(crate) hits: u64,
+    pub(crate) hit_bytes: u64,
     pub(crate) misses: u64,
+    pub(crate) entries_missed: u64,
+    pub(crate) bytes_missed: u64,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +48,7 @@ struct EvictionQueue {
     budget_bytes: usize,
     bytes: usize,
     order: VecDeque<(Instant, Key, usize)>,
+    evictions: u64,
 }
 
 impl TailCache {
@@ -57,7 +61,10 @@ impl TailCache {
             read: EvictionQueue::default(),
             now: Instant(0),
             hits: 0,
+            hit_bytes: 0,
             misses: 0,
+            entries_missed: 0,
+            bytes_missed: 0,
         };
         cache.resize(budget_bytes);
         cache
@@ -118,6 +125,8 @@ impl TailCache {
 
     /// Caches an entry that was just read from storage.
     pub fn insert_read(&mut self, log: u32, position: Position, body: &Bytes) {
+        self.entries_missed += 1;
+        self.bytes_missed += body.len() as u64;
         self.read.insert(
             &mut self.entries,
             self.now,
@@ -130,6 +139,16 @@ impl TailCache {
     #[must_use]
     pub fn get(&self, log: u32, position: Position) -> Option<Bytes> {
         self.entries.get(&(log, position)).cloned()
+    }
+
+    pub(crate) fn count_hit(&mut self, body: &Bytes) {
+        self.hits += 1;
+        self.hit_bytes += body.len() as u64;
+    }
+
+    /// The entries that were evicted for lack of room.
+    pub(crate) fn evictions(&self) -> u64 {
+        self.appended.evictions + self.read.evictions
     }
 
     /// Cached bytes, including overhead.
@@ -171,6 +190,7 @@ impl EvictionQueue {
 
     fn evict_excess(&mut self, entries: &mut HashMap<Key, Bytes, FixedState>) {
         while self.bytes > self.budget_bytes && !self.order.is_empty() {
+            self.evictions += 1;
             self.evict_oldest(entries);
         }
     }

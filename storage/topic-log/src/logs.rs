@@ -274,6 +274,10 @@ impl TopicLogs {
         let mut stats = Stats {
             cache_hits: self.cache.hits,
             cache_misses: self.cache.misses,
+            cache_hit_bytes: self.cache.hit_bytes,
+            entries_missed: self.cache.entries_missed,
+            bytes_missed: self.cache.bytes_missed,
+            cache_evictions: self.cache.evictions(),
             cache_bytes: self.cache.bytes() as u64,
             logs: self.logs.len() as u64,
             ledgers_open: 0,

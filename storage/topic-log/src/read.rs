@@ -135,7 +135,7 @@ impl Read {
                 break;
             }
             *bytes_left = bytes_left.saturating_sub(body.len());
-            cache.hits += 1;
+            cache.count_hit(&body);
             self.entries.push(StoredEntry { position, body });
         }
         if !self.entries.is_empty() {
@@ -166,7 +166,7 @@ impl Read {
                 Some(_) => break,
                 None => match cache.get(log, position) {
                     Some(body) => {
-                        cache.hits += 1;
+                        cache.count_hit(&body);
                         self.entries.push(StoredEntry { position, body });
                     }
                     None => {

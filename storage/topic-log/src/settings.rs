@@ -23,8 +23,16 @@ impl Default for Settings {
 pub struct Stats {
     /// Entries served from the cache.
     pub cache_hits: u64,
+    /// Their bytes.
+    pub cache_hit_bytes: u64,
     /// Reads that went to the store.
     pub cache_misses: u64,
+    /// The entries that those reads have returned.
+    pub entries_missed: u64,
+    /// Their bytes.
+    pub bytes_missed: u64,
+    /// Entries that were evicted for lack of room, before they expired.
+    pub cache_evictions: u64,
     /// Bytes in the cache.
     pub cache_bytes: u64,
     /// Logs that are open or being opened.

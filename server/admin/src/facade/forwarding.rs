@@ -7,7 +7,9 @@ use super::BrokerFacade;
 use super::broker_client::{Lane, SendError};
 use super::topic_requests::{TopicCall, TopicReply, not_ready};
 use crate::http::error::{ApiError, ApiResult};
+use crate::overview::{self, Overview, Problem, Selection};
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesOrdered;
 use hulse_broker::handle::{
     Assign, BrokerAddress, ClusterError, ClusterHandle, Route, Target, Urls,
@@ -17,7 +19,7 @@ use hulse_model::{Bundle, NamespaceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// The route that receives forwarded requests.
 pub const FORWARDED_PATH: &str = "/hulse/forwarded";
@@ -25,6 +27,9 @@ pub const FORWARDED_PATH: &str = "/hulse/forwarded";
 /// The time limit of a request with all its attempts. It outlasts the default metadata session of
 /// a failed owner, and ends before the admin clients' 60 seconds.
 const TIMEOUT: Duration = Duration::from_secs(45);
+
+/// How long an overview waits for each broker.
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(10);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
@@ -47,6 +52,8 @@ pub enum Forwarded {
     NonPersistentTopics(String),
     /// Acquires a bundle, by name, if it has no owner.
     Acquire(String),
+    /// The broker's part of an overview.
+    Overview(Selection),
 }
 
 /// The response to a forwarded request.
@@ -54,6 +61,7 @@ pub enum Forwarded {
 pub enum Answer {
     Topic(TopicReply),
     Topics(Vec<String>),
+    Overview(Box<Overview>),
     Done,
     /// The request was not executed; it is for the broker at this URL.
     Redirect {
@@ -143,6 +151,39 @@ impl BrokerFacade {
         }
     }
 
+    /// Merges the overviews of all brokers. One that does not answer is a problem in it.
+    pub async fn overview(&self, selection: &Selection) -> ApiResult<Overview> {
+        let Some(cluster) = self.cluster() else {
+            return overview::sample(self, selection).await;
+        };
+        let brokers = cluster.snapshot().await?.brokers;
+        let request = || Forwarded::Overview(selection.clone());
+        let ask = |broker| timeout(OVERVIEW_TIMEOUT, self.send_to(broker, request()));
+        let answers = join_all(brokers.iter().map(|it| ask(it.as_ref()))).await;
+        let mut all = Overview::default();
+        if let Err(error) = self.check_joined() {
+            let text = format!("{}: {error}", self.id());
+            all.problems
+                .push(Problem::new("brokerMissing", false, text));
+        }
+        for (broker, answer) in brokers.iter().zip(answers) {
+            let cause = match answer {
+                Ok(Answer::Overview(part)) => {
+                    all.merge(*part);
+                    continue;
+                }
+                Ok(Answer::NotStarted(cause)) => cause,
+                Ok(Answer::Failed(error)) => error.message,
+                Ok(other) => unexpected(&other).message,
+                Err(_) => format!("it has not answered within {OVERVIEW_TIMEOUT:?}"),
+            };
+            let text = format!("the topics of broker {} are missing: {cause}", broker.id);
+            all.problems
+                .push(Problem::new("brokerMissing", false, text));
+        }
+        Ok(all)
+    }
+
     /// Makes a broker the owner of a bundle that has none.
     pub(super) async fn assign(&self, bundle: &Bundle, broker: &BrokerAddress) -> ApiResult<()> {
         retry(true, || {
@@ -167,6 +208,13 @@ impl BrokerFacade {
                 names.map_or_else(
                     |error| Answer::NotStarted(error.to_string()),
                     Answer::Topics,
+                )
+            }
+            Forwarded::Overview(selection) => {
+                let part = Box::pin(overview::sample(self, &selection)).await;
+                part.map_or_else(
+                    |error| Answer::NotStarted(error.to_string()),
+                    |part| Answer::Overview(Box::new(part)),
                 )
             }
             Forwarded::Acquire(name) => match self.cluster().zip(Bundle::parse(&name)) {

@@ -24,6 +24,7 @@ pub async fn authenticate(
 ) -> ApiResult<Response> {
     let is_public = match request.uri().path().trim_matches('/') {
         "status.html" => true,
+        "" => request.method().is_safe(),
         "metrics" => !broker.settings().authentication.authenticate_metrics,
         // The console's files are the same for every broker, and include the sign-in page.
         path => request.method().is_safe() && path.split('/').next() == Some("ui"),

@@ -2,10 +2,12 @@
 
 use super::samples::MetricType::{Counter, Gauge};
 use super::samples::Samples;
+use super::{network, process};
 use crate::facade::BrokerFacade;
 use hulse_broker::handle::{ClusterCounters, ReplicationStats};
-use hulse_load_manager::LoadReport;
+use hulse_load_manager::{LoadReport, ResourceUsage};
 use std::fmt::Write;
+use tokio::task::spawn_blocking;
 
 /// Adds nothing for a standalone broker.
 pub async fn add_cluster_metrics(
@@ -34,7 +36,10 @@ pub async fn add_cluster_metrics(
         add_counters(&snapshot.counters, samples);
         let report = serde_json::from_value(snapshot.load_report).unwrap_or_default();
         let settings = &broker.current_settings().cluster_settings;
-        add_load(&report, settings.bundle_metrics, samples);
+        add_usage(&report, settings.network_gigabits, samples).await;
+        if settings.bundle_metrics {
+            add_bundles(&report, samples);
+        }
     }
 }
 
@@ -60,10 +65,34 @@ fn add_counters(counters: &ClusterCounters, samples: &mut Samples) {
     }
 }
 
-fn add_load(report: &LoadReport, with_bundles: bool, samples: &mut Samples) {
-    let metric = Some(("metric", "loadBalancing"));
-    samples.add_labeled("pulsar_lb_cpu_usage", metric, Gauge, report.cpu.percent());
-    for (bundle, stats) in report.last_stats.iter().filter(|_| with_bundles) {
+/// In percent. As in Pulsar, the usage of an unknown limit is 0.
+async fn add_usage(report: &LoadReport, gigabits: Option<f64>, samples: &mut Samples) {
+    let percent = |usage, limit| ResourceUsage { usage, limit }.percent();
+    let process = process::read_fields().await;
+    let memory_limit = process.memory_limit_bytes.unwrap_or(0) as f64;
+    let speed = match gigabits {
+        Some(gigabits) => gigabits * 125e6,
+        None => {
+            let speed = spawn_blocking(|| network::speed("/sys/class/net".as_ref()));
+            speed.await.unwrap_or_default()
+        }
+    };
+    let memory = percent(process.resident_bytes.unwrap_or(0.0), memory_limit);
+    let (bytes_in, bytes_out) = (report.msg_throughput_in, report.msg_throughput_out);
+    for (name, value) in [
+        ("pulsar_lb_cpu_usage", report.cpu.percent()),
+        ("pulsar_lb_memory_usage", memory),
+        // Pulsar keeps messages in direct memory, and Hulse has only one kind.
+        ("pulsar_lb_directMemory_usage", memory),
+        ("pulsar_lb_bandwidth_in_usage", percent(bytes_in, speed)),
+        ("pulsar_lb_bandwidth_out_usage", percent(bytes_out, speed)),
+    ] {
+        samples.add_labeled(name, Some(("metric", "loadBalancing")), Gauge, value);
+    }
+}
+
+fn add_bundles(report: &LoadReport, samples: &mut Samples) {
+    for (bundle, stats) in &report.last_stats {
         samples.begin_bundle(bundle);
         for (name, value) in [
             ("pulsar_bundle_msg_rate_in", stats.msg_rate_in),

@@ -6,13 +6,18 @@ use hulse_topic::{Lag, TopicStats};
 
 /// Totals for rate metrics: messages published since the topic was loaded, and messages
 /// acknowledged plus an arbitrary offset.
-pub(super) fn totals(stats: &TopicStats, lag: &Lag) -> [u64; 2] {
+pub fn totals(stats: &TopicStats, lag: &Lag) -> [u64; 2] {
     const OFFSET: u64 = 1 << 60;
     let published = stats.messages_in;
     [
         published,
         (OFFSET + published).saturating_sub(lag.messages()),
     ]
+}
+
+/// When the oldest unacknowledged message was stored, if that is known or estimated.
+pub fn oldest_millis(lag: &Lag) -> Option<u64> {
+    lag.oldest?.1.or(lag.oldest_estimated_ms)
 }
 
 /// Adds a subscription's lag metrics. Unknown and infinite durations are omitted.
@@ -41,9 +46,7 @@ pub(super) fn add_samples(
     }
     let age = match lag.oldest {
         None => Some(0),
-        Some((_, since_ms)) => since_ms
-            .or(lag.oldest_estimated_ms)
-            .map(|since_ms| now.0.saturating_sub(since_ms)),
+        Some(_) => oldest_millis(lag).map(|since_ms| now.0.saturating_sub(since_ms)),
     };
     if let Some(age_ms) = age {
         let name = "hulse_subscription_lag_seconds";

@@ -26,6 +26,7 @@ pub struct ShardRates {
     /// By topic and remote cluster.
     remotes: Rates<(TopicName, String), 5>,
     coordinators: BTreeMap<u64, CoordinatorStats>,
+    cache: Rates<(), 5>,
 }
 
 /// A scrape of one shard's topics.
@@ -57,6 +58,7 @@ pub(super) async fn add_topic_metrics(
                 scrape.finish();
                 samples.begin_shard(number);
                 add_log_samples(&logs, samples);
+                add_cache_rates(&logs, shard_rates.cache.begin_scrape(now.instant), samples);
                 break;
             }
             last = topics.into_iter().last().map(|snapshot| snapshot.topic);
@@ -184,6 +186,21 @@ fn add_log_samples(logs: &LogStats, samples: &mut Samples) {
         ("hulse_ledger_trims_total", MetricType::Counter, logs.trims),
     ] {
         samples.add(name, kind, value);
+    }
+}
+
+fn add_cache_rates(logs: &LogStats, mut scrape: Scrape<'_, (), 5>, samples: &mut Samples) {
+    let all = [
+        ("pulsar_ml_cache_hits_rate", logs.cache_hits),
+        ("pulsar_ml_cache_hits_throughput", logs.cache_hit_bytes),
+        ("pulsar_ml_cache_misses_rate", logs.entries_missed),
+        ("pulsar_ml_cache_misses_throughput", logs.bytes_missed),
+        ("pulsar_ml_cache_evictions", logs.cache_evictions),
+    ];
+    let rates = scrape.rates_of(&(), all.map(|(_, total)| total), [0; 5]);
+    scrape.finish();
+    for ((name, _), rate) in all.into_iter().zip(rates) {
+        samples.add(name, MetricType::Gauge, rate);
     }
 }
 

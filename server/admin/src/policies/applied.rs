@@ -8,7 +8,7 @@ use hulse_broker::BrokerSettings;
 use hulse_events::CompatibilityStrategy;
 use hulse_model::TopicName;
 use hulse_resources::{enforced, is_system_topic, offload_policy};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// The field that holds dispatch rates by subscription name.
 pub const SUBSCRIPTION_RATES: &str = "subscriptionDispatchRates";
@@ -112,11 +112,7 @@ pub async fn applied_policy(
     let default = || match policy.field {
         QUOTAS => Value::from_iter(QUOTA_TYPES.map(|kind| (kind, default_backlog_quota(settings)))),
         "persistence" if settings.ledgers.is_clustered => {
-            let mut template = policy.broker.clone();
-            template["bookkeeperEnsemble"] = json!("managedLedgerDefaultEnsembleSize");
-            template["bookkeeperWriteQuorum"] = json!("managedLedgerDefaultWriteQuorum");
-            template["bookkeeperAckQuorum"] = json!("managedLedgerDefaultAckQuorum");
-            resolve_config(settings, &template)
+            resolve_config(settings, &Policy::cluster_persistence())
         }
         _ => resolve_config(settings, &policy.broker),
     };
@@ -133,30 +129,11 @@ pub fn default_backlog_quota(settings: &BrokerSettings) -> Value {
     quota_json(bytes, quota.seconds, policy.as_str().unwrap_or_default())
 }
 
-/// Replaces configuration keys in a template with their values. `one|other` takes the first
-/// non-empty value.
 fn resolve_config(settings: &BrokerSettings, template: &Value) -> Value {
-    match template {
-        Value::String(keys) => {
-            let all = &settings.configuration;
-            let value = |key| all.iter().find(|(name, _)| name == key);
-            let mut values = keys.split('|').filter_map(value);
-            let value = values.find(|(_, value)| !value.is_empty());
-            let value = value.map_or("", |(_, value)| value.as_str());
-            serde_json::from_str(value).unwrap_or_else(|_| value.into())
-        }
-        Value::Array(templates) => templates
-            .iter()
-            .map(|template| resolve_config(settings, template))
-            .collect(),
-        Value::Object(templates) => {
-            let pairs = templates.iter();
-            let pairs =
-                pairs.map(|(name, template)| (name.clone(), resolve_config(settings, template)));
-            Value::Object(pairs.collect::<Map<String, Value>>())
-        }
-        other => other.clone(),
-    }
+    Policy::resolve_settings(template, &|key| {
+        let found = settings.configuration.iter().find(|(name, _)| name == key);
+        found.map(|(_, value)| value.clone())
+    })
 }
 
 /// The value of a policy that applies to a topic, or null.

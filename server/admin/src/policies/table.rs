@@ -24,24 +24,69 @@ static TABLE: LazyLock<Vec<Policy>> = LazyLock::new(|| {
     lines.map(Policy::from_line).collect()
 });
 
-/// One row of the table.
+/// One row of the policy table.
 #[derive(Debug)]
 pub struct Policy {
+    /// The field in the stored policies.
     pub field: &'static str,
-    pub is_by_cluster: bool,
+    pub(crate) is_by_cluster: bool,
+    /// The last segment of a namespace's route, or empty.
     pub namespace_path: &'static str,
+    /// The same for a topic.
     pub topic_path: &'static str,
     template: Value,
-    pub empty: &'static str,
+    pub(crate) empty: &'static str,
+    /// The response for a topic without the policy.
     pub unset: &'static str,
     negative_error: &'static str,
+    /// The default, as a template for [`Policy::resolve_settings`].
     pub broker: Value,
     permission: &'static str,
+    /// The methods that set or remove it on a namespace.
     pub namespace_writes: Vec<Method>,
+    /// The same for a topic.
     pub topic_writes: Vec<Method>,
 }
 
 impl Policy {
+    /// Every policy.
+    pub fn all() -> impl Iterator<Item = &'static Policy> {
+        TABLE.iter()
+    }
+
+    /// The shape of the value, or null if other code checks it.
+    pub fn template(&self) -> &Value {
+        &self.template
+    }
+
+    /// The default of `persistence` in a cluster, in the form of [`Policy::broker`].
+    pub fn cluster_persistence() -> Value {
+        serde_json::json!({
+            "bookkeeperEnsemble": "managedLedgerDefaultEnsembleSize",
+            "bookkeeperWriteQuorum": "managedLedgerDefaultWriteQuorum",
+            "bookkeeperAckQuorum": "managedLedgerDefaultAckQuorum",
+            "managedLedgerMaxMarkDeleteRate": "managedLedgerDefaultMarkDeleteRateLimit",
+        })
+    }
+
+    /// Replaces configuration keys in a template with their values. `one|other` takes the first
+    /// non-empty value.
+    pub fn resolve_settings(template: &Value, setting: &dyn Fn(&str) -> Option<String>) -> Value {
+        let resolve = |template| Policy::resolve_settings(template, setting);
+        match template {
+            Value::String(keys) => {
+                let mut values = keys.split('|').filter_map(setting);
+                let value = values.find(|value| !value.is_empty()).unwrap_or_default();
+                serde_json::from_str(&value).unwrap_or_else(|_| value.into())
+            }
+            Value::Array(templates) => templates.iter().map(resolve).collect(),
+            Value::Object(templates) => (templates.iter())
+                .map(|(name, template)| (name.clone(), resolve(template)))
+                .collect(),
+            other => other.clone(),
+        }
+    }
+
     /// The policies that namespaces have.
     pub fn of_namespaces() -> impl Iterator<Item = &'static Policy> {
         TABLE

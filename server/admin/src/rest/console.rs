@@ -1,7 +1,9 @@
-//! The console's files, and the two overviews that Pulsar's API does not have. These are Hulse
+//! The console's files, and what it needs beyond Pulsar's API. These are Hulse
 //! extensions.
 
 use super::prelude::*;
+use crate::catalog::Entry;
+use axum::response::Redirect;
 use hulse_broker::authorization::Access;
 use hulse_model::paths::cluster::BROKERS;
 use hulse_model::paths::ledgers::{
@@ -12,12 +14,33 @@ use serde_json::{Map, Value, json};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
+    routes.under("/")
+        .route(GET, "", Public, AnyBroker, root);
     routes.under("/ui")
         .route(GET, "", Public, AnyBroker, file)
         .route(GET, "/{file}", Public, AnyBroker, file);
     routes.under("/hulse")
         .route(GET, "/identity", Authenticated, AnyBroker, identity)
+        .route(GET, "/policies", Authenticated, AnyBroker, policies)
         .route(GET, "/cluster", Superuser, AnyBroker, cluster);
+}
+
+/// The location is relative, for a reverse proxy's prefix.
+async fn root() -> Redirect {
+    Redirect::temporary("ui/")
+}
+
+/// The policy table. As with the broker's settings, only a superuser gets the defaults.
+async fn policies(broker: BrokerFacade, caller: Caller) -> Json<Value> {
+    let is_superuser = (broker.authorization()).check(caller.principal(), Access::Superuser);
+    let current = broker.current_settings();
+    let settings = is_superuser.map(|()| Value::from_iter(current.configuration.iter().cloned()));
+    let settings = settings.ok();
+    Json(
+        Entry::all()
+            .map(|it| it.to_json(settings.as_ref()))
+            .collect(),
+    )
 }
 
 async fn file(target: Target) -> ApiResult<Response> {

@@ -6,11 +6,12 @@
 //! if stored messages have to be counted first.
 
 use super::prelude::*;
+use crate::overview::is_stalled;
 use crate::stats::transaction::OldestTransaction;
 use futures_util::FutureExt;
 use hulse_events::AdminOp;
 use hulse_model::{Instant, TopicName, WallTime};
-use hulse_topic::{Lag, TopicStats};
+use hulse_topic::{SubscriptionStats, TopicStats};
 use std::time::Duration;
 
 #[rustfmt::skip]
@@ -32,8 +33,10 @@ struct LagSample {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct LagQuery {
     subscription: Option<String>,
+    stalled_after: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -54,6 +57,7 @@ struct SubscriptionLag {
     publish_rate: f64,
     drain_rate: f64,
     seconds_to_drain: Option<f64>,
+    stalled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_transaction: Option<OldestTransaction>,
 }
@@ -61,8 +65,10 @@ struct SubscriptionLag {
 async fn lag(
     broker: BrokerFacade,
     Topic(topic): Topic,
-    Query(LagQuery { subscription }): Query<LagQuery>,
+    Query(query): Query<LagQuery>,
 ) -> ApiResult<Json<Vec<SubscriptionLag>>> {
+    let stalled_after = super::overview::stalled_after(query.stalled_after.as_deref())?;
+    let subscription = query.subscription;
     let partitions = broker.partitions(&topic).await?;
     // Counting makes the lag exact. Missing counts are estimated, and errors surface when sampling.
     let count = |partition| broker.execute(partition, AdminOp::ComputeLag);
@@ -81,18 +87,14 @@ async fn lag(
     for (before, after) in &samples {
         let found = after.stats.subscriptions.iter();
         for found in found.filter(|found| wanted(&found.name)) {
-            let mut lag = found.lag;
+            let mut found = found.clone();
             // The entry was stored before the topic was loaded.
-            if let Some((position, None)) = lag.oldest {
+            if let Some((position, None)) = found.lag.oldest {
                 let since_ms = broker.publish_time(&after.topic, position).await?;
-                lag.oldest = Some((position, since_ms));
+                found.lag.oldest = Some((position, since_ms));
             }
-            all.push(summarize(
-                &found.name,
-                lag,
-                (before, after),
-                broker.now().wall,
-            ));
+            let now = broker.now().wall;
+            all.push(summarize(&found, (before, after), now, stalled_after));
         }
     }
     match (all.is_empty(), subscription) {
@@ -114,11 +116,12 @@ async fn sample(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<LagSample
 }
 
 fn summarize(
-    name: &str,
-    lag: Lag,
+    subscription: &SubscriptionStats,
     (before, after): (&LagSample, &LagSample),
     now: WallTime,
+    stalled_after: u64,
 ) -> SubscriptionLag {
+    let (name, lag) = (&subscription.name, subscription.lag);
     let seconds = after.at.since(before.at).as_secs_f64().max(0.001);
     let (published, acked) = after.stats.progress_since(&before.stats, name);
     let (published, acked) = (published as f64 / seconds, acked as f64 / seconds);
@@ -137,6 +140,7 @@ fn summarize(
         publish_rate: published,
         drain_rate: acked,
         seconds_to_drain: lag.seconds_to_drain(published, acked),
+        stalled: is_stalled(subscription, now, stalled_after),
         oldest_transaction: OldestTransaction::of(&after.stats, now),
     }
 }

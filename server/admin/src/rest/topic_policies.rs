@@ -31,9 +31,9 @@ pub fn declare(routes: &mut Routes) {
             _ => &[(&path, &path)],
         };
         for (read_path, write_path) in paths {
-            routes.route(GET, read_path, read, TopicOwner, get);
+            routes.route(GET, read_path, read, Forwardable, get);
             for method in &policy.topic_writes {
-                routes.route(method.clone(), write_path, write, TopicOwner, set);
+                routes.route(method.clone(), write_path, write, Forwardable, set);
             }
         }
     }

@@ -13,8 +13,8 @@ pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2/{domain}/{tenant}/{namespace}")
         .route(GET, "", OnNamespace(NamespaceOp::GetTopics), AnyBroker, list);
     routes.under(TOPIC)
-        .route(PUT, "", OnNamespace(NamespaceOp::CreateTopic), TopicOwner, create)
-        .route(DELETE, "", OnNamespace(NamespaceOp::DeleteTopic), TopicOwner, delete);
+        .route(PUT, "", OnNamespace(NamespaceOp::CreateTopic), Forwardable, create)
+        .route(DELETE, "", OnNamespace(NamespaceOp::DeleteTopic), Forwardable, delete);
 }
 
 #[derive(Default, Deserialize)]

@@ -115,6 +115,11 @@ impl Inbound {
         }
     }
 
+    /// Whether the undecoded input begins with these bytes.
+    pub fn starts_with(&self, bytes: &[u8]) -> bool {
+        self.buffer.starts_with(bytes)
+    }
+
     /// Decodes the next complete frame.
     pub fn next_frame(&mut self, connected: bool) -> Result<Option<Frame>, FrameError> {
         if connected {

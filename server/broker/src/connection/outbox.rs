@@ -89,6 +89,12 @@ impl Outbox {
         });
     }
 
+    /// Appends the last words to a peer that speaks another protocol.
+    pub fn push_text(&mut self, text: &str) {
+        self.gathered.extend_from_slice(text.as_bytes());
+        self.queued_bytes += text.len() as u64;
+    }
+
     /// Whether everything has been written.
     pub fn is_empty(&self) -> bool {
         self.written_bytes == self.queued_bytes

@@ -119,6 +119,8 @@ impl DiskMonitor {
         // If free space is unknown, failing appends reveal a full disk.
         let free = self.disk.free_bytes().ok().flatten()?;
         self.counters.disk_free_bytes.store(free, Ordering::Relaxed);
+        let total = self.disk.size_bytes().unwrap_or(0);
+        (self.counters.disk_total_bytes).store(total, Ordering::Relaxed);
         // Preallocated segments count as available. On a small disk they are a significant part.
         let spares = self.spares.allocated() as u64 * self.segment_bytes;
         let available = free + self.reserve.reserved() + spares;
@@ -132,6 +134,7 @@ impl DiskMonitor {
             return Some(free);
         }
         *was_full = is_full;
+        (self.counters.is_disk_full).store(is_full.into(), Ordering::Relaxed);
         let (available, headroom) = (available >> 20, headroom >> 20);
         match is_full {
             true => tracing::error!(

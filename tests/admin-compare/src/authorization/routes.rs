@@ -8,9 +8,15 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 10] = [
+const COUNTERPARTS: [(&str, &str); 13] = [
     ("GET /ui", "GET /status.html"),
     ("GET /hulse/cluster", "GET /admin/v2/bookies/all"),
+    (
+        "GET /hulse/overview/",
+        "GET /admin/v2/persistent/{tenant}/{namespace}",
+    ),
+    ("GET /hulse/overview", "GET /admin/v2/bookies/all"),
+    ("GET /hulse/policies", "GET /admin/v2/brokers/version"),
     ("GET /hulse/identity", "GET /admin/v2/brokers/version"),
     (
         "GET /hulse/peek/",
@@ -60,6 +66,9 @@ pub(super) fn served(table: &str) -> impl Iterator<Item = String> {
 
 /// The route whose recorded outcomes are expected of this one.
 pub(super) fn counterpart(route: &str) -> &str {
+    if route == "GET /" {
+        return "GET /status.html";
+    }
     // Pulsar lets any role read these. Hulse protects them like statistics.
     if route.contains(" /admin/v3/transactions/") {
         return if route.contains("{topic}") {

@@ -8,7 +8,7 @@ fn the_command_name_may_contain_anything() {
 #[test]
 fn the_metrics_describe_this_process() {
     let values: Vec<f64> = super::read().iter().map(|(_, _, value)| *value).collect();
-    let [cpu, start, open, max, virtual_bytes, resident] = values[..] else {
+    let [cpu, start, open, max, virtual_bytes, resident, limit] = values[..] else {
         panic!("{values:?}");
     };
     let age = UNIX_EPOCH.elapsed().unwrap().as_secs_f64() - start;
@@ -17,5 +17,8 @@ fn the_metrics_describe_this_process() {
         "{values:?}"
     );
     assert!(1.0 <= open && open <= max, "{values:?}");
-    assert!(1e6 < resident && resident <= virtual_bytes, "{values:?}");
+    assert!(
+        1e6 < resident && resident <= virtual_bytes.min(limit),
+        "{values:?}"
+    );
 }

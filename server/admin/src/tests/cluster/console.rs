@@ -59,11 +59,69 @@ async fn any_broker_serves_the_console_without_a_redirect() {
     assert_eq!(peek(other, "/subscription/s?count=1").await.0, "a");
 
     // Routes that are not declared as forwardable still redirect.
-    let reply = other.send("DELETE", &format!("{TOPICS}/t"), "").await;
+    let reply = other.send("PUT", &format!("{TOPICS}/t/unload"), "").await;
     assert_eq!(reply.status, 307);
     let overview = direct(other, "GET", "/hulse/cluster", "").await;
     assert_eq!(overview["brokers"][owner.id()]["brokerId"], owner.id());
     assert_eq!(overview["bundles"].as_object().unwrap().len(), 4);
+
+    let ttl = format!("{TOPICS}/t/messageTTL");
+    direct(other, "POST", &format!("{ttl}?messageTTL=9"), "").await;
+    assert_eq!(direct(other, "GET", &ttl, "").await, 9);
+    direct(other, "DELETE", &subscription, "").await;
+    assert_eq!(
+        owner.get(&format!("{TOPICS}/t/subscriptions")).await,
+        json!([])
+    );
+    direct(other, "DELETE", &format!("{TOPICS}/t"), "").await;
+    assert_eq!(owner.get(TOPICS).await, json!([]));
+    direct(other, "PUT", &format!("{TOPICS}/t"), "").await;
+    assert_eq!(
+        owner.get(&format!("{TOPICS}/t/stats")).await["msgInCounter"],
+        0
+    );
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn the_overview_adds_up_all_brokers_once_also_after_a_move() {
+    let cluster = Cluster::start().await;
+    let [node, other] = &cluster.nodes;
+    node.ok("PUT", &format!("{TOPICS}/p/partitions"), "8").await;
+    node.ok("PUT", &format!("{TOPICS}/p/subscription/s"), "")
+        .await;
+    for index in 0..8 {
+        let path = format!("/hulse/publish/persistent/public/default/p-partition-{index}");
+        node.ok("POST", &path, r#"{"payload":""}"#).await;
+    }
+    let query = "?topics=lag&subscriptions=name&stalledAfter=0";
+    let overview = node.get(&format!("/hulse/overview{query}")).await;
+    for table in ["topics", "subscriptions", "stalled"] {
+        let (count, row) = (&overview[table]["count"], &overview[table]["rows"][0]);
+        assert_eq!([count, &row["lag"]], [1, 8], "{overview}");
+    }
+    let brokers = overview["brokers"].as_array().unwrap();
+    assert!(brokers.len() == 2 && brokers.iter().all(|it| it["loadedTopics"] != 0));
+
+    node.ok("PUT", &format!("{NAMESPACE}/unload"), "").await;
+    node.get(&format!("{TOPICS}/p/partitioned-stats")).await;
+    let overview = other
+        .get(&format!("/hulse/overview/public/default{query}"))
+        .await;
+    assert_eq!(overview["total"]["lag"], 8, "{overview}");
+    assert_eq!(overview["brokers"], json!([]));
+    node.ok("PUT", "/admin/v2/namespaces/public/empty", "")
+        .await;
+    let overview = node
+        .get(&format!("/hulse/overview/public/empty{query}"))
+        .await;
+    assert_eq!(overview["topics"]["count"], 0);
+    for query in ["limit=501", "topics=size", "stalledAfter=1m"] {
+        let reply = node
+            .send("GET", &format!("/hulse/overview?{query}"), "")
+            .await;
+        assert_eq!(reply.status, 400, "{reply:?}");
+    }
     cluster.stop().await;
 }
 

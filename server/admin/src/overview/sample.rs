@@ -1,0 +1,324 @@
+//! This broker's part of an overview. It reads the loaded topics twice for their rates, and the
+//! others in between. No topic is loaded for it.
+
+use super::{Figures, Key, Overview, Problem, Resources, Selection};
+use crate::facade::BrokerFacade;
+use crate::http::error::ApiResult;
+use crate::metrics::{lag, process};
+use hulse_broker::handle::get;
+use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
+use hulse_model::{TopicName, WallTime};
+use hulse_resources::{is_coordinator, is_system_topic};
+use hulse_shard::TopicStatsEntry;
+use hulse_topic::{SubscriptionStats, TopicStats};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash};
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// The default of [`is_stalled`], in seconds.
+pub const STALLED_AFTER: u64 = 60;
+
+/// The time over which rates are measured.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+const TOPICS_PER_REQUEST: usize = 200;
+
+/// The rows that a table keeps whenever it has grown to four times as many.
+const ROWS_KEPT: usize = 1000;
+
+/// The topics that are named for their backlog quota.
+const QUOTA_PROBLEMS_MAX: usize = 10;
+
+/// Whether messages have waited for `seconds`, in which the subscription has acknowledged nothing.
+pub fn is_stalled(subscription: &SubscriptionStats, now: WallTime, seconds: u64) -> bool {
+    let is_old = |millis: u64| now.0.saturating_sub(millis) / 1000 >= seconds;
+    let lag = &subscription.lag;
+    is_users(subscription)
+        && lag.deliverable + lag.in_flight > 0
+        // An unknown time is before the topic was loaded.
+        && lag::oldest_millis(lag).is_none_or(is_old)
+        && is_old(subscription.mark_delete_advanced_at.0)
+        && (subscription.consumers.iter()).all(|it| is_old(it.acked_at.0))
+}
+
+/// Whether an application is expected to acknowledge its messages.
+fn is_users(subscription: &SubscriptionStats) -> bool {
+    subscription.is_durable
+        && subscription.name != COMPACTION_SUBSCRIPTION
+        && subscription.remote().is_none()
+}
+
+pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<Overview> {
+    let is_selected = |topic: &TopicName| {
+        let namespace = topic.namespace().as_str();
+        selection
+            .namespace
+            .as_ref()
+            .is_none_or(|it| it == namespace)
+            && !is_system_topic(topic.local())
+            && !is_coordinator(topic.as_str())
+    };
+    let mut loaded = broker.loaded_topics().await?;
+    loaded.retain(is_selected);
+    loaded.sort_unstable();
+    let mut sampler = Sampler {
+        broker,
+        selection,
+        counters: HashMap::new(),
+        pass: Pass::First,
+        overview: Overview::default(),
+    };
+    let (started, process_before) = (Instant::now(), process::read_fields().await);
+    sampler.read(&loaded).await?;
+    sampler.overview = Overview::default();
+
+    sampler.pass = Pass::Unloaded;
+    for mut topics in broker.known_topics().await?.into_values() {
+        topics.retain(|it| is_selected(it) && loaded.binary_search(it).is_err());
+        sampler.read(&topics).await?;
+    }
+
+    sleep_until(started + INTERVAL).await;
+    let (seconds, process) = (
+        started.elapsed().as_secs_f64(),
+        process::read_fields().await,
+    );
+    sampler.pass = Pass::Second { seconds };
+    sampler.read(&loaded).await?;
+    let mut overview = sampler.overview;
+    if selection.namespace.is_none() {
+        let cpu = process.cpu_seconds.zip(process_before.cpu_seconds);
+        let now = broker.now().wall.0 as f64 / 1000.0;
+        let disk = broker.disk_space();
+        let resources = Resources {
+            id: broker.id().to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_seconds: process.start_seconds.map(|it| (now - it).max(0.0)),
+            cpu_percent: cpu.map(|(after, before)| (after - before) / seconds * 100.0),
+            memory_bytes: process.resident_bytes.map(|it| it as u64),
+            memory_limit_bytes: process.memory_limit_bytes,
+            disk_free_bytes: disk.map(|(free, _)| free),
+            disk_total_bytes: disk.map(|(_, total)| total),
+            connections: broker.connections(),
+            loaded_topics: loaded.len(),
+            rate_in: overview.total.rate_in,
+            rate_out: overview.total.rate_out,
+        };
+        let is_full = get(&broker.counters().is_disk_full) > 0;
+        overview.problems.extend(shortages(&resources, is_full));
+        overview.brokers.push(resources);
+    }
+    overview.keep_first(selection, ROWS_KEPT);
+    Ok(overview)
+}
+
+fn shortages(resources: &Resources, is_disk_full: bool) -> Vec<Problem> {
+    let percent = |part: Option<u64>, whole: Option<u64>| (part? * 100).checked_div(whole?);
+    let (id, mut found) = (&resources.id, Vec::new());
+    if is_disk_full {
+        let text = format!("the disk of {id} is full; consume or delete messages, or enlarge it");
+        found.push(Problem::new("diskFull", true, text));
+    } else if let Some(free @ ..10) = percent(resources.disk_free_bytes, resources.disk_total_bytes)
+    {
+        let text = format!("only {free}% of the disk of {id} is free");
+        found.push(Problem::new("diskLow", false, text));
+    }
+    if let Some(used @ 90..) = percent(resources.memory_bytes, resources.memory_limit_bytes) {
+        let text = format!("{id} uses {used}% of its memory limit");
+        found.push(Problem::new("memoryLow", false, text));
+    }
+    found
+}
+
+#[derive(Clone, Copy)]
+enum Pass {
+    First,
+    Unloaded,
+    Second { seconds: f64 },
+}
+
+struct Sampler<'a> {
+    broker: &'a BrokerFacade,
+    selection: &'a Selection,
+    /// Of the first pass, by a hash of what they belong to.
+    counters: HashMap<u64, [u64; 4]>,
+    pass: Pass,
+    overview: Overview,
+}
+
+impl Sampler<'_> {
+    async fn read(&mut self, topics: &[TopicName]) -> ApiResult<()> {
+        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            let mut remaining = chunk.to_vec();
+            while !remaining.is_empty() {
+                let page = self.broker.take_stats(&mut remaining).await?;
+                let now = self.broker.now().wall;
+                page.iter().for_each(|entry| self.add_topic(entry, now));
+                for (table, sort) in self.overview.tables(self.selection) {
+                    if table.rows.len() >= 4 * ROWS_KEPT {
+                        table.keep_first(sort, ROWS_KEPT);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The increase of counters per second. It is 0 for an owner that the first pass has not seen.
+    fn rates(&mut self, owner: impl Hash, counters: [u64; 4]) -> [f64; 4] {
+        let owner = self.counters.hasher().hash_one(owner);
+        match (self.pass, self.counters.get(&owner)) {
+            (Pass::First, _) => drop(self.counters.insert(owner, counters)),
+            (Pass::Second { seconds }, Some(before)) => {
+                let increase = |at: usize| counters[at].saturating_sub(before[at]);
+                return std::array::from_fn(|at| increase(at) as f64 / seconds);
+            }
+            _ => {}
+        }
+        [0.0; 4]
+    }
+
+    /// `counters` are messages and bytes in, and messages and bytes out.
+    fn traffic(&mut self, owner: impl Hash, counters: [u64; 4]) -> Figures {
+        let [rate_in, throughput_in, rate_out, throughput_out] = self.rates(owner, counters);
+        Figures {
+            rate_in,
+            throughput_in,
+            rate_out,
+            throughput_out,
+            ..Figures::default()
+        }
+    }
+
+    fn add_topic(&mut self, TopicStatsEntry { topic, stats, .. }: &TopicStatsEntry, now: WallTime) {
+        let counters = [
+            stats.messages_in,
+            stats.bytes_in,
+            stats.messages_out,
+            stats.bytes_out,
+        ];
+        let mut figures = Figures {
+            storage_bytes: stats.bytes_stored,
+            producers: stats.client_producers().count() as u64,
+            ..self.traffic(topic, counters)
+        };
+        for subscription in stats.client_subscriptions() {
+            let found = self.add_subscription((topic, stats), subscription, now);
+            if is_users(subscription) {
+                figures.add(&Figures {
+                    rate_in: 0.0,
+                    rate_out: 0.0,
+                    throughput_out: 0.0,
+                    ..found
+                });
+            } else {
+                figures.consumers += found.consumers;
+            }
+        }
+        self.overview.total.add(&figures);
+        let (key, selection) = (key(topic, ""), self.selection);
+        if selection.topics.is_some() && key.matches(&selection.filter) {
+            self.overview.topics.push(key, figures);
+        }
+        if selection.connections.or(selection.producers).is_some() {
+            self.add_clients(topic, stats);
+        }
+        let (backlog, problems) = (&stats.backlog, &mut self.overview.problems);
+        if backlog
+            .bytes_limit
+            .is_some_and(|it| backlog.bytes >= it.max(1))
+            && problems.len() < QUOTA_PROBLEMS_MAX
+        {
+            let text = format!("{topic} has reached its backlog quota");
+            problems.push(Problem::new("backlogQuota", false, text));
+        }
+    }
+
+    fn add_subscription(
+        &mut self,
+        (topic, stats): (&TopicName, &TopicStats),
+        subscription: &SubscriptionStats,
+        now: WallTime,
+    ) -> Figures {
+        let [published, acked] = lag::totals(stats, &subscription.lag);
+        let counters = [
+            published,
+            acked,
+            subscription.messages_out,
+            subscription.bytes_out,
+        ];
+        let [rate_in, ack_rate, rate_out, throughput_out] =
+            self.rates((topic, &subscription.name), counters);
+        let selection = self.selection;
+        let oldest = lag::oldest_millis(&subscription.lag);
+        let figures = Figures {
+            rate_in,
+            rate_out,
+            throughput_out,
+            ack_rate,
+            lag: subscription.lag.messages(),
+            oldest_age_millis: oldest.map(|it| now.0.saturating_sub(it)),
+            consumers: subscription.consumers.len() as u64,
+            stalled: is_stalled(subscription, now, selection.stalled_after_seconds),
+            ..Figures::default()
+        };
+        let key = key(topic, &subscription.name);
+        if subscription.name != COMPACTION_SUBSCRIPTION && key.matches(&selection.filter) {
+            if figures.stalled {
+                self.overview.stalled.push(key.clone(), figures);
+            }
+            if selection.subscriptions.is_some() {
+                self.overview.subscriptions.push(key, figures);
+            }
+        }
+        figures
+    }
+
+    fn add_clients(&mut self, topic: &TopicName, stats: &TopicStats) {
+        for it in &stats.producers {
+            let counters = [it.messages_in, it.bytes_in, 0, 0];
+            let figures = Figures {
+                producers: 1,
+                ..self.traffic((topic, "producer", it.session, it.producer_id), counters)
+            };
+            self.add_connection(&it.address, &it.client_version, figures);
+            let key = Key {
+                address: it.address.clone(),
+                client: it.client_version.clone(),
+                ..key(topic, &it.name)
+            };
+            if self.selection.producers.is_some() && key.matches(&self.selection.filter) {
+                self.overview.producers.push(key, figures);
+            }
+        }
+        for it in stats.client_subscriptions().flat_map(|it| &it.consumers) {
+            let counters = [0, 0, it.messages_out, it.bytes_out];
+            let figures = Figures {
+                consumers: 1,
+                ..self.traffic((topic, "consumer", it.session, it.consumer_id), counters)
+            };
+            self.add_connection(&it.address, &it.client_version, figures);
+        }
+    }
+
+    fn add_connection(&mut self, address: &str, client: &str, figures: Figures) {
+        let key = Key {
+            address: address.to_owned(),
+            client: client.to_owned(),
+            broker: self.broker.id().to_owned(),
+            ..Key::default()
+        };
+        if self.selection.connections.is_some() && key.matches(&self.selection.filter) {
+            self.overview.connections.push(key, figures);
+        }
+    }
+}
+
+fn key(topic: &TopicName, name: &str) -> Key {
+    Key {
+        topic: topic.base().to_owned(),
+        name: name.to_owned(),
+        ..Key::default()
+    }
+}

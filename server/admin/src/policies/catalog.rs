@@ -1,0 +1,304 @@
+//! The policy table as the command line and the console see it: names, routes, units, and what
+//! means that a policy is unset.
+
+mod fields;
+
+pub use fields::{Unit, short_name};
+
+use super::Policy;
+use axum::http::Method;
+use serde_json::{Value, json};
+
+const QUOTA_ACTIONS: &str = "producer_request_hold|producer_exception|consumer_backlog_eviction";
+
+/// The two backlog quotas: Pulsar's type, the name, the field of the limit and its default's key.
+const QUOTAS: [[&str; 4]; 2] = [
+    [
+        "destination_storage",
+        "backlog-quota",
+        "limitSize",
+        "backlogQuotaDefaultLimitBytes",
+    ],
+    [
+        "message_age",
+        "backlog-quota-age",
+        "limitTime",
+        "backlogQuotaDefaultLimitSecond",
+    ],
+];
+
+/// A row of the table, or one of the two quotas that share a row.
+#[derive(Clone, Copy)]
+pub struct Entry {
+    policy: &'static Policy,
+    quota: Option<&'static [&'static str; 4]>,
+}
+
+/// How a request carries a policy's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Encoding {
+    /// As the body.
+    Json,
+    /// As the body, without quotes.
+    Text,
+    /// As the parameter `messageTTL`.
+    Query,
+    /// As the last segment.
+    Path,
+    /// Setting it means true, and deleting it false.
+    Flag,
+}
+
+impl Entry {
+    /// Every policy.
+    pub fn all() -> impl Iterator<Item = Entry> {
+        Policy::all().flat_map(|policy| {
+            let quotas = match policy.field {
+                "backlog_quota_map" => QUOTAS.iter().map(Some).collect(),
+                _ => vec![None],
+            };
+            quotas.into_iter().map(move |quota| Entry { policy, quota })
+        })
+    }
+
+    /// Takes the name, or Pulsar's at either level, in any case and with any dashes.
+    pub fn find(text: &str) -> Option<Entry> {
+        let plain = |name: &str| name.replace(['-', '_'], "").to_lowercase();
+        Entry::all().find(|it| {
+            let names = [&it.name(), it.policy.namespace_path, it.policy.topic_path];
+            (names.iter()).any(|name| !name.is_empty() && plain(name) == plain(text))
+        })
+    }
+
+    /// Pulsar's route in lower case with dashes.
+    pub fn name(self) -> String {
+        if let Some([_, name, ..]) = self.quota {
+            return (*name).to_owned();
+        }
+        let route = self.read_route(false).unwrap_or(self.policy.topic_path);
+        let (mut name, mut is_in_word) = (String::new(), false);
+        for letter in route.chars() {
+            name.extend((is_in_word && letter.is_uppercase()).then_some('-'));
+            name.push(letter.to_ascii_lowercase());
+            is_in_word = letter.is_lowercase();
+        }
+        name
+    }
+
+    /// The name that tells the unit of a single value.
+    pub fn field(self) -> &'static str {
+        self.policy.field
+    }
+
+    /// Whether namespaces have it.
+    pub fn is_on_namespaces(self) -> bool {
+        self.read_route(false).is_some()
+    }
+
+    /// Whether topics have it.
+    pub fn is_on_topics(self) -> bool {
+        self.read_route(true).is_some()
+    }
+
+    /// The shape of the value. The table has none where the broker has code of its own.
+    pub fn template(self) -> Value {
+        match (self.quota, self.policy.field) {
+            (Some([.., limit, _]), _) => json!({*limit: 0, "policy": QUOTA_ACTIONS}),
+            (_, "autoTopicCreationOverride") => json!({
+                "allowAutoTopicCreation": false,
+                "topicType": "non-partitioned|partitioned",
+                "defaultNumPartitions": 0,
+            }),
+            (_, "offload_policies") => json!({}),
+            (_, "resource_group_name") => json!(""),
+            _ if self.policy.template().is_null() => json!(0),
+            _ => self.policy.template().clone(),
+        }
+    }
+
+    /// The value of a field that no level has, if leaving it out is harmless. Null is absent.
+    pub fn field_default(self, field: &str) -> Option<Value> {
+        match field {
+            "topicType" => Some("non-partitioned".into()),
+            "defaultNumPartitions" => Some(Value::Null),
+            _ if field.contains("Throttling") => Some(json!(-1)),
+            "ratePeriodInSecond" => Some(json!(1)),
+            "relativeToPublishRate" => Some(json!(false)),
+            _ => None,
+        }
+    }
+
+    /// The last segment of the route that reads it, if the level has the policy.
+    pub fn read_route(self, is_topic: bool) -> Option<&'static str> {
+        let route = match is_topic {
+            true => self.policy.topic_path,
+            false => self.policy.namespace_path,
+        };
+        Some(route).filter(|route| !route.is_empty())
+    }
+
+    /// What follows the path of the namespace or topic.
+    ///
+    /// # Errors
+    /// The level does not have the policy.
+    pub fn write_route(self, is_topic: bool) -> Result<String, String> {
+        match (self.quota, self.read_route(is_topic)) {
+            (Some([kind, ..]), _) => Ok(format!("/backlogQuota?backlogQuotaType={kind}")),
+            (None, Some(route)) => Ok(format!("/{route}")),
+            (None, None) => Err(match is_topic {
+                true => format!("{} is a policy of namespaces only", self.name()),
+                false => format!("{} is a policy of topics only", self.name()),
+            }),
+        }
+    }
+
+    /// The method that sets it.
+    pub fn method(self, is_topic: bool) -> Method {
+        match self.methods(is_topic).contains(&Method::PUT) {
+            true => Method::PUT,
+            false => Method::POST,
+        }
+    }
+
+    /// How that request carries the value.
+    pub fn encoding(self, is_topic: bool) -> Encoding {
+        match self.read_route(is_topic) {
+            Some("messageTTL") if is_topic => Encoding::Query,
+            Some("dispatcherPauseOnAckStatePersistent") => Encoding::Flag,
+            Some("resourcegroup") => Encoding::Path,
+            Some("antiAffinity") => Encoding::Text,
+            _ => Encoding::Json,
+        }
+    }
+
+    /// The route to delete, or the route and the default to set where Pulsar has no deletion.
+    ///
+    /// # Errors
+    /// The level does not have the policy, or always has a value.
+    pub fn removal(self, is_topic: bool) -> Result<(String, Option<Value>), String> {
+        let route = self.write_route(is_topic)?;
+        if self.methods(is_topic).contains(&Method::DELETE) {
+            return Ok((route, None));
+        }
+        match self.policy.field {
+            "offload_policies" => Ok(("/removeOffloadPolicies".to_owned(), None)),
+            "replication_clusters" | "schema_auto_update_compatibility_strategy" => Err(format!(
+                "{} of a namespace cannot be removed; set another value",
+                self.name()
+            )),
+            _ => Ok((route, Some(self.initial()))),
+        }
+    }
+
+    /// This policy's part of a response.
+    pub fn extract(self, mut response: Value) -> Value {
+        match (self.quota, response.as_object_mut()) {
+            (Some([kind, ..]), Some(quotas)) => quotas.remove(*kind).unwrap_or_default(),
+            _ => response,
+        }
+    }
+
+    /// Whether a level answers this when it has no value.
+    pub fn is_unset(self, value: &Value, is_topic: bool) -> bool {
+        self.unset_values(is_topic).contains(value)
+    }
+
+    fn unset_values(self, is_topic: bool) -> [Value; 6] {
+        let initial = match is_topic {
+            true => json!((self.policy.unset == "false").then_some(false)),
+            false => self.initial(),
+        };
+        let undefined = json!("UNDEFINED");
+        [
+            Value::Null,
+            json!([]),
+            json!({}),
+            json!(""),
+            undefined,
+            initial,
+        ]
+    }
+
+    /// The value that the broker's settings give.
+    pub fn broker_default(self, settings: &Value) -> Value {
+        let setting = |key: &str| {
+            settings[key].as_str().map(str::to_owned).or_else(|| {
+                settings
+                    .get(key)
+                    .filter(|it| !it.is_null())
+                    .map(Value::to_string)
+            })
+        };
+        let template = match self.quota {
+            Some([.., limit, key]) => {
+                json!({*limit: key, "policy": "backlogQuotaDefaultRetentionPolicy"})
+            }
+            None if self.policy.field == "persistence" => Policy::cluster_persistence(),
+            None if self.policy.broker.is_null() => return self.initial(),
+            None => self.policy.broker.clone(),
+        };
+        Policy::resolve_settings(&template, &setting)
+    }
+
+    /// Everything above, for the console.
+    pub(crate) fn to_json(self, settings: Option<&Value>) -> Value {
+        let level = |is_topic| {
+            let removal = self.removal(is_topic).ok();
+            Some(json!({
+                "read": self.read_route(is_topic)?,
+                "write": self.write_route(is_topic).ok()?,
+                "method": self.method(is_topic).as_str(),
+                "encoding": self.encoding(is_topic),
+                "removal": removal.map(|(route, value)| json!({"route": route, "value": value})),
+                "unset": self.unset_values(is_topic),
+            }))
+        };
+        let field = |name: Option<&str>, template: &Value| {
+            let default = name.and_then(|it| self.field_default(it));
+            json!({
+                "name": name,
+                "label": name.map(short_name),
+                "template": template,
+                "unit": Unit::of(name.unwrap_or(self.field())),
+                "default": default,
+            })
+        };
+        let fields = match self.template() {
+            Value::Object(all) => all
+                .iter()
+                .map(|(it, shape)| field(Some(it), shape))
+                .collect(),
+            single => vec![field(None, &single)],
+        };
+        json!({
+            "name": self.name(),
+            "quota": self.quota.map(|it| it[0]),
+            "fields": fields,
+            "namespace": level(false),
+            "topic": level(true),
+            "broker": settings.map(|it| self.broker_default(it)),
+        })
+    }
+
+    /// What a new namespace has, for the policies that are never absent.
+    fn initial(self) -> Value {
+        match self.policy.field {
+            "allowed_clusters" => json!([]),
+            "encryption_required" | "schema_validation_enforced" => json!(false),
+            "is_allow_auto_update_schema" => json!(true),
+            "max_topics_per_namespace" => json!(0),
+            "offload_threshold" | "offload_threshold_in_seconds" => json!(-1),
+            "schema_compatibility_strategy" => json!("UNDEFINED"),
+            "subscription_auth_mode" => json!("None"),
+            _ => Value::Null,
+        }
+    }
+
+    fn methods(self, is_topic: bool) -> &'static [Method] {
+        match is_topic {
+            true => &self.policy.topic_writes,
+            false => &self.policy.namespace_writes,
+        }
+    }
+}
