@@ -1,12 +1,16 @@
-//! The client of `hulse produce` and `hulse consume`.
+//! The client of `hulse produce`, `consume` and `tail`.
 
 use crate::connection_options::{AuthMethod, ConnectionOptions};
+use crate::endpoint::{BrokerOptions, Endpoint};
 use hulse_client::{Client, Credentials, ErrorKind, Tls};
 use std::time::Duration;
 use thiserror::Error;
 
 /// How long to retry an unreachable broker, or a producer or consumer that was never accepted.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a command waits for a first message before it says why none may come.
+pub const HINT_DELAY: Duration = Duration::from_secs(2);
 
 /// Why the first connection failed.
 #[derive(Debug, Error)]
@@ -23,7 +27,8 @@ pub enum ConnectError {
 }
 
 /// Connects. A failure of the first connection is an error; later failures are retried.
-pub async fn connect(url: &str, options: &ConnectionOptions) -> Result<Client, ConnectError> {
+pub async fn connect(broker: &BrokerOptions) -> Result<Client, ConnectError> {
+    let Endpoint { url, options } = &broker.service().map_err(ConnectError::Usage)?;
     let client = Client::builder(url)
         .credentials(credentials(options).map_err(ConnectError::Usage)?)
         .tls(tls(options, url).map_err(ConnectError::Usage)?)

@@ -24,7 +24,7 @@ mod layers;
 mod listing;
 mod nats;
 mod offload;
-mod properties;
+pub mod properties;
 mod replicated_subscriptions;
 mod replication;
 mod secrets;

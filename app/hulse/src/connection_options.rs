@@ -1,5 +1,7 @@
 //! The credentials and TLS options of every command that connects to a broker.
 
+use crate::context::{Context, Contexts};
+use crate::endpoint::is_tls;
 use clap::Args;
 use hulse_connection::ConnectionSettings;
 use hulse_credentials::Credentials;
@@ -7,41 +9,50 @@ use hulse_tls::{ClientSettings, Connector};
 use std::path::PathBuf;
 
 /// How to authenticate to a broker and verify it.
-#[derive(Args, Default)]
+#[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Security")]
 pub struct ConnectionOptions {
+    /// Take the URL, credentials and TLS settings from this saved context [env: HULSE_CONTEXT]
+    #[arg(global = true, long, value_name = "NAME")]
+    context: Option<String>,
+    /// Take them from Pulsar's client.conf [env: PULSAR_CLIENT_CONF]
+    #[arg(global = true, long, value_name = "FILE", conflicts_with = "context")]
+    client_conf: Option<PathBuf>,
     /// Authenticate with this token. Other users of the machine can see arguments, so prefer the
     /// variable or --token-file [env: HULSE_TOKEN]
-    #[arg(long, value_name = "TOKEN", group = "credentials")]
+    #[arg(global = true, long, value_name = "TOKEN", group = "credentials")]
     token: Option<String>,
     /// Authenticate with the token in this file, read again for each refresh [env:
     /// HULSE_TOKEN_FILE]
-    #[arg(long, value_name = "FILE", group = "credentials")]
+    #[arg(global = true, long, value_name = "FILE", group = "credentials")]
     token_file: Option<PathBuf>,
     /// Authenticate with token, basic, tls, oauth2, or the same by Pulsar's class name [env:
     /// HULSE_AUTH_PLUGIN]
-    #[arg(long, value_name = "NAME", group = "credentials")]
+    #[arg(global = true, long, value_name = "NAME", group = "credentials")]
     auth_plugin: Option<String>,
     /// The plugin's parameters, as in Pulsar [env: HULSE_AUTH_PARAMS]
-    #[arg(long, value_name = "TEXT", requires = "auth_plugin")]
+    #[arg(global = true, long, value_name = "TEXT", requires = "auth_plugin")]
     auth_params: Option<String>,
     /// The PEM certificates to verify the broker against, instead of the system's [env:
     /// HULSE_TLS_TRUST_CERTS]
-    #[arg(long, value_name = "FILE")]
+    #[arg(global = true, long, value_name = "FILE")]
     tls_trust_certs: Option<PathBuf>,
     /// A PEM client certificate. Without other credentials it also authenticates [env:
     /// HULSE_TLS_CERT]
-    #[arg(long, value_name = "FILE")]
+    #[arg(global = true, long, value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// The certificate's PEM key [env: HULSE_TLS_KEY]
-    #[arg(long, value_name = "FILE")]
+    #[arg(global = true, long, value_name = "FILE")]
     tls_key: Option<PathBuf>,
     /// Accept any certificate of the broker
-    #[arg(long)]
+    #[arg(global = true, long)]
     tls_allow_insecure: bool,
     /// Accept a trusted certificate that names another host
-    #[arg(long)]
+    #[arg(global = true, long)]
     tls_no_hostname_verification: bool,
+    /// Whether to verify it whatever the context says.
+    #[arg(skip)]
+    pub requires_hostname_verification: bool,
 }
 
 /// The way to authenticate that the options select.
@@ -55,7 +66,8 @@ pub enum AuthMethod {
     Plugin(String, String),
 }
 
-fn variable(name: &str) -> Option<String> {
+/// An environment variable that is not empty.
+pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -64,6 +76,95 @@ fn file(option: &Option<PathBuf>, name: &str) -> Option<PathBuf> {
 }
 
 impl ConnectionOptions {
+    /// Whether an option, as opposed to a variable or a default, selects a context.
+    pub fn names_context(&self) -> bool {
+        self.context.is_some() || self.client_conf.is_some()
+    }
+
+    /// The context that an option selects, else a variable, else `hulse contexts use`.
+    pub fn context(&self) -> Result<Context, String> {
+        let contexts = Contexts::of_user();
+        let chosen = match self.names_context() {
+            true => (self.context.clone(), self.client_conf.clone()),
+            false => (variable("HULSE_CONTEXT"), file(&None, "PULSAR_CLIENT_CONF")),
+        };
+        match chosen {
+            (Some(name), _) => contexts.read(&name),
+            (None, Some(path)) => Context::read(&path),
+            (None, None) => {
+                (contexts.current()).map_or(Ok(Context::default()), |it| contexts.read(&it))
+            }
+        }
+    }
+
+    /// These options, with the context's settings where neither an option nor a variable has any.
+    pub fn with_defaults(&self, context: &Context, url: &str) -> ConnectionOptions {
+        let mut options = self.clone();
+        if matches!(self.auth_method(), Ok(AuthMethod::None)) {
+            options.auth_plugin = context.get("authPlugin").map(str::to_owned);
+            options.auth_params = context.get("authParams").map(str::to_owned);
+        }
+        if is_tls(url) {
+            let saved = |key| context.get(key).map(PathBuf::from);
+            options.tls_trust_certs = self.trust_certs().or(saved("tlsTrustCertsFilePath"));
+            if self.certificate() == (None, None) {
+                options.tls_cert = saved("tlsCertificateFilePath");
+                options.tls_key = saved("tlsKeyFilePath");
+            }
+            options.tls_allow_insecure |= context.flag("tlsAllowInsecureConnection") == Some(true);
+            options.tls_no_hostname_verification |= !self.requires_hostname_verification
+                && context.flag("tlsEnableHostnameVerification") == Some(false);
+        }
+        options
+    }
+
+    /// The options as a context, on top of the one that they name.
+    pub fn to_context(&self) -> Result<Context, String> {
+        const TOKEN: &str = "org.apache.pulsar.client.impl.auth.AuthenticationToken";
+        let absolute = |path: &PathBuf| match std::path::absolute(path) {
+            Ok(path) => Ok(path.display().to_string()),
+            Err(error) => Err(format!("invalid path '{}': {error}", path.display())),
+        };
+        let mut context = match self.names_context() {
+            true => self.context()?,
+            false => Context::default(),
+        };
+        self.credentials()?;
+        let plugin = match self.auth_method()? {
+            AuthMethod::None | AuthMethod::Tls(..) => None,
+            AuthMethod::Token(token) => Some((TOKEN.to_owned(), format!("token:{token}"))),
+            AuthMethod::TokenFile(path) => {
+                Some((TOKEN.to_owned(), format!("file://{}", absolute(&path)?)))
+            }
+            AuthMethod::Plugin(name, parameters) => Some((name, parameters)),
+        };
+        if let Some((name, parameters)) = plugin {
+            context.set("authPlugin", name);
+            context.set("authParams", parameters);
+        }
+        let (certificate, key) = self.certificate();
+        for (key, path) in [
+            ("tlsTrustCertsFilePath", self.trust_certs()),
+            ("tlsCertificateFilePath", certificate),
+            ("tlsKeyFilePath", key),
+        ] {
+            if let Some(path) = path {
+                context.set(key, absolute(&path)?);
+            }
+        }
+        if self.tls_allow_insecure {
+            context.set("tlsAllowInsecureConnection", "true");
+        }
+        if self.tls_no_hostname_verification {
+            context.set("tlsEnableHostnameVerification", "false");
+        }
+        Ok(context)
+    }
+
+    fn trust_certs(&self) -> Option<PathBuf> {
+        file(&self.tls_trust_certs, "HULSE_TLS_TRUST_CERTS")
+    }
+
     /// The credentials of `auth_method`.
     pub fn credentials(&self) -> Result<Credentials, String> {
         Ok(match self.auth_method()? {
@@ -122,7 +223,7 @@ impl ConnectionOptions {
     /// The TLS settings for `url`. A TLS option with a plain URL is an error, because the
     /// credentials would be sent in the clear against the user's intent.
     pub fn tls_settings(&self, url: &str) -> Result<ClientSettings, String> {
-        if !url.starts_with("pulsar+ssl://") && !url.starts_with("https://") {
+        if !is_tls(url) {
             let files = [&self.tls_trust_certs, &self.tls_cert, &self.tls_key];
             let has_option = files.iter().any(|file| file.is_some())
                 || self.tls_allow_insecure
@@ -139,7 +240,7 @@ impl ConnectionOptions {
             None => self.certificate(),
         };
         Ok(ClientSettings {
-            trust_certificates: file(&self.tls_trust_certs, "HULSE_TLS_TRUST_CERTS"),
+            trust_certificates: self.trust_certs(),
             certificate,
             key,
             allow_insecure: self.tls_allow_insecure,

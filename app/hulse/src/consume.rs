@@ -1,11 +1,12 @@
 //! `hulse consume`: prints one line per message and acknowledges it with a receipt.
 
-use crate::client::{ConnectError, connect};
-use crate::message_format::{line, position};
+use crate::client::{ConnectError, HINT_DELAY, connect};
+use crate::message_format::{Message, position};
 use crate::printer::Printer;
+use crate::topic_schema::Decoder;
 use crate::{ConsumeArguments, Position, SubscriptionKind, exit};
 use hulse_client::{
-    Client, Consumer, Error as ClientError, ErrorKind, InitialPosition, Memory, Message, Staging,
+    Client, Consumer, Error as ClientError, ErrorKind, InitialPosition, Memory, Staging,
     SubscriptionType,
 };
 use hulse_model::{NameError, TopicName};
@@ -15,7 +16,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// The most messages to prefetch from each partition.
 const QUEUE_SIZE: u64 = 1000;
@@ -66,7 +67,10 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
         Err(error) => return exit::with_error(exit::FAILED, &format!("cannot start: {error}")),
     };
     match runtime.block_on(consume(arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(count) => match arguments.format.summary(count) {
+            Some(line) => exit::print_text(&line),
+            None => ExitCode::SUCCESS,
+        },
         // The reader closed the pipe.
         Err(ConsumeError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
@@ -78,36 +82,18 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
     }
 }
 
-/// Parses `--memory-limit`: bytes, or a number with a unit as in Kubernetes, which may end in `B`.
-pub fn parse_size(text: &str) -> Result<u64, String> {
-    let digits = text.find(|it: char| !it.is_ascii_digit());
-    let (number, unit) = text.split_at(digits.unwrap_or(text.len()));
-    let unit: Option<u64> = match unit.strip_suffix('B').unwrap_or(unit) {
-        "" => Some(1),
-        "k" | "K" => Some(1_000),
-        "M" => Some(1_000_000),
-        "G" => Some(1_000_000_000),
-        "Ki" => Some(1 << 10),
-        "Mi" => Some(1 << 20),
-        "Gi" => Some(1 << 30),
-        _ => None,
-    };
-    let bytes = unit.and_then(|unit| unit.checked_mul(number.parse().ok()?));
-    let expected = || "expected a size above zero, such as 256MiB or 2GiB".to_owned();
-    bytes.filter(|bytes| *bytes > 0).ok_or_else(expected)
-}
-
-async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
+/// Returns the number of printed messages.
+async fn consume(arguments: &ConsumeArguments) -> Result<u64, ConsumeError> {
     let topic = TopicName::parse(&arguments.topic)?;
     let mut interrupts = signal(SignalKind::interrupt()).map_err(ConsumeError::Signals)?;
     let subscribed = async {
-        let client = connect(&arguments.url, &arguments.connection).await?;
+        let client = connect(&arguments.broker).await?;
         let consumer = subscribe(&client, &topic, arguments).await;
         consumer.map_err(|error| ConsumeError::from_client(error, &arguments.subscription, &topic))
     };
     let consumer = tokio::select! {
         biased;
-        _ = interrupts.recv() => return Ok(()),
+        _ = interrupts.recv() => return Ok(0),
         consumer = subscribed => consumer?,
     };
     let mut consumer = ConsoleConsumer {
@@ -115,6 +101,7 @@ async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
         topic,
         consumer,
         printer: Printer::start(),
+        printed: 0,
         unconfirmed: 0,
         confirmation: None,
     };
@@ -138,7 +125,8 @@ async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
             consumer.unconfirmed
         );
     }
-    ended.unwrap_or(Ok(())).and(closed.unwrap_or(Ok(())))
+    ended.unwrap_or(Ok(())).and(closed.unwrap_or(Ok(())))?;
+    Ok(consumer.printed)
 }
 
 /// Completes `CLOSE_TIMEOUT` after the first Ctrl-C, or immediately on the second. A closed stdout
@@ -157,7 +145,7 @@ async fn subscribe(
     client: &Client,
     topic: &TopicName,
     arguments: &ConsumeArguments,
-) -> Result<Consumer, ClientError> {
+) -> Result<Consumer<Decoder>, ClientError> {
     // Avoid prefetching messages that will not be printed: other consumers of a Shared subscription
     // could have them.
     let prefetch = match arguments.messages {
@@ -167,6 +155,7 @@ async fn subscribe(
     let mut consumer = client
         .consumer(&arguments.subscription)
         .topic(topic.as_str())
+        .schema(arguments.format.decoder())
         .name("")
         .prefetch_messages(prefetch.clamp(1, QUEUE_SIZE) as u32)
         .subscription_type(match arguments.kind {
@@ -192,8 +181,9 @@ type Confirmation = Pin<Box<dyn Future<Output = u64>>>;
 struct ConsoleConsumer<'a> {
     arguments: &'a ConsumeArguments,
     topic: TopicName,
-    consumer: Consumer,
+    consumer: Consumer<Decoder>,
     printer: Printer<Message>,
+    printed: u64,
     unconfirmed: u64,
     confirmation: Option<Confirmation>,
 }
@@ -201,13 +191,25 @@ struct ConsoleConsumer<'a> {
 impl ConsoleConsumer<'_> {
     /// Runs until the requested number of messages has been passed to the printer.
     async fn print_all(&mut self) -> Result<(), ConsumeError> {
+        let mut is_hint_due = true;
         for _ in 0..self.arguments.messages.unwrap_or(u64::MAX) {
             let message = loop {
-                if let Some(message) = self.step(self.printer.has_capacity()).await? {
+                let (position, step) = (
+                    self.arguments.position,
+                    self.step(self.printer.has_capacity()),
+                );
+                let next = match std::mem::take(&mut is_hint_due) {
+                    true => timeout(HINT_DELAY, step).await.unwrap_or_else(|_| {
+                        hint(position);
+                        Ok(None)
+                    }),
+                    false => step.await,
+                };
+                if let Some(message) = next? {
                     break message;
                 }
             };
-            let text = line(&message, self.arguments.long);
+            let text = self.arguments.format.line(&message);
             self.printer.print(text, message);
         }
         Ok(())
@@ -248,6 +250,7 @@ impl ConsoleConsumer<'_> {
             }
             printed = self.printer.printed() => {
                 warn_if_rejected(self.consumer.ack(&printed.map_err(ConsumeError::Output)?));
+                self.printed += 1;
                 self.unconfirmed += 1;
             }
             message = self.consumer.receive(), if wants_message => {
@@ -260,6 +263,17 @@ impl ConsoleConsumer<'_> {
     }
 }
 
+fn hint(position: Position) {
+    match position {
+        Position::Latest => tracing::info!(
+            "no message yet: a new subscription starts at the end of the topic; for earlier messages, use another one with --position earliest, or `hulse tail --from earliest`"
+        ),
+        Position::Earliest => tracing::info!(
+            "no message yet: --position applies only to a new subscription, and a topic keeps messages only for its subscriptions, or by a retention policy"
+        ),
+    }
+}
+
 fn warn_if_rejected(result: Result<(), ClientError>) {
     if let Err(error) = result {
         tracing::warn!(
@@ -267,6 +281,3 @@ fn warn_if_rejected(result: Result<(), ClientError>) {
         );
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -17,5 +17,17 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
+/// The same for compact JSON, which allows some of these characters unescaped.
+pub fn escape_json(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for character in json.chars() {
+        match is_unsafe(character) {
+            true => text.push_str(&format!("\\u{:04x}", u32::from(character))),
+            false => text.push(character),
+        }
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests;

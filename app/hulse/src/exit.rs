@@ -13,6 +13,18 @@ pub const FAILED: u8 = 1;
 /// Invalid arguments or configuration. clap uses the same code.
 pub const USAGE: u8 = 2;
 
+/// Of the admin commands: what the command names does not exist.
+pub const NOT_FOUND: u8 = 3;
+
+/// It exists already, or is in a state that forbids the change.
+pub const CONFLICT: u8 = 4;
+
+/// The credentials are missing or not sufficient.
+pub const DENIED: u8 = 5;
+
+/// The broker cannot be reached or is not ready.
+pub const UNAVAILABLE: u8 = 6;
+
 /// Prints the error to stderr, on one line, and returns the exit code.
 pub fn with_error(code: u8, error: &dyn Display) -> ExitCode {
     with_errors(code, &[error])

@@ -1,12 +1,14 @@
-//! GET requests to a broker's HTTP API.
+//! Requests to a broker's HTTP API.
 
 use crate::connection_options::ConnectionOptions;
+use crate::endpoint::{BrokerOptions, discover_web_url};
 use crate::exit;
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_credentials::Credentials;
 use hulse_model::name::url_encode;
 use hulse_model::{NameError, TopicName};
-use reqwest::header::{HeaderMap, LOCATION};
+use reqwest::Method;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
 use serde_json::Value;
 use std::error::Error;
@@ -22,6 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 const REDIRECTS_MAX: usize = 10;
+
+const CONCURRENT_REQUESTS_MAX: usize = 32;
 
 /// A failed request.
 #[derive(Debug, Error)]
@@ -51,8 +55,7 @@ pub fn print(lines: Result<Vec<String>, HttpError>) -> ExitCode {
 
 /// Queries an endpoint under `/hulse/` for a topic and returns its JSON array.
 pub fn query_topic(
-    url: &str,
-    options: &ConnectionOptions,
+    broker: &BrokerOptions,
     endpoint: &str,
     topic: &TopicName,
     query: &[(&str, &Option<String>)],
@@ -72,14 +75,16 @@ pub fn query_topic(
             path += &format!("{name}={}&", url_encode(value));
         }
     }
-    let client = HttpClient::new(url, options)?;
-    let (status, _, body) = client.runtime.block_on(client.get_one(&path))?;
+    let (status, _, body) = HttpClient::of(broker)?.send(Method::GET, &path, None)?;
     match serde_json::from_slice(&body).unwrap_or_default() {
         Value::Array(all) => Ok(all),
         other => {
             let reason = other.get("reason").and_then(Value::as_str);
             let text = reason.map_or_else(
-                || format!("the broker returned HTTP {status}"),
+                || match status {
+                    404 => format!("the broker returned HTTP 404; `hulse {endpoint}` needs Hulse"),
+                    _ => format!("the broker returned HTTP {status}"),
+                },
                 str::to_owned,
             );
             Err(HttpError::Rejected(text))
@@ -99,6 +104,19 @@ pub struct HttpClient {
 }
 
 impl HttpClient {
+    /// A client of the broker that the options, the variables or a context name.
+    pub fn of(broker: &BrokerOptions) -> Result<HttpClient, HttpError> {
+        let endpoint = broker.web().map_err(HttpError::Options)?;
+        let url = discover_web_url(&endpoint.url, |url| {
+            let client = HttpClient::new(url, &endpoint.options).ok()?;
+            let request = client.client.request(Method::OPTIONS, url);
+            let response = client.runtime.block_on(async { request.send().await });
+            let ports = response.ok()?.headers().get("x-hulse-ports")?.clone();
+            ports.to_str().ok().map(str::to_owned)
+        });
+        HttpClient::new(&url.map_err(HttpError::Options)?, &endpoint.options)
+    }
+
     /// Checks the URL and the options, without connecting.
     pub fn new(url: &str, options: &ConnectionOptions) -> Result<HttpClient, HttpError> {
         let settings = options.settings(url).map_err(HttpError::Options)?;
@@ -131,20 +149,64 @@ impl HttpClient {
         })
     }
 
-    /// Requests all paths concurrently.
-    pub fn get_all(&self, paths: &[String]) -> Result<Vec<HttpResponse>, HttpError> {
-        let requests = paths.iter().map(|path| self.get_one(path));
-        self.runtime.block_on(try_join_all(requests))
+    pub fn url(&self) -> &str {
+        &self.url
     }
 
-    async fn get_one(&self, path: &str) -> Result<HttpResponse, HttpError> {
+    /// The binary protocol's URL of a broker behind this one.
+    pub fn service_url(&self) -> Result<String, HttpError> {
+        let path = "/lookup/v2/topic/persistent/public/default/hulse";
+        let (status, _, body) = self.send(Method::GET, path, None)?;
+        let found: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let field = if self.url.starts_with("https") {
+            "brokerUrlTls"
+        } else {
+            "brokerUrl"
+        };
+        found[field].as_str().map(str::to_owned).ok_or_else(|| {
+            let url = &self.url;
+            HttpError::Rejected(format!(
+                "{url} answered a lookup with HTTP {status} and no {field}; give its pulsar:// URL"
+            ))
+        })
+    }
+
+    /// Sends one request. The body is JSON.
+    pub fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<HttpResponse, HttpError> {
+        self.runtime.block_on(self.request(method, path, body))
+    }
+
+    /// Requests all paths, some at a time.
+    pub fn get_all(&self, paths: &[String]) -> Result<Vec<HttpResponse>, HttpError> {
+        let requests = paths
+            .iter()
+            .map(|path| self.request(Method::GET, path, None));
+        let responses = stream::iter(requests).buffered(CONCURRENT_REQUESTS_MAX);
+        self.runtime.block_on(responses.try_collect())
+    }
+
+    async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<HttpResponse, HttpError> {
         let url = self.url.as_str();
         let failed = |error| explain(url, &error);
         let headers = self.credentials.http_headers().await;
         let headers = headers.map_err(|error| HttpError::Rejected(error.to_string()))?;
         let mut target = format!("{}{path}", url.trim_end_matches('/'));
         for _ in 0..REDIRECTS_MAX {
-            let mut request = self.client.get(&target);
+            let mut request = self.client.request(method.clone(), &target);
+            if method != Method::GET {
+                request = request.header(CONTENT_TYPE, "application/json");
+                request = request.body(body.clone().unwrap_or_default());
+            }
             for (name, value) in &headers {
                 request = request.header(*name, value);
             }

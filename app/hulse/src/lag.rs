@@ -1,12 +1,24 @@
 //! `hulse lag`: shows subscription backlogs and the estimated time to drain them.
 
 use crate::LagArguments;
+use crate::escape::escape_json;
 use crate::http_client::{self, HttpError};
 use hulse_model::TopicName;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-/// Prints one line per subscription and partition.
+/// The fields that add up over partitions.
+const SUMS: [&str; 6] = [
+    "messages",
+    "deliverable",
+    "delayed",
+    "resting",
+    "inFlight",
+    "guessed",
+];
+
+/// Prints one line per subscription and partition, the totals, or both as JSON.
 pub fn run(arguments: &LagArguments) -> ExitCode {
     http_client::print(lags(arguments))
 }
@@ -14,15 +26,51 @@ pub fn run(arguments: &LagArguments) -> ExitCode {
 fn lags(arguments: &LagArguments) -> Result<Vec<String>, HttpError> {
     let topic = TopicName::parse(&arguments.topic)?;
     let query = [("subscription", &arguments.subscription)];
-    let all =
-        http_client::query_topic(&arguments.url, &arguments.connection, "lag", &topic, &query)?;
+    let mut all = http_client::query_topic(&arguments.broker, "lag", &topic, &query)?;
+    if arguments.json {
+        let json = json!({"total": totals(&all, &topic), "partitions": all});
+        return Ok(vec![escape_json(&json.to_string())]);
+    }
     if all.is_empty() {
         return Ok(vec![format!("{topic}: there are no subscriptions")]);
+    }
+    if arguments.total {
+        all = totals(&all, &topic);
     }
     Ok(all
         .iter()
         .map(|lag| line(lag, &topic) + &held_back(lag).unwrap_or_default())
         .collect())
+}
+
+/// One object per subscription. It has drained when its slowest partition has.
+fn totals(all: &[Value], topic: &TopicName) -> Vec<Value> {
+    let mut by_name: BTreeMap<_, Vec<&Value>> = BTreeMap::new();
+    for lag in all {
+        by_name
+            .entry(lag["subscription"].as_str())
+            .or_default()
+            .push(lag);
+    }
+    let total = |(name, parts): (Option<&str>, Vec<&Value>)| {
+        let values = |field| parts.iter().map(move |it| &it[field]);
+        let mut total = json!({"topic": topic, "subscription": name});
+        for field in SUMS {
+            total[field] = json!(values(field).filter_map(Value::as_u64).sum::<u64>());
+        }
+        for field in ["publishRate", "drainRate"] {
+            total[field] = json!(values(field).filter_map(Value::as_f64).sum::<f64>());
+        }
+        total["stalled"] = json!(values("stalled").any(|it| it == true));
+        total["oldestAgeMillis"] = json!(values("oldestAgeMillis").filter_map(Value::as_u64).max());
+        let mut behind = parts.iter().filter(|it| it["messages"] != 0);
+        let slowest = behind.try_fold(0.0, |most, it| {
+            Some(it["secondsToDrain"].as_f64()?.max(most))
+        });
+        total["secondsToDrain"] = json!(slowest);
+        total
+    };
+    by_name.into_iter().map(total).collect()
 }
 
 fn line(lag: &Value, requested: &TopicName) -> String {
@@ -83,7 +131,7 @@ fn held_back(lag: &Value) -> Option<String> {
     ))
 }
 
-fn format_duration(seconds: f64) -> String {
+pub fn format_duration(seconds: f64) -> String {
     match seconds {
         ..120.0 => format!("{seconds:.0} s"),
         ..7200.0 => format!("{:.0} min", seconds / 60.0),

@@ -2,7 +2,6 @@
 
 mod check_client;
 mod explain;
-mod output;
 mod proxy;
 mod replay;
 mod rows;

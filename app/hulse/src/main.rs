@@ -21,22 +21,32 @@ mod startup;
 mod stores;
 mod wipe;
 
+mod admin;
 mod client;
 mod connection_options;
 mod consume;
+mod context;
+mod endpoint;
 mod http_client;
 mod lag;
 mod lens;
 mod message_format;
+mod output;
 mod printer;
 mod produce;
+mod pulsar_arguments;
+mod pulsar_client;
 mod record;
+mod tail;
 mod tokens;
+mod topic_schema;
+mod units;
 mod why;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use connection_options::ConnectionOptions;
+use endpoint::{BrokerOptions, DEFAULT_URL};
 use hulse_bench::{BenchArguments, BenchError};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -74,10 +84,17 @@ enum Command {
     Produce(ProduceArguments),
     /// Print and acknowledge the messages of a subscription, one per line
     Consume(ConsumeArguments),
+    /// Print the messages of a topic without a subscription
+    Tail(tail::Arguments),
     /// Explain why messages are not delivered or producers are blocked
     Why(WhyArguments),
     /// Show subscription backlogs and the estimated time to drain them
     Lag(LagArguments),
+    #[command(flatten)]
+    Admin(admin::AdminCommand),
+    /// Run produce and consume of Apache Pulsar's pulsar-client, with its arguments
+    #[command(disable_help_flag = true)]
+    PulsarClient(pulsar_arguments::Words),
     /// Create and check keys and tokens for authentication
     #[command(subcommand)]
     Tokens(tokens::TokensCommand),
@@ -157,7 +174,7 @@ pub struct ProduceArguments {
     topic: String,
     /// A message; may be given more than once
     #[arg(short, long = "message", value_name = "TEXT")]
-    messages: Vec<String>,
+    messages: Vec<bytes::Bytes>,
     /// How many times to send the -m messages, or each line of stdin
     #[arg(
         short = 'n',
@@ -170,11 +187,17 @@ pub struct ProduceArguments {
     /// The partition key of all messages
     #[arg(short, long, value_name = "KEY")]
     key: Option<String>,
-    /// The broker's service URL
-    #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
-    url: String,
+    /// A property of all messages; may be repeated
+    #[arg(short, long = "property", value_name = "KEY=VALUE", value_parser = units::parse_property)]
+    properties: Vec<(String, String)>,
+    /// Take each message as JSON, or as a plain value, and encode it by the topic's schema
+    #[arg(short, long)]
+    encode: bool,
+    /// Whether to report as Pulsar's `pulsar-client` does.
+    #[arg(skip)]
+    is_pulsar_client: bool,
     #[command(flatten)]
-    connection: ConnectionOptions,
+    broker: BrokerOptions,
 }
 
 /// Arguments of `hulse consume`.
@@ -199,17 +222,13 @@ pub struct ConsumeArguments {
     /// The initial position of a new subscription
     #[arg(short, long, alias = "subscription-position", value_enum, ignore_case = true, default_value_t = Position::Latest)]
     position: Position,
-    /// Print the message id, key and properties before each message
-    #[arg(short, long)]
-    long: bool,
-    /// Take partitions in steps and shed them to keep the process below this size, such as 256MiB
-    #[arg(long, value_name = "SIZE", value_parser = consume::parse_size)]
-    memory_limit: Option<u64>,
-    /// The broker's service URL
-    #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
-    url: String,
     #[command(flatten)]
-    connection: ConnectionOptions,
+    format: message_format::Format,
+    /// Take partitions in steps and shed them to keep the process below this size, such as 256MiB
+    #[arg(long, value_name = "SIZE", value_parser = units::parse_size)]
+    memory_limit: Option<u64>,
+    #[command(flatten)]
+    broker: BrokerOptions,
 }
 
 /// Arguments of `hulse why`.
@@ -221,11 +240,8 @@ pub struct WhyArguments {
     subscription: Option<String>,
     /// One message, as LEDGER:ENTRY or as clients print it [default: the first that is not acknowledged]
     message: Option<String>,
-    /// The broker's HTTP URL
-    #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
-    url: String,
     #[command(flatten)]
-    connection: ConnectionOptions,
+    broker: BrokerOptions,
 }
 
 /// Arguments of `hulse lag`.
@@ -235,11 +251,14 @@ pub struct LagArguments {
     topic: String,
     /// One subscription [default: all]
     subscription: Option<String>,
-    /// The broker's HTTP URL
-    #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
-    url: String,
+    /// Print JSON, with a total for each subscription
+    #[arg(long)]
+    json: bool,
+    /// Print each subscription's total over all partitions, instead of a line for each
+    #[arg(long, conflicts_with = "json")]
+    total: bool,
     #[command(flatten)]
-    connection: ConnectionOptions,
+    broker: BrokerOptions,
 }
 
 /// Arguments of `hulse record`.
@@ -281,8 +300,6 @@ pub enum Position {
     Latest,
 }
 
-const DEFAULT_URL: &str = "pulsar://localhost:6650";
-
 fn main() -> ExitCode {
     let arguments = std::env::args_os().collect();
     let arguments = pulsar_flags::with_long_forms(&CommandLine::command(), arguments);
@@ -310,8 +327,11 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::DiscardOrphanLedgers(arguments)) => discard::run(&arguments),
         Some(Command::Produce(arguments)) => produce::run(&arguments),
         Some(Command::Consume(arguments)) => consume::run(&arguments),
+        Some(Command::Tail(arguments)) => tail::run(&arguments),
         Some(Command::Why(arguments)) => why::run(&arguments),
         Some(Command::Lag(arguments)) => lag::run(&arguments),
+        Some(Command::Admin(command)) => admin::run(command),
+        Some(Command::PulsarClient(words)) => pulsar_client::run(words),
         Some(Command::Tokens(command)) => tokens::run(&command),
         Some(Command::Record(arguments)) => record::run(&arguments),
         Some(Command::Lens(command)) => lens::run(&command),
@@ -319,17 +339,20 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Bench {
             arguments,
             connection,
-        }) => bench(&arguments, &connection),
+        }) => bench(arguments, &connection),
     }
 }
 
-fn bench(arguments: &BenchArguments, options: &ConnectionOptions) -> ExitCode {
+fn bench(mut arguments: BenchArguments, options: &ConnectionOptions) -> ExitCode {
     let url = arguments.url.as_deref().unwrap_or(DEFAULT_URL);
-    let connection = match options.settings(url) {
-        Ok(connection) => connection,
+    let (url, connection) = match endpoint::direct(url, options) {
+        Ok(found) => found,
         Err(error) => return exit::with_error(exit::USAGE, &error),
     };
-    match hulse_bench::run(arguments, connection, log::flush) {
+    if arguments.url.is_some() || options.names_context() {
+        arguments.url = Some(url);
+    }
+    match hulse_bench::run(&arguments, connection, log::flush) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
         Err(error) => exit::with_error(exit::FAILED, &error),

@@ -1,27 +1,128 @@
-//! Formats received messages as lines of text.
+//! Formats received messages as lines of text or of JSON.
 
-use crate::escape::escape;
-use hulse_client::{Message, MessageId};
+use crate::escape::{escape, escape_json};
+use crate::topic_schema::Decoder;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use clap::Args;
+use hulse_client::MessageId;
+use jiff::Timestamp;
+use serde_json::{Value, json};
 
-/// Formats a message, with its line terminator. With `long`, the id, key and properties precede the
-/// payload, with control characters escaped. The payload is never changed.
-pub fn line(message: &Message, long: bool) -> Vec<u8> {
-    let mut line = String::new();
-    if long {
-        line.push_str(&position(message.id()));
-        if let Some(index) = message.id().batch_index() {
-            line.push_str(&format!(":{index}"));
+pub type Message = hulse_client::Message<Decoder>;
+
+/// How to print messages.
+#[derive(Args, Default)]
+pub struct Format {
+    /// Print the message id, key and properties before each message
+    #[arg(short, long)]
+    long: bool,
+    /// Print each payload as JSON, decoded by the schema that it was written with
+    #[arg(short, long)]
+    decode: bool,
+    /// Print one JSON object per message, with its id, key, properties and decoded value
+    #[arg(long, conflicts_with = "long")]
+    json: bool,
+    #[arg(skip)]
+    is_pulsar_client: bool,
+}
+
+impl Format {
+    /// The output of Apache Pulsar's `pulsar-client consume`.
+    pub fn of_pulsar_client() -> Format {
+        Format {
+            is_pulsar_client: true,
+            ..Format::default()
         }
-        if let Some(key) = message.key() {
-            line.push_str(&format!(" key={key}"));
-        }
-        for (key, value) in message.properties() {
-            line.push_str(&format!(" {key}={value}"));
-        }
-        line = escape(&line);
-        line.push('\t');
     }
-    [line.as_bytes(), message.payload(), b"\n"].concat()
+
+    /// The line that follows the last message, if any.
+    pub fn summary(&self, count: u64) -> Option<String> {
+        (self.is_pulsar_client).then(|| format!("{count} messages successfully consumed"))
+    }
+
+    pub fn decoder(&self) -> Decoder {
+        Decoder::new(self.decode || self.json)
+    }
+
+    /// Formats a message, with its line terminator. Control characters are escaped everywhere but in
+    /// a payload that is not decoded.
+    pub fn line(&self, message: &Message) -> Vec<u8> {
+        let value = (self.decode || self.json).then(|| message.value());
+        let value = value.transpose().map(Option::flatten);
+        if self.json {
+            return (escape_json(&object(message, value).to_string()) + "\n").into();
+        }
+        let prefix = if self.long {
+            prefix(message)
+        } else if self.is_pulsar_client {
+            pulsar_prefix(message)
+        } else {
+            String::new()
+        };
+        let decoded = value.unwrap_or_else(|error| {
+            tracing::warn!("printing {} as it is: {error}", id(message.id()));
+            None
+        });
+        let decoded = decoded.map(|it| escape_json(&it.to_string()));
+        let payload = decoded
+            .as_ref()
+            .map_or(&message.payload()[..], String::as_bytes);
+        [prefix.as_bytes(), payload, b"\n"].concat()
+    }
+}
+
+fn prefix(message: &Message) -> String {
+    let mut line = id(message.id());
+    if let Some(key) = message.key() {
+        line.push_str(&format!(" key={key}"));
+    }
+    for (key, value) in message.properties() {
+        line.push_str(&format!(" {key}={value}"));
+    }
+    escape(&line) + "\t"
+}
+
+fn pulsar_prefix(message: &Message) -> String {
+    let millis = |time| Timestamp::try_from(time).map_or(0, Timestamp::as_millisecond);
+    let properties = message.properties().map(|(key, it)| format!("{key}={it}"));
+    let fields = format!(
+        "publishTime:[{}], eventTime:[{}], key:[{}], properties:[{}], content:",
+        millis(message.publish_time()),
+        message.event_time().map_or(0, millis),
+        message.key().unwrap_or("null"),
+        Vec::from_iter(properties).join(", "),
+    );
+    format!("----- got message -----\n{}", escape(&fields))
+}
+
+fn object(message: &Message, value: hulse_client::Result<Option<Value>>) -> Value {
+    let time = |time| Timestamp::try_from(time).ok().map(|it| it.to_string());
+    let mut object = json!({
+        "id": id(message.id()),
+        "topic": message.topic(),
+        "key": message.key(),
+        "properties": Value::from_iter(message.properties()),
+        "publishTime": time(message.publish_time()),
+        "eventTime": message.event_time().and_then(time),
+        "producer": message.producer_name(),
+        "redeliveryCount": message.redelivery_count(),
+    });
+    let value = value.unwrap_or_else(|error| {
+        object["error"] = error.to_string().into();
+        None
+    });
+    match value.or_else(|| Some(str::from_utf8(message.payload()).ok()?.into())) {
+        Some(value) => object["value"] = value,
+        None => object["valueBase64"] = BASE64_STANDARD.encode(message.payload()).into(),
+    }
+    object
+}
+
+fn id(id: MessageId) -> String {
+    position(id)
+        + &id
+            .batch_index()
+            .map_or(String::new(), |index| format!(":{index}"))
 }
 
 /// Formats the position of a message's entry as `LEDGER:ENTRY`.

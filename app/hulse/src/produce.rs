@@ -4,18 +4,24 @@ mod source;
 
 use crate::client::{ConnectError, connect};
 use crate::message_format::position;
+use crate::topic_schema::Encoder;
 use crate::{ProduceArguments, exit};
-use hulse_client::{Error as ClientError, ErrorKind, MessageId, Producer, Receipt};
+use hulse_client::schema::SchemaType;
+use hulse_client::{Client, Error as ClientError, ErrorKind, MessageId, Producer, Receipt};
 use hulse_model::{NameError, TopicName};
 use source::InputMessage;
 use std::collections::VecDeque;
 use std::io;
 use std::process::ExitCode;
+use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Maximum messages awaiting a receipt.
 const PENDING_MAX: usize = 500;
+
+/// How long the end of the command waits for the schema lookup of its warning.
+const SCHEMA_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why messages could not be sent.
 #[derive(Debug, Error)]
@@ -24,6 +30,8 @@ enum ProduceError {
     Topic(#[from] NameError),
     #[error("{0}")]
     Connect(#[from] ConnectError),
+    #[error("cannot encode by the schema of {0}: {1}")]
+    Schema(TopicName, String),
     #[error("cannot create a producer on {0}: {1}")]
     Rejected(String, ClientError),
     #[error("{stored} messages were stored, then one failed: {error}")]
@@ -70,12 +78,23 @@ pub fn run(arguments: &ProduceArguments) -> ExitCode {
 
 async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
     let topic = TopicName::parse(&arguments.topic)?;
-    let client = connect(&arguments.url, &arguments.connection).await?;
-    let producer = client.producer(topic.as_str());
+    let client = connect(&arguments.broker).await?;
+    let encoder = match arguments.encode {
+        true => encoder(&client, &topic)
+            .await
+            .map_err(|cause| ProduceError::Schema(topic.clone(), cause))?,
+        false => Encoder::default(),
+    };
+    let producer = client.producer(topic.as_str()).schema(encoder.clone());
     let producer = producer.batching(None).send_timeout(None).create().await;
     let producer = producer.map_err(|error| ProduceError::Rejected(topic.to_string(), error))?;
     let mut progress = Progress::default();
-    let read_error = send_all(arguments, &producer, &mut progress).await;
+    let check =
+        (!arguments.encode).then(|| tokio::spawn(warn_if_typed(client.clone(), topic.clone())));
+    let read_error = send_all(arguments, &producer, &encoder, &mut progress).await;
+    if let Some(check) = check {
+        drop(tokio::time::timeout(SCHEMA_CHECK_TIMEOUT, check).await);
+    }
     // The receipts have reported every failure.
     let _ = producer.close().await;
     match read_error {
@@ -83,14 +102,37 @@ async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
             let stored = progress.stored;
             Err(ProduceError::Stdin { stored, error })
         }
+        _ if arguments.is_pulsar_client => {
+            let line = format!("{} messages successfully produced", progress.stored);
+            progress.outcome(&topic).map(|_| line)
+        }
         _ => progress.outcome(&topic),
+    }
+}
+
+async fn encoder(client: &Client, topic: &TopicName) -> Result<Encoder, String> {
+    let schema = client.topic_schema(topic.as_str()).await;
+    let schema = schema.map_err(|error| error.to_string())?;
+    let schema = schema.ok_or("it has none; `hulse schemas create` registers one")?;
+    Encoder::new(schema).map_err(|error| error.to_string())
+}
+
+async fn warn_if_typed(client: Client, topic: TopicName) {
+    if let Ok(Some(schema)) = client.topic_schema(topic.as_str()).await
+        && schema.schema_type() != SchemaType::None
+    {
+        let kind = schema.schema_type();
+        tracing::warn!(
+            "sending raw bytes to {topic}, whose consumers expect its {kind:?} schema; --encode uses it"
+        );
     }
 }
 
 /// Runs until every message read is confirmed or failed. Returns the stdin error, if any.
 async fn send_all(
     arguments: &ProduceArguments,
-    producer: &Producer,
+    producer: &Producer<Encoder>,
+    encoder: &Encoder,
     progress: &mut Progress,
 ) -> Option<io::Error> {
     let mut round_robin = (0..producer.partitions()).cycle();
@@ -113,11 +155,22 @@ async fn send_all(
             }
             message = source.recv(), if !exhausted && has_room => match message {
                 Some(Ok(InputMessage { payload, permit })) => {
-                    let message = match &arguments.key {
+                    progress.submitted += 1;
+                    let payload = match encoder.convert(payload) {
+                        Ok(payload) => payload,
+                        Err(error) => {
+                            progress.unfit = Some((progress.submitted, error.to_string()));
+                            exhausted = true;
+                            continue;
+                        }
+                    };
+                    let mut message = match &arguments.key {
                         Some(key) => producer.message(payload).key(key),
                         None => producer.message(payload).partition(round_robin.next().unwrap_or(0)),
                     };
-                    progress.submitted += 1;
+                    for (key, value) in &arguments.properties {
+                        message = message.property(key, value);
+                    }
                     match message.enqueue().await {
                         Ok(receipt) => pending.push_back((progress.submitted, receipt, permit)),
                         Err(error) => progress.record(progress.submitted, Err(error)),
@@ -140,6 +193,8 @@ struct Progress {
     submitted: u64,
     /// The first failed message.
     failed: Option<(u64, ClientError)>,
+    /// The message that did not fit the schema, and why.
+    unfit: Option<(u64, String)>,
     /// How many messages had no receipt when the client gave up reconnecting.
     lost: Option<(u64, ClientError)>,
     stored: u64,
@@ -169,6 +224,10 @@ impl Progress {
                 unknown,
                 error,
             });
+        }
+        if let (None, Some((number, cause))) = (&self.failed, &self.unfit) {
+            let text = format!("message {number}: {cause}; stored before it: {stored}");
+            return Err(ProduceError::Schema(topic.clone(), text));
         }
         match self.failed {
             None => Ok(self.summary(topic)),

@@ -38,13 +38,13 @@ pub fn run(arguments: &RecordArguments) -> ExitCode {
 }
 
 async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
-    let connection = match arguments.connection.settings(&arguments.to) {
-        Ok(connection) => connection,
+    let (to, connection) = match crate::endpoint::direct(&arguments.to, &arguments.connection) {
+        Ok(found) => found,
         Err(error) => return Ok(exit::with_error(exit::USAGE, &error)),
     };
     let recorder = Recorder::bind(&RecordSettings {
         listen: arguments.listen.clone(),
-        to: arguments.to.clone(),
+        to: to.clone(),
         tls: connection.tls,
         credentials: connection.credentials,
     })
@@ -61,7 +61,7 @@ async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
         &format!(
             "Recording traffic between clients of {} and {}; press Ctrl-C to stop.",
             recorder.url(),
-            arguments.to
+            to
         ),
     );
     let RecordSummary { lines, connections } = recorder.run(transcript, stop).await?;

@@ -128,7 +128,7 @@ async fn serve<E: Display + Send + 'static>(
         Err(error) => return exit::with_error(exit::FAILED, &error),
     };
     announce(&format!(
-        "hulse is ready: {} ({storage}, started in {} ms)",
+        "hulse is ready: {} ({storage}, console at /ui, started in {} ms)",
         broker.urls().join(" "),
         started.elapsed().as_millis(),
     ));

@@ -17,8 +17,7 @@ fn reasons(arguments: &WhyArguments) -> Result<Vec<String>, HttpError> {
         ("subscription", &arguments.subscription),
         ("message", &arguments.message),
     ];
-    let all =
-        http_client::query_topic(&arguments.url, &arguments.connection, "why", &topic, &query)?;
+    let all = http_client::query_topic(&arguments.broker, "why", &topic, &query)?;
     if all.is_empty() {
         return Ok(vec![format!("{topic}: nothing is blocked")]);
     }

@@ -14,21 +14,19 @@ use std::path::Path;
 const USER: u64 = 10_000;
 
 /// The scripts in `/pulsar/bin`. The source of `NAME.py` is the shell script `NAME.sh`.
-const SCRIPTS: [&str; 8] = [
+const SCRIPTS: [&str; 7] = [
     "apply-config-from-env-with-prefix.py",
     "apply-config-from-env.py",
     "bookkeeper",
     "environment.sh",
     "gen-yml-from-env.py",
     "pulsar",
-    "pulsar-admin",
     "watch-znode.py",
 ];
 
 /// The scripts of Pulsar's image that fail here, and say what to use instead.
-const UNSUPPORTED_SCRIPTS: [&str; 6] = [
+const UNSUPPORTED_SCRIPTS: [&str; 5] = [
     "generate-zookeeper-config.sh",
-    "pulsar-client",
     "pulsar-daemon",
     "pulsar-perf",
     "pulsar-shell",
@@ -103,6 +101,11 @@ fn file_system(workspace: &Workspace, hulse: &Path) -> Result<Archive> {
         let source = scripts.join(name.replace(".py", ".sh"));
         files.copy(format!("pulsar/bin/{name}"), EXECUTABLE, &source)?;
     }
+    for path in ["pulsar/bin/pulsar-admin", "pulsar/bin/pulsar-client"] {
+        files.copy(path, EXECUTABLE, &scripts.join("pulsar-tool"))?;
+    }
+    let source = workspace.root.join("xtask/packaging/client.conf");
+    files.copy("pulsar/conf/client.conf", REGULAR, &source)?;
     for name in UNSUPPORTED_SCRIPTS {
         let source = scripts.join("unsupported");
         files.copy(format!("pulsar/bin/{name}"), EXECUTABLE, &source)?;

@@ -303,6 +303,10 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("flowOrQpsDifferenceThresholdPercentage", |c, _, v| {
         set(&mut c.ownership.load.flow_split_margin_percent, float(v))
     }),
+    ("loadBalancerOverrideBrokerNicSpeedGbps", |c, _, v| {
+        let speed = decimal(v).filter(|speed| *speed > 0.0);
+        set(&mut c.network_gigabits, Some(speed))
+    }),
     ("exposeBundlesMetricsInPrometheus", |c, _, v| {
         set(&mut c.bundle_metrics, boolean(v))
     }),

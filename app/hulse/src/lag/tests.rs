@@ -21,3 +21,24 @@ fn line_shows_backlog_age_and_drain_time() {
          0 delayed, 0 in flight); 0 acknowledged a second, not catching up"
     );
 }
+
+#[test]
+fn a_total_drains_with_its_slowest_partition() {
+    let topic = hulse_model::TopicName::parse("t").unwrap();
+    let part = |name: &str, messages: u64, seconds: Option<f64>| serde_json::json!({"subscription": name, "messages": messages, "secondsToDrain": seconds});
+    let parts = [
+        part("a", 5, Some(9.0)),
+        part("b", 1, None),
+        part("a", 2, Some(1.0)),
+        part("a", 0, None),
+        part("b", 1, Some(1.0)),
+    ];
+    let totals = super::totals(&parts, &topic);
+    let found = totals
+        .iter()
+        .map(|it| (it["messages"].as_u64(), it["secondsToDrain"].as_f64()));
+    assert_eq!(
+        Vec::from_iter(found),
+        [(Some(7), Some(9.0)), (Some(2), None)]
+    );
+}

@@ -1,7 +1,7 @@
 //! `hulse lens explain`: prints the analysis of a recording while reading it.
 
-use super::output::{Output, counted};
 use crate::exit;
+use crate::output::{Output, counted};
 use clap::Args;
 use hulse_lens::analysis::{Analyzer, Finding, FindingKind, Observation, PermitBalance};
 use hulse_lens::recording::{NumberedLine, ReadError, Recording};

@@ -46,13 +46,13 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         Ok(faults) => Arc::new(faults.unwrap_or_default()),
         Err(errors) => return exit::with_errors(exit::USAGE, &errors),
     };
-    let connection = match arguments.connection.settings(&arguments.to) {
-        Ok(connection) => connection,
+    let (to, connection) = match crate::endpoint::direct(&arguments.to, &arguments.connection) {
+        Ok(found) => found,
         Err(error) => return exit::with_error(exit::USAGE, &error),
     };
     let settings = RecordSettings {
         listen: arguments.listen.clone(),
-        to: arguments.to.clone(),
+        to,
         tls: connection.tls,
         credentials: connection.credentials,
     };

@@ -1,7 +1,7 @@
 //! `hulse lens replay`: plays a recording against a broker and prints the differences.
 
-use super::output::{Output, counted};
 use crate::connection_options::ConnectionOptions;
+use crate::output::{Output, counted};
 use crate::{DEFAULT_URL, exit};
 use clap::Args;
 use hulse_lens::recording::Recording;
@@ -56,9 +56,9 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn play(arguments: &Arguments, output: &mut Output) -> Result<ReplaySummary, String> {
-    let connection = arguments.connection.settings(&arguments.to)?;
+    let (to, connection) = crate::endpoint::direct(&arguments.to, &arguments.connection)?;
     let settings = ReplaySettings {
-        to: arguments.to.clone(),
+        to,
         tls: connection.tls,
         credentials: connection.credentials,
         timeout: Duration::from_secs(arguments.timeout.into()),

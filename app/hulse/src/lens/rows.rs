@@ -1,7 +1,7 @@
 //! Prints the rows of a query as a table or as a JSON array, while the query runs.
 
-use super::output::Output;
 use crate::escape::escape;
+use crate::output::Output;
 use hulse_lens_sql::Value;
 use hulse_transcript::command::push_hex;
 use std::ops::ControlFlow;

@@ -1,10 +1,10 @@
 //! `hulse lens sql`: queries a live broker or a recording.
 
-use super::output::Output;
 use super::rows::RowPrinter;
-use crate::connection_options::ConnectionOptions;
+use crate::endpoint::BrokerOptions;
 use crate::http_client::{HttpClient, HttpError};
-use crate::{consume, exit, log};
+use crate::output::Output;
+use crate::{exit, log, units};
 use clap::Args;
 use hulse_lens::recording::{ReadError, Recording};
 use hulse_lens_sql::live::{self, AdminApi, Response};
@@ -23,9 +23,6 @@ pub struct Arguments {
     /// A SELECT statement in SQLite's dialect
     #[arg(required_unless_present = "export")]
     query: Option<String>,
-    /// The broker's HTTP URL
-    #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
-    url: String,
     /// Query a file written by `hulse record`, or - for stdin, instead of a broker
     #[arg(short, long, value_name = "RECORDING", conflicts_with_all = ["url", "ConnectionOptions"])]
     file: Option<PathBuf>,
@@ -34,7 +31,7 @@ pub struct Arguments {
     #[arg(long = "topic", value_name = "TOPIC", value_parser = TopicName::parse)]
     topics: Vec<TopicName>,
     /// Fail if the tables, which are held in memory, exceed this size
-    #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = consume::parse_size)]
+    #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = units::parse_size)]
     max_size: u64,
     /// Print an array of row objects
     #[arg(long, requires = "query")]
@@ -43,14 +40,14 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE")]
     export: Option<PathBuf>,
     #[command(flatten)]
-    connection: ConnectionOptions,
+    broker: BrokerOptions,
 }
 
 /// Loads the tables and runs the query.
 pub fn run(arguments: &Arguments) -> ExitCode {
     let client = match arguments.file {
         Some(_) => Ok(None),
-        None => HttpClient::new(&arguments.url, &arguments.connection).map(Some),
+        None => HttpClient::of(&arguments.broker).map(Some),
     };
     let client = match client {
         Ok(client) => client,

@@ -29,12 +29,7 @@ pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Res
         runtime: Handle::current(),
         sender,
     };
-    let given: Vec<Bytes> = arguments
-        .messages
-        .iter()
-        .map(|text| Bytes::from(text.clone()))
-        .collect();
-    let times = arguments.times;
+    let (given, times) = (arguments.messages.clone(), arguments.times);
     std::thread::spawn(move || {
         if given.is_empty() {
             let mut input = stdin().lock();

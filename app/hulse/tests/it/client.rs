@@ -7,6 +7,7 @@
 
 mod acks;
 mod chunks;
+mod commands;
 mod connections;
 mod consumers;
 mod failover;

@@ -41,6 +41,7 @@ mod stale_metadata;
 mod start_and_stop;
 mod suspend;
 mod tls;
+mod top;
 mod transaction_admin;
 mod transactions;
 mod transcripts;

@@ -32,6 +32,10 @@ pub fn hulse(arguments: &[&str]) -> Command {
         .stdin(Stdio::null())
         .env_remove("RUST_LOG")
         .env_remove("PULSAR_LOG_LEVEL")
+        .env_remove("HULSE_URL")
+        .env_remove("HULSE_CONTEXT")
+        .env_remove("PULSAR_CLIENT_CONF")
+        .env("XDG_CONFIG_HOME", "/nonexistent")
         .env_remove("PULSAR_STANDALONE_CONF");
     command
 }

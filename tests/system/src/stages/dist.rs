@@ -196,6 +196,12 @@ fn standalone(image: &Container) -> Result<()> {
             "pulsar-admin {words:?} printed {output:?}"
         );
     }
+    let script = "cd /; export PATH=/pulsar/bin:$PATH
+        pulsar-admin --admin-url $0 topics create-subscription set-up -s s
+        pulsar-client --url $1 produce set-up -m hello; pulsar-client --url $1 consume set-up -s s";
+    let mut set_up = container(&["bash", "-ec", script, &broker.http, &broker.url]);
+    let output = run_checked(&mut set_up, TIMEOUT)?;
+    ensure!(output.contains("content:hello\n"), "{output}");
     let mut health_check = admin(["brokers", "healthcheck"]);
     let output = broker.stop_with_output()?;
     ensure!(

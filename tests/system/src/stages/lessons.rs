@@ -98,6 +98,8 @@ fn run_page(
     command.args(["bash", "-euo", "pipefail", "-c", &script(&blocks)?]);
     command
         .env("PATH", std::env::join_paths(folders)?)
+        // The machine's disk may be nearly full.
+        .env("PULSAR_PREFIX_diskUsageThreshold", "0.999")
         .current_dir(&folder);
     let outcome = run_captured(&mut command, 2 * TIMEOUT)?;
     let mut outputs = outcome.output.split(SEPARATOR).peekable();

@@ -135,6 +135,8 @@ impl Setup<'_> {
         topic.offload()?;
         topic.wait_for_status("SUCCESS")?;
         topic.wait_until_offloaded()?;
+        // The broker reports the deletion before it has stored it, and a kill would keep the copy.
+        topic.call("PUT", "/unload", "")?;
         self.restart_broker()?;
         self.topic(name)
     }

@@ -7,6 +7,7 @@
 //! not part of the product.
 
 mod admin_clients;
+mod tools;
 
 use crate::support::broker::Broker;
 use crate::support::pulsar::{self, Endpoints, SharedPulsar};
@@ -43,7 +44,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Options of `cargo xtask test oracle`.
 ///
-/// `--long` adds the admin clients and generated schema changes.
+/// `--long` adds the command-line tools, the admin clients and generated schema changes.
 #[derive(clap::Args)]
 pub struct Options {
     #[arg(from_global)]
@@ -112,6 +113,8 @@ pub fn run(
         Ok(())
     });
     if !options.write && options.long && !options.short {
+        let name = "`hulse pulsar-admin` and `pulsar-client` do what Apache Pulsar's do";
+        report.step(name, || tools::compare(workspace));
         report.step("the admin clients get the same results from both", || {
             let hulse = start_hulse(workspace, &tool)?;
             let endpoints = hulse.endpoints();

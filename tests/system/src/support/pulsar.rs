@@ -153,6 +153,8 @@ impl Drop for Pulsar {
                 self.directory.display()
             );
         }
+        // It can have gigabytes. The log stays.
+        let _ = std::fs::remove_dir_all(self.directory.join("bookkeeper"));
     }
 }
 

@@ -35,6 +35,10 @@ fn serve_redirects(broker: &str, listener: &TcpListener) {
                     r#"ERROR request_id={} error=ServiceNotReady message="not served here""#,
                     request.request_id()
                 ),
+                Cmd::GetSchema(request) => format!(
+                    "GET_SCHEMA_RESPONSE request_id={} error_code=TopicNotFound",
+                    request.request_id()
+                ),
                 other => panic!("{other:?}"),
             };
             let response =

@@ -124,6 +124,21 @@ fn offloaded_ledgers_are_read_reported_and_removed() {
 }
 
 #[test]
+fn the_command_offloads_the_closed_ledgers() {
+    let (data, objects) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let broker = start(&data, &objects);
+    add_ledger(&broker, &["a"]);
+    broker.produce("t", &["b"]);
+    let mut command = crate::support::hulse(&["topics", "offload", "t", "--url", &broker.url]);
+    crate::support::text(crate::support::run(&mut command));
+    let ledgers = of_topic(&broker, "internalStats")["ledgers"].take();
+    assert_eq!(
+        [&ledgers[0]["offloaded"], &ledgers[1]["offloaded"]],
+        [true, false]
+    );
+}
+
+#[test]
 fn a_policy_cannot_name_a_directory_or_an_endpoint() {
     let [data, objects, other] = [(); 3].map(|()| TempDir::new().unwrap());
     let broker = start(&data, &objects);

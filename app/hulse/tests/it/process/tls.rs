@@ -73,6 +73,14 @@ fn messages_pass_through_a_broker_with_only_tls_ports() {
     assert!(received == lines.concat());
     let lag = text(run(&mut setup.client("lag t", web)));
     assert!(lag.contains("everything is acknowledged"), "{lag}");
+    // A context keeps the authority, and the binary port tells the HTTPS one.
+    let home = setup.folder.path();
+    let mut save = hulse(&["contexts", "save", "c", binary, "--tls-trust-certs"]);
+    text(run(save
+        .arg(setup.ca.certificate_path())
+        .env("XDG_CONFIG_HOME", home)));
+    let mut list = hulse(&["tenants", "list", "--context", "c"]);
+    assert!(text(run(list.env("XDG_CONFIG_HOME", home))).contains("public\n"));
     let mut sql = setup.client("lens sql", web);
     let names = text(run(sql.arg("SELECT name FROM subscription_cursor")));
     assert_eq!(

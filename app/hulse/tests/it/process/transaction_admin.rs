@@ -61,14 +61,13 @@ fn commands_and_peeks_show_open_and_aborted_messages() {
     change(&broker, "PUT", &format!("{TOPIC}/subscription/s"), "");
     let [aborted, open] = [(); 2].map(|()| send_in_transaction(&broker));
     broker.produce("t", &["plain"]);
-    change(
-        &broker,
-        "POST",
-        &format!("/admin/v3/transactions/abortTransaction/0/{aborted}"),
-        "",
-    );
     let url = format!("http://{}", broker.web);
     let output = |arguments: &[&str]| text(run(hulse(arguments).args(["--url", &url])));
+    output(&["transactions", "abort", &format!("0:{aborted}"), "--yes"]);
+    let listed = output(&["transactions", "list"]);
+    assert!(listed.contains(&format!("(0,{open})  ")), "{listed}");
+    let described = output(&["transactions", "describe", &format!("(0,{open})")]);
+    assert!(described.contains("public/default/t\n"), "{described}");
     let (lag, why) = (output(&["lag", "t"]), output(&["why", "t", "s"]));
     assert!(
         lag.contains(&format!(":1 by transaction (0,{open}), open for ")),

@@ -40,7 +40,10 @@ const WITHOUT_SERVERS: &[Case] = &[
     ("bin/pulsar zookeeper-shell -server nobody deleteall /a", Err("supports only")),
     ("bin/pulsar zookeeper-shell -server nobody create /a value", Err("supports only")),
     ("bin/gen-yml-from-env.py other.yml", Err("cannot edit")),
-    ("bin/pulsar-client produce t", Err("hulse produce")),
+    ("bin/pulsar-perf produce t", Err("hulse bench")),
+    ("webServicePort=1 bin/pulsar-admin tenants list", Err("http://localhost:1:")),
+    ("cp conf/client.conf /tmp/c; brokerServiceUrl=pulsar://127.0.0.1:2 bin/apply-config-from-env.py /tmp/c
+      PULSAR_CLIENT_CONF=/tmp/c bin/pulsar-client produce t -m a", Err("127.0.0.1:2")),
 ];
 
 /// In order. `$SECURE` is ZooKeeper's TLS port, and `$PLAIN` the other.

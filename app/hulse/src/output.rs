@@ -1,6 +1,6 @@
 //! Buffered output to stdout that is safe for a terminal.
 
-use crate::escape::{escape, is_unsafe};
+use crate::escape::{escape, escape_json};
 use crate::exit;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::process::ExitCode;
@@ -26,16 +26,20 @@ impl Output {
         self.write(&escape(text));
     }
 
-    /// Prints a line of compact JSON. JSON allows some control characters unescaped.
+    /// Prints a line of compact JSON.
     pub fn json(&mut self, json: &str) {
-        let mut text = String::with_capacity(json.len());
-        for character in json.chars() {
-            match is_unsafe(character) {
-                true => text.push_str(&format!("\\u{:04x}", u32::from(character))),
-                false => text.push(character),
-            }
+        self.write(&escape_json(json));
+    }
+
+    /// Replaces what the terminal shows. The last line has no line feed, which would scroll.
+    pub fn screen(&mut self, lines: &[String]) {
+        let lines = Vec::from_iter(lines.iter().map(|line| escape(line)));
+        // Each line erases its old end, and the last also what is below.
+        let text = format!("\x1b[H{}\x1b[J", lines.join("\x1b[K\n"));
+        if self.error.is_none() {
+            self.error = self.out.write_all(text.as_bytes()).err();
         }
-        self.write(&text);
+        self.flush();
     }
 
     fn write(&mut self, text: &str) {
@@ -47,7 +51,7 @@ impl Output {
         }
     }
 
-    fn flush(&mut self) {
+    pub fn flush(&mut self) {
         if self.error.is_none() {
             self.error = self.out.flush().err();
         }

@@ -1,0 +1,250 @@
+//! `hulse subscriptions`.
+
+use super::api::{Api, Consent, segment};
+use super::report::{Report, cell, items, members, rate};
+use super::target::Topic;
+use super::topics::Name;
+use super::{AdminError, Result};
+use crate::units::{Start, exact_duration, parse_duration, parse_start};
+use crate::{Position, exit};
+use clap::{Args, Subcommand, value_parser};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::time::{Duration, SystemTime};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// List a topic's subscriptions with their backlogs
+    #[command(alias = "ls")]
+    List(Name),
+    /// Create a subscription, which keeps messages until they are acknowledged
+    Create {
+        #[command(flatten)]
+        names: Names,
+        /// Where it starts
+        #[arg(short, long, value_enum, ignore_case = true, default_value_t = Position::Latest)]
+        position: Position,
+    },
+    /// Show a subscription's backlog and consumers
+    Describe(Names),
+    /// Delete a subscription and its backlog
+    Delete {
+        #[command(flatten)]
+        change: Change,
+        /// Disconnect its consumers instead of failing
+        #[arg(short, long)]
+        force: bool,
+    },
+    /// Move a subscription back or forward
+    Reset {
+        #[command(flatten)]
+        change: Change,
+        /// earliest, latest, LEDGER:ENTRY, a time such as 2026-01-31T12:00:00Z, or a time ago such
+        /// as 10m
+        #[arg(long, value_name = "POSITION", value_parser = parse_start)]
+        to: Start,
+    },
+    /// Acknowledge the first entries of the backlog, or all
+    Skip {
+        #[command(flatten)]
+        change: Change,
+        /// How many entries; a batch is one. Of a partitioned topic, name one partition
+        #[arg(short = 'n', long, value_name = "N", required_unless_present = "all", value_parser = value_parser!(i32).range(1..))]
+        count: Option<i32>,
+        /// The whole backlog
+        #[arg(long, conflicts_with = "count")]
+        all: bool,
+    },
+    /// Acknowledge the messages that are older than a duration
+    Expire {
+        #[command(flatten)]
+        change: Change,
+        /// Such as 2h or 7d
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        older_than: Duration,
+    },
+}
+
+#[derive(Args)]
+pub struct Names {
+    #[command(flatten)]
+    topic: Name,
+    /// The subscription
+    subscription: String,
+}
+
+#[derive(Args)]
+pub struct Change {
+    #[command(flatten)]
+    names: Names,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+impl Change {
+    /// Asks before it posts to a route of the subscription, or deletes it. The two phrases precede
+    /// the subscription's name in the question and in the result.
+    fn apply(
+        self,
+        api: &Api,
+        [action, result]: [&str; 2],
+        (method, route): (Method, &str),
+        body: &Value,
+    ) -> Result<Report> {
+        let (topic, name) = (self.names.topic.find(api)?, self.names.subscription);
+        let path = path(&topic, &name)?;
+        if !exists(api, &topic, &name)? {
+            return Err(missing(&topic, &name));
+        }
+        let subject = format!("subscription '{name}' of {}", topic.name);
+        api.confirm(&self.consent, &format!("{action} {subject}"))?;
+        api.send(method, &format!("{path}{route}"), body)?;
+        Ok(Report::done(format!("{result} {subject}")))
+    }
+
+    fn post(self, api: &Api, phrases: [&str; 2], route: &str) -> Result<Report> {
+        self.apply(api, phrases, (Method::POST, route), &Value::Null)
+    }
+}
+
+pub fn run(api: &Api, command: Command) -> Result<Report> {
+    match command {
+        Command::List(topic) => {
+            let all = topic.find(api)?.stats(api)?["subscriptions"].take();
+            Ok(add_table(Report::new(all.clone()), &all))
+        }
+        Command::Create { names, position } => {
+            let (topic, name) = (names.topic.find(api)?, names.subscription);
+            let end = if position == Position::Earliest {
+                -1
+            } else {
+                i64::MAX
+            };
+            api.send(Method::PUT, &path(&topic, &name)?, &message_id(end, end))?;
+            let topic = topic.name;
+            Ok(Report::done(format!(
+                "created subscription '{name}' of {topic}"
+            )))
+        }
+        Command::Describe(names) => describe(api, &names.topic.find(api)?, &names.subscription),
+        Command::Delete { change, force } => {
+            let (phrases, route) = (["delete", "deleted"], format!("?force={force}"));
+            change.apply(api, phrases, (Method::DELETE, &route), &Value::Null)
+        }
+        Command::Reset { change, to } => reset(api, change, to),
+        Command::Skip { change, count, .. } => {
+            let (what, route) = match count {
+                Some(1) => ("1 entry".to_owned(), "/skip/1".to_owned()),
+                Some(count) => (format!("{count} entries"), format!("/skip/{count}")),
+                None => ("the whole backlog".to_owned(), "/skip_all".to_owned()),
+            };
+            change.post(
+                api,
+                [&format!("skip {what} of"), &format!("skipped {what} of")],
+                &route,
+            )
+        }
+        Command::Expire { change, older_than } => {
+            // Rounding down would expire more.
+            let seconds = i32::try_from(older_than.as_millis().div_ceil(1000));
+            let seconds = seconds.map_err(|_| AdminError::usage("--older-than is too long"))?;
+            let age = exact_duration(u64::from(seconds.unsigned_abs()) * 1000);
+            let what = format!("the messages older than {age} of");
+            let route = format!("/expireMessages/{seconds}");
+            change.post(
+                api,
+                [&format!("expire {what}"), &format!("expired {what}")],
+                &route,
+            )
+        }
+    }
+}
+
+fn reset(api: &Api, change: Change, to: Start) -> Result<Report> {
+    let (route, body) = match to {
+        // Unlike a message id, a time also applies to a partitioned topic.
+        Start::Earliest => ("/resetcursor/1".to_owned(), Value::Null),
+        Start::Latest => ("/skip_all".to_owned(), Value::Null),
+        Start::Entry(ledger, entry) => {
+            let id = message_id(ledger.cast_signed(), entry.cast_signed());
+            ("/resetcursor".to_owned(), id)
+        }
+        Start::Time(time) => {
+            let since = time.duration_since(SystemTime::UNIX_EPOCH);
+            let millis = since.unwrap_or_default().as_millis().max(1);
+            (format!("/resetcursor/{millis}"), Value::Null)
+        }
+    };
+    change.apply(api, ["reset", "reset"], (Method::POST, &route), &body)
+}
+
+fn describe(api: &Api, topic: &Topic, name: &str) -> Result<Report> {
+    let stats = topic.stats(api)?;
+    let found = stats["subscriptions"].get(name);
+    let found = found.ok_or_else(|| missing(topic, name))?;
+    let consumers = items(&found["consumers"]).iter().map(|it| {
+        let fields = [
+            "consumerName",
+            "address",
+            "availablePermits",
+            "unackedMessages",
+        ];
+        let [name, address, permits, unacked] = fields.map(|field| cell(&it[field]));
+        [name, address, permits, unacked, rate(&it["msgRateOut"])]
+    });
+    let report = add_table(Report::new(found.clone()), &json!({name: found}));
+    Ok(report.table(
+        ["CONSUMER", "ADDRESS", "PERMITS", "UNACKED", "MSG/S"],
+        consumers,
+    ))
+}
+
+/// Adds the `subscriptions` of a topic's statistics.
+pub fn add_table(report: Report, subscriptions: &Value) -> Report {
+    let rows = members(subscriptions).map(|(name, it)| {
+        let fields = ["type", "msgBacklog", "unackedMessages"];
+        let [kind, backlog, unacked] = fields.map(|field| cell(&it[field]));
+        let kind = kind.replace("None", "-");
+        let consumers = items(&it["consumers"]).len().to_string();
+        [
+            name.clone(),
+            kind,
+            backlog,
+            unacked,
+            consumers,
+            rate(&it["msgRateOut"]),
+        ]
+    });
+    let header = [
+        "SUBSCRIPTION",
+        "TYPE",
+        "BACKLOG",
+        "UNACKED",
+        "CONSUMERS",
+        "MSG/S",
+    ];
+    report.table(header, rows)
+}
+
+fn exists(api: &Api, topic: &Topic, name: &str) -> Result<bool> {
+    let all = api.names(&format!("{}/subscriptions", topic.path))?;
+    Ok(all.iter().any(|it| it == name))
+}
+
+fn path(topic: &Topic, name: &str) -> Result<String> {
+    Ok(format!("{}/subscription/{}", topic.path, encoded(name)?))
+}
+
+/// The broker decodes a subscription's name twice.
+pub fn encoded(name: &str) -> Result<String> {
+    Ok(segment(name)?.replace('%', "%25"))
+}
+
+fn missing(topic: &Topic, name: &str) -> AdminError {
+    let text = format!("{} has no subscription '{name}'", topic.name);
+    AdminError::new(exit::NOT_FOUND, text)
+}
+
+pub fn message_id(ledger: i64, entry: i64) -> Value {
+    json!({"ledgerId": ledger, "entryId": entry, "partitionIndex": -1})
+}

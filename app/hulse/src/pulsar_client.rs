@@ -1,0 +1,87 @@
+//! `hulse pulsar-client`: `produce` and `consume` with the arguments and output of Apache Pulsar's
+//! `pulsar-client`.
+
+use crate::message_format::Format;
+use crate::pulsar_arguments::{Result, Tool, Words};
+use crate::units::parse_property;
+use crate::{ConsumeArguments, ProduceArguments, consume, exit, produce};
+use clap::ValueEnum;
+use std::process::ExitCode;
+
+const HELP: &str = "\
+Usage: pulsar-client [--url URL] [--auth-plugin NAME] [--auth-params TEXT]
+                     [--tlsTrustCertsFilePath FILE] COMMAND TOPIC ...
+
+produce  -m TEXT,... | -f FILE  [-s SEPARATOR] [-n TIMES] [-k KEY] [-p KEY=VALUE,...] [-db]
+consume  -s SUBSCRIPTION  [-n COUNT] [-t TYPE] [-p Earliest|Latest]
+
+The long forms are those of Apache Pulsar. `hulse produce`, `consume` and `tail` do more.";
+
+pub fn run(words: Words) -> ExitCode {
+    match words.wants_help() {
+        true => exit::print_text(HELP),
+        false => execute(words).unwrap_or_else(|error| exit::with_error(exit::FAILED, &error)),
+    }
+}
+
+fn execute(mut words: Words) -> Result<ExitCode> {
+    let broker = words.broker(Tool::Client)?;
+    match &*words.command() {
+        "produce" => {
+            let payloads = payloads(&mut words)?;
+            let properties = words.list("-p|--properties")?;
+            let properties = properties.iter().map(|it| parse_property(it));
+            // `hulse produce` never batches.
+            words.flag("-db|--disable-batching");
+            Ok(produce::run(&ProduceArguments {
+                messages: payloads,
+                times: words.optional("-n|--num-produce")?.unwrap_or(1),
+                key: words.optional("-k|--key")?,
+                properties: properties.collect::<Result<_>>()?,
+                encode: false,
+                is_pulsar_client: true,
+                topic: words.name("topic")?,
+                broker,
+            }))
+        }
+        "consume" => Ok(consume::run(&ConsumeArguments {
+            subscription: words.required("-s|--subscription-name")?,
+            kind: choice(&mut words, "-t|--subscription-type", "Exclusive")?,
+            position: choice(&mut words, "-p|--subscription-position", "Latest")?,
+            messages: Some(words.optional("-n|--num-messages")?.unwrap_or(1)).filter(|it| *it > 0),
+            format: Format::of_pulsar_client(),
+            memory_limit: None,
+            topic: words.name("topic")?,
+            broker,
+        })),
+        other => Err(format!("'{other}' is not supported: --help lists what is")),
+    }
+}
+
+fn payloads(words: &mut Words) -> Result<Vec<bytes::Bytes>> {
+    let texts = words.values("-m|--messages")?;
+    let separator = words.optional("-s|--separator")?.unwrap_or(",".to_owned());
+    // Pulsar takes it as a regular expression, in which `\n` is a line feed.
+    let separator = separator.replace(r"\n", "\n").replace('\\', "");
+    let mut all = Vec::new();
+    for text in &texts {
+        let parts = text.trim_end_matches(&separator).split(&separator);
+        match separator.is_empty() {
+            true => all.push(text.clone().into()),
+            false => all.extend(parts.map(|it| it.to_owned().into())),
+        }
+    }
+    for file in words.values("-f|--files")? {
+        let read = std::fs::read(&file).map_err(|error| format!("cannot read {file}: {error}"));
+        all.push(read?.into());
+    }
+    match all.is_empty() {
+        true => Err("expected --messages or --files".to_owned()),
+        false => Ok(all),
+    }
+}
+
+fn choice<T: ValueEnum>(words: &mut Words, names: &str, default: &str) -> Result<T> {
+    let text = words.optional::<String>(names)?;
+    T::from_str(text.as_deref().unwrap_or(default), true)
+}
