@@ -13,10 +13,11 @@ macro_rules! embed {
 }
 
 static FILES: &[(&str, &str)] = embed!(
-    "ack-holes.js" "api.js" "avro.js" "bytes.js" "chart.js" "cluster.js" "cursor.js" "dialog.js"
-    "dom.js" "format.js" "frame.js" "icon.svg" "index.html" "json.js" "lag.js" "main.js"
-    "messages.js" "names.js" "poll.js" "protobuf.js" "protobuf-schemas.js" "publish.js"
-    "recording.js" "schema.js" "sign-in.js" "style.css" "subscription.js" "topic.js" "topics.js"
+    "ack-holes.js" "api.js" "avro.js" "bytes.js" "chart.js" "clients.js" "cluster.js" "cursor.js"
+    "dialog.js" "dom.js" "format.js" "frame.js" "icon.svg" "index.html" "json.js" "lag.js" "main.js"
+    "manage.js" "messages.js" "names.js" "overview.js" "policies.js" "policy-values.js" "poll.js"
+    "protobuf.js" "protobuf-schemas.js" "publish.js" "recording.js" "schema.js" "scope.js"
+    "search.js" "sign-in.js" "style.css" "subscription.js" "table.js" "topic.js" "topics.js"
     "transactions.js" "transcript.js"
 );
 

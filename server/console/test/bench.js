@@ -1,5 +1,6 @@
-// Measures the memory of an idle broker (Linux only), and the list of `TOPICS` topics.
+// Measures the memory of an idle broker (Linux only), and the lists of `TOPICS` topics with a backlog each.
 
+import { execFileSync } from "node:child_process";
 import { copyFileSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -39,7 +40,11 @@ async function measureList(count) {
   const admin = rest(broker.web);
   let created = 0;
   await Promise.all(Array.from({ length: 64 }, async () => {
-    while (created < count) await admin("PUT", `persistent/public/default/t-${created++}`);
+    while (created < count) {
+      const topic = `persistent/public/default/t-${created++}`;
+      await admin("PUT", `${topic}/subscription/s`);
+      await admin("POST", `/hulse/publish/${topic}`, { payload: "" });
+    }
   }));
   const browser = await launch();
   const tab = await openTab(browser, broker.web);
@@ -50,9 +55,14 @@ async function measureList(count) {
   };
   await tab.go("recording");
   await timed("first page of names", () => tab.go("topics").then(() => tab.shows("tbody tr:first-child", "t-0")));
-  await timed("its statistics", () => tab.shows("tbody tr:last-child", "0 B"));
+  await timed("its statistics", () => tab.shows("tbody tr:last-child", / 1 1 \d+ B/));
   await timed("next page", () => tab.press("Next").then(() => tab.shows("[role=status]", "page 2")));
   await timed("filter", () => tab.field("Filter").fill(`t-${count - 1}`).then(() => tab.shows("[role=status]", "1 topic,")));
+  await timed("overview", () => tab.go("overview").then(() => tab.shows(tab.region("Topics"), "The first 10 of")));
+  await tab.go("recording");
+  for (const command of ["topics list", "topics list --json", "top"]) {
+    await timed(`hulse ${command}`, () => execFileSync(process.env.HULSE, [...command.split(" "), "--url", broker.web], { stdio: "ignore" }));
+  }
   tab.check();
   await Promise.all([browser.close(), broker.stop()]);
 }

@@ -46,6 +46,19 @@ it("manages a topic of another broker, and shows brokers, bundles and bookies", 
   assert.ok(bookies.length > 0);
   for (const { bookieId } of bookies) await tab.shows(tab.region("Bookies"), `${bookieId} writable`);
   await tab.screenshot("cluster");
+  await tab.go("overview");
+  for (const url of urls) await tab.shows(tab.region("Brokers"), new URL(url).host);
+  await tab.screenshot("cluster-overview");
+
+  await tab.go("policies", { topic });
+  await tab.press("Set message-ttl");
+  await tab.field("Value").fill("1h");
+  await tab.press("Review");
+  await tab.press("Set");
+  await tab.shows("tbody tr:first-child", "message-ttl topic 1h");
+  await tab.go("topic", { topic });
+  await tab.press("Delete…");
+  await tab.press("Delete");
+  await tab.shows(tab.region("Topics"), "This namespace has no topics.");
   tab.check();
-  await admin("DELETE", `persistent/${topic}?force=true`);
 });

@@ -84,15 +84,15 @@ describe("without authentication", { timeout: 500_000 }, () => {
   it("is served at /ui under a policy that refuses markup from strings", async () => {
     const response = await tab.page.goto(`${broker.web}/ui`);
     assert.match(response.headers()["content-security-policy"], /^default-src 'none'; script-src 'self';/);
+    await tab.shows("h1", "Overview");
+    await tab.go("topics");
     await tab.shows(tab.region("Topics"), /avro [\d–]+ [\d–]+ 1 0 0 \d+ B/);
     await assert.rejects(tab.page.evaluate(() => (document.body.innerHTML = "<b></b>")), /TrustedHTML/);
     await eventually(() => assert.match(tab.problems.join(), /TrustedHTML/));
     tab.problems.length = 0;
     await tab.screenshot("topics");
     await tab.go("cluster");
-    await tab.shows(tab.region("Brokers"), `${broker.web.slice(7)}leader`);
-    await tab.shows(tab.region("Bundles"), /public\/default 0x00000000_0x/);
-    await tab.screenshot("standalone");
+    await tab.shows(tab.region("Brokers"), new RegExp(`${broker.web.slice(7)} [\\d.]+ [\\d.]+ MiB of [\\d.]+ .iB [\\d.]+ .iB of [\\d.]+ .iB 1 `));
     await tab.go("topic", { topic: "missing" });
     await tab.shows("[role=alert]", "not found");
     assert.ok(!(await admin("GET", TOPICS)).join().includes("missing"));
@@ -448,11 +448,16 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await signIn(tokenOf("ours-admin"));
     await tab.shows(tab.field("Tenant"), /^ours$/);
     await tab.shows(tab.field("Namespace"), /^ours\/a ours\/b$/);
-    await tab.shows("header nav", /^Topics Recording$/);
+    await tab.shows("header nav", /^Overview Topics Clients Policies Recording$/);
     const identity = await rest(broker.web, tokenOf("ours-admin"))("GET", "/hulse/identity");
     assert.deepEqual([identity.tenants, identity.namespaces], [["ours"], ["ours/a", "ours/b"]]);
+    await assert.rejects(rest(broker.web, tokenOf("ours-admin"))("GET", "/hulse/cluster"), /401/);
     await tab.page.reload();
-    for (const [page, query] of [["topics", { namespace: "theirs/b" }], ["topic", { topic: "theirs/b/t" }], ["cluster", {}]]) {
+    await tab.go("overview", { namespace: "ours/b" });
+    await tab.shows(tab.region("Subscriptions"), /Consumers s ours\/b\/t 0 – 0 0$/);
+    assert.equal(await tab.region("Brokers").count(), 0);
+    for (const [page, query] of [["topics", { namespace: "theirs/b" }], ["topic", { topic: "theirs/b/t" }],
+      ...["overview", "clients", "policies"].map((name) => [name, { namespace: "theirs/b" }])]) {
       await tab.go(page, query);
       await tab.shows("[role=alert]", 'Not authorized as role "ours-admin"');
     }
@@ -487,6 +492,8 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     for (const [method, path, status] of [
       ["GET", "/ui/main.js", 200],
       ["GET", "/ui/..%2Fadmin%2Fv2%2Ftenants", 404],
+      ["GET", "/", 200],
+      ["GET", "/hulse/overview", 401],
       ["GET", "/uix", 401],
       ["POST", "/ui/main.js", 401],
       ["GET", "/hulse/identity", 401],

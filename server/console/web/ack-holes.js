@@ -1,7 +1,8 @@
 // A cursor's ack holes: the unacknowledged entries before each individually acknowledged range.
 
-import { definitions, h, note, svg, table } from "./dom.js";
+import { definitions, h, note, svg } from "./dom.js";
 import { counted, number } from "./format.js";
+import { table } from "./table.js";
 
 /** @typedef {{markDeletePosition: string, readPosition: string, individuallyDeletedMessages: string, totalNonContiguousDeletedMessagesRange: number}} CursorStats */
 /** @typedef {{ledgers: {ledgerId: number, entries: number}[], currentLedgerEntries: number, lastConfirmedEntry: string, cursors: Record<string, CursorStats>}} InternalStats */

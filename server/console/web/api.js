@@ -1,6 +1,7 @@
 // Requests to the broker that served the console, and the types of their responses.
 
 import { toBase64, utf8 } from "./bytes.js";
+import { pathOf } from "./names.js";
 
 /** @typedef {import("./names.js").Topic} Topic */
 /** @typedef {{role: string | null, superuser: boolean, tenants: string[], namespaces: string[], cluster: string, standalone: boolean, version: string}} Identity */
@@ -10,11 +11,16 @@ import { toBase64, utf8 } from "./bytes.js";
 /** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
 /** @typedef {{id: string, firstMessage: string, owner: string | null, ageMillis: number | null, timeoutMillis: number | null}} Transaction */
 /** @typedef {{msgInCounter: number, msgOutCounter: number, storageSize: number, backlogSize: number, ownerBroker?: string, oldestTransaction?: Transaction, publishers: ProducerStats[], subscriptions: Record<string, SubscriptionStats>, partitions?: Record<string, TopicStats>}} TopicStats */
+/** @typedef {{rateIn: number, rateOut: number, throughputIn: number, throughputOut: number, ackRate: number, lag: number, oldestAgeMillis: number | null, storageBytes: number, producers: number, consumers: number, stalled: boolean}} Figures */
+/** @typedef {Figures & {topic: string, name: string, address: string, client: string, broker: string}} Row Only the names that apply are set. */
+/** @typedef {{count: number, rows: Row[]}} Rows */
+/** @typedef {{id: string, version: string, uptimeSeconds: number | null, cpuPercent: number | null, memoryBytes: number | null, memoryLimitBytes: number | null, diskFreeBytes: number | null, diskTotalBytes: number | null, connections: number, loadedTopics: number, rateIn: number, rateOut: number}} Resources */
+/** @typedef {{problems: {kind: string, blocksWrites: boolean, message: string}[], total: Figures, brokers: Resources[], stalled: Rows, topics: Rows, subscriptions: Rows, connections: Rows, producers: Rows}} Overview */
 
 const ROOT = new URL("..", import.meta.url);
 const TOKEN_KEY = `hulse.token:${ROOT.pathname}`;
 
-/** Dispatches `unauthenticated` when the broker stops accepting the credentials. */
+/** Dispatches `unauthenticated` when the broker stops accepting the credentials, and `warning` with that of a change. */
 export const session = new EventTarget();
 
 /** @type {Record<string, string>} */
@@ -106,7 +112,12 @@ async function send(method, path, headers, options = {}) {
     throw new Error(`The broker did not respond.${doubt}`, { cause: error });
   }
   if (response.type === "opaqueredirect") throw new Error("Another cluster serves this; open the console there.");
-  if (response.ok) return text ? JSON.parse(text) : null;
+  if (response.ok) {
+    const warning = response.headers.get("warning");
+    if (warning && method !== "GET") session.dispatchEvent(new CustomEvent("warning", { detail: warning.replace(/^199 hulse "|"$/g, "") }));
+    // A few policies are plain text.
+    return text && response.headers.get("content-type")?.startsWith("text/") ? text : JSON.parse(text || "null");
+  }
   const reason = response.headers.get("content-type") === "application/json" && text && JSON.parse(text).reason;
   throw new ApiError(response.status, reason || `The request failed with status ${response.status}.`);
 }
@@ -130,12 +141,32 @@ export function get(path, signal, query = {}) {
 }
 
 /**
+ * @param {string} method
  * @param {string} path
- * @param {unknown} [body]
+ * @param {string} [body]
  * @returns {Promise<any>}
  */
+export function change(method, path, body) {
+  return send(method, path, credentials, { body }).catch(report);
+}
+
+/**
+ * @param {string} path
+ * @param {unknown} [body]
+ */
 export function post(path, body) {
-  return send("POST", path, credentials, { body: JSON.stringify(body) }).catch(report);
+  return change("POST", path, JSON.stringify(body));
+}
+
+/**
+ * The overview of a namespace, or of all for "".
+ * @param {string} namespace
+ * @param {AbortSignal} signal
+ * @param {Record<string, string>} query
+ * @returns {Promise<Overview>}
+ */
+export function overviewOf(namespace, signal, query) {
+  return get(`hulse/overview${namespace && `/${pathOf(...namespace.split("/"))}`}`, signal, query);
 }
 
 /**

@@ -1,29 +1,16 @@
 // Brokers, bundles and bookies.
 
 import { get } from "./api.js";
-import { badge, definitions, h, heading, note, patch, section, table } from "./dom.js";
+import { badge, definitions, h, heading, patch, section } from "./dom.js";
 import { duration, number } from "./format.js";
-import { address, pathOf } from "./names.js";
+import { address } from "./names.js";
 import { poll } from "./poll.js";
+import { table } from "./table.js";
 
 /** @typedef {{msgRateIn?: number, msgRateOut?: number, topics?: number}} BundleLoad */
 /** @typedef {{msgRateIn?: number, msgRateOut?: number, numTopics?: number, cpu?: {usage: number}, startTimestamp?: number, brokerVersionString?: string, draining?: boolean, lastStats?: Record<string, BundleLoad>}} LoadReport */
 /** @typedef {{leader: string | null, brokers: Record<string, LoadReport | null>, bundles: Record<string, string>, bookies: Record<string, string>}} Overview */
 /** @typedef {Record<string, Record<string, {rack?: string}>>} Racks By group and bookie. */
-
-/**
- * A standalone broker has no load report and no separate bookies.
- * @param {import("./api.js").Identity} identity
- * @param {AbortSignal} signal
- * @returns {Promise<Overview>}
- */
-async function standaloneOverview({ cluster, version }, signal) {
-  /** @type {string[]} */
-  const [id] = await get("admin/v2/brokers", signal);
-  const owned = await get(`admin/v2/brokers/${pathOf(cluster, id)}/ownedNamespaces`, signal);
-  const bundles = Object.fromEntries(Object.keys(owned).map((bundle) => [bundle, id]));
-  return { leader: id, brokers: { [id]: { brokerVersionString: version } }, bundles, bookies: {} };
-}
 
 /** @param {Overview} overview */
 function brokersTable({ leader, brokers, bundles }) {
@@ -77,20 +64,18 @@ export async function clusterPage({ signal, identity }) {
   const filter = h("input", { type: "search", "aria-label": "Filter", placeholder: "Filter by namespace or broker", input: showBundles });
   poll(signal, errors, async () => {
     /** @type {Overview} */
-    const found = await (identity.standalone ? standaloneOverview(identity, signal) : get("hulse/cluster", signal));
+    const found = await get("hulse/cluster", signal);
     overview = found;
     const states = Object.values(found.bookies);
     patch(tiles, definitions("tiles", [
       ["Brokers", number(Object.keys(found.brokers).length)],
       ["Owned bundles", number(Object.keys(found.bundles).length)],
-      ["Writable bookies", identity.standalone ? "embedded" : `${states.filter((state) => state === "writable").length} of ${states.length}`],
+      ["Writable bookies", `${states.filter((state) => state === "writable").length} of ${states.length}`],
       ["Leader", found.leader ?? "none"],
     ]));
     patch(brokers, brokersTable(found));
     showBundles();
-    patch(bookies, identity.standalone
-      ? note("A standalone broker stores its ledgers itself.")
-      : bookiesTable(found, await get("admin/v2/bookies/racks-info", signal)));
+    patch(bookies, bookiesTable(found, await get("admin/v2/bookies/racks-info", signal)));
   });
   return [
     heading(["Cluster"], identity.cluster),

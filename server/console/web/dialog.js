@@ -1,13 +1,18 @@
 // The dialog of every change: a form, then a summary to confirm.
 
+import { session } from "./api.js";
 import { button, failure, fill, h, submitting } from "./dom.js";
 import { refresh } from "./poll.js";
 
 /** @typedef {import("./dom.js").Child} Child */
-/** @typedef {{summary: Child[], run: () => Promise<string>}} Change `run` returns what it has done. */
+/** @typedef {{summary: Child[], run: () => Promise<string>, next?: string}} Change `run` returns what it has done, and `next` is the page to go to. */
 
 /** The style sheet fades it out. */
 const notice = /** @type {HTMLElement} */ (document.getElementById("notice"));
+
+/** The broker's warning about the change under way, such as that a policy is not enforced. */
+let warning = "";
+session.addEventListener("warning", (event) => (warning = ` The broker warns: ${/** @type {CustomEvent} */ (event).detail}.`));
 
 /**
  * @param {string} title
@@ -30,15 +35,21 @@ export function openChange(title, verb, fields, prepare) {
     h("div", { class: "controls end" }, button("Cancel", () => dialog.close()), h("button", { class: "primary" }, "Review")));
   const edit = () => {
     fill(body, form);
-    form.querySelector("select")?.focus();
+    /** @type {HTMLElement | null} */ (form.querySelector("select, input, textarea"))?.focus();
   };
   const confirm = (/** @type {Change} */ change) => {
     const back = fields.length > 0 ? button("Back", edit) : button("Cancel", () => dialog.close());
     const run = button(verb, async () => {
       run.disabled = back.disabled = true;
       try {
-        fill(notice, await change.run());
+        warning = "";
+        const done = await change.run();
         dialog.close();
+        if (change.next) {
+          history.pushState(null, "", change.next);
+          dispatchEvent(new HashChangeEvent("hashchange"));
+        }
+        fill(notice, done + warning);
       } catch (error) {
         // Repeating a change that may have been made takes another review.
         back.disabled = false;

@@ -81,27 +81,6 @@ export function patch(parent, ...children) {
   for (const extra of present.slice(wanted.length)) extra.remove();
 }
 
-/** The most rows that a table shows. */
-const ROWS_MAX = 500;
-
-/**
- * A table of the first `ROWS_MAX` items.
- * @template T
- * @param {string[]} headings A leading `#` marks a column of numbers.
- * @param {T[]} items
- * @param {(item: T) => Child[]} cellsOf
- * @param {string} whenEmpty
- */
-export function table(headings, items, cellsOf, whenEmpty) {
-  if (items.length === 0) return note(whenEmpty);
-  const classes = headings.map((heading) => (heading.startsWith("#") ? "number" : undefined));
-  const head = headings.map((heading, index) => h("th", { scope: "col", class: classes[index] }, heading.replace("#", "")));
-  const row = (/** @type {T} */ item) => h("tr", {}, cellsOf(item).map((cell, index) => h("td", { class: classes[index] }, cell)));
-  return h("div", { class: "scroll" },
-    h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, items.slice(0, ROWS_MAX).map(row))),
-    items.length > ROWS_MAX && note(`The first ${ROWS_MAX} of ${items.length} rows.`));
-}
-
 /**
  * @param {string} title
  * @param {Child[]} children

@@ -33,6 +33,18 @@ export function duration(millis) {
   return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${number(seconds / 86_400)} d`;
 }
 
+/** @type {Record<string, number>} */
+const UNITS = { KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40, min: 60, h: 3600, d: 86_400 };
+
+/**
+ * What `number`, `size` or `duration` has written, for sorting. Other text is -1.
+ * @param {string} text
+ */
+export function magnitude(text) {
+  const [, digits, unit] = /^([\d,.]+) ?(\w*)/.exec(text) ?? [];
+  return digits ? Number(digits.replaceAll(",", "")) * (Object.hasOwn(UNITS, unit) ? UNITS[unit] : 1) : -1;
+}
+
 /**
  * ISO 8601 in UTC, or the number if it is beyond the range of dates.
  * @param {number | bigint} millis

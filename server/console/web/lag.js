@@ -4,7 +4,7 @@ import { get } from "./api.js";
 
 const SUMMED = /** @type {const} */ (["messages", "deliverable", "delayed", "resting", "inFlight", "guessed", "publishRate", "drainRate"]);
 
-/** @typedef {Record<typeof SUMMED[number], number> & {subscription: string, oldestAgeMillis: number | null}} Lag */
+/** @typedef {Record<typeof SUMMED[number], number> & {subscription: string, oldestAgeMillis: number | null, stalled: boolean}} Lag */
 
 /**
  * @param {import("./names.js").Topic} topic
@@ -23,6 +23,7 @@ export async function lagOf(topic, signal, subscription) {
       continue;
     }
     for (const name of SUMMED) total[name] += row[name];
+    total.stalled ||= row.stalled;
     if (row.oldestAgeMillis !== null) total.oldestAgeMillis = Math.max(total.oldestAgeMillis ?? 0, row.oldestAgeMillis);
   }
   return totals;

@@ -1,9 +1,12 @@
 // The header, and the choice of page by the URL's fragment: `#/PAGE?PARAMETERS`.
 
 import { ApiError, isSignedIn, resume, session, signOut } from "./api.js";
+import { clientsPage } from "./clients.js";
 import { clusterPage } from "./cluster.js";
 import { button, failure, fill, h, heading, note } from "./dom.js";
 import { address } from "./names.js";
+import { overviewPage } from "./overview.js";
+import { policiesPage } from "./policies.js";
 import { togglePause } from "./poll.js";
 import { recordingPage } from "./recording.js";
 import { signInPage } from "./sign-in.js";
@@ -14,7 +17,15 @@ import { topicsPage } from "./topics.js";
 /** @typedef {import("./dom.js").Item} Item */
 
 /** @type {Map<string, (visit: import("./api.js").Visit) => Promise<Item[]>>} */
-const PAGES = new Map([["topics", topicsPage], ["topic", topicPage], ["subscription", subscriptionPage], ["cluster", clusterPage]]);
+const PAGES = new Map([
+  ["overview", overviewPage],
+  ["topics", topicsPage],
+  ["topic", topicPage],
+  ["subscription", subscriptionPage],
+  ["clients", clientsPage],
+  ["policies", policiesPage],
+  ["cluster", clusterPage],
+]);
 
 const THEME_KEY = "hulse.theme";
 
@@ -49,7 +60,11 @@ function showHeader(page) {
     h("a", { href: address(name), "aria-current": name === current && "page" }, label);
   fill(header,
     h("span", { class: "brand" }, h("img", { src: new URL("icon.svg", import.meta.url).href, alt: "" }), "Hulse"),
-    h("nav", { "aria-label": "Pages" }, link("topics", "Topics"), identity?.superuser && link("cluster", "Cluster"), link("recording", "Recording")),
+    h("nav", { "aria-label": "Pages" },
+      link("overview", "Overview"), link("topics", "Topics"), link("clients", "Clients"),
+      (identity?.superuser || Boolean(identity?.tenants.length)) && link("policies", "Policies"),
+      identity?.superuser && !identity.standalone && link("cluster", "Cluster"),
+      link("recording", "Recording")),
     identity && h("span", { class: "who" }, [identity.cluster, identity.version, identity.role].filter(Boolean).join(" · ")),
     identity && pause,
     button("Theme", toggleTheme),
@@ -80,7 +95,8 @@ async function show() {
   visit.abort();
   const { signal } = (visit = new AbortController());
   const [, name, query] = /^#?\/?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
-  const page = name || "topics";
+  // A standalone broker has no more to show than its overview.
+  const page = !name || (name === "cluster" && identity?.standalone) ? "overview" : name;
   showHeader(page);
   fill(main, note("Loading…"));
   document.getElementById("notice")?.replaceChildren();

@@ -3,10 +3,11 @@
 import { get } from "./api.js";
 import { fromBase64, hexDump, textOrBytes } from "./bytes.js";
 import { badge, button, definitions, failure, fill, h, note, reasonOf, section, select, submitting } from "./dom.js";
-import { number, size, time } from "./format.js";
+import { counted, number, size, time } from "./format.js";
 import { Raw, prettyOrPlain, stringify } from "./json.js";
 import { localName, parseTopic, partitionNames, subscriptionPath } from "./names.js";
 import { codecOf } from "./schema.js";
+import { search } from "./search.js";
 
 /** @typedef {{key: string | null, keyIsBase64: boolean, properties: Record<string, string>, eventTime: number | null, size: number, payload: string | null}} Message */
 /**
@@ -34,6 +35,8 @@ const PAGE_ENTRIES = 10;
 /** A batch shows this many messages at a time. */
 const BATCH_ROWS = 20;
 const PREVIEW_CHARACTERS = 200;
+/** A page of large batches can have thousands. */
+const MATCHES_SHOWN = 200;
 
 /**
  * The decoded value, or the bytes with the reason why they are not decoded.
@@ -62,7 +65,7 @@ function decode(entry, message, payload, decoder) {
  * @param {number} index
  * @param {Decoder | undefined} decoder
  */
-function messageRow(entry, index, decoder) {
+function contentOf(entry, index, decoder) {
   const message = entry.messages[index];
   const payload = message.payload === null ? null : fromBase64(message.payload);
   const { value, problem } = decode(entry, message, payload, decoder);
@@ -70,6 +73,17 @@ function messageRow(entry, index, decoder) {
     if (typeof value === "string") return isPretty && !decoder ? prettyOrPlain(value) : value;
     return value instanceof Raw ? value.text : stringify(value, isPretty);
   };
+  return { message, payload, problem, text };
+}
+
+/**
+ * @param {Entry} entry
+ * @param {number} index
+ * @param {Decoder | undefined} decoder
+ * @param {string} [partition]
+ */
+function messageRow(entry, index, decoder, partition) {
+  const { message, payload, problem, text } = contentOf(entry, index, decoder);
   const properties = Object.entries(message.properties);
   const body = () => h("div", { class: "detail" },
     problem ? h("p", { class: "warning" }, problem) : null,
@@ -94,6 +108,7 @@ function messageRow(entry, index, decoder) {
       h("time", {}, time(entry.publishTime)),
       h("span", { class: "key" }, message.key?.slice(0, PREVIEW_CHARACTERS)),
       h("code", { class: "preview" },
+        partition ? badge(partition) : null,
         entry.txnState ? badge(entry.txnState, entry.txnState === "aborted" ? "bad" : "warn") : null,
         problem ? badge("not decoded", "warn") : null,
         entry.markerType !== null && badge("marker"),
@@ -143,41 +158,63 @@ export function messagesSection(topic, partitions, subscription, signal) {
   const order = select([["true", "Newest first"], ["false", "Oldest first"]], { "aria-label": "Order" });
   const from = h("input", { "aria-label": "Start at", pattern: "\\d+:\\d+", placeholder: "Start at LEDGER:ENTRY" });
   const [rows, footer] = [h("div", {}, note("Peeking acknowledges nothing.")), h("div", { class: "controls" })];
+  const text = h("input", { type: "search", required: true, "aria-label": "Text to search for", placeholder: "Text in a key, property or value" });
+  /** @type {Map<unknown, Decoder>} */
+  const decoders = new Map();
   let current = new AbortController();
 
-  /**
-   * @param {string} path
-   * @param {Record<string, string>} query
-   */
-  const load = async (path, query) => {
-    current.abort();
-    current = new AbortController();
+  /** @type {(path: string, query: Record<string, string>) => Promise<{entries: Entry[], next: string | null}>} */
+  const page = async (path, query) => {
     const both = AbortSignal.any([signal, current.signal]);
-    try {
-      /** @type {{entries: Entry[], next: string | null}} */
-      const { entries, next } = await get(`hulse/peek/${path}`, both, { ...query, count: String(PAGE_ENTRIES) });
-      /** @type {Map<unknown, Decoder>} */
-      const decoders = new Map();
-      for (const { schemaVersion: version } of entries) {
-        if (typeof version === "number" && !decoders.has(version)) decoders.set(version, await decoderOf(topic, version, both));
-      }
-      both.throwIfAborted();
-      const hadFocus = footer.contains(document.activeElement);
-      fill(rows, entries.length === 0 ? note("There are no messages here.") : entries.flatMap((entry) => entryRows(entry, decoders.get(entry.schemaVersion))));
-      fill(footer, next !== null && button("Next entries", () => load(path, { ...query, start: next })));
-      if (hadFocus) rows.querySelector("summary")?.focus();
-    } catch (error) {
-      if (both.aborted) return;
-      fill(rows, failure(error));
-      fill(footer);
+    const found = await get(`hulse/peek/${path}`, both, query);
+    for (const { schemaVersion: version } of found.entries) {
+      if (typeof version === "number" && !decoders.has(version)) decoders.set(version, await decoderOf(topic, version, both));
     }
+    both.throwIfAborted();
+    return found;
   };
-  const peek = () => {
-    const chosen = parseTopic(partition.value);
-    if (subscription !== undefined) return load(subscriptionPath(chosen, subscription), {});
-    return load(chosen.fullPath, { backward: order.value, ...(from.value ? { start: from.value } : {}) });
+  /** @param {() => Promise<import("./dom.js").Child[]>} work Returns the rows and the footer. */
+  const show = async (work) => {
+    current.abort();
+    const own = (current = new AbortController());
+    decoders.clear();
+    const [content, controls] = await work().catch((error) => [failure(error), null]);
+    if (own.signal.aborted) return;
+    const hadFocus = footer.contains(document.activeElement);
+    fill(rows, content);
+    fill(footer, controls);
+    if (hadFocus) rows.querySelector("summary")?.focus();
   };
+  /** @type {(path: string, query: Record<string, string>) => Promise<void>} */
+  const load = (path, query) => show(async () => {
+    const { entries, next } = await page(path, { ...query, count: String(PAGE_ENTRIES) });
+    return [
+      entries.length === 0 ? note("There are no messages here.") : entries.flatMap((entry) => entryRows(entry, decoders.get(entry.schemaVersion))),
+      next !== null && button("Next entries", () => load(path, { ...query, start: next })),
+    ];
+  });
+  /** @type {(cursors: import("./search.js").Cursor[], wanted: string, before: number) => Promise<void>} */
+  const find = (cursors, wanted, before) => show(async () => {
+    fill(rows, note("Searching…"));
+    const { matches, messages, partial } = await search(cursors, wanted, page, (entry, index) => contentOf(entry, index, decoders.get(entry.schemaVersion)).text(false));
+    const result = h("p", { class: "note", role: "status" },
+      `${counted(matches.length, "match", "matches")} in ${before > 0 ? "the next " : ""}${counted(messages, "message")}`,
+      cursors.length > 0 ? ", and more are stored." : ", which is all.",
+      matches.length > MATCHES_SHOWN && ` The first ${MATCHES_SHOWN} are shown.`,
+      partial > 0 && ` ${counted(partial, "entry was", "entries were")} encrypted, chunked or too large, and not searched whole.`);
+    const found = matches.slice(0, MATCHES_SHOWN).map(({ cursor, entry, index }) => messageRow(entry, index, decoders.get(entry.schemaVersion), cursor.label));
+    return [[result, ...found], cursors.length > 0 && button("Search further", () => find(cursors, wanted, before + messages))];
+  });
+
+  const pathOf = (/** @type {string} */ name) => (subscription === undefined ? parseTopic(name).fullPath : subscriptionPath(parseTopic(name), subscription));
+  const direction = () => /** @type {Record<string, string>} */ (subscription === undefined ? { backward: order.value } : {});
+  const peek = () => load(pathOf(partition.value), { ...direction(), ...(from.value ? { start: from.value } : {}) });
+  const begin = () => find(partitionNames(topic, partitions).map((name, index) =>
+    ({ path: pathOf(name), label: partitions > 0 ? `partition ${index}` : "", query: direction() })), text.value, 0);
   return section(subscription === undefined ? "Messages" : "Unacknowledged messages",
-    h("form", { class: "controls", submit: submitting(peek) }, partitions > 0 && partition, subscription === undefined && [order, from], h("button", {}, "Peek")),
+    h("div", { class: "controls" },
+      h("form", { class: "controls", submit: submitting(peek) }, partitions > 0 && partition, subscription === undefined && [order, from], h("button", {}, "Peek")),
+      h("span", { class: "spacer" }),
+      h("form", { class: "controls", submit: submitting(begin) }, text, h("button", {}, "Search"))),
     rows, footer);
 }

@@ -18,7 +18,7 @@ import { h } from "./dom.js";
  */
 export function pathOf(...parts) {
   const special = parts.find((part) => ["", ".", ".."].includes(part));
-  if (special !== undefined) throw new Error(`A browser cannot put the name '${special}' in a URL; use pulsar-admin.`);
+  if (special !== undefined) throw new Error(`A browser cannot put the name '${special}' in a URL; use the command line.`);
   return parts.map(encodeURIComponent).join("/");
 }
 
@@ -39,6 +39,14 @@ export function parseTopic(text) {
 /** @param {string} name */
 export function localName(name) {
   return name.split("/").slice(4).join("/");
+}
+
+/**
+ * The shortest name that `parseTopic` takes.
+ * @param {string} name
+ */
+export function shortName(name) {
+  return name.replace(/^persistent:\/\/(public\/default\/(?=[^/]*$))?/, "");
 }
 
 /**

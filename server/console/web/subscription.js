@@ -4,12 +4,14 @@ import { ackHoles } from "./ack-holes.js";
 import { get, own, partitionCount, stats } from "./api.js";
 import { Chart } from "./chart.js";
 import { openReset, openSkip } from "./cursor.js";
-import { badge, button, definitions, h, heading, note, patch, section, submitting, table } from "./dom.js";
+import { badge, button, definitions, failure, h, heading, note, patch, section, submitting } from "./dom.js";
 import { duration, number } from "./format.js";
 import { lagOf } from "./lag.js";
+import { openDeleteSubscription } from "./manage.js";
 import { messagesSection } from "./messages.js";
 import { localName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll, refresh } from "./poll.js";
+import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
 
 /** @typedef {{topic: string, subscription: import("./api.js").SubscriptionStats}} Part A partition's part of a subscription. */
@@ -103,14 +105,18 @@ export async function subscriptionPage({ query, signal, identity }) {
     ["Lag (messages)", lag ? `${lag.guessed > 0 ? "about " : ""}${number(lag.messages)}` : "–"],
     ["In flight", number(lag?.inFlight)],
     ["Oldest", duration(lag?.oldestAgeMillis)],
-    ["Time to catch up", lag ? timeToDrain(lag) : "–"],
+    ["Time to catch up", lag?.stalled ? badge("stalled", "bad") : lag ? timeToDrain(lag) : "–"],
   ]));
   showTiles();
 
-  poll(signal, errors, async () => {
+  const read = async () => {
     const found = await stats(topic, isPartitioned, signal);
     const total = own(found.subscriptions, name);
     if (!total) throw new Error(`${topic.name} has no subscription '${name}'.`);
+    return { found, total };
+  };
+  poll(signal, errors, async () => {
+    const { found, total } = await read();
     type = total.type === "None" ? undefined : total.type;
     showTiles();
     rateChart.add([["Published", rates.of("in", found.msgInCounter)], ["Delivered", rates.of("out", total.msgOutCounter)], ["Acknowledged", lag?.drainRate]]);
@@ -139,7 +145,8 @@ export async function subscriptionPage({ query, signal, identity }) {
   const cursor = { topic, partitions, subscription: name };
   return [
     heading([...trailOf(topic), topicLink(topic.name)], name,
-      topic.isPersistent && [button("Reset…", () => openReset(cursor)), button("Skip…", () => openSkip(cursor))]),
+      topic.isPersistent && [button("Reset…", () => openReset(cursor)), button("Skip…", () => openSkip(cursor))],
+      button("Delete…", () => read().then(({ total }) => openDeleteSubscription(topic, name, total), (error) => patch(errors, failure(error))))),
     errors,
     tiles,
     transactions,

@@ -2,14 +2,16 @@
 
 import { get, orNull, partitionCount, stats } from "./api.js";
 import { Chart, SERIES_MAX } from "./chart.js";
-import { badge, button, definitions, failure, fill, h, heading, patch, section, table } from "./dom.js";
+import { badge, button, definitions, failure, fill, h, heading, patch, section } from "./dom.js";
 import { duration, number, size, sum } from "./format.js";
 import { prettyOrPlain } from "./json.js";
 import { lagOf } from "./lag.js";
+import { openCreateSubscription, openDeleteTopic } from "./manage.js";
 import { messagesSection } from "./messages.js";
-import { parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
+import { address, parentName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll } from "./poll.js";
 import { openPublish } from "./publish.js";
+import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
 
 /** @typedef {import("./api.js").TopicStats} TopicStats */
@@ -23,7 +25,7 @@ import { transactionsSection } from "./transactions.js";
 function subscriptionsTable(topic, found, lags) {
   const headings = ["Subscription", "Type", "#Consumers", "#Lag (messages)", "#In flight", "#Oldest", "#Acks/s", "#Ack holes"];
   return table(headings, Object.entries(found.subscriptions), ([name, one]) => [
-    [subscriptionLink(topic, name), !one.isDurable && badge("non-durable"), one.consumers.length === 0 && badge("no consumer", "warn")],
+    [subscriptionLink(topic, name), lags.get(name)?.stalled && badge("stalled", "bad"), !one.isDurable && badge("non-durable"), one.consumers.length === 0 && badge("no consumer", "warn")],
     one.type === "None" ? "–" : one.type,
     number(one.consumers.length),
     number(lags.get(name)?.messages),
@@ -106,13 +108,19 @@ export async function topicPage({ query, signal, identity }) {
 
   return [
     heading([...trailOf(topic), ...(topic.isPersistent ? [] : ["non-persistent"])], topic.local,
+      (identity.superuser || identity.tenants.includes(topic.namespace.split("/")[0])) && !parentName(topic.name) && [
+        h("a", { class: "button", href: address("policies", { topic: topic.name }) }, "Policies"),
+        button("Delete…", () => stats(topic, partitions > 0, signal)
+          .then((latest) => openDeleteTopic(topic, partitions, latest), (error) => patch(errors, failure(error)))),
+      ],
+      topic.isPersistent && button("Create subscription…", () => openCreateSubscription(topic)),
       button("Publish…", () => withSchema((schema) => openPublish(topic, schema)), "primary")),
     errors,
     schemaErrors,
     tiles,
     transactions,
-    h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
     section("Subscriptions", subscriptions),
+    h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
     partitions > 0 && section("Partitions", partitionRows),
     section("Producers", producers),
     topic.isPersistent && messagesSection(topic, partitions, undefined, signal),

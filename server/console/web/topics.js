@@ -1,43 +1,29 @@
 // The topics of a namespace. Their names are fetched once and filtered here; statistics are fetched
-// only for the rows that are shown.
+// only for the rows that are shown. The overview tells the order by a number, and what is stalled.
 
-import { get, stats } from "./api.js";
-import { badge, button, failure, field, fill, h, heading, note, patch, reasonOf, select, submitting, table } from "./dom.js";
+import { get, overviewOf, stats } from "./api.js";
+import { badge, button, failure, field, fill, h, heading, note, patch, reasonOf, submitting } from "./dom.js";
 import { counted, number, size, sum } from "./format.js";
+import { openCreateTopic } from "./manage.js";
 import { address, localName, parentName, parseTopic, pathOf, topicLink } from "./names.js";
 import { Rates, poll } from "./poll.js";
+import { scopeOf } from "./scope.js";
+import { RankedTable } from "./table.js";
 
 /** @typedef {import("./api.js").Visit} Visit */
 /** @typedef {import("./dom.js").Child} Child */
-/** @typedef {{name: string, search: string, isPartitioned: boolean}} Row */
+/** @typedef {{name: string, search: string, isPartitioned: boolean, isStalled?: boolean, rank?: number}} Row */
 
 const PAGE_ROWS = 25;
 /** A browser opens six connections to a server. The others stay free for the user's next step. */
 const CONCURRENT_REQUESTS = 4;
 /** Statistics load a topic, so rows that pass by while the user types or pages get none. */
 const SETTLE_MILLIS = 250;
-const HEADINGS = ["Topic", "#In/s", "#Out/s", "#Producers", "#Subscriptions", "#Backlog (entries)", "#Storage"];
-
-/**
- * The tenants and namespaces to choose from, and the chosen namespace.
- * @param {Visit} visit
- */
-async function scopeOf({ query, signal, identity }) {
-  const tenantOf = (/** @type {string} */ namespace) => namespace.split("/")[0];
-  /** @type {string[]} */
-  const administered = identity.superuser ? await get("admin/v2/tenants", signal) : identity.tenants;
-  const wanted = query.get("namespace");
-  const named = wanted ? tenantOf(wanted) : query.get("tenant");
-  const tenants = [...new Set([...administered, ...identity.namespaces.map(tenantOf), ...(named ? [named] : [])])].sort();
-  const tenant = named ?? (tenants.includes("public") ? "public" : tenants.at(0));
-  /** @type {string[]} */
-  const listed = tenant && administered.includes(tenant)
-    ? await get(`admin/v2/namespaces/${pathOf(tenant)}`, signal)
-    : identity.namespaces.filter((namespace) => tenantOf(namespace) === tenant);
-  const namespaces = [...new Set([...listed, ...(wanted ? [wanted] : [])])].sort();
-  const namespace = wanted ?? (namespaces.includes("public/default") ? "public/default" : namespaces.at(0));
-  return { tenants, tenant, namespaces, namespace };
-}
+/** The topics that the broker ranks. The others follow by name. */
+const RANKED_MAX = 500;
+/** @type {[string, string?][]} */
+const COLUMNS = [["Topic", "name"], ["#In/s", "rateIn"], ["#Out/s", "rateOut"], ["#Producers", "producers"], ["#Subscriptions"],
+  ["#Backlog (entries)", "lag"], ["#Storage", "storageBytes"]];
 
 /**
  * A namespace's topics in one domain. A partitioned topic stands for its partitions.
@@ -77,26 +63,28 @@ async function cellsOf({ name, isPartitioned }, rates, signal) {
 }
 
 /**
- * Shows rows, and keeps their statistics current until the signal aborts.
+ * Shows rows, and keeps their statistics current until the signal aborts. Returns a function that draws them again.
  * @param {Element} container
+ * @param {RankedTable} table
  * @param {Row[]} rows
  * @param {string} whenEmpty
  * @param {AbortSignal} signal
  */
-function showRows(container, rows, whenEmpty, signal) {
+function showRows(container, table, rows, whenEmpty, signal) {
   /** @type {Map<Row, Child[] | string>} The cells, or why there are none. */
   const results = new Map();
   const rates = new Rates();
-  const draw = () => patch(container, table(HEADINGS, rows, (row) => {
+  const draw = () => patch(container, table.render(rows.map((row) => {
     const result = results.get(row);
     const name = [
       topicLink(row.name, localName(row.name)),
+      row.isStalled && badge("stalled", "bad"),
       row.isPartitioned && badge("partitioned"),
       row.name.startsWith("non-") && badge("non-persistent"),
       typeof result === "string" && h("div", { class: "problem" }, result),
     ];
-    return [name, ...(Array.isArray(result) ? result : HEADINGS.slice(1).map(() => ""))];
-  }, whenEmpty));
+    return [name, ...(Array.isArray(result) ? result : COLUMNS.slice(1).map(() => ""))];
+  }), whenEmpty));
   const update = async () => {
     const waiting = [...rows];
     await Promise.all(Array.from({ length: CONCURRENT_REQUESTS }, async () => {
@@ -108,6 +96,7 @@ function showRows(container, rows, whenEmpty, signal) {
   };
   draw();
   setTimeout(() => poll(signal, h("div"), update), SETTLE_MILLIS);
+  return draw;
 }
 
 /**
@@ -117,11 +106,12 @@ function showRows(container, rows, whenEmpty, signal) {
 async function list(namespace, { query, signal }) {
   let all = await rowsOf("persistent", namespace, signal);
   let page = Math.max(0, Math.trunc(Number(query.get("page"))) - 1) || 0;
-  let shown = new AbortController();
+  let [shown, redraw] = [new AbortController(), () => {}];
   const [rows, errors, position] = [h("div"), h("div"), h("span", { class: "note", role: "status" })];
   const turn = (/** @type {number} */ to) => {
     const words = filter.value.toLowerCase().split(" ").filter(Boolean);
     const matching = all.filter(({ search }) => words.every((word) => search.includes(word)));
+    if (table.sort !== "name") matching.sort((a, b) => (a.rank ?? RANKED_MAX) - (b.rank ?? RANKED_MAX));
     const pages = Math.max(1, Math.ceil(matching.length / PAGE_ROWS));
     page = Math.min(Math.max(0, to), pages - 1);
     previous.setAttribute("aria-disabled", String(page === 0));
@@ -131,11 +121,21 @@ async function list(namespace, { query, signal }) {
     shown.abort();
     shown = new AbortController();
     const whenEmpty = all.length > 0 ? "No topic matches the filter." : "This namespace has no topics.";
-    showRows(rows, matching.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS), whenEmpty, AbortSignal.any([signal, shown.signal]));
+    redraw = showRows(rows, table, matching.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS), whenEmpty, AbortSignal.any([signal, shown.signal]));
   };
+  const rank = async () => {
+    const { sort } = table;
+    const { topics, stalled } = await overviewOf(namespace, signal, { ...(sort === "name" ? {} : { topics: sort }), limit: String(RANKED_MAX) });
+    if (sort !== table.sort) return;
+    const [ranks, stalledTopics] = [new Map(topics.rows.map(({ topic }, index) => [topic, index])), new Set(stalled.rows.map(({ topic }) => topic))];
+    for (const row of all) [row.rank, row.isStalled] = [ranks.get(row.name), stalledTopics.has(row.name)];
+  };
+  const report = (/** @type {unknown} */ error) => signal.aborted || fill(errors, failure(error));
+  const table = new RankedTable(COLUMNS, "name", () => rank().then(() => turn(0), report));
   const filter = h("input", { type: "search", "aria-label": "Filter", placeholder: "Filter by name", value: query.get("filter") ?? "", input: () => turn(0) });
   const [previous, next] = [button("Previous", () => turn(page - 1)), button("Next", () => turn(page + 1))];
   turn(page);
+  rank().then(() => redraw(), report);
   // In a cluster this asks every broker, which must not hold up the other topics.
   rowsOf("non-persistent", namespace, signal).then((more) => {
     all = all.concat(more);
@@ -147,23 +147,16 @@ async function list(namespace, { query, signal }) {
 
 /** @param {Visit} visit */
 export async function topicsPage(visit) {
-  const { tenants, tenant, namespaces, namespace } = await scopeOf(visit);
-  const picker = (/** @type {string} */ parameter, /** @type {string[]} */ choices, /** @type {string} */ chosen) => {
-    const element = select(choices, { change: () => (location.hash = address("topics", { [parameter]: element.value })) });
-    element.value = chosen;
-    return element;
-  };
+  const { namespace, whyNone, fields } = await scopeOf(visit, "topics");
+  const mayCreate = namespace && (visit.identity.superuser || visit.identity.tenants.includes(namespace.split("/")[0]));
   const name = h("input", { required: true, placeholder: "tenant/namespace/topic" });
   const open = submitting(() => (location.hash = address("topic", { topic: name.value })));
-  const content = namespace
-    ? await list(namespace, visit).catch(failure)
-    : note(tenant ? "This tenant has no namespaces." : "Your role may not list any namespace. Open a topic by its name.");
+  const content = namespace ? await list(namespace, visit).catch(failure) : note(whyNone);
   visit.signal.throwIfAborted();
   return [
-    heading([], "Topics",
-      tenant ? field("Tenant", picker("tenant", tenants, tenant)) : null,
-      namespace ? field("Namespace", picker("namespace", namespaces, namespace)) : null,
-      h("form", { class: "controls", submit: open }, field("Open a topic", name), h("button", {}, "Open"))),
+    heading([], "Topics", fields,
+      h("form", { class: "controls", submit: open }, field("Open a topic", name), h("button", {}, "Open")),
+      mayCreate && button("Create topic…", () => openCreateTopic(namespace), "primary")),
     content,
   ];
 }

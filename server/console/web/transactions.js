@@ -2,9 +2,10 @@
 
 import { post } from "./api.js";
 import { openChange } from "./dialog.js";
-import { h, section, table } from "./dom.js";
+import { h, section } from "./dom.js";
 import { duration } from "./format.js";
 import { localName } from "./names.js";
+import { table } from "./table.js";
 
 /**
  * Updates keep a button and its listener, so the id is read from the button.

@@ -20,12 +20,15 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
     if has_programs(NAME, &["node", "npm", "chromium"], report) {
         report.step(NAME, || {
             let hulse = workspace.hulse()?;
-            let mut node = command(workspace, "node")?;
-            node.env("HULSE", hulse);
-            if let Some(directory) = &options.screenshots {
-                node.env("SCREENSHOTS", std::path::absolute(directory)?);
+            for script in ["test/standalone.js", "test/operate.js"] {
+                let mut node = command(workspace, "node")?;
+                node.env("HULSE", &hulse);
+                if let Some(directory) = &options.screenshots {
+                    node.env("SCREENSHOTS", std::path::absolute(directory)?);
+                }
+                run_script(node.args(["--test-reporter=spec", script]))?;
             }
-            run_script(node.args(["--test-reporter=spec", "test/standalone.js"]))
+            Ok(())
         });
     }
 }
