@@ -53,6 +53,15 @@ pub fn etcdctl() -> Result<PathBuf> {
     Ok(unpacked)
 }
 
+/// The path of `prometheus`, from Debian's package unless it is on the PATH.
+pub fn prometheus() -> Result<PathBuf> {
+    if is_installed("prometheus") {
+        return Ok("prometheus".into());
+    }
+    unpack("prometheus").context("Debian's prometheus could not be downloaded")?;
+    Ok(cache()?.join("prometheus/usr/bin/prometheus"))
+}
+
 /// Makes sure that the tests find `nats-server`, in the same way as etcd.
 pub fn nats_server() -> Result<()> {
     let places = [
@@ -147,6 +156,7 @@ pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
             etcd().ok();
             etcdctl().ok();
             nats_server().ok();
+            prometheus().ok();
             minio_binary().ok();
             deployment_tool("helm").ok();
             deployment_tool("docker-compose").ok();

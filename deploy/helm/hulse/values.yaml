@@ -54,3 +54,16 @@ broker:
   env: []
   volumeMounts: []
   volumes: []
+
+# See docs/operate/monitoring.md.
+monitoring:
+  # Pod monitors for brokers and bookies. They need the Prometheus Operator.
+  podMonitors: false
+  # Its alert rules. They cover every release that this Prometheus scrapes, so set it in one.
+  alerts: false
+  # A config map with the dashboard, which Grafana's sidecar loads. Set it in one release too.
+  dashboard: false
+  # Labels by which Prometheus selects monitors and rules, such as release: kube-prometheus-stack.
+  labels: {}
+  # With authenticateMetricsEndpoint, a secret whose key `token` holds Prometheus's token.
+  tokenSecret: ""

@@ -12,6 +12,7 @@ pub mod guests;
 mod kills;
 mod lens;
 mod lessons;
+mod monitoring;
 mod nats;
 mod offload;
 mod oracle;
@@ -45,8 +46,8 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
         &["deploy", "dist"],
         &["transactions"],
     ],
-    // `recovery` mostly waits for sessions to expire.
-    &[&["kills", "nats", "offload"], &["recovery"]],
+    // `recovery` and `monitoring` mostly wait for sessions to expire.
+    &[&["kills", "nats", "offload"], &["recovery", "monitoring"]],
     &[&["etcd", "upgrade", "cluster"]],
 ];
 
@@ -65,6 +66,7 @@ pub enum Stage {
     Kills(kills::Options),
     Lens(lens::Options),
     Lessons(lessons::Options),
+    Monitoring,
     Nats(nats::Options),
     Offload(offload::Options),
     Oracle(oracle::Options),
@@ -117,6 +119,7 @@ fn run_stage(
         Stage::Kills(options) => kills::run(workspace, options, report)?,
         Stage::Lens(options) => lens::run(workspace, options, pulsar, report)?,
         Stage::Lessons(options) => lessons::run(workspace, options, report)?,
+        Stage::Monitoring => monitoring::run(workspace, report),
         Stage::Nats(options) => nats::run(workspace, options, report)?,
         Stage::Offload(options) => offload::run(workspace, options, report)?,
         Stage::Oracle(options) => oracle::run(workspace, options, pulsar, report)?,

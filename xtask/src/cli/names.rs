@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 27] = [
+pub const STAGES: [(&str, &str); 28] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -24,6 +24,7 @@ pub const STAGES: [(&str, &str); 27] = [
     ("nats", "Storage in NATS JetStream, with either process killed"),
     ("offload", "Tiered storage with MinIO and Apache Pulsar's reader"),
     ("deploy", "The compose file and the Helm chart, as local processes"),
+    ("monitoring", "The dashboard's queries and the alerts, in Prometheus"),
     ("recovery", "A cluster's stores are destroyed, filled, moved and restored"),
     ("etcd", "The crates' etcd tests on etcd 3.5 and 3.6"),
     ("upgrade", "A rolling upgrade from the last release and back"),

@@ -52,6 +52,9 @@ pub fn run(workspace: &Workspace, report: &mut Report) -> Result<()> {
         "deploy: the Helm chart passes lint with several values",
         || lint_chart(workspace, &tools),
     );
+    report.step("deploy: both have the monitoring files", || {
+        check_monitoring(workspace, &tools)
+    });
     report.step("deploy: the Helm chart runs as local processes", || {
         chart(workspace, &tools)?.run(&hulse)
     });
@@ -166,6 +169,70 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
         errors.contains("at least the ensemble size"),
         "two bookies: {errors}"
     );
+    Ok(())
+}
+
+fn check_monitoring(workspace: &Workspace, tools: &Tools) -> Result<()> {
+    let read = |name: &str| std::fs::read_to_string(workspace.root.join("deploy").join(name));
+    let values = "monitoring.podMonitors=true,monitoring.alerts=true,monitoring.dashboard=true,\
+        monitoring.tokenSecret=s";
+    let arguments = [
+        "template",
+        "-s",
+        "templates/monitoring.yaml",
+        "--set",
+        values,
+    ];
+    let rendered = run_checked(&mut tools.helm(workspace, &arguments), LONG_TIMEOUT)?;
+    let documents = rendered.split("\n---\n").map(yaml_serde::from_str);
+    let mut documents = documents.collect::<Result<Vec<Value>, _>>()?;
+    documents.sort_by_key(|it| text(&it["metadata"]["name"]));
+    let [rules, bookies, brokers, dashboard] = &documents[..] else {
+        anyhow::bail!("expected the rules, two monitors and the dashboard: {rendered}");
+    };
+    let alerts: Value = yaml_serde::from_str(&read("monitoring/alerts.yaml")?)?;
+    ensure!(rules["spec"] == alerts, "the rules differ");
+    let json = &dashboard["data"]["hulse.json"];
+    ensure!(
+        *json == read("monitoring/dashboard.json")?,
+        "the dashboard differs"
+    );
+    let settings: Value = yaml_serde::from_str(&read("monitoring/prometheus.yaml")?)?;
+    let jobs = items(&settings["scrape_configs"]);
+    for (monitor, job) in [brokers, bookies].into_iter().zip(jobs) {
+        let name = &monitor["spec"]["podMetricsEndpoints"][0]["relabelings"][0]["replacement"];
+        ensure!(*name == job["job_name"], "{monitor}");
+    }
+
+    let mut command = Command::new(&tools.compose);
+    command.args([
+        "--file",
+        "compose.yaml",
+        "--file",
+        "monitoring/compose.yaml",
+        "config",
+    ]);
+    command.current_dir(workspace.root.join("deploy"));
+    let rendered: Value = yaml_serde::from_str(&run_checked(&mut command, LONG_TIMEOUT)?)?;
+    let services = &rendered["services"];
+    for volume in ["prometheus", "grafana"]
+        .iter()
+        .flat_map(|it| items(&services[it]["volumes"]))
+    {
+        let exists = Path::new(&text(&volume["source"])).is_file();
+        ensure!(exists || volume["type"] == "volume", "{volume}");
+    }
+    for target in jobs
+        .iter()
+        .flat_map(|it| texts(&it["static_configs"][0]["targets"]))
+    {
+        let (host, port) = target.split_once(':').context("a target has no port")?;
+        let probe = texts(&services[host]["healthcheck"]["test"]).concat();
+        ensure!(
+            probe.contains(&format!(":{port}/")),
+            "nothing serves {target}"
+        );
+    }
     Ok(())
 }
 

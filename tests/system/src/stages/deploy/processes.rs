@@ -232,6 +232,10 @@ impl Network<'_> {
             false => "PULSAR_PREFIX_bindAddress",
         };
         command.env(key, &self.names[&container.host]);
+        // A bookie also has its own volume. Here it shares a disk, which may be nearly full.
+        if container.is("bookie") {
+            command.env("PULSAR_PREFIX_diskUsageThreshold", "0.999");
+        }
         Ok(command)
     }
 

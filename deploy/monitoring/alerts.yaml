@@ -1,0 +1,1 @@
+../helm/hulse/monitoring/alerts.yaml
