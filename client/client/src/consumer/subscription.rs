@@ -223,7 +223,9 @@ impl Subscription {
         let confirmed = self.client.in_time("confirm the ack", confirmed).await;
         let closed = driver.ask(move |state, reply| state.close_consumer(id, reply));
         let closed = tokio::time::timeout(timeout.saturating_sub(started.elapsed()), closed).await;
-        confirmed.and(closed.unwrap_or_else(|_| Err(self.client.timed_out("close the consumer"))))
+        // The connection gives an unanswered close up just after this timer, and reports it as done.
+        let closed = closed.ok().filter(|_| started.elapsed() < timeout);
+        confirmed.and(closed.unwrap_or_else(|| Err(self.client.timed_out("close the consumer"))))
     }
 
     pub(super) async fn seek(&self, position: Position) -> Result<()> {
