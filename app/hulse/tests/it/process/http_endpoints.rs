@@ -90,7 +90,7 @@ fn bad_names_and_unknown_paths_are_rejected_with_a_reason() {
             404,
             "/admin/v2/no-such-resource is not served",
         ),
-        ("/", 404, "/ is not served"),
+        ("/index.html", 404, "/index.html is not served"),
     ] {
         let (found, body) = broker.get(path);
         assert_eq!(found, status, "{path}: {body}");
