@@ -3,6 +3,7 @@
 use crate::run::{LONG_TIMEOUT, at_low_priority, run_checked};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -112,16 +113,31 @@ fn run_each(runs: Vec<(&TestProgram, Command)>, environment: &[(&str, &str)]) ->
     for (program, mut command) in runs {
         let name = format!("{} ({})", program.package, program.target);
         println!("Running {name}");
-        if !command
-            .envs(environment.iter().copied())
-            .status()?
-            .success()
-        {
-            failed.push(name);
+        command.envs(environment.iter().copied());
+        let mut child = command.stdout(Stdio::piped()).spawn()?;
+        let failures = child.stdout.take().map(show_output).unwrap_or_default();
+        if !child.wait()?.success() {
+            failed.push(format!("{name}{failures}"));
         }
     }
     ensure!(failed.is_empty(), "tests failed in {}", failed.join(", "));
     Ok(())
+}
+
+/// Prints a test program's output. Returns the start of its account of the failures for the summary,
+/// because the output of other stages soon buries it.
+fn show_output(output: impl Read) -> String {
+    const MAX_LINES: usize = 40;
+    let mut failures = Vec::new();
+    for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
+        let line = String::from_utf8_lossy(&line);
+        println!("{line}");
+        let is_failure = line == "failures:" || !failures.is_empty();
+        if is_failure && !line.is_empty() && failures.len() < MAX_LINES {
+            failures.push(format!("\n    {line}"));
+        }
+    }
+    failures.concat()
 }
 
 impl TestProgram {

@@ -41,3 +41,11 @@ fn a_selection_without_tests_fails() {
     assert!(run(&[], "artifacts::", &["--ignored"]).is_err());
     assert!(run(&["a", "b"], "artifacts::", &[]).is_err());
 }
+
+#[test]
+fn the_account_of_failures_is_kept() {
+    let output = "running 1 test\n\nfailures:\n\n---- a stdout ----\nno answer\n";
+    let kept = "\n    failures:\n    ---- a stdout ----\n    no answer";
+    assert_eq!(show_output(output.as_bytes()), kept);
+    assert_eq!(show_output(&b"running 0 tests\n"[..]), "");
+}
