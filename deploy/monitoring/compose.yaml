@@ -7,14 +7,14 @@ services:
     ports: ["127.0.0.1:9090:9090"]
     volumes:
       - ./monitoring/prometheus.yaml:/etc/prometheus/prometheus.yml:ro
-      - ./monitoring/alerts.yaml:/etc/prometheus/alerts.yaml:ro
+      - ./helm/hulse/monitoring/alerts.yaml:/etc/prometheus/alerts.yaml:ro
       - prometheus:/prometheus
 
   grafana:
     image: grafana/grafana:12.1.0
     restart: unless-stopped
     ports: ["127.0.0.1:3000:3000"]
-    volumes: ["./monitoring/dashboard.json:/etc/grafana/dashboards/hulse.json:ro"]
+    volumes: ["./helm/hulse/monitoring/dashboard.json:/etc/grafana/dashboards/hulse.json:ro"]
     configs:
       - {source: grafana-data-source, target: /etc/grafana/provisioning/datasources/hulse.yaml}
       - {source: grafana-dashboards, target: /etc/grafana/provisioning/dashboards/hulse.yaml}

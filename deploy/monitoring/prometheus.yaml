@@ -3,6 +3,7 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
+# A copy of ../helm/hulse/monitoring/alerts.yaml beside this file.
 rule_files: [alerts.yaml]
 
 scrape_configs:

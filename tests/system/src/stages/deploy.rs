@@ -190,11 +190,11 @@ fn check_monitoring(workspace: &Workspace, tools: &Tools) -> Result<()> {
     let [rules, bookies, brokers, dashboard] = &documents[..] else {
         anyhow::bail!("expected the rules, two monitors and the dashboard: {rendered}");
     };
-    let alerts: Value = yaml_serde::from_str(&read("monitoring/alerts.yaml")?)?;
+    let alerts: Value = yaml_serde::from_str(&read("helm/hulse/monitoring/alerts.yaml")?)?;
     ensure!(rules["spec"] == alerts, "the rules differ");
     let json = &dashboard["data"]["hulse.json"];
     ensure!(
-        *json == read("monitoring/dashboard.json")?,
+        *json == read("helm/hulse/monitoring/dashboard.json")?,
         "the dashboard differs"
     );
     let settings: Value = yaml_serde::from_str(&read("monitoring/prometheus.yaml")?)?;

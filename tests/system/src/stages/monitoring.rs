@@ -83,7 +83,7 @@ impl System {
         cluster.start_brokers(1, &["metadataStoreSessionTimeoutMillis=10000"])?;
         let urls = [standalone.http.clone(), cluster.brokers[0].http.clone()];
         let brokers = urls.iter().map(|it| it.replace("http://", "")).collect();
-        let directories = (&*workspace.root.join("deploy/monitoring"), &*scratch);
+        let directories = (&*workspace.root.join("deploy"), &*scratch);
         Ok(System {
             prometheus: Prometheus::start(program, directories, [brokers, bookie_targets])?,
             cluster,
@@ -144,7 +144,7 @@ impl System {
     }
 
     fn check_queries(&self, workspace: &Workspace) -> Result<()> {
-        let source = workspace.root.join("deploy/monitoring");
+        let source = workspace.root.join("deploy/helm/hulse/monitoring");
         let dashboard: Value =
             serde_json::from_slice(&std::fs::read(source.join("dashboard.json"))?)?;
         let targets = items(&dashboard["panels"])

@@ -1,4 +1,4 @@
-//! Prometheus with the configuration in `deploy/monitoring`, other targets and no delays.
+//! Prometheus with the configuration in `deploy`, other targets and no delays.
 
 use crate::support::admin::get;
 use crate::support::eventually;
@@ -30,15 +30,15 @@ impl Prometheus {
     /// `targets` are those of the brokers' job and of the bookies'.
     pub fn start(
         program: &Path,
-        (source, scratch): (&Path, &Path),
+        (deploy, scratch): (&Path, &Path),
         targets: [Vec<String>; 2],
     ) -> Result<Prometheus> {
-        let mut settings = read_yaml(&source.join("prometheus.yaml"))?;
+        let mut settings = read_yaml(&deploy.join("monitoring/prometheus.yaml"))?;
         settings["global"] = json!({"scrape_interval": "3s", "evaluation_interval": "1s"});
         for (job, targets) in items_mut(&mut settings["scrape_configs"]).zip(targets) {
             job["static_configs"][0]["targets"] = json!(targets);
         }
-        let mut rules = read_yaml(&source.join("alerts.yaml"))?;
+        let mut rules = read_yaml(&deploy.join("helm/hulse/monitoring/alerts.yaml"))?;
         for rule in items_mut(&mut rules["groups"]).flat_map(|it| items_mut(&mut it["rules"])) {
             rule["for"] = "0s".into();
         }

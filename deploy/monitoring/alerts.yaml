@@ -1,1 +1,0 @@
-../helm/hulse/monitoring/alerts.yaml
