@@ -319,9 +319,11 @@ fn a_restart_keeps_deleted_ledgers_deleted(client: &mut Client) {
     client.delete(gone).unwrap();
     client.restart();
     // The entries may stay readable until the store notices the deletion, which it must do on its
-    // own.
-    let is_gone =
-        (0..1000).any(|_| client.read(gone, 0, 3, 100) == Err(LedgerError::NoSuchLedger(gone)));
+    // own. Reads alone would not wait for its other threads.
+    let is_gone = (0..1000).any(|_| {
+        client.step();
+        client.read(gone, 0, 3, 100) == Err(LedgerError::NoSuchLedger(gone))
+    });
     assert!(is_gone, "deleted ledger {gone} reappeared");
     assert_eq!(client.recover(gone), Err(LedgerError::NoSuchLedger(gone)));
     assert_eq!(client.read(kept, 0, 9, usize::MAX), Ok(entries(kept, 0..4)));
