@@ -3,6 +3,7 @@
 use super::api::{Api, Consent, segment};
 use super::report::Report;
 use super::{AdminError, Result};
+use crate::exit;
 use clap::Subcommand;
 use reqwest::Method;
 use serde_json::{Map, Value};
@@ -33,7 +34,7 @@ pub enum Command {
         /// The cluster
         cluster: String,
     },
-    /// Forget a cluster that no namespace uses
+    /// Forget another cluster that no namespace uses
     Delete {
         /// The cluster
         cluster: String,
@@ -75,6 +76,11 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             Ok(Report::object(found))
         }
         Command::Delete { cluster, consent } => {
+            // Apache Pulsar would delete it, although its tenants need it.
+            if cluster == api.own_cluster()? {
+                let text = format!("{cluster} is the cluster of this broker");
+                return Err(AdminError::new(exit::CONFLICT, text));
+            }
             api.confirm(&consent, &format!("delete cluster {cluster}"))?;
             api.call(Method::DELETE, &path(&cluster)?)?;
             Ok(Report::done(format!("deleted cluster {cluster}")))

@@ -47,6 +47,15 @@ impl AdminError {
         let code = match status {
             404 => exit::NOT_FOUND,
             409 => exit::CONFLICT,
+            // Pulsar answers so both to an invalid value and to something that is in use.
+            412 if ["not empty", "connected", "has active"]
+                .iter()
+                .any(|it| text.contains(it)) =>
+            {
+                exit::CONFLICT
+            }
+            // Waiting would not help.
+            503 if text.contains("transactionCoordinatorEnabled") => exit::FAILED,
             401 | 403 => exit::DENIED,
             503 => exit::UNAVAILABLE,
             _ => exit::FAILED,

@@ -79,7 +79,9 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             }
             api.call(Method::DELETE, &format!("{path}/{}", segment(&role)?))?;
             if matches!(target, Target::Topic(_)) && api.get(&path)?.get(&role).is_some() {
-                let text = format!("'{role}' still has access to {target}, through its namespace");
+                let text = format!(
+                    "'{role}' now has no grant on {target} itself, but still has access through its namespace"
+                );
                 return Err(AdminError::new(exit::CONFLICT, text));
             }
             Ok(Report::done(format!(

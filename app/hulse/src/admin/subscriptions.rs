@@ -1,13 +1,15 @@
 //! `hulse subscriptions`.
 
 use super::api::{Api, Consent, segment};
+use super::error::unless;
 use super::report::{Report, cell, items, members, rate};
-use super::target::Topic;
+use super::target::{Topic, topic_path};
 use super::topics::Name;
 use super::{AdminError, Result};
 use crate::units::{Start, exact_duration, parse_duration, parse_start};
 use crate::{Position, exit};
 use clap::{Args, Subcommand, value_parser};
+use hulse_model::TopicName;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
@@ -81,6 +83,17 @@ pub struct Change {
     consent: Consent,
 }
 
+/// How a change treats a partitioned topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// It is sent for the topic, which the broker refuses.
+    Topic,
+    /// It applies to the partitions that have the subscription.
+    Partitions,
+    /// The same, and the broker's refusal of a partition without a backlog is no failure.
+    Backlogs,
+}
+
 impl Change {
     /// Asks before it posts to a route of the subscription, or deletes it. The two phrases precede
     /// the subscription's name in the question and in the result.
@@ -88,22 +101,42 @@ impl Change {
         self,
         api: &Api,
         [action, result]: [&str; 2],
-        (method, route): (Method, &str),
+        (method, route, scope): (Method, &str, Scope),
         body: &Value,
     ) -> Result<Report> {
         let (topic, name) = (self.names.topic.find(api)?, self.names.subscription);
-        let path = path(&topic, &name)?;
-        if !exists(api, &topic, &name)? {
-            return Err(missing(&topic, &name));
+        let route = format!("/subscription/{}{route}", encoded(&name)?);
+        // For a whole topic, the broker would change some partitions and then report the others.
+        let mut parts = parts_with(api, &topic, &name)?;
+        if scope == Scope::Topic {
+            parts = vec![topic.name.clone()];
         }
         let subject = format!("subscription '{name}' of {}", topic.name);
         api.confirm(&self.consent, &format!("{action} {subject}"))?;
-        api.send(method, &format!("{path}{route}"), body)?;
-        Ok(Report::done(format!("{result} {subject}")))
-    }
-
-    fn post(self, api: &Api, phrases: [&str; 2], route: &str) -> Result<Report> {
-        self.apply(api, phrases, (Method::POST, route), &Value::Null)
+        let mut failures = Vec::new();
+        for part in &parts {
+            let path = topic_path(part)?;
+            let Err(error) = api.send(method.clone(), &format!("{path}{route}"), body) else {
+                continue;
+            };
+            let stats = || api.get(&format!("{path}/stats?getPreciseBacklog=true"));
+            let is_empty = || stats().is_ok_and(|it| it["subscriptions"][&name]["msgBacklog"] == 0);
+            if !(scope == Scope::Backlogs && error.exit_code() == exit::CONFLICT && is_empty()) {
+                failures.push((part, error));
+            }
+        }
+        let changed = parts.len() - failures.len();
+        match failures.into_iter().next() {
+            None => Ok(Report::done(format!("{result} {subject}"))),
+            Some((_, error)) if changed == 0 => Err(error),
+            Some((part, error)) => Err(AdminError::new(
+                error.exit_code(),
+                format!(
+                    "done for {changed} of {} partitions, but not for {part}: {error}",
+                    parts.len()
+                ),
+            )),
+        }
     }
 }
 
@@ -129,21 +162,36 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         Command::Describe(names) => describe(api, &names.topic.find(api)?, &names.subscription),
         Command::Delete { change, force } => {
             let (phrases, route) = (["delete", "deleted"], format!("?force={force}"));
-            change.apply(api, phrases, (Method::DELETE, &route), &Value::Null)
+            change.apply(
+                api,
+                phrases,
+                (Method::DELETE, &route, Scope::Partitions),
+                &Value::Null,
+            )
         }
         Command::Reset { change, to } => reset(api, change, to),
         Command::Skip { change, count, .. } => {
-            let (what, route) = match count {
-                Some(1) => ("1 entry".to_owned(), "/skip/1".to_owned()),
-                Some(count) => (format!("{count} entries"), format!("/skip/{count}")),
-                None => ("the whole backlog".to_owned(), "/skip_all".to_owned()),
+            let (what, route, scope) = match count {
+                Some(count) => {
+                    let entries = if count == 1 { "entry" } else { "entries" };
+                    (
+                        format!("up to {count} {entries}"),
+                        format!("/skip/{count}"),
+                        Scope::Topic,
+                    )
+                }
+                None => (
+                    "the whole backlog".to_owned(),
+                    "/skip_all".to_owned(),
+                    Scope::Partitions,
+                ),
             };
-            change.post(
-                api,
-                [&format!("skip {what} of"), &format!("skipped {what} of")],
-                &route,
-            )
+            let phrases = [&*format!("skip {what} of"), &format!("skipped {what} of")];
+            change.apply(api, phrases, (Method::POST, &route, scope), &Value::Null)
         }
+        Command::Expire { older_than, .. } if older_than.is_zero() => Err(AdminError::usage(
+            "--older-than must be above 0; `skip --all` acknowledges the whole backlog",
+        )),
         Command::Expire { change, older_than } => {
             // Rounding down would expire more.
             let seconds = i32::try_from(older_than.as_millis().div_ceil(1000));
@@ -151,10 +199,12 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             let age = exact_duration(u64::from(seconds.unsigned_abs()) * 1000);
             let what = format!("the messages older than {age} of");
             let route = format!("/expireMessages/{seconds}");
-            change.post(
+            let phrases = [&*format!("expire {what}"), &format!("expired {what}")];
+            change.apply(
                 api,
-                [&format!("expire {what}"), &format!("expired {what}")],
-                &route,
+                phrases,
+                (Method::POST, &route, Scope::Backlogs),
+                &Value::Null,
             )
         }
     }
@@ -175,7 +225,16 @@ fn reset(api: &Api, change: Change, to: Start) -> Result<Report> {
             (format!("/resetcursor/{millis}"), Value::Null)
         }
     };
-    change.apply(api, ["reset", "reset"], (Method::POST, &route), &body)
+    let scope = match to {
+        Start::Entry(..) => Scope::Topic,
+        _ => Scope::Partitions,
+    };
+    change.apply(
+        api,
+        ["reset", "reset"],
+        (Method::POST, &route, scope),
+        &body,
+    )
 }
 
 fn describe(api: &Api, topic: &Topic, name: &str) -> Result<Report> {
@@ -226,9 +285,20 @@ pub fn add_table(report: Report, subscriptions: &Value) -> Report {
     report.table(header, rows)
 }
 
-fn exists(api: &Api, topic: &Topic, name: &str) -> Result<bool> {
-    let all = api.names(&format!("{}/subscriptions", topic.path))?;
-    Ok(all.iter().any(|it| it == name))
+/// The partitions that have the subscription, or the topic itself. Fails if there is none.
+fn parts_with(api: &Api, topic: &Topic, name: &str) -> Result<Vec<TopicName>> {
+    let (all, mut found) = (topic.parts(), Vec::new());
+    let paths: Vec<String> = all.iter().map(topic_path).collect::<Result<_>>()?;
+    let lists = api.get_all(paths.iter().map(|path| format!("{path}/subscriptions")))?;
+    for (part, list) in all.into_iter().zip(lists) {
+        // A partition may not have been created yet.
+        let list = unless(exit::NOT_FOUND, list)?.unwrap_or_default();
+        found.extend(items(&list).iter().any(|it| it == name).then_some(part));
+    }
+    match found.is_empty() {
+        true => Err(missing(topic, name)),
+        false => Ok(found),
+    }
 }
 
 fn path(topic: &Topic, name: &str) -> Result<String> {

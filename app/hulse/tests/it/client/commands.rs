@@ -79,6 +79,7 @@ fn tenants_namespaces_clusters_and_brokers_are_managed() {
         assert_eq!(cluster["brokerServiceUrl"], "pulsar://127.0.0.1:1");
         ok(it, &own("clusters delete OWN --yes"));
         assert_eq!(code(it, &own("clusters describe OWN")), Some(3));
+        assert_eq!(code(it, "clusters delete standalone --yes"), Some(4));
 
         ok(
             it,
@@ -157,6 +158,51 @@ fn a_subscription_is_skipped_reset_and_deleted() {
         assert_eq!(code(it, "subscriptions delete NS/t .. --yes"), Some(2));
         ok(it, "subscriptions delete NS/t s --yes");
         assert_eq!(code(it, "subscriptions describe NS/t s"), Some(3));
+    });
+}
+
+#[test]
+fn a_subscription_on_some_partitions_is_changed_there_and_reported_as_done() {
+    run(async |it| {
+        ok(it, "topics create NS/p -p 3");
+        for partition in [0, 2] {
+            ok(
+                it,
+                &format!("subscriptions create NS/p-partition-{partition} s"),
+            );
+        }
+        // Keeps the acknowledged messages.
+        ok(it, "subscriptions create NS/p other");
+        ok(it, "produce NS/p-partition-0 -m x -n 2");
+        for (change, backlog) in [
+            ("expire NS/p s --older-than 1h", 2),
+            ("skip NS/p s --all", 0),
+            ("expire NS/p s --older-than 1h", 0),
+            ("reset NS/p s --to earliest", 2),
+        ] {
+            ok(it, &format!("subscriptions {change} --yes"));
+            let found = json(it, "subscriptions describe NS/p s");
+            assert_eq!(found["msgBacklog"], backlog, "{change}");
+        }
+        assert_eq!(
+            code(it, "subscriptions expire NS/p s --older-than 0s -y"),
+            Some(2)
+        );
+        assert_eq!(
+            json(it, "subscriptions list NS/p-partition-1").get("s"),
+            None
+        );
+
+        let consumer = it.client.consumer("s").topic(it.topic("p-partition-0"));
+        let consumer = consumer.subscribe().await.unwrap();
+        let (status, error) = failure(output(it, "subscriptions delete NS/p s --yes"));
+        assert!(
+            status == Some(4) && error.contains("done for 1 of 2"),
+            "{error}"
+        );
+        consumer.close().await.unwrap();
+        ok(it, "subscriptions delete NS/p s --yes");
+        assert_eq!(code(it, "subscriptions delete NS/p s --yes"), Some(3));
     });
 }
 
