@@ -199,6 +199,12 @@ impl ConnectionOptions {
         };
         match chosen {
             (Some(token), None, None) => Ok(AuthMethod::Token(token)),
+            // Every JSON Web Token begins so, and the error of a missing file would show it.
+            (None, Some(path), None)
+                if path.to_string_lossy().starts_with("eyJ") && !path.exists() =>
+            {
+                Err("--token-file and HULSE_TOKEN_FILE take a path, but this is a token".to_owned())
+            }
             (None, Some(path), None) => Ok(AuthMethod::TokenFile(path)),
             (None, None, Some(name)) => {
                 Ok(AuthMethod::Plugin(name, parameters().unwrap_or_default()))

@@ -42,6 +42,12 @@ pub enum HttpError {
     Rejected(String),
 }
 
+/// A query may hold a token.
+fn invalid_url(url: &str) -> HttpError {
+    let before_query = url.split_once('?').map(|(it, _)| format!("{it}?…"));
+    HttpError::Url(before_query.unwrap_or_else(|| url.to_owned()))
+}
+
 /// Prints the lines or the error and returns the exit code.
 pub fn print(lines: Result<Vec<String>, HttpError>) -> ExitCode {
     match lines {
@@ -125,7 +131,7 @@ impl HttpClient {
             .strip_prefix("http://")
             .or(base.strip_prefix("https://"));
         if address.is_none_or(|address| address.contains('/')) {
-            return Err(HttpError::Url(url.to_owned()));
+            return Err(invalid_url(url));
         }
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -244,7 +250,7 @@ impl HttpClient {
 fn explain(url: &str, error: &reqwest::Error) -> HttpError {
     let causes = || std::iter::successors(Some::<&dyn Error>(error), |&error| error.source());
     if error.is_builder() {
-        HttpError::Url(url.to_owned())
+        invalid_url(url)
     } else if causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse)) {
         HttpError::Rejected(format!("{url} does not speak HTTP"))
     } else {

@@ -181,9 +181,14 @@ impl Ledgers {
         if published_ms <= now.0.saturating_add(CLOCK_SKEW_MS_MAX) {
             return None;
         }
-        let mut sealed = self.sealed.iter();
-        let sealed = sealed.find(|(ledger, _)| *ledger == position.ledger);
+        let sealed = self.sealed_at_ms(position.ledger);
         let stored = self.message_counts().stored_by(position);
-        Some(stored.or(sealed.map(|(_, at)| *at)).unwrap_or(now.0))
+        Some(stored.or(sealed).unwrap_or(now.0))
+    }
+
+    /// When a ledger from before the load was sealed, in Unix milliseconds.
+    pub(crate) fn sealed_at_ms(&self, ledger: i64) -> Option<u64> {
+        let found = self.sealed.iter().find(|(id, _)| *id == ledger);
+        found.map(|(_, at)| *at)
     }
 }

@@ -48,6 +48,7 @@ impl Dispatcher {
             estimated: all.estimated,
             oldest: oldest.map(|oldest| (oldest, since_ms)),
             oldest_estimated_ms: estimated_ms.filter(|_| since_ms.is_none()),
+            oldest_sealed_ms: 0,
         }
     }
 

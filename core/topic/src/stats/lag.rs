@@ -27,6 +27,8 @@ pub struct Lag {
     pub oldest: Option<(Position, Option<u64>)>,
     /// An estimate of that time if it is not known exactly.
     pub oldest_estimated_ms: Option<u64>,
+    /// Without either, when the entry's ledger was sealed; otherwise 0.
+    pub oldest_sealed_ms: u64,
 }
 
 impl Lag {
@@ -69,10 +71,14 @@ impl Inspector<'_> {
     /// Messages due after `delivery_cutoff` (Unix milliseconds) count as delayed.
     pub(super) fn lag(&self, subscription: &Subscription, delivery_cutoff: u64) -> Lag {
         let delayed_index = self.subscriptions.delayed_index();
-        subscription.dispatcher().lag(
+        let mut lag = subscription.dispatcher().lag(
             self.ledgers.entry_ranges(),
             self.ledgers.message_counts(),
             (delayed_index, delivery_cutoff),
-        )
+        );
+        if let (Some((oldest, None)), None) = (lag.oldest, lag.oldest_estimated_ms) {
+            lag.oldest_sealed_ms = self.ledgers.sealed_at_ms(oldest.ledger).unwrap_or(0);
+        }
+        lag
     }
 }

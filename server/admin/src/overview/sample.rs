@@ -36,8 +36,7 @@ pub fn is_stalled(subscription: &SubscriptionStats, now: WallTime, seconds: u64)
     let lag = &subscription.lag;
     is_users(subscription)
         && lag.deliverable + lag.in_flight > 0
-        // An unknown time is before the topic was loaded.
-        && lag::oldest_millis(lag).is_none_or(is_old)
+        && is_old(lag::oldest_millis(lag).unwrap_or(lag.oldest_sealed_ms))
         && is_old(subscription.mark_delete_advanced_at.0)
         && (subscription.consumers.iter()).all(|it| is_old(it.acked_at.0))
 }

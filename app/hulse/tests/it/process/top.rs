@@ -87,10 +87,40 @@ fn an_unloaded_topic_keeps_its_lag_and_stays_unloaded() {
     assert_eq!(lag["total"][0]["messages"], 5);
     assert_eq!(lag["total"][0]["stalled"], false);
     assert_eq!(lag["partitions"].as_array().unwrap().len(), 2);
-    text(run(&mut command(&broker, "topics unload t")));
-    let overview = json(&broker, "top --stalled-after 0s");
-    assert_eq!(overview["stalled"]["rows"][0]["lag"], 5, "{overview}");
-    assert_eq!(overview["brokers"][0]["loadedTopics"], 0);
+    // The scan that follows the broker's start may load the topic once.
+    let stays_unloaded = || {
+        text(run(&mut command(&broker, "topics unload t")));
+        let overview = json(&broker, "top --stalled-after 0s");
+        assert_eq!(overview["stalled"]["rows"][0]["lag"], 5, "{overview}");
+        json(&broker, "top")["brokers"][0]["loadedTopics"] == 0
+    };
+    wait_until(Duration::from_secs(30), stays_unloaded).unwrap();
+    // After a load, the messages' age is unknown.
+    json(&broker, "subscriptions list t");
+    assert_eq!(
+        json(&broker, "top --stalled-after 1h")["stalled"]["count"],
+        0
+    );
+    assert_eq!(
+        json(&broker, "top --stalled-after 0s")["stalled"]["count"],
+        1
+    );
+}
+
+#[test]
+fn a_token_in_the_wrong_place_is_not_printed() {
+    for options in [
+        [
+            "--url",
+            "http://127.0.0.1:1",
+            "--token-file",
+            "eyJhbGc.secret.x",
+        ],
+        ["--url", "http://127.0.0.1:1/?token=secret", "--token", "x"],
+    ] {
+        let (status, error) = failure(run(hulse(&["topics", "list"]).args(options)));
+        assert!(status == Some(2) && !error.contains("secret"), "{error}");
+    }
 }
 
 #[cfg(target_os = "linux")]
