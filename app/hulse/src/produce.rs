@@ -15,6 +15,7 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 use thiserror::Error;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Maximum messages awaiting a receipt.
@@ -53,6 +54,14 @@ enum ProduceError {
     },
     #[error("{stored} messages were stored, then stdin could not be read: {error}")]
     Stdin { stored: u64, error: io::Error },
+    #[error(
+        "interrupted: {stored} messages were stored, and the outcome of {unknown} more is unknown"
+    )]
+    Interrupted {
+        stored: u64,
+        unknown: u64,
+        signal: SignalKind,
+    },
 }
 
 /// Sends the messages and waits for every receipt.
@@ -71,6 +80,10 @@ pub fn run(arguments: &ProduceArguments) -> ExitCode {
         Ok(line) => exit::print_lines(&[line]),
         Err(error @ (ProduceError::Topic(_) | ProduceError::Connect(ConnectError::Usage(_)))) => {
             exit::with_error(exit::USAGE, &error)
+        }
+        // What a shell reports for a process that the signal has ended.
+        Err(error @ ProduceError::Interrupted { signal, .. }) => {
+            exit::with_error(128 + signal.as_raw_value() as u8, &error)
         }
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
@@ -91,12 +104,26 @@ async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
     let mut progress = Progress::default();
     let check =
         (!arguments.encode).then(|| tokio::spawn(warn_if_typed(client.clone(), topic.clone())));
-    let read_error = send_all(arguments, &producer, &encoder, &mut progress).await;
-    if let Some(check) = check {
-        drop(tokio::time::timeout(SCHEMA_CHECK_TIMEOUT, check).await);
-    }
-    // The receipts have reported every failure.
-    let _ = producer.close().await;
+    let sending = async {
+        let read_error = send_all(arguments, &producer, &encoder, &mut progress).await;
+        if let Some(check) = check {
+            drop(tokio::time::timeout(SCHEMA_CHECK_TIMEOUT, check).await);
+        }
+        // The receipts have reported every failure.
+        let _ = producer.close().await;
+        read_error
+    };
+    let ended = tokio::select! {
+        biased;
+        Some(signal) = received(SignalKind::interrupt()) => Err(signal),
+        Some(signal) = received(SignalKind::terminate()) => Err(signal),
+        read_error = sending => Ok(read_error),
+    };
+    let read_error = ended.map_err(|signal| ProduceError::Interrupted {
+        stored: progress.stored,
+        unknown: progress.submitted - progress.stored,
+        signal,
+    })?;
     match read_error {
         Some(error) if progress.failed.is_none() && progress.lost.is_none() => {
             let stored = progress.stored;
@@ -108,6 +135,10 @@ async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
         }
         _ => progress.outcome(&topic),
     }
+}
+
+async fn received(kind: SignalKind) -> Option<SignalKind> {
+    signal(kind).ok()?.recv().await.map(|()| kind)
 }
 
 async fn encoder(client: &Client, topic: &TopicName) -> Result<Encoder, String> {

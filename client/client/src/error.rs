@@ -104,7 +104,11 @@ impl Error {
 
     pub(crate) fn from_broker(code: Option<i32>, text: &str) -> Error {
         let code = code.and_then(|code| ServerError::try_from(code).ok());
-        Error::new(code.map_or(ErrorKind::Unavailable, kind_of), text)
+        let name = code.filter(|_| text.is_empty()).map(|it| it.as_str_name());
+        Error::new(
+            code.map_or(ErrorKind::Unavailable, kind_of),
+            name.unwrap_or(text),
+        )
     }
 
     /// The cause.

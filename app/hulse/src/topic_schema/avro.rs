@@ -145,5 +145,10 @@ fn simple(schema: &Schema, json: &Value, is_default: bool) -> Option<Avro> {
         }
         _ => Avro::try_from(json.clone()).ok()?,
     };
-    value.resolve(schema).ok()
+    let is_in_range = |it: &Avro| !matches!(it, Avro::Float(number) if number.is_infinite());
+    let is_number = json.is_number();
+    value
+        .resolve(schema)
+        .ok()
+        .filter(|it| !is_number || is_in_range(it))
 }

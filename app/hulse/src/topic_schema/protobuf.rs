@@ -128,7 +128,9 @@ fn single(kind: &Kind, json: &Value) -> Result<Field, String> {
     let value = match kind {
         Kind::Message(descriptor) => return message(descriptor, json).map(Field::Message),
         Kind::Double => json.as_f64().map(Field::F64),
-        Kind::Float => json.as_f64().map(|it| Field::F32(it as f32)),
+        Kind::Float => (json.as_f64().map(|it| it as f32))
+            .filter(|it| it.is_finite())
+            .map(Field::F32),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => int32().map(Field::I32),
         Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => json.as_i64().map(Field::I64),
         Kind::Uint32 | Kind::Fixed32 => json

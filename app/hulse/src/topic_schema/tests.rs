@@ -46,6 +46,8 @@ fn a_union_takes_the_record_that_has_the_fields_and_defaults_follow_the_specific
     assert_eq!(decoded, Ok(Some(json!({"f": 0.1, "b": [255]}))));
     let error = encode(r#"{"f": "x"}"#).unwrap_err().to_string();
     assert_eq!(error, r#"field 'f': "x" is not a valid float"#);
+    let error = encode(r#"{"f": 1e300}"#).unwrap_err().to_string();
+    assert!(error.ends_with("is not a valid float"), "{error}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Exit and cleanup of CLI commands on Ctrl-C.
 
 use crate::support::{Broker, hulse, send_signal, wait_for_exit, wait_with_timeout};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -57,4 +57,30 @@ fn consume_exits_on_interrupt_when_the_broker_hangs() {
     // Stay below 30 seconds, after which the client would time out anyway.
     let end = wait_with_timeout(Duration::from_secs(25), consumer);
     assert_eq!(end.status.code(), Some(0));
+}
+
+#[test]
+fn interrupted_produce_reports_what_was_stored() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    broker.produce("t", &["first"]);
+    let mut command = hulse(&["produce", "t", "--url", &broker.url]);
+    let command = command.stdin(Stdio::piped()).stderr(Stdio::piped());
+    let mut producer = command.spawn().unwrap();
+    let mut input = producer.stdin.take().unwrap();
+    input.write_all(b"second\n").unwrap();
+    let mut consumer = broker.consumer().stdout(Stdio::piped()).spawn().unwrap();
+    wait_for(&mut consumer, "second");
+    send_signal("INT", consumer.id());
+    wait_for_exit(consumer);
+    send_signal("TERM", producer.id());
+    let end = wait_for_exit(producer);
+    let error = String::from_utf8(end.stderr).unwrap();
+    // The receipt may still be on its way.
+    let counts = [
+        "1 messages were stored, and the outcome of 0",
+        "0 messages were stored, and the outcome of 1",
+    ];
+    assert!(counts.iter().any(|it| error.contains(it)), "{error}");
+    assert_eq!(end.status.code(), Some(143));
 }
