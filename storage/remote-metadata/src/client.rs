@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
 /// Requests that one store works on at a time.
-const MAX_IN_FLIGHT: usize = 256;
+const MAX_IN_FLIGHT: usize = 1024;
 const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The connection that requests may use.

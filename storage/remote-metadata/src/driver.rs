@@ -4,7 +4,7 @@
 use crate::change::condition_path;
 use crate::order::{Access, Order};
 use crate::routing::Router;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use hulse_metadata_store::{
@@ -23,6 +23,9 @@ use tokio::time::{Instant, timeout_at};
 pub const MAX_PENDING_REQUESTS: usize = 100_000;
 /// While the values of pending requests have this size, a new batch is rejected at once.
 pub const MAX_PENDING_BYTES: usize = 128 << 20;
+
+/// The creations of sequential keys that run as one operation.
+const MAX_MERGED_CREATIONS: usize = 256;
 
 pub(crate) enum Command {
     Submit(Vec<MetadataRequest>, OnReplies),
@@ -52,7 +55,8 @@ struct Slot {
 
 struct Operation {
     request: Rc<MetadataRequest>,
-    /// More than one if identical reads were merged while they waited.
+    /// More than one if identical reads, or creations of sequential keys, were merged while they
+    /// waited.
     slots: Vec<Slot>,
     deadline: Instant,
     /// Submitted while there was no session.
@@ -69,7 +73,7 @@ pub(crate) struct Driver {
     /// An operation starts when it is ready in `operation_order`.
     operations: BTreeMap<u64, Operation>,
     operation_order: Order,
-    running: FuturesUnordered<LocalBoxFuture<'static, (u64, MetadataReply)>>,
+    running: FuturesUnordered<LocalBoxFuture<'static, (u64, Vec<MetadataReply>)>>,
     /// A batch completes when it has all replies and is ready in `batch_order`.
     batches: BTreeMap<u64, Batch>,
     batch_order: Order,
@@ -111,7 +115,7 @@ impl Driver {
                 // A lost session is handled before any request can reach the next one.
                 biased;
                 Some(notification) = notifications.recv() => self.notify(notification),
-                Some((id, reply)) = self.running.next() => self.finish(id, reply),
+                Some((id, replies)) = self.running.next() => self.finish(id, replies),
                 command = commands.recv() => match command {
                     Some(Command::Submit(requests, on_replies)) => self.submit(requests, on_replies),
                     Some(Command::Watch(prefix, watcher)) => self.watch(prefix, watcher),
@@ -186,11 +190,10 @@ impl Driver {
     }
 
     fn enqueue(&mut self, request: MetadataRequest, slot: Slot) {
-        if !request.is_change()
-            && let Some(last) = self.operation_order.last_exclusive(request.path())
+        if let Some(last) = self.operation_order.last_exclusive(request.path())
             && !self.operation_order.is_ready(last)
             && let Some(waiting) = self.operations.get_mut(&last)
-            && discriminant(&*waiting.request) == discriminant(&request)
+            && waiting.can_merge(&request, self.is_session_lost)
         {
             return waiting.slots.push(slot);
         }
@@ -214,46 +217,50 @@ impl Driver {
         };
         let (router, request) = (self.router.clone(), Rc::clone(&operation.request));
         let (deadline, without_session) = (operation.deadline, operation.without_session);
-        let run = async move {
-            // The caller may not have seen the loss yet and mean the key for the lost session.
-            if without_session && is_ephemeral(&request) {
-                return reject(&request, "the session is lost and no new one exists yet");
-            }
-            if Instant::now() >= deadline {
-                return time_out(&request);
-            }
-            let reply = timeout_at(deadline, router.execute(&request)).await;
-            reply.unwrap_or_else(|_| time_out(&request))
+        let count = match request.is_change() {
+            true => operation.slots.len(),
+            false => 1,
         };
-        self.running
-            .push(run.map(move |reply| (id, reply)).boxed_local());
+        let run = async move {
+            let once = async |_| {
+                // The caller may not have seen the loss yet and mean the key for the lost session.
+                if without_session && is_ephemeral(&request) {
+                    return reject(&request, "the session is lost and no new one exists yet");
+                }
+                if Instant::now() >= deadline {
+                    return time_out(&request);
+                }
+                let reply = timeout_at(deadline, router.execute(&request)).await;
+                reply.unwrap_or_else(|_| time_out(&request))
+            };
+            let mut replies = join_all((0..count).map(once)).await;
+            // The requests are identical, so the earlier ones can be given the lower numbers.
+            replies.sort_by(|a, b| changed_path(a).cmp(&changed_path(b)));
+            (id, replies)
+        };
+        self.running.push(run.boxed_local());
     }
 
-    fn finish(&mut self, id: u64, reply: MetadataReply) {
+    /// Takes one reply for each slot, or one for all.
+    fn finish(&mut self, id: u64, mut replies: Vec<MetadataReply>) {
         let Some(operation) = self.operations.remove(&id) else {
             return;
         };
         // The server's notification may arrive after its reply.
-        if let MetadataReply::Put {
-            result: Ok((path, _)),
-            ..
-        }
-        | MetadataReply::Deleted {
-            path,
-            result: Ok(()),
-            ..
-        } = &reply
-        {
-            let path = path.clone();
+        for path in replies.iter().filter_map(changed_path) {
+            let path = path.to_owned();
             self.watchers.notify(&MetadataReply::Changed { path });
         }
         for successor in self.operation_order.finish(id) {
             self.start(successor);
         }
-        let replies = std::iter::repeat_n(reply, operation.slots.len());
+        if replies.len() < operation.slots.len() {
+            replies.resize(operation.slots.len(), replies[0].clone());
+        }
         for (slot, mut reply) in operation.slots.into_iter().zip(replies) {
-            if let MetadataReply::Got { op_id, .. } | MetadataReply::Children { op_id, .. } =
-                &mut reply
+            if let MetadataReply::Got { op_id, .. }
+            | MetadataReply::Children { op_id, .. }
+            | MetadataReply::Put { op_id, .. } = &mut reply
             {
                 *op_id = slot.op_id;
             }
@@ -285,9 +292,45 @@ impl Driver {
     fn fail_pending(&mut self) {
         while let Some((&id, operation)) = self.operations.first_key_value() {
             let reply = time_out(&operation.request);
-            self.finish(id, reply);
+            self.finish(id, vec![reply]);
         }
         self.running.clear();
+    }
+}
+
+impl Operation {
+    /// Whether a request for the same path can become part of this operation.
+    fn can_merge(&self, request: &MetadataRequest, without_session: bool) -> bool {
+        if !request.is_change() {
+            return discriminant(&*self.request) == discriminant(request);
+        }
+        let creation = |request: &MetadataRequest| match request {
+            MetadataRequest::Put {
+                value,
+                expect,
+                kind,
+                ..
+            } if kind.is_sequential() => Some((value.clone(), *expect, *kind)),
+            _ => None,
+        };
+        creation(request).is_some_and(|it| Some(it) == creation(&self.request))
+            && self.without_session == without_session
+            && self.slots.len() < MAX_MERGED_CREATIONS
+    }
+}
+
+fn changed_path(reply: &MetadataReply) -> Option<&str> {
+    match reply {
+        MetadataReply::Put {
+            result: Ok((path, _)),
+            ..
+        }
+        | MetadataReply::Deleted {
+            path,
+            result: Ok(()),
+            ..
+        } => Some(path),
+        _ => None,
     }
 }
 

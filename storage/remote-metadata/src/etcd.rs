@@ -3,6 +3,7 @@
 //! As in Pulsar, a key is its full path, parents are not stored, a version is etcd's minus one, an
 //! ephemeral key is attached to the session's lease, and keys have no timestamps.
 
+mod batches;
 mod channel;
 mod lease;
 mod transaction;
@@ -14,13 +15,17 @@ mod proto {
 pub use channel::FULL;
 pub(crate) use lease::Lease;
 
+use crate::batcher::Batcher;
 use crate::connection::{Changes, Failure, Server};
+use batches::Transactions;
 use bytes::Bytes;
 use channel::{Channel, failure, next};
 use futures_util::{StreamExt, stream};
 use hulse_metadata_store::{Stat, path};
+use proto::request_op::Request;
 use proto::{
-    KeyValue, RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+    KeyValue, RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+    WatchResponse,
 };
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -31,21 +36,38 @@ use tonic::{Status, Streaming};
 const PAGE_KEYS: i64 = 2000;
 
 pub(crate) struct Connection {
-    channel: Channel,
+    channel: Rc<Channel>,
     lease: Rc<Lease>,
+    /// Apart from the others, because reads need no consensus.
+    reads: Batcher<Transactions>,
+    writes: Batcher<Transactions>,
+    /// Apart from the writes, because a full store accepts deletions.
+    deletions: Batcher<Transactions>,
 }
 
 impl Connection {
+    fn new(channel: Channel, lease: Rc<Lease>) -> Connection {
+        let channel = Rc::new(channel);
+        let batcher = || Batcher::new(Transactions(Rc::clone(&channel)));
+        Connection {
+            reads: batcher(),
+            writes: batcher(),
+            deletions: batcher(),
+            channel,
+            lease,
+        }
+    }
+
     pub async fn open(server: Server<'_>, timeout: Duration) -> Result<Connection, Failure> {
         let channel = Channel::connect(server).await?;
         let lease = Rc::new(Lease::open(&channel, timeout).await?);
-        Ok(Connection { channel, lease })
+        Ok(Connection::new(channel, lease))
     }
 
     pub async fn resume(server: Server<'_>, lease: Rc<Lease>) -> Result<Connection, Failure> {
         let channel = Channel::connect(server).await?;
         lease.renew(&channel).await?;
-        Ok(Connection { channel, lease })
+        Ok(Connection::new(channel, lease))
     }
 
     pub fn lease(&self) -> Rc<Lease> {
@@ -90,7 +112,7 @@ impl Connection {
             key: key(path),
             ..RangeRequest::default()
         };
-        let mut response: RangeResponse = self.channel.call("KV/Range", path, request).await?;
+        let mut response = self.read(path, request).await?;
         Ok(response.kvs.pop().map(|kv| (kv.value.clone(), stat(&kv))))
     }
 
@@ -103,7 +125,11 @@ impl Connection {
         };
         let mut names = BTreeSet::new();
         loop {
-            let page: RangeResponse = self.channel.call("KV/Range", path, request.clone()).await?;
+            let page = match request.revision {
+                0 => self.read(path, request.clone()).await?,
+                // A compacted revision would fail a whole batch.
+                _ => self.channel.call("KV/Range", path, request.clone()).await?,
+            };
             for kv in &page.kvs {
                 let relative = kv.key.get(prefix.len()..).unwrap_or_default();
                 let name = relative.split(|byte| *byte == b'/').next();
@@ -125,6 +151,22 @@ impl Connection {
                 request.revision = page.header.map_or(0, |header| header.revision);
             }
         }
+    }
+
+    async fn read(&self, path: &str, range: RangeRequest) -> Result<RangeResponse, Failure> {
+        let transaction = TxnRequest {
+            success: vec![operation(Request::Range(range))],
+            ..TxnRequest::default()
+        };
+        let mut response = self.reads.run((transaction, path.to_owned())).await?;
+        let range = response.responses.pop().and_then(|it| it.range);
+        range.ok_or_else(|| Failure::Unavailable("the response lacks the range".to_owned()))
+    }
+}
+
+fn operation(request: Request) -> RequestOp {
+    RequestOp {
+        request: Some(request),
     }
 }
 

@@ -2,13 +2,15 @@
 //!
 //! [`connect`] starts a thread that owns the store. On it, `driver` orders the requests, `routing`
 //! picks the local or the configuration store, `client` sends a request over the current
-//! `connection`, and `session` keeps the session alive and replaces a broken connection.
+//! `connection`, and `session` keeps the session alive and replaces a broken connection. A
+//! connection joins concurrent requests with `batcher`.
 //!
 //! Reads are linearizable. A watch is active before any request that is submitted after it. A
 //! change whose connection breaks fails with `Timeout`; a read is retried. When the session is
 //! lost, all pending requests fail with `Timeout`, so none of them runs in the next session.
 
 mod address;
+mod batcher;
 mod change;
 mod client;
 mod connection;

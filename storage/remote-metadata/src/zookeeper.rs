@@ -7,23 +7,28 @@
 //! its own empty keys with [`EMPTY_KEY_ACL`], so that they remain keys when they get children, and
 //! its own containers with [`CONTAINER_ACL`].
 
+mod batches;
 mod names;
 mod transaction;
 
+use crate::batcher::Batcher;
 use crate::connection::{Changes, Failure, Server};
 use crate::store::spawn_thread;
 use crate::tls::Tls;
+use batches::{Read, Reads, Writes};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_metadata_store::{MetadataError, Stat, path};
+use hulse_model::paths::ledgers::{PathKind, path_kind};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use zookeeper_client::{
-    self as zk, Acl, AddWatchMode, Client, Error, EventType, Permission, SessionInfo,
+    self as zk, Acl, AddWatchMode, Client, Error, EventType, MultiReadResult, Permission,
+    SessionInfo,
 };
 
 /// Children that one listing examines at a time.
-const LISTING_CONCURRENCY: usize = 64;
+const LISTING_CONCURRENCY: usize = 256;
 
 /// Grants the same as Pulsar's open ACL; the second entry is only a mark.
 static EMPTY_KEY_ACL: [Acl; 2] = [
@@ -46,6 +51,8 @@ struct Node {
 
 pub(crate) struct Connection {
     client: Client,
+    reads: Batcher<Reads>,
+    writes: Batcher<Writes>,
     /// Dropping it stops the client's thread.
     _stop: oneshot::Sender<()>,
 }
@@ -82,6 +89,8 @@ async fn connect(connector: zk::Connector, server: Server<'_>) -> Result<Connect
     .map_err(|error| Failure::Unavailable(error.to_string()))?;
     match connected.await {
         Ok(Ok(client)) => Ok(Connection {
+            reads: Batcher::new(Reads(client.clone())),
+            writes: Batcher::new(Writes(client.clone())),
             client,
             _stop: stop,
         }),
@@ -107,10 +116,15 @@ pub(crate) async fn end_session(
     session: &SessionInfo,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let Connection { client, _stop } = connect(connector(Some(session), timeout), server).await?;
+    let Connection {
+        client,
+        reads,
+        writes,
+        _stop,
+    } = connect(connector(Some(session), timeout), server).await?;
     let mut state = client.state_watcher();
     // A client that is not detached closes its session when it is dropped.
-    drop(client);
+    drop((client, reads, writes));
     while !state.state().is_terminated() {
         state.changed().await;
     }
@@ -159,72 +173,71 @@ impl Connection {
     }
 
     pub async fn get(&self, path: &str) -> Result<Option<(Bytes, Stat)>, Failure> {
-        let encoded = names::encode(path);
-        loop {
-            let found = self.after_sync(|| self.client.get_data(&encoded)).await;
-            let Some((value, found)) = found_or_none(path, found)? else {
-                return Ok(None);
-            };
-            if may_be_placeholder(&found) {
-                match self.node(path).await? {
-                    Some(node) if node.is_placeholder => return Ok(None),
-                    Some(node) if node.stat.czxid == found.czxid => {}
-                    // The node was replaced between the two reads.
-                    _ => continue,
-                }
-            }
-            return Ok(Some((value.into(), stat(&found))));
-        }
+        let found = self.read(path).await?;
+        let key = found.filter(|(_, node)| !node.is_placeholder);
+        Ok(key.map(|(value, node)| (value, stat(&node.stat))))
     }
 
     pub async fn children(&self, path: &str) -> Result<Vec<String>, Failure> {
-        let encoded = names::encode(path);
-        let listed = self
-            .after_sync(|| self.client.list_children(&encoded))
-            .await;
         let prefix = &path::subtree_prefix(path);
         let examine = async |name: String| {
-            let name = names::decode(&name);
             let child = format!("{prefix}{name}");
-            let has_key = self.find_key(vec![child], &mut Vec::new()).await?;
+            let has_key = is_ledger(&child) || self.find_key(vec![child], &mut Vec::new()).await?;
             Ok::<_, Failure>(has_key.then_some(name))
         };
-        let names: Vec<Option<String>> =
-            stream::iter(found_or_none(path, listed)?.unwrap_or_default())
-                .map(examine)
-                .buffer_unordered(LISTING_CONCURRENCY)
-                .try_collect()
-                .await?;
+        let names: Vec<Option<String>> = stream::iter(self.child_names(path).await?)
+            .map(examine)
+            .buffer_unordered(LISTING_CONCURRENCY)
+            .try_collect()
+            .await?;
         let mut names: Vec<String> = names.into_iter().flatten().collect();
         names.sort_unstable();
         Ok(names)
     }
 
-    /// Makes a read wait until the server has caught up with the leader. The library sends a
-    /// request when its future is created, so both travel together.
-    async fn after_sync<T, F>(&self, read: impl FnOnce() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
-        let (sync, read) = (self.client.sync("/"), read());
-        sync.await?;
-        read.await
+    async fn read(&self, path: &str) -> Result<Option<(Bytes, Node)>, Failure> {
+        let encoded = names::encode(path);
+        loop {
+            let found = found_or_none(path, self.reads.run(Read::Data(encoded.clone())).await)?;
+            let Some(MultiReadResult::Data { data, stat }) = found else {
+                return Ok(None);
+            };
+            let mut node = Node {
+                stat,
+                is_placeholder: false,
+                is_own_container: false,
+            };
+            if may_be_placeholder(&stat) {
+                match found_or_none(path, self.client.get_acl(&encoded).await)? {
+                    Some((acl, later)) if later.mzxid == stat.mzxid => {
+                        node.is_placeholder = acl != EMPTY_KEY_ACL;
+                        node.is_own_container = acl == CONTAINER_ACL;
+                    }
+                    // The node was changed between the two reads.
+                    _ => continue,
+                }
+            }
+            return Ok(Some((data.into(), node)));
+        }
     }
 
     async fn node(&self, path: &str) -> Result<Option<Node>, Failure> {
-        let found = found_or_none(path, self.client.get_acl(&names::encode(path)).await)?;
-        Ok(found.map(|(acl, stat)| Node {
-            stat,
-            is_placeholder: may_be_placeholder(&stat) && acl != EMPTY_KEY_ACL,
-            is_own_container: acl == CONTAINER_ACL,
-        }))
+        Ok(self.read(path).await?.map(|(_, node)| node))
+    }
+
+    async fn child_names(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let read = Read::Children(names::encode(path));
+        Ok(match found_or_none(path, self.reads.run(read).await)? {
+            Some(MultiReadResult::Children { children }) => {
+                children.iter().map(|name| names::decode(name)).collect()
+            }
+            _ => Vec::new(),
+        })
     }
 
     async fn child_paths(&self, path: &str) -> Result<Vec<String>, Failure> {
-        let names = found_or_none(path, self.client.list_children(&names::encode(path)).await)?;
-        let prefix = path::subtree_prefix(path);
-        let names = names.iter().flatten().map(|name| names::decode(name));
-        Ok(names.map(|name| format!("{prefix}{name}")).collect())
+        let (prefix, names) = (path::subtree_prefix(path), self.child_names(path).await?);
+        Ok(names.iter().map(|name| format!("{prefix}{name}")).collect())
     }
 
     /// Whether there is a key at or below one of `paths`. If not, `placeholders` has received all
@@ -248,6 +261,12 @@ impl Connection {
         }
         Ok(false)
     }
+}
+
+/// A ledger's node is never a placeholder, so a listing of thousands need not read them.
+fn is_ledger(path: &str) -> bool {
+    let below_chroot = path.rfind("/ledgers/").map(|at| &path[at..]);
+    below_chroot.is_some_and(|path| matches!(path_kind(path), PathKind::Ledger(_)))
 }
 
 fn may_be_placeholder(node: &zk::Stat) -> bool {

@@ -1,7 +1,7 @@
 //! What an operator does with `etcdctl`, through etcd's JSON gateway.
 
 use crate::metadata::{Metadata, MetadataKind, Options, spawn_etcd};
-use crate::network::{exchange, free_port};
+use crate::network::{exchange, free_port, http_get};
 use crate::server::all_ready;
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
@@ -77,6 +77,16 @@ impl Metadata {
         let header = format!("Authorization: {}\r\n", field(&response, "token")?);
         let body = format!(r#"{{"name":"{user}","password":{password:?}}}"#);
         self.post("auth/user/changepw", &body, &header).map(drop)
+    }
+
+    /// How many reads, writes and transactions the first server has been sent.
+    pub fn requests(&self) -> Result<u64> {
+        let metrics = http_get(&self.addresses()[0], "/metrics").context("etcd has no metrics")?;
+        let calls = metrics.lines().filter(|line| {
+            line.starts_with("grpc_server_started_total{") && line.contains("etcdserverpb.KV")
+        });
+        let count = |line: &str| line.rsplit(' ').next()?.parse::<f64>().ok();
+        Ok(calls.filter_map(count).sum::<f64>() as u64)
     }
 
     fn alarms(&self) -> Result<String> {

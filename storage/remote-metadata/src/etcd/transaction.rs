@@ -3,10 +3,10 @@
 use super::proto::compare::{Relation, Target};
 use super::proto::request_op::Request;
 use super::proto::{
-    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, ResponseOp,
-    TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, ResponseOp, TxnRequest,
+    TxnResponse,
 };
-use super::{Connection, first_key_below, key, stat};
+use super::{Connection, first_key_below, key, operation, stat};
 use crate::change::{Change, Written};
 use crate::connection::Failure;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ impl Connection {
             let mut transaction = guarded_by(&conditions);
             let delete = DeleteRangeRequest { key: key(path) };
             transaction.success = vec![operation(Request::DeleteRange(delete))];
-            let response: TxnResponse = self.channel.call("KV/Txn", path, transaction).await?;
+            let response = self.deletions.run((transaction, path.clone())).await?;
             check(&conditions, &response)?;
             return Ok(None);
         };
@@ -82,14 +82,13 @@ impl Connection {
                 true => Relation::Greater,
                 false => Relation::Equal,
             };
-            transaction
-                .compare
-                .push(compare(&lookup(path), relation, 0));
+            let existence = compare(&lookup(path), relation, 0);
+            (transaction.compare).extend((expect == Expect::Anything).then_some(existence));
             transaction.success = vec![
                 operation(Request::Put(put)),
                 operation(Request::Range(lookup(path))),
             ];
-            let response: TxnResponse = self.channel.call("KV/Txn", path, transaction).await?;
+            let response = self.writes.run((transaction, path.to_owned())).await?;
             if response.succeeded {
                 let written = response.responses.last().and_then(found).map(stat);
                 return written.ok_or_else(|| {
@@ -100,6 +99,26 @@ impl Connection {
             exists = !exists;
         }
     }
+}
+
+/// Whether all comparisons of a transaction hold, by the responses to its `failure` list.
+pub(super) fn holds(transaction: &TxnRequest, responses: &[ResponseOp]) -> bool {
+    let version_of = |compared: &Compare| {
+        let mut reads = transaction.failure.iter().zip(responses);
+        let (_, response) = reads.find(|(read, _)| {
+            matches!(&read.request, Some(Request::Range(it))
+                if (&it.key, &it.range_end) == (&compared.key, &compared.range_end))
+        })?;
+        Some(found(response).map_or(0, |kv| kv.version))
+    };
+    transaction
+        .compare
+        .iter()
+        .all(|it| match (version_of(it), it.target, it.relation()) {
+            (Some(found), Some(Target::Version(wanted)), Relation::Equal) => found == wanted,
+            (Some(found), Some(Target::Version(wanted)), Relation::Greater) => found > wanted,
+            _ => false,
+        })
 }
 
 /// A transaction that compares the conditions and, if one is not met, reads what each refers to.
@@ -156,12 +175,6 @@ fn compare(range: &RangeRequest, relation: Relation, version: i64) -> Compare {
         key: range.key.clone(),
         range_end: range.range_end.clone(),
         target: Some(Target::Version(version)),
-    }
-}
-
-fn operation(request: Request) -> RequestOp {
-    RequestOp {
-        request: Some(request),
     }
 }
 

@@ -4,7 +4,9 @@
 //! and a placeholder is checked for children by deleting it. The request is planned from reads and
 //! fails if they are outdated; then it is planned again.
 
-use super::{CONTAINER_ACL, Connection, EMPTY_KEY_ACL, Node, failure, names, stat};
+use super::batches::{Action, Step, Writes};
+use super::{Connection, Node, failure, names, stat};
+use crate::batcher::Sender;
 use crate::change::{Change, Written};
 use crate::connection::Failure;
 use bytes::Bytes;
@@ -12,21 +14,10 @@ use hulse_metadata_store::api::check_expect;
 use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataError, Stat, path};
 use hulse_model::WallTime;
 use std::collections::BTreeSet;
-use zookeeper_client::{Acls, CreateMode, Error, MultiWriteError, MultiWriteResult};
+use zookeeper_client::{CreateMode, Error, MultiWriteResult};
 
 /// Just below the default `jute.maxbuffer`. The server drops the connection on a larger request.
 const MAX_REQUEST_BYTES: usize = 0xf_ff00;
-/// An upper bound for one step's size without its path and value.
-const STEP_OVERHEAD_BYTES: usize = 96;
-
-enum Action {
-    Check(i32),
-    Create(Bytes, CreateMode),
-    Set(Bytes, i32),
-    Delete(i32),
-}
-
-type Step = (String, Action);
 
 impl Connection {
     pub async fn apply(&self, change: &Change) -> Result<Written, Failure> {
@@ -35,9 +26,20 @@ impl Connection {
             None => Plan::make(self, change).await?,
         };
         let last = loop {
-            match self.commit(&change.path, &steps).await? {
-                Some(mut results) => break results.pop(),
-                None => steps = Plan::make(self, change).await?,
+            let (_, size) = Writes::size(&steps);
+            if size > MAX_REQUEST_BYTES {
+                let reason = format!(
+                    "the request has {size} bytes, at most {MAX_REQUEST_BYTES} are allowed"
+                );
+                return Err(MetadataError::Io(change.path.clone(), reason).into());
+            }
+            match self.writes.run(steps).await {
+                Ok(last) => break last,
+                // A step found its node in another state than planned.
+                Err(Error::NoNode | Error::NodeExists | Error::BadVersion | Error::NotEmpty) => {
+                    steps = Plan::make(self, change).await?;
+                }
+                Err(error) => return Err(failure(&change.path, error)),
             }
         };
         let Some((_, kind)) = &change.put else {
@@ -58,54 +60,6 @@ impl Connection {
         let created_ms = node.map_or(0, |node| stat(&node.stat).created_ms);
         let created = Stat::created(WallTime(created_ms), kind.is_ephemeral());
         Ok(Some((path, created)))
-    }
-
-    /// `None` if a step found its node in another state than planned.
-    async fn commit(
-        &self,
-        target: &str,
-        steps: &[Step],
-    ) -> Result<Option<Vec<MultiWriteResult>>, Failure> {
-        let mut writer = self.client.new_multi_writer();
-        let mut size = 0;
-        for (path, action) in steps {
-            let path = &names::encode(path);
-            size += STEP_OVERHEAD_BYTES + path.len();
-            if let Action::Create(value, _) | Action::Set(value, _) = action {
-                size += value.len();
-            }
-            match action {
-                Action::Check(version) => writer.add_check_version(path, *version),
-                Action::Create(value, mode) => {
-                    let acl = match mode {
-                        CreateMode::Container => Acls::new(&CONTAINER_ACL),
-                        CreateMode::Persistent | CreateMode::PersistentSequential
-                            if value.is_empty() =>
-                        {
-                            Acls::new(&EMPTY_KEY_ACL)
-                        }
-                        _ => Acls::anyone_all(),
-                    };
-                    writer.add_create(path, value, &mode.with_acls(acl))
-                }
-                Action::Set(value, version) => writer.add_set_data(path, value, Some(*version)),
-                Action::Delete(version) => writer.add_delete(path, Some(*version)),
-            }
-            .map_err(|error| failure(path, error))?;
-        }
-        if size > MAX_REQUEST_BYTES {
-            let reason =
-                format!("the request has {size} bytes, at most {MAX_REQUEST_BYTES} are allowed");
-            return Err(MetadataError::Io(target.to_owned(), reason).into());
-        }
-        match writer.commit().await {
-            Ok(results) => Ok(Some(results)),
-            Err(MultiWriteError::OperationFailed {
-                source: Error::NoNode | Error::NodeExists | Error::BadVersion | Error::NotEmpty,
-                ..
-            }) => Ok(None),
-            Err(error) => Err(failure(target, error.into())),
-        }
     }
 }
 
@@ -159,8 +113,6 @@ impl Plan<'_> {
             steps: Vec::new(),
             deleted: BTreeSet::new(),
         };
-        // Catches up with the leader, so that no outdated read rejects the change.
-        connection.heartbeat().await?;
         for condition in &change.conditions {
             match condition {
                 Condition::Key(path, expect) => plan.require_key(path, *expect).await?,

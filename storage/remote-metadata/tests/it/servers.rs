@@ -1,6 +1,7 @@
 //! The stores against real ZooKeeper and etcd servers.
 
 mod apache;
+mod batches;
 mod etcd_passwords;
 mod etcd_quota;
 mod requests;
@@ -38,6 +39,9 @@ on_both_servers! {
     requests::an_own_change_is_reported_before_its_reply,
     requests::an_oversized_value_is_rejected_without_a_disconnect,
     requests::a_listing_of_several_pages_is_complete,
+    batches::concurrent_changes_keep_their_own_conditions,
+    batches::concurrent_changes_that_exclude_each_other_do_not_both_succeed,
+    batches::concurrent_sequential_keys_are_numbered_in_order,
     sessions::closing_deletes_ephemeral_keys_at_once,
     sessions::a_restart_replaces_the_session,
     sessions::a_short_outage_keeps_the_session_and_the_watches,
