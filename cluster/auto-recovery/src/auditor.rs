@@ -176,7 +176,7 @@ async fn mark_ledgers_of_lost_bookies(
     while let Some(batch) = scan.next_batch().await? {
         let present = bookies.iter().filter(|(id, _)| !bookies.is_gone(id));
         spared.extend(present.map(|(id, _)| id.to_owned()));
-        let mut is_current = false;
+        let (mut is_current, mut found) = (false, Vec::new());
         for stored in batch {
             let Some(mut lost) = stored.members() else {
                 tracing::warn!(
@@ -191,11 +191,13 @@ async fn mark_ledgers_of_lost_bookies(
             }
             lost.retain(|id| bookies.is_gone(id));
             if !lost.is_empty() {
-                marks::mark(store, stored.id, &lost).await?;
-                lost.into_iter()
-                    .for_each(|id| *marked.entry(id).or_default() += 1);
+                for id in &lost {
+                    *marked.entry(id.clone()).or_default() += 1;
+                }
+                found.push((stored.id, lost));
             }
         }
+        marks::mark_all(store, &found).await?;
     }
     for (id, count) in marked {
         tracing::warn!("bookie {id} is gone; its {count} ledgers are marked as under-replicated");

@@ -11,8 +11,10 @@ use hulse_bookkeeper_wire::recovery_keys::RESTORE_PENDING;
 use crate::bookies::Bookies;
 use crate::copy::{Copier, Extent, Pace};
 use crate::inventory::{Held, Inventory};
+use crate::lane::Attempt;
 use crate::ledger::{self, Ledger, StoredLedger};
-use crate::worker::{Attempt, Worker};
+use crate::repair::LANES;
+use crate::worker::Worker;
 use crate::{Error, Settings, Store, marks, restore};
 
 /// How much has been checked.
@@ -152,11 +154,13 @@ async fn repair(
         remaining.push(damage.ledger);
     }
     loop {
-        for ledger in std::mem::take(&mut remaining) {
-            match worker.attempt(ledger).await {
-                Ok(Attempt::Done) => {}
-                Ok(Attempt::Later(_)) => remaining.push(ledger),
-                Err(error) => _ = errors.insert(ledger, error.to_string()),
+        for group in std::mem::take(&mut remaining).chunks(LANES) {
+            for (&ledger, result) in group.iter().zip(worker.attempt_all(group).await) {
+                match result {
+                    Ok(Attempt::Done) => {}
+                    Ok(Attempt::Later(_)) => remaining.push(ledger),
+                    Err(error) => _ = errors.insert(ledger, error.to_string()),
+                }
             }
         }
         if remaining.is_empty() {

@@ -47,6 +47,17 @@ impl Connections {
         })
     }
 
+    /// The same settings without connections.
+    pub(crate) fn unconnected(&self) -> Connections {
+        Connections {
+            store: self.store.clone(),
+            tls: self.tls.clone(),
+            open: BTreeMap::new(),
+            failures: BTreeMap::new(),
+            ..*self
+        }
+    }
+
     pub(crate) fn recent_failure(&self, id: &str) -> Option<&str> {
         let (at, reason) = self.failures.get(id)?;
         (at.elapsed() < AVOIDANCE).then_some(reason)

@@ -1,8 +1,8 @@
 //! Reads, verifies and copies the entries of one replica. Copies keep their bytes, and only an entry
 //! that matches its digest is copied.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use hulse_bookkeeper_wire::{EncodedEntry, Request, Status};
 use tokio::time::Instant;
 
 use crate::bookies::Bookies;
+use crate::closer::lock;
 use crate::connections::Connections;
 use crate::ledger::{Ledger, Replica};
 use crate::{Counters, Error, Settings, Store};
@@ -89,7 +90,10 @@ impl Pace {
 pub(crate) struct Copier {
     pub(crate) connections: Connections,
     batch_entries_max: usize,
+    batch_bytes: usize,
     bytes_per_second: u64,
+    /// The time by which the rate limit allows what has been copied.
+    paid_until: Arc<Mutex<Instant>>,
     counters: Arc<Counters>,
 }
 
@@ -102,8 +106,21 @@ impl Copier {
         Ok(Copier {
             connections: Connections::new(store, settings)?,
             batch_entries_max: settings.batch_entries_max.max(1),
+            batch_bytes: BATCH_BYTES,
             bytes_per_second: settings.bytes_per_second,
+            paid_until: Arc::new(Mutex::new(Instant::now())),
             counters,
+        })
+    }
+
+    /// Copiers with their own connections, which share this one's memory and rate limit.
+    pub(crate) fn split(&self, count: usize) -> impl Iterator<Item = Copier> {
+        (0..count).map(move |_| Copier {
+            connections: self.connections.unconnected(),
+            batch_bytes: self.batch_bytes / count,
+            paid_until: Arc::clone(&self.paid_until),
+            counters: Arc::clone(&self.counters),
+            ..*self
         })
     }
 
@@ -272,12 +289,17 @@ impl Copier {
     pub(crate) async fn end_batch(&self, pace: &mut Pace, sizes: &[usize]) {
         pace.largest = sizes.iter().copied().fold(pace.largest, usize::max);
         let grown = self.batch_entries_max.min(4 * pace.batch_size);
-        pace.batch_size = (BATCH_BYTES / pace.largest).clamp(1, grown);
+        pace.batch_size = (self.batch_bytes / pace.largest).clamp(1, grown);
         if self.bytes_per_second > 0 {
             let seconds = sizes.iter().sum::<usize>() as f64 / self.bytes_per_second as f64;
-            let rest = Duration::from_secs_f64(seconds).saturating_sub(pace.started.elapsed());
-            if !rest.is_zero() {
-                tokio::time::sleep(rest).await;
+            let until = {
+                let mut paid_until = lock(&self.paid_until);
+                *paid_until = pace.started.max(*paid_until) + Duration::from_secs_f64(seconds);
+                *paid_until
+            };
+            // The timer rounds up to a millisecond. A shorter debt is carried over.
+            if until > Instant::now() + Duration::from_millis(1) {
+                tokio::time::sleep_until(until).await;
             }
         }
         pace.started = Instant::now();

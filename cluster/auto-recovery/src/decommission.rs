@@ -5,14 +5,17 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_metadata_store::Expect;
 use tokio::time::Instant;
 
 use crate::bookies::{self, Bookies, State};
-use crate::ledger::{self, StoredLedger};
+use crate::lane::Attempt;
+use crate::ledger::{self, BATCH_LEDGERS, StoredLedger};
 use crate::marks::{self, Mark};
-use crate::worker::{Attempt, Worker};
+use crate::repair::LANES;
+use crate::worker::Worker;
 use crate::{Counters, Error, Settings, Store, switches};
 
 /// The rounds in which every remaining ledger may fail before the command gives up.
@@ -84,28 +87,37 @@ pub async fn run(
             break;
         }
         // Marking them all first lets the bookies' workers take part.
-        for ledger in &remaining {
-            marks::mark(store, *ledger, &[id.to_owned()]).await?;
+        for batch in remaining.chunks(BATCH_LEDGERS) {
+            let marks = Vec::from_iter(batch.iter().map(|it| (*it, vec![id.to_owned()])));
+            marks::mark_all(store, &marks).await?;
         }
         let mut failed_rounds = 0;
         while !remaining.is_empty() {
             let (count, mut errors) = (remaining.len(), Vec::new());
-            for (index, ledger) in std::mem::take(&mut remaining).into_iter().enumerate() {
+            let mut untried = count;
+            for group in std::mem::take(&mut remaining).chunks(LANES) {
                 if store.get(&path).await?.is_none() {
                     return Err(Error::Failed(format!(
                         "{id} is no longer being decommissioned"
                     )));
                 }
-                match move_ledger(store, &mut worker, ledger, id).await {
-                    Ok(true) => moved += 1,
-                    Ok(false) => remaining.push(ledger),
-                    Err(error) => {
-                        remaining.push(ledger);
-                        errors.push(format!("ledger {ledger}: {error}"));
-                    }
+                let mut checks = Vec::new();
+                for (ledger, attempt) in group.iter().zip(worker.attempt_all(group).await) {
+                    checks.push(has_moved(store, *ledger, id, attempt));
                 }
-                let remaining = remaining.len() + count - index - 1;
-                on_progress(Progress { moved, remaining });
+                for (&ledger, result) in group.iter().zip(join_all(checks).await) {
+                    match result {
+                        Ok(true) => moved += 1,
+                        Ok(false) => remaining.push(ledger),
+                        Err(error) => {
+                            remaining.push(ledger);
+                            errors.push(format!("ledger {ledger}: {error}"));
+                        }
+                    }
+                    untried -= 1;
+                    let remaining = remaining.len() + untried;
+                    on_progress(Progress { moved, remaining });
+                }
             }
             failed_rounds = if errors.len() == count {
                 failed_rounds + 1
@@ -167,13 +179,13 @@ async fn check(store: &Store, id: &str) -> Result<(), Error> {
 }
 
 /// Returns whether the ledger no longer names the bookie.
-async fn move_ledger(
+async fn has_moved(
     store: &Store,
-    worker: &mut Worker,
     ledger: i64,
     id: &str,
+    attempt: Result<Attempt, Error>,
 ) -> Result<bool, Error> {
-    let attempt = worker.attempt(ledger).await?;
+    let attempt = attempt?;
     let stored = StoredLedger::read(store, ledger).await?;
     let is_named = stored.is_some_and(|stored| stored.names(id));
     // Apache's workers remove the mark without moving anything while the bookie answers.

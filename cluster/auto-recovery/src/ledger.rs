@@ -168,6 +168,22 @@ pub async fn ids(store: &Store) -> Result<Vec<i64>, Error> {
     Ok(all)
 }
 
+/// Those of `ids`, which must be sorted, that the listings of their directories lack.
+pub async fn unlisted(store: &Store, ids: &[i64]) -> Result<Vec<i64>, Error> {
+    let (mut directory, mut names, mut found) = (String::new(), Vec::new(), Vec::new());
+    for id in ids {
+        let path = ledger_path_under(store.root(), *id);
+        let (parent, name) = path.rsplit_once('/').unwrap_or_default();
+        if parent != directory {
+            (directory, names) = (parent.to_owned(), store.children(parent).await?);
+        }
+        if names.binary_search_by(|it| it.as_str().cmp(name)).is_err() {
+            found.push(*id);
+        }
+    }
+    Ok(found)
+}
+
 /// The ledgers that name a bookie, in ascending order, each with its ensemble size.
 pub async fn naming(store: &Store, bookie: &str) -> Result<Vec<(i64, u32)>, Error> {
     let (mut scan, mut found) = (Scan::new(store), Vec::new());

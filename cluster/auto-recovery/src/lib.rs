@@ -2,7 +2,7 @@
 //!
 //! All state is in BookKeeper's own keys below `underreplication`, so Apache's auditor, workers and
 //! shell can take part. One elected `auditor` marks the ledgers that name a lost bookie. Each
-//! `worker` locks a marked ledger, has it repaired (`repair`, `copy`) and removes the mark.
+//! `worker` has its `lane`s lock marked ledgers, repair them (`repair`, `copy`) and remove the marks.
 //!
 //! Start with [`AutoRecovery`], then `worker` and `repair`. [`check`], [`restore`] and [`problems`] serve
 //! an operator's commands.
@@ -10,11 +10,13 @@
 mod auditor;
 pub mod bookies;
 pub mod check;
+mod closer;
 mod connections;
 mod copy;
 pub mod decommission;
 mod election;
 pub mod inventory;
+mod lane;
 pub mod ledger;
 pub mod marks;
 pub mod problems;

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use hulse_bookkeeper_wire::recovery_keys;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError};
 
@@ -88,6 +89,22 @@ pub async fn mark(store: &Store, ledger: i64, bookies: &[String]) -> Result<(), 
     }
 }
 
+/// Marks several ledgers at the same time.
+pub(crate) async fn mark_all(store: &Store, ledgers: &[(i64, Vec<String>)]) -> Result<(), Error> {
+    let mut marks = Vec::new();
+    for (ledger, bookies) in ledgers {
+        marks.push(mark(store, *ledger, bookies));
+    }
+    join_all(marks).await.into_iter().collect()
+}
+
+/// Those of `ledgers` that are marked.
+pub(crate) async fn among(store: &Store, ledgers: &[i64]) -> Result<Vec<i64>, Error> {
+    let paths = ledgers.iter().map(|id| mark_path(store, *id)).collect();
+    let found = ledgers.iter().zip(store.get_all(paths).await?);
+    Ok(found.filter_map(|(id, mark)| mark.and(Some(*id))).collect())
+}
+
 pub(crate) fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
@@ -110,9 +127,7 @@ pub async fn list(store: &Store) -> Result<Vec<i64>, Error> {
     let mut marked = Vec::new();
     for batch in level.chunks(crate::ledger::BATCH_LEDGERS) {
         let ids: Vec<i64> = batch.iter().map(|(_, id)| id.cast_signed()).collect();
-        let paths = ids.iter().map(|id| mark_path(store, *id)).collect();
-        let found = ids.into_iter().zip(store.get_all(paths).await?);
-        marked.extend(found.filter(|(_, mark)| mark.is_some()).map(|(id, _)| id));
+        marked.extend(among(store, &ids).await?);
     }
     Ok(marked)
 }

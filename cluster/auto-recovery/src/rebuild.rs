@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use hulse_bookkeeper_wire::Status;
 use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_metadata_store::Expect;
@@ -41,7 +42,7 @@ pub struct Rebuild {
     store: Store,
     settings: Settings,
     id: String,
-    repairer: Repairer,
+    repairers: Vec<Repairer>,
     /// A bookie that returns, or an accepted restore, may let it go on.
     changes: Arc<Changes>,
 }
@@ -59,7 +60,9 @@ impl Rebuild {
             settings: settings.clone(),
             id: id.to_owned(),
             changes: store.watch(&[writable_bookies(store.root()), restore_path(store.root())])?,
-            repairer: Repairer::new(store, settings, Arc::clone(counters)).await?,
+            repairers: Repairer::new(store, settings, Arc::clone(counters))
+                .await?
+                .split(),
         })
     }
 
@@ -71,12 +74,18 @@ impl Rebuild {
         let path = bookies::rebuilding_path(&self.store, &self.id);
         let mut backoff = self.settings.retry_delay;
         loop {
-            for ledger in std::mem::take(&mut ledgers) {
-                match self.restore(ledger).await {
-                    Ok(()) => on_restored(ledger),
-                    Err(error) => {
-                        tracing::warn!("ledger {ledger} is not restored yet: {error}");
-                        ledgers.push(ledger);
+            for group in std::mem::take(&mut ledgers).chunks(self.repairers.len()) {
+                let mut restores = Vec::new();
+                for (repairer, ledger) in self.repairers.iter_mut().zip(group) {
+                    restores.push(restore(&self.store, repairer, &self.id, *ledger));
+                }
+                for (&ledger, result) in group.iter().zip(join_all(restores).await) {
+                    match result {
+                        Ok(()) => on_restored(ledger),
+                        Err(error) => {
+                            tracing::warn!("ledger {ledger} is not restored yet: {error}");
+                            ledgers.push(ledger);
+                        }
                     }
                 }
             }
@@ -87,28 +96,29 @@ impl Rebuild {
             backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
+}
 
-    async fn restore(&mut self, id: i64) -> Result<(), Error> {
-        let ledger = loop {
-            match StoredLedger::read(&self.store, id).await? {
-                None => return Ok(()),
-                Some(stored) if stored.is_closed() => break stored.decode()?,
-                // Its writer may count on the lost entries, or be stopped only by the lost fence.
-                Some(_) => self.repairer.close(id).await?,
-            }
-        };
-        let bookies = self.repairer.bookies().await?;
-        let (copier, own) = (&mut self.repairer.copier, self.id.as_str());
-        let tolerated = Some(Status::UNKNOWN_LEDGER_STATE);
-        let mut result = copier.fence(&bookies, own, &ledger, tolerated).await;
-        for replica in ledger.replicas() {
-            if let Some(last) = ledger.last_entry(replica.fragment)
-                && ledger.bookie(replica) == own
-            {
-                let extent = Extent::closed(last);
-                result = result.and(copier.fill(&bookies, &ledger, replica, extent, own).await);
-            }
+/// Gives the bookie `own` its entries and the fence of one ledger.
+async fn restore(store: &Store, repairer: &mut Repairer, own: &str, id: i64) -> Result<(), Error> {
+    let ledger = loop {
+        match StoredLedger::read(store, id).await? {
+            None => return Ok(()),
+            Some(stored) if stored.is_closed() => break stored.decode()?,
+            // Its writer may count on the lost entries, or be stopped only by the lost fence.
+            Some(_) => repairer.close(id).await?,
         }
-        result.map_err(|error| Error::Failed(error.to_string()))
+    };
+    let bookies = repairer.bookies().await?;
+    let copier = &mut repairer.copier;
+    let tolerated = Some(Status::UNKNOWN_LEDGER_STATE);
+    let mut result = copier.fence(&bookies, own, &ledger, tolerated).await;
+    for replica in ledger.replicas() {
+        if let Some(last) = ledger.last_entry(replica.fragment)
+            && ledger.bookie(replica) == own
+        {
+            let extent = Extent::closed(last);
+            result = result.and(copier.fill(&bookies, &ledger, replica, extent, own).await);
+        }
     }
+    result.map_err(|error| Error::Failed(error.to_string()))
 }

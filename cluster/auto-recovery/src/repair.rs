@@ -5,20 +5,22 @@
 //! The last fragment of an open ledger belongs to its writer, so such a ledger must be closed first.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hulse_ledger_store::{
-    LedgerClient, LedgerError, LedgerReply, LedgerRequest, LedgerStore, ReplySink, Wakeup,
-};
+use futures_util::future::join_all;
 use hulse_model::paths::ledgers::writable_bookies;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::bookies::Bookies;
+use crate::closer::{Closer, lock};
 use crate::copy::{Copier, CopyError, Extent};
 use crate::ledger::{Ledger, Replica};
 use crate::{Counters, Error, Settings, Store};
+
+/// The ledgers that one worker repairs at a time. Their requests share the bookies' syncs and the
+/// metadata store's batches.
+pub(crate) const LANES: usize = 16;
 
 /// The result of a repair that met no error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,13 +30,14 @@ pub(crate) enum Outcome {
     MustClose,
 }
 
+/// The bookies, and when their reading began.
+type Reading = (Instant, Arc<Bookies>);
+
 pub(crate) struct Repairer {
     store: Store,
     pub(crate) copier: Copier,
-    ledgers: Arc<dyn LedgerStore>,
-    /// Created for the first ledger that must be closed.
-    client: Option<(Box<dyn LedgerClient>, mpsc::UnboundedReceiver<LedgerReply>)>,
-    bookies: Option<(Instant, Arc<Bookies>)>,
+    closer: Arc<Closer>,
+    bookies: Arc<Mutex<Option<Reading>>>,
     bookies_age_max: Duration,
 }
 
@@ -44,38 +47,43 @@ impl Repairer {
         settings: &Settings,
         counters: Arc<Counters>,
     ) -> Result<Repairer, Error> {
-        let client = hulse_bookkeeper_client::Settings {
-            accepts_restore: settings.accepts_restore,
-            ledgers_root: store.root().to_owned(),
-            request_timeout: settings.request_timeout,
-            frame_bytes_max: settings.frame_bytes_max,
-            ..hulse_bookkeeper_client::Settings::default()
-        };
-        let tls = settings.tls.as_ref();
-        let ledgers = hulse_bookkeeper_client::start_with_tls(store.metadata(), client, tls).await;
         Ok(Repairer {
             store: store.clone(),
             copier: Copier::new(store, settings, counters)?,
-            ledgers: ledgers.map_err(|error| Error::Failed(error.to_string()))?,
-            client: None,
-            bookies: None,
+            closer: Arc::new(Closer::start(store, settings).await?),
+            bookies: Arc::default(),
             bookies_age_max: settings.retry_delay,
         })
     }
 
-    /// The bookies as read a moment ago.
-    pub(crate) async fn bookies(&mut self) -> Result<Arc<Bookies>, Error> {
-        if let Some((read_at, bookies)) = &self.bookies
-            && read_at.elapsed() < self.bookies_age_max
-        {
-            return Ok(Arc::clone(bookies));
-        }
-        self.read_bookies().await
+    /// Repairers for as many ledgers as are repaired at a time. They share the rate limit.
+    pub(crate) fn split(self) -> Vec<Repairer> {
+        let with = |copier| Repairer {
+            store: self.store.clone(),
+            copier,
+            closer: Arc::clone(&self.closer),
+            bookies: Arc::clone(&self.bookies),
+            bookies_age_max: self.bookies_age_max,
+        };
+        self.copier.split(LANES).map(with).collect()
     }
 
-    pub(crate) async fn read_bookies(&mut self) -> Result<Arc<Bookies>, Error> {
+    /// The bookies as read a moment ago.
+    pub(crate) async fn bookies(&self) -> Result<Arc<Bookies>, Error> {
+        let known = lock(&self.bookies).clone();
+        match known.filter(|(read_at, _)| read_at.elapsed() < self.bookies_age_max) {
+            Some((_, bookies)) => Ok(bookies),
+            None => self.read_bookies().await,
+        }
+    }
+
+    pub(crate) async fn read_bookies(&self) -> Result<Arc<Bookies>, Error> {
+        let started = Instant::now();
         let bookies = Arc::new(Bookies::read(&self.store).await?);
-        self.bookies = Some((Instant::now(), Arc::clone(&bookies)));
+        let mut known = lock(&self.bookies);
+        if known.as_ref().is_none_or(|(other, _)| *other <= started) {
+            *known = Some((started, Arc::clone(&bookies)));
+        }
         Ok(bookies)
     }
 
@@ -166,41 +174,16 @@ impl Repairer {
     }
 
     /// Fences the ledger's writer and closes the ledger.
-    pub(crate) async fn close(&mut self, ledger: i64) -> Result<(), Error> {
-        let failures = self.close_all(&[ledger]).await?;
-        (failures.into_iter().next()).map_or(Ok(()), |(_, reason)| Err(Error::Failed(reason)))
+    pub(crate) async fn close(&self, ledger: i64) -> Result<(), Error> {
+        self.closer.close(ledger).await
     }
 
     /// Closes several ledgers at once. Returns those that stay open, with the reasons.
-    pub(crate) async fn close_all(&mut self, ledgers: &[i64]) -> Result<Vec<(i64, String)>, Error> {
-        let (client, replies) = self.client.get_or_insert_with(|| {
-            let (sender, replies) = mpsc::unbounded_channel();
-            (self.ledgers.connect(Arc::new(Replies(sender))), replies)
-        });
-        let recover = |(op_id, &ledger)| LedgerRequest::Recover { op_id, ledger };
-        client.submit((0..).zip(ledgers).map(recover).collect());
-        let mut failures = Vec::new();
-        for _ in ledgers {
-            let Some(LedgerReply::Recovered { ledger, result, .. }) = replies.recv().await else {
-                return Err(Error::Failed("the ledger client has stopped".to_owned()));
-            };
-            match result {
-                Ok(_) | Err(LedgerError::NoSuchLedger(_)) => {}
-                Err(error) => failures.push((ledger, error.to_string())),
-            }
-        }
-        Ok(failures)
+    pub(crate) async fn close_all(&self, ledgers: &[i64]) -> Vec<(i64, String)> {
+        let results = join_all(ledgers.iter().map(|ledger| self.close(*ledger))).await;
+        let failure = |(ledger, result): (&i64, Result<(), Error>)| {
+            Some((*ledger, result.err()?.to_string()))
+        };
+        ledgers.iter().zip(results).filter_map(failure).collect()
     }
-}
-
-struct Replies(mpsc::UnboundedSender<LedgerReply>);
-
-impl ReplySink for Replies {
-    fn push(&self, replies: Vec<LedgerReply>) {
-        replies.into_iter().for_each(|it| _ = self.0.send(it));
-    }
-
-    fn wake(&self, _: Wakeup) {}
-
-    fn wait_for_read_capacity(&self) {}
 }

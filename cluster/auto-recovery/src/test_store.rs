@@ -20,6 +20,8 @@ struct State {
     failing_prefix: Option<String>,
     /// The path of every put and delete, successful or not.
     writes: Vec<String>,
+    /// The path of every read of a key.
+    reads: Vec<String>,
 }
 
 /// The store. Clones share it.
@@ -91,6 +93,12 @@ impl TestStore {
             .count()
     }
 
+    /// The number of reads of this key so far.
+    #[must_use]
+    pub fn reads(&self, path: &str) -> usize {
+        self.state().reads.iter().filter(|it| *it == path).count()
+    }
+
     /// A copy of all keys.
     #[must_use]
     pub fn back_up(&self) -> Tree {
@@ -113,6 +121,9 @@ impl TestStore {
             MetadataRequest::Put { .. } | MetadataRequest::Delete { .. }
         ) {
             state.writes.push(request.path().to_owned());
+        }
+        if let MetadataRequest::Get { path, .. } = request {
+            state.reads.push(path.clone());
         }
         let (reply, changed) = state.tree.apply(request, session, WallTime(0));
         if let Some(path) = changed {

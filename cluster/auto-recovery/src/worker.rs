@@ -1,4 +1,4 @@
-//! The replication worker: repairs the marked ledgers, one at a time.
+//! The replication worker: repairs the marked ledgers, a group at a time.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -6,34 +6,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_model::paths::ledgers::writable_bookies;
 use tokio::time::Instant;
 
 use crate::bookies::Bookies;
-use crate::ledger::StoredLedger;
-use crate::marks::{self, Locks, Mark};
-use crate::repair::{Outcome, Repairer};
+use crate::lane::{Attempt, Lane};
+use crate::ledger::BATCH_LEDGERS;
+use crate::marks;
+use crate::repair::{LANES, Repairer};
 use crate::{Changes, Counters, Error, Settings, Store, switches};
 
 /// The longest wait before a failed repair is tried again, and between two rounds.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// The result of an attempt that met no error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Attempt {
-    /// The ledger has no mark now.
-    Done,
-    /// It is locked, was marked again, or its writer still has time to replace a bookie.
-    Later(Duration),
-}
-
 pub(crate) struct Worker {
     store: Store,
     settings: Settings,
     counters: Arc<Counters>,
-    repairer: Repairer,
-    locks: Locks,
+    lanes: Vec<Lane>,
     /// When each open ledger's grace period began.
     open_since: BTreeMap<i64, Instant>,
     /// The time of each ledger's next attempt, and its backoff.
@@ -48,12 +40,13 @@ impl Worker {
         owner: &str,
         counters: Arc<Counters>,
     ) -> Result<Worker, Error> {
+        let repairer = Repairer::new(store, settings, Arc::clone(&counters)).await?;
+        let lane = |repairer| Lane::new(store, settings, owner, &counters, repairer);
         Ok(Worker {
             store: store.clone(),
             settings: settings.clone(),
-            repairer: Repairer::new(store, settings, Arc::clone(&counters)).await?,
+            lanes: repairer.split().into_iter().map(lane).collect(),
             counters,
-            locks: Locks::new(store, owner),
             open_since: BTreeMap::new(),
             retries: BTreeMap::new(),
             bookies: Arc::default(),
@@ -75,7 +68,9 @@ impl Worker {
                 tracing::warn!("cannot list the under-replicated ledgers: {error}");
                 Duration::ZERO
             });
-            self.repairer.copier.close_connections();
+            for lane in &mut self.lanes {
+                lane.repairer().copier.close_connections();
+            }
             // Every mark is a change, and must not cause a listing of its own.
             let pause = self.settings.retry_delay;
             tokio::time::sleep(pause).await;
@@ -93,7 +88,7 @@ impl Worker {
         if marked.is_empty() {
             return Ok(BACKOFF_MAX);
         }
-        let bookies = self.repairer.read_bookies().await?;
+        let bookies = self.lanes[0].repairer().read_bookies().await?;
         if bookies != self.bookies {
             self.bookies = bookies;
             self.retries.clear();
@@ -101,73 +96,56 @@ impl Worker {
         // In the same order, the workers would compete for every lock.
         let random = RandomState::new();
         marked.sort_by_cached_key(|ledger| random.hash_one(ledger));
-        for ledger in marked {
-            let (due, mut backoff) = self.retries.get(&ledger).copied().unzip();
-            if due.is_some_and(|due| due > Instant::now()) {
-                continue;
+        let now = Instant::now();
+        marked.retain(|ledger| self.retries.get(ledger).is_none_or(|(due, _)| *due <= now));
+        for batch in marked.chunks(BATCH_LEDGERS) {
+            // Other workers have repaired some since the listing.
+            let remaining = marks::among(&self.store, batch).await?;
+            for ledger in batch.iter().filter(|it| !remaining.contains(it)) {
+                self.retries.remove(ledger);
             }
-            if !switches::may_run(&self.store).await? {
-                return Ok(BACKOFF_MAX);
+            for group in remaining.chunks(LANES) {
+                if !switches::may_run(&self.store).await? {
+                    return Ok(BACKOFF_MAX);
+                }
+                for (ledger, result) in group.iter().zip(self.attempt_all(group).await) {
+                    self.schedule(*ledger, result);
+                }
             }
-            let wait = match self.attempt(ledger).await {
-                Ok(Attempt::Done) => {
-                    self.retries.remove(&ledger);
-                    continue;
-                }
-                Ok(Attempt::Later(wait)) => wait,
-                Err(error) => {
-                    self.counters.failures.fetch_add(1, Ordering::Relaxed);
-                    let doubled = backoff.unwrap_or_default() * 2;
-                    let wait =
-                        *backoff.insert(doubled.clamp(self.settings.retry_delay, BACKOFF_MAX));
-                    tracing::warn!("ledger {ledger} stays under-replicated for now: {error}");
-                    wait
-                }
-            };
-            let retry = (Instant::now() + wait, backoff.unwrap_or_default());
-            self.retries.insert(ledger, retry);
         }
         let next = self.retries.values().map(|(due, _)| *due).min();
         Ok(next.map_or(BACKOFF_MAX, |due| due - Instant::now()))
     }
 
-    /// Repairs a marked ledger under its lock, and removes the mark.
-    pub(crate) async fn attempt(&mut self, ledger: i64) -> Result<Attempt, Error> {
-        if !self.locks.acquire(ledger).await? {
-            return Ok(Attempt::Later(self.settings.retry_delay));
-        }
-        let result = self.attempt_locked(ledger).await;
-        self.locks.release(ledger).await;
-        result
+    /// Sets the time of a ledger's next attempt, if it needs one.
+    fn schedule(&mut self, ledger: i64, result: Result<Attempt, Error>) {
+        let (_, backoff) = self.retries.remove(&ledger).unzip();
+        let mut backoff = backoff.unwrap_or_default();
+        let wait = match result {
+            Ok(Attempt::Done) => return,
+            Ok(Attempt::Later(wait)) => wait,
+            Err(error) => {
+                self.counters.failures.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!("ledger {ledger} stays under-replicated for now: {error}");
+                backoff = (backoff * 2).clamp(self.settings.retry_delay, BACKOFF_MAX);
+                backoff
+            }
+        };
+        (self.retries).insert(ledger, (Instant::now() + wait, backoff));
     }
 
-    async fn attempt_locked(&mut self, ledger: i64) -> Result<Attempt, Error> {
-        let Some(mark) = Mark::read(&self.store, ledger).await? else {
-            return Ok(Attempt::Done);
-        };
-        // The mark may be newer than the list of bookies, which would then miss its cause.
-        let known = self.repairer.bookies().await?;
-        if !mark.bookies.iter().all(|bookie| known.is_gone(bookie)) {
-            self.repairer.read_bookies().await?;
+    /// Repairs at most [`LANES`] marked ledgers at the same time, and removes their marks.
+    pub(crate) async fn attempt_all(&mut self, ledgers: &[i64]) -> Vec<Result<Attempt, Error>> {
+        assert!(ledgers.len() <= LANES, "Invariant: each ledger has a lane");
+        let mut open_since = Vec::from_iter(ledgers.iter().map(|it| self.open_since.remove(it)));
+        let mut attempts = Vec::new();
+        for ((lane, ledger), since) in self.lanes.iter_mut().zip(ledgers).zip(&mut open_since) {
+            attempts.push(lane.attempt(*ledger, since));
         }
-        while let Some(stored) = StoredLedger::read(&self.store, ledger).await? {
-            let repair = self.repairer.repair(stored.decode()?, &mark.bookies);
-            if repair.await? == Outcome::Complete {
-                break;
-            }
-            let since = self.open_since.entry(ledger).or_insert_with(Instant::now);
-            let rest = (self.settings.open_ledger_grace_period).saturating_sub(since.elapsed());
-            if !rest.is_zero() {
-                return Ok(Attempt::Later(rest));
-            }
-            tracing::info!("closing ledger {ledger}, whose writer has not replaced a lost bookie");
-            self.repairer.close(ledger).await?;
+        let results = join_all(attempts).await;
+        for (ledger, since) in ledgers.iter().zip(open_since) {
+            self.open_since.extend(since.map(|since| (*ledger, since)));
         }
-        self.open_since.remove(&ledger);
-        if !mark.remove(&self.store, ledger).await? {
-            return Ok(Attempt::Later(Duration::ZERO));
-        }
-        (self.counters.repaired_ledgers).fetch_add(1, Ordering::Relaxed);
-        Ok(Attempt::Done)
+        results
     }
 }

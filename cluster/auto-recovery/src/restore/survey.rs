@@ -157,7 +157,7 @@ pub async fn survey(
         bytes_per_second: 0,
         ..settings.clone()
     };
-    let mut repairer = Repairer::new(store, settings, Arc::default()).await?;
+    let repairer = Repairer::new(store, settings, Arc::default()).await?;
     let copier = &mut Copier::new(store, settings, Arc::default())?;
     let bookies = &Bookies::read(store).await?;
     let inventory = &Inventory::read(&mut copier.connections, bookies).await;
@@ -205,7 +205,7 @@ pub async fn survey(
             }
             open.insert(id, is_certain);
         }
-        let mut failures = BTreeMap::from_iter(repairer.close_all(&unmoved).await?);
+        let mut failures = BTreeMap::from_iter(repairer.close_all(&unmoved).await);
         for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
             let id = stored.id;
             if let Some(reason) = failures.remove(&id) {

@@ -17,8 +17,9 @@ use hulse_quorum::ModelBookie;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::lane::Attempt;
 use crate::test_store::TestStore;
-use crate::worker::{Attempt, Worker};
+use crate::worker::Worker;
 use crate::{Error, Settings, Store, marks};
 
 const PASSWORD: &[u8] = b"secret";
@@ -216,7 +217,7 @@ impl Cluster {
 
     /// One attempt of a new worker.
     pub async fn attempt(&self, ledger: i64) -> Result<Attempt, Error> {
-        self.worker().await.attempt(ledger).await
+        self.worker().await.attempt_all(&[ledger]).await.remove(0)
     }
 }
 

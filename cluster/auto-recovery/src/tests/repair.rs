@@ -4,8 +4,8 @@ use hulse_bookkeeper_wire::{Request, Status, metadata};
 use hulse_model::paths::ledgers::ledger_path;
 
 use super::fixture::{Cluster, entry};
+use crate::lane::Attempt;
 use crate::marks::Locks;
-use crate::worker::Attempt;
 
 /// Ledger 1 has ten entries on `b0` and `b1`, and `b0` is lost.
 async fn with_lost_bookie(bookies: usize) -> Cluster {
@@ -241,4 +241,47 @@ async fn the_replacement_is_never_a_bookie_of_another_group() {
     (cluster.keys).set("/bookies", Some(r#"{"own": {"b3": {}}}"#.into()));
     assert_eq!(cluster.attempt(1).await, Ok(Attempt::Done));
     assert_eq!(cluster.ensembles(1), "b3 b1");
+}
+
+#[tokio::test]
+async fn ledgers_that_are_repaired_together_have_their_own_results() {
+    let cluster = Cluster::start(3).await;
+    for ledger in [1, 2, 3] {
+        cluster.write_closed(ledger, &[(&[0, 1], 10)]);
+    }
+    cluster.write_open(4, &[(&[0, 1], 10)]);
+    cluster.write_open(5, &[(&[0, 1], 7)]);
+    cluster.destroy(0);
+    for ledger in 1..=5 {
+        cluster.mark(ledger, &[0]).await;
+    }
+    cluster.replace_entry(1, 2, 4, None);
+    let other = Locks::new(&cluster.store, "other");
+    assert_eq!(other.acquire(3).await, Ok(true));
+    let results = cluster.worker().await.attempt_all(&[1, 2, 3, 4, 5]).await;
+    assert!(matches!(results[1..3], [Err(_), Ok(Attempt::Later(_))]));
+    assert_eq!(cluster.marked().await, [2, 3]);
+    for (ledger, count) in [(1, 10), (4, 10), (5, 7)] {
+        assert_eq!(cluster.ensembles(ledger).get(..5), Some("b2 b1"));
+        assert_eq!(cluster.entries(2, ledger), Vec::from_iter(0..count));
+    }
+}
+
+#[tokio::test]
+async fn ledgers_that_are_repaired_together_share_the_rate_limit() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.settings.bytes_per_second = 40_000;
+    let ledgers = Vec::from_iter(1..=10);
+    for ledger in &ledgers {
+        cluster.write_closed(*ledger, &[(&[0, 1], 10)]);
+        cluster.mark(*ledger, &[0]).await;
+    }
+    cluster.destroy(0);
+    let (mut worker, started) = (cluster.worker().await, Instant::now());
+    assert_eq!(
+        worker.attempt_all(&ledgers).await,
+        vec![Ok(Attempt::Done); 10]
+    );
+    // A hundred payloads of 100 bytes.
+    assert!(started.elapsed() >= Duration::from_millis(250));
 }

@@ -1,7 +1,7 @@
 //! Deletes the local copies of ledgers that were deleted or have moved to other bookies.
 //!
-//! Nothing is concluded from a listing. A ledger is deleted only after a read of its own key, and
-//! after the store has then shown this disk's cookie and its latest generation.
+//! A listing only finds candidates. A ledger is deleted only after a read of its own key, and after
+//! the store has then shown this disk's cookie and its latest generation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hulse_auto_recovery::bookies::Bookies;
-use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
+use hulse_auto_recovery::ledger::{self, BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::marks::{self, Locks, Mark};
 use hulse_auto_recovery::{Error, Store};
 use tokio::time::Instant;
@@ -20,6 +20,10 @@ use crate::Handle;
 
 /// The longest time between two collections of a read-only bookie, or after a failure.
 const URGENT_PERIOD: Duration = Duration::from_secs(60);
+
+/// A listing does not show that a ledger has moved, so all keys are read this many times within the
+/// wait for over-replicated ledgers.
+const SCANS_PER_WAIT: u32 = 4;
 
 pub(super) struct GarbageCollector {
     store: Store,
@@ -32,6 +36,8 @@ pub(super) struct GarbageCollector {
     locks: Locks,
     /// Since when each closed ledger has not named this bookie.
     unnamed_since: BTreeMap<i64, Instant>,
+    /// When the keys of all local ledgers were last read.
+    scanned_at: Option<Instant>,
 }
 
 impl GarbageCollector {
@@ -52,6 +58,7 @@ impl GarbageCollector {
             status: Arc::clone(status),
             locks: Locks::new(store, &settings.id),
             unnamed_since: BTreeMap::new(),
+            scanned_at: None,
         }
     }
 
@@ -77,7 +84,22 @@ impl GarbageCollector {
         // A ledger's key is written before its first entry, so it is there for all of these.
         let local = self.handle.ledgers();
         (self.unnamed_since).retain(|ledger, _| local.binary_search(ledger).is_ok());
-        for batch in local.chunks(BATCH_LEDGERS) {
+        let period = self.over_replicated_wait / SCANS_PER_WAIT;
+        if !period.is_zero() && self.scanned_at.is_none_or(|at| at.elapsed() >= period) {
+            self.examine(&local).await?;
+            self.scanned_at = Some(Instant::now());
+            return Ok(());
+        }
+        let mut candidates = ledger::unlisted(&self.store, &local).await?;
+        candidates.extend(self.unnamed_since.keys());
+        candidates.sort_unstable();
+        candidates.dedup();
+        self.examine(&candidates).await
+    }
+
+    /// Reads the keys of these ledgers, and deletes those that this bookie need not keep.
+    async fn examine(&mut self, ledgers: &[i64]) -> Result<(), Error> {
+        for batch in ledgers.chunks(BATCH_LEDGERS) {
             let (mut deleted, mut moved) = (Vec::new(), Vec::new());
             let found = StoredLedger::read_all(&self.store, batch).await?;
             for (&ledger, stored) in batch.iter().zip(found) {

@@ -35,6 +35,7 @@ struct Cluster {
     recovery: hulse_auto_recovery::Settings,
     tls: Option<ServerSettings>,
     scrub_interval: Duration,
+    over_replicated_wait: Duration,
     /// The creation time of new ledgers, or 0.
     time: i64,
 }
@@ -72,6 +73,7 @@ impl Cluster {
             directory: TempDir::new().unwrap(),
             tls: None,
             scrub_interval: Duration::ZERO,
+            over_replicated_wait: PERIOD,
             time: 0,
             recovery: hulse_auto_recovery::Settings {
                 retry_delay: PERIOD,
@@ -107,7 +109,7 @@ impl Cluster {
                 ..Settings::default()
             },
             gc_interval: PERIOD,
-            over_replicated_wait: PERIOD,
+            over_replicated_wait: self.over_replicated_wait,
             scrub_interval: self.scrub_interval,
             scrub_bytes_per_second: u64::MAX,
             runs_auto_recovery: false,
@@ -391,6 +393,30 @@ async fn garbage_is_collected_only_if_the_store_proves_the_deletion() {
     assert!(bookie.ledgers().ends_with(&[2, 3]));
     cluster.accept_restore().await;
     wait_until(async || bookie.ledgers().is_empty()).await;
+    bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn garbage_is_found_without_reading_the_ledgers_that_stay() {
+    let mut cluster = Cluster::new();
+    cluster.over_replicated_wait = Duration::from_secs(86_400);
+    let bookie = cluster.start("a", "a").await.unwrap();
+    // The keys are in three directories.
+    for ledger in [1, 2, 3, 10_001, 10_002, 1 << 32] {
+        cluster.name(ledger, &["a"], true);
+        bookie.copy(ledger, 0).await.unwrap();
+    }
+    cluster.keys.set(&ledger_path(1), None);
+    wait_until(async || !bookie.ledgers().contains(&1)).await;
+    let kept = [2, 10_002, 1 << 32];
+    let reads = || kept.map(|ledger| cluster.keys.reads(&ledger_path(ledger)));
+    // The first collection, which reads every key, is over once a second one has begun.
+    cluster.keys.set(&ledger_path(3), None);
+    wait_until(async || !bookie.ledgers().contains(&3)).await;
+    let before = reads();
+    cluster.keys.set(&ledger_path(10_001), None);
+    wait_until(async || bookie.ledgers() == kept).await;
+    assert_eq!(reads(), before);
     bookie.node.stop().await;
 }
 
