@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use hulse_disk_log::{ReadError, StoredEntry};
+use hulse_disk_log::{Location, ReadError, StoredEntry};
 use hulse_ledger_store::{Entry, LedgerError};
 
 use crate::index::Ledgers;
@@ -93,14 +93,11 @@ impl BookieReader {
         let mut bytes_left = bytes_max;
         let mut next = first;
         while next <= last && (found.is_empty() || bytes_left > 0) {
-            let (batch, fault) = self.read_range(ledger, next, last, bytes_left);
+            let (batch, fault) =
+                self.read_range(ledger, (next, last), bytes_left, found.is_empty());
             let count = batch.len();
             for stored in batch {
-                let bytes = stored.body.len();
-                if !found.is_empty() && bytes > bytes_left {
-                    return Ok(found);
-                }
-                bytes_left = bytes_left.saturating_sub(bytes);
+                bytes_left = bytes_left.saturating_sub(stored.body.len());
                 next = stored.entry + 1;
                 found.push(Entry {
                     entry: stored.entry,
@@ -173,12 +170,13 @@ impl BookieReader {
         Ok((last, damaged_bytes))
     }
 
+    /// Only with `needs_one` does it read an entry that exceeds `bytes_max`.
     fn read_range(
         &self,
         ledger: i64,
-        first: i64,
-        last: i64,
+        (first, last): (i64, i64),
         bytes_max: usize,
+        needs_one: bool,
     ) -> (Vec<StoredEntry>, Option<LedgerError>) {
         let count_max = (last - first).saturating_add(1).min(LOOKUP_BATCH_ENTRIES) as u32;
         let Some(range) = self.find(ledger, first, count_max) else {
@@ -188,7 +186,9 @@ impl BookieReader {
             ReadError::Damaged(text) => (first, text),
             ReadError::Io(text) | ReadError::OpenFailed(text) => (-1, text),
         };
+        let is_too_large = |it: &Location| !needs_one && it.body_bytes() > bytes_max as u64;
         let (found, fault) = match range.locations() {
+            Ok((_, locations)) if locations.first().is_some_and(is_too_large) => (Vec::new(), None),
             Ok((segment, locations)) => segment.read(ledger, first, &locations, bytes_max),
             Err(fault) => (Vec::new(), Some(fault)),
         };

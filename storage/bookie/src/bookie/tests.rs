@@ -319,6 +319,20 @@ fn repeated_sync_failure_stops_writes_but_not_reads() {
 }
 
 #[test]
+fn an_entry_beyond_the_byte_limit_is_not_read_from_the_disk() {
+    let disk = SimDisk::new();
+    let mut bookie = open(&disk);
+    fill(&mut bookie, 1, 0..10);
+    let read = |last, bytes_max| {
+        let before = disk.bytes_read();
+        let found = bookie.reader().read(1, 0, last, bytes_max).unwrap();
+        (found.len(), disk.bytes_read() - before)
+    };
+    assert_eq!(read(9, 450), read(0, usize::MAX));
+    assert_eq!(read(9, 750), read(1, usize::MAX));
+}
+
+#[test]
 fn read_error_affects_only_its_entry() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
