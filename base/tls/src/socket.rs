@@ -6,6 +6,7 @@ use crate::{PeerCertificate, Stream};
 use bytes::{Buf, BytesMut};
 use std::cell::RefCell;
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
@@ -107,7 +108,7 @@ impl Socket {
     #[inline]
     pub fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match &mut self.tls {
-            None => self.tcp.try_read_buf(buffer),
+            None => read_plain(&self.tcp, buffer),
             Some(tls) => tls.read(&self.tcp, buffer),
         }
     }
@@ -130,6 +131,20 @@ impl Socket {
         }
         self.tcp
     }
+}
+
+/// A read that leaves room has drained the socket, so its readiness is cleared without a second
+/// system call. Tokio's `poll_read` does the same, but its `try_read` does not.
+fn read_plain(tcp: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
+    let (room, mut drained) = (spare(buffer), None);
+    let result = tcp.try_io(Interest::READABLE, || match tcp.try_read_buf(buffer)? {
+        count if cfg!(unix) && (1..room).contains(&count) => {
+            drained = Some(count);
+            Err(ErrorKind::WouldBlock.into())
+        }
+        count => Ok(count),
+    });
+    drained.map_or(result, Ok)
 }
 
 fn spare(buffer: &BytesMut) -> usize {

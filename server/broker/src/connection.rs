@@ -23,7 +23,7 @@ use crate::registry::{EventBatch, Mailbox};
 pub use close::linger;
 use command_queue::CommandQueue;
 use hulse_events::SessionEvent;
-use hulse_model::SessionId;
+use hulse_model::{Now, SessionId};
 use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_session::{
     CloseReason, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames,
@@ -388,11 +388,13 @@ impl Connection {
     /// Passes buffered frames to the session until it pauses reading or a command has to wait for
     /// credit.
     fn decode(&mut self) {
+        let mut now = None;
         while self.may_decode() {
             match self.inbound.next_frame(self.session.is_connected()) {
                 Ok(Some(frame)) => {
                     self.frame_received = true;
-                    self.handle_input(SessionInput::Frame(frame));
+                    let now = *now.get_or_insert_with(|| self.broker.now());
+                    self.handle_input_at(now, SessionInput::Frame(frame));
                 }
                 Ok(None) => self.undecoded = false,
                 Err(error) => {
@@ -424,8 +426,8 @@ impl Connection {
     }
 
     fn handle_events(&mut self, batch: EventBatch) {
+        let now = self.broker.now();
         if batch.permissions_changed && self.closing.is_none() {
-            let now = self.broker.now();
             let revoked = self.session.recheck_permissions(now, &mut self.effects);
             (self.broker.refusals).log_revocations(&revoked, self.peer, now.instant);
         }
@@ -440,7 +442,7 @@ impl Connection {
                     request_id: 0,
                     error,
                 } => self.handle_reloaded(Err(error)),
-                event => self.handle_input(SessionInput::Event(event)),
+                event => self.handle_input_at(now, SessionInput::Event(event)),
             }
         }
         self.apply_effects();
@@ -478,8 +480,12 @@ impl Connection {
     }
 
     fn handle_input(&mut self, input: SessionInput) {
+        self.handle_input_at(self.broker.now(), input);
+    }
+
+    /// Lets a batch of inputs share one reading of the clocks.
+    fn handle_input_at(&mut self, now: Now, input: SessionInput) {
         if self.closing.is_none() {
-            let now = self.broker.now();
             self.session.handle(now, input, &mut self.effects);
         }
     }

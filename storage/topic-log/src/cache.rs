@@ -13,6 +13,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hulse_model::{Instant, Position};
 use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, Hash, Hasher};
 use std::time::Duration;
 
 /// The maximum time an entry stays cached.
@@ -25,13 +26,46 @@ const OVERHEAD_BYTES: usize = 120;
 
 /// Log number and position. Log numbers are not reused, so a closed log's entries are never found
 /// and simply expire.
-type Key = (u32, Position);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Key(u32, Position);
+
+type Entries = HashMap<Key, Bytes, BuildHasherDefault<KeyHasher>>;
+
+/// Entries are added, read and evicted in order, so eight in a row get adjacent slots. That saves
+/// most of the CPU cache misses of a large table.
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Key(log, Position { ledger, entry }) = *self;
+        let row = FixedState::default().hash_one((log, ledger, entry >> 3));
+        // The table takes the slot from the low bits, and compares the high bits first.
+        let place = entry.cast_unsigned() & 7;
+        state.write_u64(row ^ place ^ (place << 61));
+    }
+}
+
+/// Passes on the hash that [`Key`] has computed.
+#[derive(Debug, Default)]
+struct KeyHasher(u64);
+
+impl Hasher for KeyHasher {
+    fn write(&mut self, _: &[u8]) {
+        unreachable!("Invariant: a key writes one number");
+    }
+
+    fn write_u64(&mut self, hash: u64) {
+        self.0 = hash;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// The cache of one shard.
 #[derive(Debug)]
 pub struct TailCache {
     /// Never iterated.
-    entries: HashMap<Key, Bytes, FixedState>,
+    entries: Entries,
     appended: EvictionQueue,
     read: EvictionQueue,
     now: Instant,
@@ -56,7 +90,7 @@ impl TailCache {
     #[must_use]
     pub fn new(budget_bytes: usize) -> TailCache {
         let mut cache = TailCache {
-            entries: HashMap::with_hasher(FixedState::default()),
+            entries: Entries::default(),
             appended: EvictionQueue::default(),
             read: EvictionQueue::default(),
             now: Instant(0),
@@ -120,7 +154,7 @@ impl TailCache {
     pub fn insert_appended(&mut self, log: u32, position: Position, body: Bytes) {
         let now = self.now;
         self.appended
-            .insert(&mut self.entries, now, (log, position), body);
+            .insert(&mut self.entries, now, Key(log, position), body);
     }
 
     /// Caches an entry that was just read from storage.
@@ -130,7 +164,7 @@ impl TailCache {
         self.read.insert(
             &mut self.entries,
             self.now,
-            (log, position),
+            Key(log, position),
             TailCache::detached(body),
         );
     }
@@ -138,7 +172,7 @@ impl TailCache {
     /// An entry's body.
     #[must_use]
     pub fn get(&self, log: u32, position: Position) -> Option<Bytes> {
-        self.entries.get(&(log, position)).cloned()
+        self.entries.get(&Key(log, position)).cloned()
     }
 
     pub(crate) fn count_hit(&mut self, body: &Bytes) {
@@ -171,13 +205,7 @@ impl TailCache {
 }
 
 impl EvictionQueue {
-    fn insert(
-        &mut self,
-        entries: &mut HashMap<Key, Bytes, FixedState>,
-        now: Instant,
-        key: Key,
-        body: Bytes,
-    ) {
+    fn insert(&mut self, entries: &mut Entries, now: Instant, key: Key, body: Bytes) {
         let cost = body.len() + OVERHEAD_BYTES;
         if cost > self.budget_bytes || entries.contains_key(&key) {
             return;
@@ -188,14 +216,14 @@ impl EvictionQueue {
         self.evict_excess(entries);
     }
 
-    fn evict_excess(&mut self, entries: &mut HashMap<Key, Bytes, FixedState>) {
+    fn evict_excess(&mut self, entries: &mut Entries) {
         while self.bytes > self.budget_bytes && !self.order.is_empty() {
             self.evictions += 1;
             self.evict_oldest(entries);
         }
     }
 
-    fn evict_oldest(&mut self, entries: &mut HashMap<Key, Bytes, FixedState>) {
+    fn evict_oldest(&mut self, entries: &mut Entries) {
         if let Some((_, key, cost)) = self.order.pop_front() {
             entries.remove(&key);
             self.bytes -= cost;

@@ -44,6 +44,8 @@ pub struct Inbound {
     read_bytes: usize,
     /// See [`Inbound::take_partial_progress`].
     made_progress: bool,
+    /// The last read left room in the buffer, so the peer may send nothing for a long time.
+    is_drained: bool,
 }
 
 /// The result of one socket read.
@@ -67,6 +69,7 @@ impl Inbound {
             frame_bytes_max: connected_frame_bytes_max.min(HANDSHAKE_FRAME_BYTES_MAX),
             read_bytes: READ_BYTES_MIN,
             made_progress: false,
+            is_drained: false,
         }
     }
 
@@ -104,6 +107,7 @@ impl Inbound {
             Ok(0) => Ok(ReadOutcome::Eof),
             Ok(count) => {
                 self.made_progress = true;
+                self.is_drained = self.buffer.len() < self.buffer.capacity();
                 self.adapt_read_size(count);
                 Ok(ReadOutcome::Bytes(count))
             }
@@ -133,6 +137,9 @@ impl Inbound {
             // The next message may be large too, and should use little memory while it waits for a
             // permit.
             self.read_bytes = READ_BYTES_MIN;
+        }
+        if frame.is_none() && self.is_drained {
+            self.release_empty_buffer();
         }
         Ok(frame)
     }

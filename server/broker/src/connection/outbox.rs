@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
 /// Slices per vectored write. Linux accepts up to 1024.
-const SLICES_MAX: usize = 64;
+const SLICES_MAX: usize = 256;
 
 /// Entries up to this size are copied after their header, which is cheaper than a separate slice.
 const COPIED_BYTES_MAX: usize = 512;

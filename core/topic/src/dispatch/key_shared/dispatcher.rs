@@ -102,13 +102,15 @@ impl Dispatcher {
         if self.replay.has_unread() {
             return self.read_replay(view, ctx);
         }
+        if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
+            return;
+        }
         let has_new = self.may_read_ahead(view.settings) && self.next_to_read(view).is_some();
         let Some(keys) = &mut self.key_shared else {
             return;
         };
         let has_replays = keys.waiting.has_any_for(capacity_check(&self.consumers));
-        let is_idle = self.reader.in_flight.is_none() && self.reader.retry_at.is_none();
-        if !is_idle || !(has_replays || has_new) {
+        if !(has_replays || has_new) {
             return;
         }
         keys.last_read_was_replay = has_replays && !(has_new && keys.last_read_was_replay);

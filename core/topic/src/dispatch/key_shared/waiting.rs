@@ -296,7 +296,12 @@ impl WaitingEntries {
     /// Whether any consumer has capacity for its first waiting entry.
     pub fn has_any_for(&self, has_capacity: impl Fn(usize, EntrySize) -> bool) -> bool {
         self.ready.iter().any(|(recipient, ready)| {
-            let first = ready.first();
+            // Most consumers that have waiting entries have no permits, which needs no search.
+            let nothing = EntrySize {
+                bytes: 0,
+                messages: 0,
+            };
+            let first = ready.first().filter(|_| has_capacity(*recipient, nothing));
             let size = first.and_then(|(at, hash)| self.by_hash.get(&(*hash, *at)));
             size.is_some_and(|size| {
                 let alone = EntrySize {
