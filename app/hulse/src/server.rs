@@ -10,9 +10,6 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Network I/O threads. Shards and disk I/O have their own threads.
-const SOCKET_THREADS: usize = 2;
-
 /// Stack of a socket thread, bytes. Nothing there is recursive.
 const STACK_BYTES: usize = 1024 * 1024;
 
@@ -93,7 +90,7 @@ fn log_memory_budget(settings: &BrokerSettings) {
 /// The runtime for sockets and timers.
 pub fn runtime() -> std::io::Result<Runtime> {
     Builder::new_multi_thread()
-        .worker_threads(SOCKET_THREADS)
+        .worker_threads(hulse_broker::socket_threads())
         .thread_name("hulse-sockets")
         .thread_stack_size(STACK_BYTES)
         .enable_all()

@@ -6,6 +6,7 @@ mod compaction;
 pub(crate) mod gzip;
 pub(crate) mod lag;
 mod managed_ledgers;
+mod namespaces;
 mod network;
 mod offload;
 pub(crate) mod process;
@@ -73,6 +74,9 @@ impl MetricsManager {
     pub async fn scrape(&self, broker: &BrokerFacade) -> ApiResult<MetricsText> {
         let permit = self.scrape_limiter.acquire().await?;
         let mut samples = Samples::new(&broker.settings().cluster);
+        if !broker.settings().topic_level_metrics {
+            samples.sum_by_namespace();
+        }
         add_server_metrics(broker, &mut samples);
         add_bookkeeper_metrics(broker, &mut samples);
         let is_blocked = u64::from(are_writes_blocked(broker).await);

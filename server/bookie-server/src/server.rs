@@ -121,6 +121,7 @@ impl Server {
             JournalSettings {
                 reader_threads: settings.reader_threads,
                 compaction_bytes_per_second: settings.compaction_bytes_per_second,
+                group_wait: settings.journal_group_wait,
                 is_urgent: disk_monitor.is_full(),
             },
             move |elapsed| syncs.syncs.record(elapsed, std::iter::once((0, true))),

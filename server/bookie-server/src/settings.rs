@@ -22,6 +22,8 @@ pub struct Settings {
     pub reader_threads: u32,
     /// The write rate limit of segment compaction.
     pub compaction_bytes_per_second: u64,
+    /// The longest time that an add waits for others to share its sync.
+    pub journal_group_wait: Duration,
     /// The bookie becomes read-only when this part of the disk is used.
     pub disk_usage_threshold: f64,
     /// The bookie becomes writable again below this usage, or below the threshold if that is lower.
@@ -52,6 +54,7 @@ impl Default for Settings {
             batch_read_bytes_max: 5 * 1024 * 1024,
             reader_threads: 4,
             compaction_bytes_per_second: 32 * 1024 * 1024,
+            journal_group_wait: Duration::from_millis(1),
             disk_usage_threshold: 0.95,
             disk_usage_low_threshold: 0.95,
             disk_check_interval: Duration::from_secs(10),

@@ -120,6 +120,7 @@ impl DataDirectory {
             JournalSettings {
                 reader_threads: settings.reader_threads,
                 compaction_bytes_per_second: settings.compaction_bytes_per_second,
+                group_wait: settings.journal_group_wait,
                 is_urgent: disk_monitor.is_low(),
             },
             move |elapsed| counters.journal_commit.record(elapsed),

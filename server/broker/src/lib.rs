@@ -63,4 +63,5 @@ pub use replication::EdgeEndpoint;
 pub use server::{Broker, ShutdownOutcome, url};
 pub use settings::{BacklogQuotaSettings, BrokerSettings};
 pub use start_error::StartError;
+pub use threads::sizing::socket_threads;
 pub use tls::TlsSettings;

@@ -5,7 +5,7 @@ use hulse_events::{SessionEvent, ToSession};
 use hulse_model::SessionId;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -27,7 +27,8 @@ pub struct EventBatch {
 /// All sessions of this process.
 #[derive(Default)]
 pub struct SessionRegistry {
-    sessions: Mutex<Sessions>,
+    /// Shards only read it, so they do not wait for each other.
+    sessions: RwLock<Sessions>,
     memory: Arc<MemoryManager>,
     connection_closed: Notify,
 }
@@ -64,7 +65,7 @@ impl SessionRegistry {
         address: IpAddr,
         limits: ConnectionLimits,
     ) -> Result<(SessionId, Mailbox), String> {
-        let mut sessions = self.lock();
+        let mut sessions = self.write();
         if limits.connections_max != 0 && sessions.connections >= limits.connections_max {
             return Err(format!(
                 "Reached the maximum number of connections: {} are open (brokerMaxConnections)",
@@ -84,12 +85,12 @@ impl SessionRegistry {
 
     /// Registers a session without a connection, for the broker's own requests to topics.
     pub fn register_internal(&self) -> (SessionId, Mailbox) {
-        self.lock().add()
+        self.write().add()
     }
 
     /// Removes a closed connection. Later events for it are dropped.
     pub fn unregister(&self, session: SessionId, address: IpAddr) {
-        let mut sessions = self.lock();
+        let mut sessions = self.write();
         sessions.mailboxes.remove(&session);
         sessions.connections = sessions.connections.saturating_sub(1);
         if let Some(count) = sessions.by_address.get_mut(&address) {
@@ -117,7 +118,7 @@ impl SessionRegistry {
 
     /// How many connections there are.
     pub fn connections(&self) -> u32 {
-        self.lock().connections
+        self.read().connections
     }
 
     /// Sends events to their mailboxes as one ordered batch per session.
@@ -136,7 +137,7 @@ impl SessionRegistry {
         if batches.is_empty() {
             return;
         }
-        let sessions = self.lock();
+        let sessions = self.read();
         for (session, events) in batches {
             if let Some(mailbox) = sessions.mailboxes.get(&session) {
                 let memory_guard =
@@ -153,7 +154,7 @@ impl SessionRegistry {
 
     /// Tells every session that permissions have changed.
     pub fn recheck_permissions(&self) {
-        for mailbox in self.lock().mailboxes.values() {
+        for mailbox in self.read().mailboxes.values() {
             let _ = mailbox.send(EventBatch {
                 events: Vec::new(),
                 permissions_changed: true,
@@ -162,9 +163,13 @@ impl SessionRegistry {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Sessions> {
+    fn read(&self) -> RwLockReadGuard<'_, Sessions> {
         // Nothing that can panic runs under this lock.
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Sessions> {
+        (self.sessions.write()).unwrap_or_else(PoisonError::into_inner)
     }
 }
 

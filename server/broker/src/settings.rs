@@ -137,6 +137,12 @@ pub struct BrokerSettings {
     pub disk_bytes_max: u64,
     /// Write rate limit for segment compaction (`hulse.rewritingRateMb`).
     pub compaction_bytes_per_second: u64,
+    /// The longest time that an append waits for others to share its sync
+    /// (`journalMaxGroupWaitMSec`).
+    pub journal_group_wait: Duration,
+    /// Whether `/metrics` has series for topics instead of their sums by namespace
+    /// (`exposeTopicLevelMetricsInPrometheus`).
+    pub topic_level_metrics: bool,
     /// Size of a segment file of the log (`hulse.segmentSizeMb`).
     pub segment_bytes: u64,
     /// Whether deliveries carry their permit cost, as in PIP-491 (`hulse.messagePermits`).
@@ -256,10 +262,12 @@ impl Default for BrokerSettings {
             offloader: hulse_offload::Settings::default(),
             publish_buffer_bytes: DEFAULT_PUBLISH_BUFFER_BYTES,
             tail_cache_bytes: 64 * MIB,
-            shards: 1,
+            shards: crate::threads::sizing::default_shards(),
             reader_threads: 1,
             disk_bytes_max: 0,
             compaction_bytes_per_second: 64 * MIB,
+            journal_group_wait: Duration::from_millis(1),
+            topic_level_metrics: true,
             segment_bytes: 64 * MIB,
             message_permits: true,
             status_file: PathBuf::new(),

@@ -11,3 +11,4 @@
 
 pub mod shard_inbox;
 pub mod shard_thread;
+pub mod sizing;

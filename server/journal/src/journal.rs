@@ -1,7 +1,7 @@
 //! The journal thread and the startup of its helpers: readers, segment preallocation and
 //! compaction.
 //!
-//! All queued appends form one group commit with one sync. Reads run on separate threads so that
+//! All queued appends form one group commit with one sync, which may wait for more. Reads run on separate threads so that
 //! backlog reads never queue ahead of a receipt.
 //!
 //! **A failed sync** leaves the file's contents unknown, even if a later sync succeeds. The log
@@ -10,6 +10,7 @@
 
 use super::batch::JournalBatch;
 use super::compactor::run_compactions;
+use super::group_wait::GroupWait;
 use super::preallocator::preallocate_segments;
 use super::queue::{Queue, QueueStatus};
 use super::reader::{ReadWork, read};
@@ -48,8 +49,8 @@ pub trait Caller<Reply>: Send + Sync {
 }
 
 enum JournalRequest<S: Store> {
-    /// One caller's requests in order, and the size of their entries.
-    Requests(Vec<S::Request>, u64, Arc<dyn Caller<S::Reply>>),
+    /// One caller's requests in order, the size of their entries, and when they were sent.
+    Requests(Vec<S::Request>, u64, Arc<dyn Caller<S::Reply>>, Instant),
     /// Compaction has copied live entries to a new segment.
     Compacted(Box<CompactionResult>),
     /// A health check.
@@ -71,6 +72,8 @@ pub struct JournalSettings {
     pub reader_threads: u32,
     /// The compaction write rate limit.
     pub compaction_bytes_per_second: u64,
+    /// The longest time that an append waits for others to share its sync.
+    pub group_wait: Duration,
     /// While set, compaction is not rate limited.
     pub is_urgent: Arc<AtomicBool>,
 }
@@ -145,6 +148,7 @@ impl<S: Store> Journal<S> {
             on_commit: Box::new(on_commit),
             supervisor: supervisor.clone(),
             last_cleanup: Instant::now(),
+            group_wait: GroupWait::new(settings.group_wait),
             sync_marker_at: None,
             has_many_spares: false,
         };
@@ -197,8 +201,8 @@ impl<S: Store> JournalHandle<S> {
         if !journal_requests.is_empty() {
             self.backlog_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-            self.work
-                .push(JournalRequest::Requests(journal_requests, bytes, caller));
+            let request = JournalRequest::Requests(journal_requests, bytes, caller, Instant::now());
+            self.work.push(request);
         }
     }
 
@@ -223,6 +227,7 @@ struct JournalThread<S: Store> {
     on_commit: Box<dyn Fn(Duration) + Send>,
     supervisor: Supervisor,
     last_cleanup: Instant,
+    group_wait: GroupWait,
     sync_marker_at: Option<Instant>,
     has_many_spares: bool,
 }
@@ -237,6 +242,7 @@ impl<S: Store> JournalThread<S> {
                 self.last_cleanup = Instant::now();
                 self.store.bookie().retry_cleanup();
             }
+            self.gather(&mut waiting);
             self.step(waiting.drain(..));
             self.request_preallocation();
         }
@@ -247,6 +253,26 @@ impl<S: Store> JournalThread<S> {
                  will take slightly longer"
             ),
         }
+    }
+
+    /// Lets further appends join those in `waiting`, if that is likely to save syncs.
+    fn gather(&mut self, waiting: &mut Vec<JournalRequest<S>>) {
+        let arrival = |request: &JournalRequest<S>| match request {
+            JournalRequest::Requests(_, 1.., _, at) => Some(*at),
+            _ => None,
+        };
+        let Some(first) = waiting.iter().find_map(arrival) else {
+            return;
+        };
+        let (now, bytes) = (Instant::now(), self.handle.backlog_bytes());
+        let Some(deadline) = self.group_wait.deadline(now, first, bytes) else {
+            return;
+        };
+        // Not on the queue's condition variable, so that the senders wake nobody.
+        std::thread::sleep(deadline - now);
+        self.handle.work.take(waiting, Some(deadline));
+        let last = waiting.iter().rev().find_map(arrival);
+        self.group_wait.record(deadline, last.unwrap_or(first));
     }
 
     /// Cleanup needs its own timer because no publish wakes the thread when the disk is full.
@@ -261,7 +287,7 @@ impl<S: Store> JournalThread<S> {
         let mut pings = Vec::new();
         for work in waiting {
             match work {
-                JournalRequest::Requests(requests, bytes, caller) => {
+                JournalRequest::Requests(requests, bytes, caller, _) => {
                     batch.add(requests, bytes, caller)
                 }
                 JournalRequest::Compacted(done) => self.apply_compaction(done),

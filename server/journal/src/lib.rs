@@ -9,6 +9,7 @@
 
 mod batch;
 mod compactor;
+mod group_wait;
 pub mod inline_poll;
 mod journal;
 mod preallocator;

@@ -244,6 +244,11 @@ fn storage(keys: &mut Keys<'_>) -> hulse_bookie_server::Settings {
             true => rate,
             false => default.compaction_bytes_per_second,
         },
+        journal_group_wait: Duration::from_millis(keys.number(
+            "journalMaxGroupWaitMSec",
+            0..=1000,
+            default.journal_group_wait.as_millis() as u64,
+        )),
         disk_usage_threshold: threshold,
         disk_usage_low_threshold: keys.number(
             "diskUsageLwmThreshold",

@@ -412,6 +412,12 @@ const SETTERS: &[(&str, Setter)] = &[
     ("hulse.dataDirectory", |s, v| {
         set(&mut s.data_directory, path(v))
     }),
+    ("journalMaxGroupWaitMSec", |s, v| {
+        set(&mut s.journal_group_wait, millis(v))
+    }),
+    ("exposeTopicLevelMetricsInPrometheus", |s, v| {
+        set(&mut s.topic_level_metrics, boolean(v))
+    }),
     ("hulse.shards", |s, v| set(&mut s.shards, number(v))),
     ("hulse.readerThreads", |s, v| {
         set(&mut s.reader_threads, number(v))

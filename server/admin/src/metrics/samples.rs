@@ -5,6 +5,7 @@
 //! bytes each, and `text` renders them while the response is sent. Querying the shards once per
 //! metric would cost shard time and sample each metric at a different instant.
 
+use super::namespaces::NamespaceSums;
 use super::text::{Length, MetricsText, write_sample, write_type};
 use super::varint_vec::VarintVec;
 use hulse_model::TopicName;
@@ -40,6 +41,8 @@ pub struct Samples {
     /// Samples that are 0 are left out.
     omits_zeros: bool,
     columns: BTreeMap<(&'static str, ExtraLabel), Column>,
+    /// If set, it takes the samples of topics.
+    sums: Option<NamespaceSums>,
     /// Length of the rendered text.
     length: Length,
 }
@@ -84,59 +87,73 @@ impl Samples {
             },
             omits_zeros: false,
             columns: BTreeMap::new(),
+            sums: None,
             length: Length::default(),
         };
         samples.begin_broker();
         samples
     }
 
+    /// Replaces the samples of topics and subscriptions by their sums.
+    pub fn sum_by_namespace(&mut self) {
+        self.sums = Some(NamespaceSums::default());
+    }
+
     /// Subsequent samples describe the broker.
     pub fn begin_broker(&mut self) {
-        self.omits_zeros = false;
-        self.label_sets.add(None, None);
+        self.begin(&[]);
     }
 
     /// Subsequent samples describe this shard.
     pub fn begin_shard(&mut self, number: usize) {
-        self.omits_zeros = false;
-        self.label_sets
-            .add(None, Some(("shard", &number.to_string())));
+        self.begin(&[("shard", &number.to_string())]);
     }
 
     /// Subsequent samples describe this transaction coordinator.
     pub fn begin_coordinator(&mut self, id: u64) {
-        self.omits_zeros = false;
-        self.label_sets
-            .add(None, Some(("coordinator_id", &id.to_string())));
+        self.begin(&[("coordinator_id", &id.to_string())]);
     }
 
     /// Subsequent samples describe this namespace.
     pub fn begin_namespace(&mut self, name: &str) {
-        self.omits_zeros = false;
-        self.label_sets.add(None, Some(("namespace", name)));
+        self.begin(&[("namespace", name)]);
     }
 
     /// Subsequent samples describe this bundle.
     pub fn begin_bundle(&mut self, name: &str) {
+        self.begin(&[("bundle", name)]);
+    }
+
+    fn begin(&mut self, labels: &[(&str, &str)]) {
         self.omits_zeros = false;
-        self.label_sets.add(None, Some(("bundle", name)));
+        self.sums.iter_mut().for_each(|sums| sums.begin(None));
+        self.label_sets.add(None, labels);
     }
 
     /// Subsequent samples describe this topic. There may be 100,000 unloaded topics, so their zero
     /// values are omitted, except for the subscription consumer count, which backlog alerts need.
     pub fn begin_topic(&mut self, topic: &TopicName, is_loaded: bool) {
+        if let Some(sums) = &mut self.sums {
+            return sums.begin(Some(topic.namespace()));
+        }
         self.omits_zeros = !is_loaded;
-        self.label_sets.add(Some(topic.clone()), None);
+        self.label_sets.add(Some(topic.clone()), &[]);
     }
 
     /// Subsequent samples describe this subscription of the current topic.
     pub fn begin_subscription(&mut self, name: &str) {
-        self.begin_within_topic(("subscription", name));
+        match &mut self.sums {
+            Some(sums) => sums.set_remote(None),
+            None => self.begin_within_topic(("subscription", name)),
+        }
     }
 
     /// Subsequent samples describe the current topic's replication with this cluster.
     pub fn begin_remote(&mut self, name: &str) {
-        self.begin_within_topic(("remote_cluster", name));
+        match &mut self.sums {
+            Some(sums) => sums.set_remote(Some(name)),
+            None => self.begin_within_topic(("remote_cluster", name)),
+        }
     }
 
     fn begin_within_topic(&mut self, label: (&str, &str)) {
@@ -145,7 +162,7 @@ impl Samples {
             .all
             .last()
             .and_then(|last| last.topic.clone());
-        self.label_sets.add(topic, Some(label));
+        self.label_sets.add(topic, &[label]);
     }
 
     /// Adds a sample.
@@ -162,6 +179,11 @@ impl Samples {
         value: impl Into<Value>,
     ) {
         let value = value.into();
+        if let Some(sums) = &mut self.sums
+            && sums.add((name, extra_label), kind, value)
+        {
+            return;
+        }
         let is_zero = value == Value::Integer(0);
         if is_zero && self.omits_zeros && name != "pulsar_subscription_consumers_count" {
             return;
@@ -197,7 +219,15 @@ impl Samples {
     }
 
     /// Returns the response body, with `trailer` after the samples.
-    pub fn finish(self, trailer: String) -> MetricsText {
+    pub fn finish(mut self, trailer: String) -> MetricsText {
+        for ((namespace, remote), metrics) in self.sums.take().unwrap_or_default().into_all() {
+            let mut labels = vec![("namespace", namespace.as_str())];
+            labels.extend(remote.as_deref().map(|name| ("remote_cluster", name)));
+            self.begin(&labels);
+            for ((name, label), (kind, value)) in metrics {
+                self.add_labeled(name, label, kind, value);
+            }
+        }
         MetricsText::new(self.label_sets, self.columns, trailer, self.length)
     }
 }
@@ -232,18 +262,18 @@ impl Column {
 }
 
 impl LabelSets {
-    fn add(&mut self, topic: Option<TopicName>, more: Option<(&str, &str)>) {
+    fn add(&mut self, topic: Option<TopicName>, more: &[(&str, &str)]) {
         let begin = self.labels.len() as u32;
-        if let Some((label, text)) = more {
+        for (label, text) in more {
             let _ = write_label(label, text, &mut self.labels);
         }
         let mut more_labels = begin..self.labels.len() as u32;
         // Many topics use the same subscription name.
-        if more.is_some() && self.labels_at(&self.last_labels) == self.labels_at(&more_labels) {
+        if !more.is_empty() && self.labels_at(&self.last_labels) == self.labels_at(&more_labels) {
             self.labels.truncate(begin as usize);
             more_labels = self.last_labels.clone();
         }
-        if more.is_some() {
+        if !more.is_empty() {
             self.last_labels = more_labels.clone();
         }
         self.all.push(LabelSet { topic, more_labels });

@@ -245,3 +245,34 @@ fn storage_statistics_appear_per_topic_and_per_namespace() {
         assert!(body.lines().any(|found| found == line), "{line} in {body}");
     }
 }
+
+#[test]
+fn sums_by_namespace_do_not_grow_with_the_topics() {
+    let scrape = |count: usize| {
+        let (mut collected, mut rates) = (Samples::new("c"), ShardRates::default());
+        collected.sum_by_namespace();
+        let now = Now::at_millis(5000);
+        let mut scrape = rates.begin_scrape(now.instant);
+        let mut other = with_a_backlog(0, true);
+        other.topic = TopicName::parse("a/b/t").unwrap();
+        let topics = (1000..1000 + count).map(|number| with_a_backlog(number, number % 2 == 0));
+        for snapshot in [other].into_iter().chain(topics) {
+            scrape.write(&snapshot, now.wall, &mut collected);
+        }
+        collected.begin_shard(0);
+        collected.add("pulsar_ml_count", MetricType::Gauge, 7_u64);
+        text(collected.finish(String::new()))
+    };
+    let body = scrape(300);
+    assert_eq!(body.lines().count(), scrape(2).lines().count());
+    assert!(!body.contains("topic=") && !body.contains("subscription="));
+    for line in [
+        r#"pulsar_in_bytes_total{cluster="c",namespace="a/b"} 1200"#,
+        r#"pulsar_in_bytes_total{cluster="c",namespace="public/default"} 360000"#,
+        r#"pulsar_msg_backlog{cluster="c",namespace="public/default",remote_cluster="local"} 300"#,
+        r#"hulse_subscription_lag_seconds{cluster="c",namespace="public/default"} 4"#,
+        r#"pulsar_ml_count{cluster="c",shard="0"} 7"#,
+    ] {
+        assert!(body.lines().any(|it| it == line), "{line} in {body}");
+    }
+}

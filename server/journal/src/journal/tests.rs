@@ -19,6 +19,7 @@ fn journal_settings(reader_threads: u32) -> JournalSettings {
     JournalSettings {
         reader_threads,
         compaction_bytes_per_second: u64::MAX,
+        group_wait: std::time::Duration::from_millis(1),
         is_urgent: Arc::default(),
     }
 }

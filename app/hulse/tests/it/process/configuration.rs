@@ -80,7 +80,7 @@ fn all_changed_and_json_options() {
     assert_eq!(
         json,
         serde_json::json!({"keys": [
-            {"key": "hulse.shards", "value": "2", "default": "1", "origin": "--set", "acts": "yes"}
+            {"key": "hulse.shards", "value": "2", "default": "", "origin": "--set", "acts": "yes"}
         ]})
     );
     let json = text(run(hulse(&["config", "--json"]).args(set)));

@@ -79,6 +79,7 @@ impl Stores {
         let settings = JournalSettings {
             reader_threads: 1,
             compaction_bytes_per_second: u64::MAX,
+            group_wait: Duration::ZERO,
             is_urgent: Arc::default(),
         };
         let journal = Journal::start(&services.supervisor, bookie, settings, |_| {}, || {});
