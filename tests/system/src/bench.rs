@@ -15,6 +15,7 @@ mod replication;
 mod runner;
 mod suspend;
 mod syncs;
+mod topics;
 mod transactions;
 
 use anyhow::Result;
@@ -35,6 +36,7 @@ pub enum Benchmark {
     Offload(offload::Options),
     Pulsar(pulsar::Options),
     Replication(replication::Options),
+    Topics(topics::Options),
     Transactions(transactions::Options),
 }
 
@@ -51,6 +53,7 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Offload(options) => offload::measure(workspace, options),
         Benchmark::Pulsar(options) => pulsar::measure(workspace, options, report),
         Benchmark::Replication(options) => replication::measure(workspace, options, report),
+        Benchmark::Topics(options) => topics::measure(workspace, options, report),
         Benchmark::Transactions(options) => transactions::measure(workspace, options, report),
     }
 }

@@ -38,13 +38,14 @@ pub const LONG_ONLY: [&str; 4] = ["authorization", "etcd", "upgrade", "mutants"]
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 11] = [
+pub const BENCHMARKS: [(&str, &str); 12] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
     ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
     ("transactions", "CPU time and commit latency beside Apache Pulsar's, and loading a topic"),
     ("client", "CPU time per message of hulse-client and three other clients"),
     ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
+    ("topics", "Thousands of topics: creation, fail-over, repair of their ledgers, and metrics"),
     ("bookie", "Apache's bookie and Hulse's under the same adds"),
     ("offload", "Memory while offloading, and reading beside a plain download"),
     ("nats", "Publishing through Hulse beside a native JetStream client"),

@@ -163,7 +163,11 @@ fn compare_times(
         if let [url, web] = &options.reference[..] {
             time(runner, 0, Endpoints::new(url, web))?;
         } else {
-            let pulsar = Pulsar::start_for_benchmark(workspace, &["journalSyncData=true"])?;
+            let pulsar = Pulsar::start_for_benchmark(
+                workspace,
+                pulsar::REFERENCE,
+                &["journalSyncData=true"],
+            )?;
             syncs::verify_broker(sides[0], &[pulsar.pid()?], hulse, &["--url", &pulsar.url])?;
             time(runner, 0, pulsar.endpoints())?;
             drop(pulsar);

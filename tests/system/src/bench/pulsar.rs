@@ -1,4 +1,4 @@
-//! `cargo xtask bench pulsar`: benchmarks Apache Pulsar and Hulse alternately with the same clients.
+//! `cargo xtask bench pulsar`: benchmarks Apache Pulsar 5.0.1 and Hulse alternately with the same clients.
 //!
 //! Pulsar runs with `journalSyncData=true` (its standalone.conf says false), because Hulse always
 //! syncs, and with `managedLedgerNewEntriesCheckDelayInMillis=0` (default 10). `hulse bench` runs
@@ -60,7 +60,7 @@ pub struct Options {
     /// Number of measured rounds.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// Messages that `pulsar-perf` publishes and consumes per round.
+    /// Messages that `pulsar-perf` publishes and consumes per round; half as many without batches.
     #[arg(long, default_value_t = 2_000_000)]
     messages: u64,
     /// Connect with TLS and a token, and enable authorization.
@@ -69,9 +69,24 @@ pub struct Options {
     /// Run only `pulsar-perf`.
     #[arg(long)]
     perf_only: bool,
-    /// Disable batching in `pulsar-perf`.
-    #[arg(long)]
-    unbatched: bool,
+    /// The loads of `pulsar-perf`.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "batched,unbatched,telemetry"
+    )]
+    loads: Vec<Load>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Load {
+    /// Four producers publish a backlog of 1 KiB messages, and then four consumers take it.
+    Batched,
+    /// The same without batches.
+    Unbatched,
+    /// 500 producers on 50 connections send 128 B with random keys and without batches, while 20
+    /// Key_Shared consumers receive.
+    Telemetry,
 }
 
 /// A broker under test.
@@ -135,7 +150,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             "journalSyncData=true",
             "managedLedgerNewEntriesCheckDelayInMillis=0",
         ]);
-        let pulsar = Pulsar::start_for_benchmark(workspace, &settings)?;
+        let pulsar = Pulsar::start_for_benchmark(workspace, pulsar::CURRENT, &settings)?;
         let hulse =
             Broker::start_with(&tool, &workspace.scratch("beside-hulse")?, &hulse_settings)?;
         let mut targets = [
@@ -171,7 +186,15 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
                 if !options.perf_only {
                     bench(workspace, &tool, &targets[round.side], round)?;
                 }
-                perf(&pulsar, &targets[round.side], options, round)
+                (options.loads.iter()).try_for_each(|load| {
+                    perf(
+                        &pulsar,
+                        &targets[round.side],
+                        *load,
+                        options.messages,
+                        round,
+                    )
+                })
             })
         })?;
         // Delete the data, which is many gigabytes.
@@ -183,15 +206,17 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
     Ok(())
 }
 
-/// `pulsar-perf` publishes a backlog and consumes it, with four producers and four consumers, each on a connection of its own:
-/// one alone cannot fill two cores.
+/// Runs one load. Each of the four clients of a backlog has its own connection, because one cannot
+/// fill two cores.
 fn perf(
     pulsar: &Pulsar,
     target: &Target<'_>,
-    options: &Options,
+    load: Load,
+    messages: u64,
     round: &mut Round<'_>,
 ) -> Result<()> {
-    let topic = format!("persistent://public/default/beside-{}", round.number);
+    let name = format!("{load:?}").to_lowercase();
+    let topic = format!("persistent://public/default/{name}-{}", round.number);
     // Subscribe first, because messages without a subscription need not be retained.
     let path = topic.replace("://", "/");
     for (path, body) in [
@@ -200,31 +225,57 @@ fn perf(
     ] {
         target.put(&format!("/admin/v2/{path}"), body)?;
     }
-    let messages = options.messages;
-    let messages_text = messages.to_string();
-    let both = ["-c", "4", "-ioThreads", "2", "-m", &messages_text, &topic];
-    let mut produce = vec![
-        "produce", "-r", "10000000", "-s", "1024", "-n", "4", "-o", "10000",
-    ];
-    produce.extend(options.unbatched.then_some("-db"));
-    let consume = [
-        "consume", "-ss", "s", "-sp", "Earliest", "-st", "Shared", "-n", "4",
-    ];
-    for (name, task) in [("publish", &produce[..]), ("consume + ack", &consume[..])] {
-        let mut command = pulsar.perf(&target.url, &target.web);
-        let security = target
-            .secrets
-            .map(Secrets::perf_options)
-            .unwrap_or_default();
+    let produce = "produce -r 10000000 -s 1024 -n 4 -c 4 -o 10000";
+    let consume = (
+        "consume + ack",
+        vec!["consume -ss s -st Shared -n 4 -c 4".to_owned()],
+    );
+    // The clients of a phase run at the same time.
+    let (messages, phases) = match load {
+        Load::Batched => (
+            messages,
+            vec![("publish", vec![produce.to_owned()]), consume],
+        ),
+        Load::Unbatched => (
+            messages / 2,
+            vec![("publish", vec![format!("{produce} -db")]), consume],
+        ),
+        Load::Telemetry => {
+            let clients = [
+                "produce -r 10000000 -s 128 -n 500 -c 50 -db -mk random -p 20000",
+                "consume -ss s -st Key_Shared -n 20 -c 20",
+            ];
+            (
+                messages / 2,
+                vec![("publish and consume", clients.map(str::to_owned).into())],
+            )
+        }
+    };
+    for (phase, clients) in phases {
+        let run = |client: &String| {
+            let mut command = pulsar.perf(&target.url, &target.web);
+            command.args(client.split(' '));
+            command.args(
+                target
+                    .secrets
+                    .map(Secrets::perf_options)
+                    .unwrap_or_default(),
+            );
+            command.args(["-ioThreads", "2", "-m", &messages.to_string(), &topic]);
+            run_checked(&mut command, LONG_TIMEOUT).map(drop)
+        };
         let monitor = Monitor::start(target.pid);
-        let output = run_checked(command.args(task).args(security).args(both), LONG_TIMEOUT);
+        let outcome = std::thread::scope(|scope| {
+            let threads = Vec::from_iter(clients.iter().map(|it| scope.spawn(|| run(it))));
+            (threads.into_iter()).try_for_each(|it| it.join().ok().context("a client panicked")?)
+        });
         let usage = monitor.finish();
-        output?;
+        outcome?;
         // Ignore the rate that pulsar-perf reports: it checks for completion only every ten seconds
         // and includes the wait.
         let rate = messages as f64 * usage.share_per_second;
         let mut add = |what: &str, value: f64, unit: &str| {
-            round.add(&format!("pulsar-perf, {name}{what}"), value, unit);
+            round.add(&format!("pulsar-perf, {name} {phase}{what}"), value, unit);
         };
         add("", rate, "messages/s");
         let each = usage.micros_each(messages);

@@ -191,7 +191,8 @@ impl Bench {
     }
 
     fn compare_cpu(&self, workspace: &Workspace, count: u64, runner: &mut Runner) -> Result<()> {
-        let pulsar = Pulsar::start_for_benchmark(workspace, &["journalSyncData=true"])?;
+        let pulsar =
+            Pulsar::start_for_benchmark(workspace, pulsar::REFERENCE, &["journalSyncData=true"])?;
         let apache = Region {
             name: "standalone".to_owned(),
             url: pulsar.url.clone(),

@@ -87,7 +87,7 @@ fn beside_pulsar(workspace: &Workspace, options: &Options, client: &mut Program)
         "journalSyncData=true",
         "managedLedgerNewEntriesCheckDelayInMillis=0",
     ];
-    let pulsar = Pulsar::start_for_benchmark(workspace, &settings)?;
+    let pulsar = Pulsar::start_for_benchmark(workspace, pulsar::REFERENCE, &settings)?;
     pulsar.wait_for_coordinator()?;
     let directory = workspace.scratch(SCRATCH)?;
     let hulse = Broker::start_with(&tool, &directory.join("data"), &[ENABLED])?;

@@ -17,6 +17,12 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for killing Pulsar.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The release that the tests compare Hulse with.
+pub const REFERENCE: &str = "4.0.8";
+
+/// The current long-term release.
+pub const CURRENT: &str = "5.0.1";
+
 /// The addresses of a running broker.
 #[derive(Clone)]
 pub struct Endpoints {
@@ -81,15 +87,24 @@ pub fn can_run(what: &str, report: &mut Report) -> bool {
 impl Pulsar {
     /// Starts Pulsar. `settings` override `oracle/standalone.conf`.
     pub fn start(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
-        Pulsar::start_with(workspace, settings, &super::java::FAST_START)
+        Pulsar::start_with(workspace, REFERENCE, settings, &super::java::FAST_START)
     }
 
     /// Like [`Pulsar::start`], with the JVM's optimizing compiler and default collector.
-    pub fn start_for_benchmark(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
-        Pulsar::start_with(workspace, settings, &[])
+    pub fn start_for_benchmark(
+        workspace: &Workspace,
+        version: &str,
+        settings: &[&str],
+    ) -> Result<Pulsar> {
+        Pulsar::start_with(workspace, version, settings, &[])
     }
 
-    fn start_with(workspace: &Workspace, settings: &[&str], java: &[&str]) -> Result<Pulsar> {
+    fn start_with(
+        workspace: &Workspace,
+        version: &str,
+        settings: &[&str],
+        java: &[&str],
+    ) -> Result<Pulsar> {
         let [binary, web] = [free_port()?, free_port()?];
         let pulsar = Pulsar {
             script: workspace.root.join("oracle/pulsar"),
@@ -102,10 +117,11 @@ impl Pulsar {
             format!("webServicePort={web}"),
         ];
         let mut command = script(&pulsar.script, "start", &pulsar.directory);
+        command.env("PULSAR_VERSION", version);
         command.env("JDK_JAVA_OPTIONS", java.join(" "));
         let output = run_checked(command.args(ports).args(settings), LONG_TIMEOUT)
             .context("Apache Pulsar did not start")?;
-        println!("Apache Pulsar 4.0.8: {}", output.trim());
+        println!("Apache Pulsar {version}: {}", output.trim());
         Ok(pulsar)
     }
 
@@ -132,7 +148,7 @@ impl Pulsar {
         Ok(text.trim().parse()?)
     }
 
-    /// A `pulsar-perf` command for the given broker.
+    /// A command of the [`REFERENCE`]'s `pulsar-perf` for the given broker.
     pub fn perf(&self, url: &str, web: &str) -> Command {
         let mut command = script(&self.script, "perf", &self.directory);
         command.env("URL", url).env("WEB", format!("http://{web}"));
@@ -160,6 +176,9 @@ impl Drop for Pulsar {
 
 fn script(script: &Path, task: &str, directory: &Path) -> Command {
     let mut command = Command::new(script);
-    command.arg(task).arg(directory);
+    command
+        .arg(task)
+        .arg(directory)
+        .env_remove("PULSAR_VERSION");
     command
 }
