@@ -37,11 +37,13 @@ pub(crate) trait Sender: 'static {
 
 type Call = LocalBoxFuture<'static, ()>;
 
+/// Its callers keep a batch alive, and any of them drives its call.
+type WeakBatch<S> = (Weak<Batch<S>>, WeakShared<Call>);
+
 pub(crate) struct Batcher<S: Sender> {
     sender: Rc<S>,
     turns: Rc<Semaphore>,
-    /// Its callers keep it alive, and any of them drives its call.
-    latest: RefCell<Option<(Weak<Batch<S>>, WeakShared<Call>)>>,
+    latest: RefCell<Option<WeakBatch<S>>>,
 }
 
 struct Batch<S: Sender> {

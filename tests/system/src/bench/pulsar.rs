@@ -76,6 +76,9 @@ pub struct Options {
         default_value = "batched,unbatched,telemetry"
     )]
     loads: Vec<Load>,
+    /// The same as `--loads unbatched`.
+    #[arg(long, conflicts_with = "loads")]
+    unbatched: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -186,7 +189,11 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
                 if !options.perf_only {
                     bench(workspace, &tool, &targets[round.side], round)?;
                 }
-                (options.loads.iter()).try_for_each(|load| {
+                let loads = match options.unbatched {
+                    true => &[Load::Unbatched],
+                    false => &options.loads[..],
+                };
+                loads.iter().try_for_each(|load| {
                     perf(
                         &pulsar,
                         &targets[round.side],

@@ -46,7 +46,7 @@ fn every_layer_is_shown_with_its_origin() {
         [
             "hulse.shards",
             "3",
-            "1",
+            "-",
             "PULSAR_PREFIX_hulse.shards",
             "yes"
         ]
