@@ -95,6 +95,10 @@ class OwnBroker extends Place {
     });
   }
 
+  pause() {
+    this.process.kill('SIGSTOP');
+  }
+
   async kill() {
     const gone = new Promise((resolve) => this.process.once('exit', resolve));
     this.process.kill('SIGKILL');

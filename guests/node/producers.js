@@ -37,7 +37,10 @@ async function killWithResend(place) {
   for (const payload of numbered(0, few)) {
     await send(payload);
   }
-  const underWay = numbered(few, 2 * few).map(send);
+  const underWay = numbered(few, 1.5 * few).map(send);
+  // On a busy machine, the broker could otherwise confirm them all before it is killed.
+  place.pause();
+  underWay.push(...numbered(1.5 * few, 2 * few).map(send));
   await place.kill();
   await sleep(200); // the client hears of it
   const lost = numbered(0, 2 * few).filter((payload) => !confirmed.has(payload));
