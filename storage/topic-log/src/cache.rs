@@ -7,9 +7,12 @@
 //! A body is a slice of a socket read buffer and would keep that whole buffer alive. The buffer's
 //! size is unknown, so small bodies ([`COPY_BYTES_MAX`]) are always copied. That takes less than
 //! 100 ns and keeps the budget accurate. A larger body fills most of its buffer or shares it with
-//! few others.
+//! few others. The smallest share blocks with their neighbours in the queue, which saves two
+//! allocations each.
 
-use bytes::Bytes;
+pub(crate) mod demand;
+
+use bytes::{Bytes, BytesMut};
 use foldhash::fast::FixedState;
 use hulse_model::{Instant, Position};
 use std::collections::{HashMap, VecDeque};
@@ -21,6 +24,10 @@ pub const TTL: Duration = Duration::from_secs(5);
 
 /// Bodies up to this size are copied when cached.
 pub const COPY_BYTES_MAX: usize = 4 * 1024;
+/// Bodies up to this size are copied into shared blocks. Connections copy them again, so a stalled
+/// socket keeps no block alive.
+const PACKED_BYTES_MAX: usize = 512;
+const BLOCK_BYTES: usize = 8 * 1024;
 /// Approximate memory per entry in addition to its body.
 const OVERHEAD_BYTES: usize = 120;
 
@@ -83,6 +90,8 @@ struct EvictionQueue {
     bytes: usize,
     order: VecDeque<(Instant, Key, usize)>,
     evictions: u64,
+    /// The unused rest of the newest block.
+    block: BytesMut,
 }
 
 impl TailCache {
@@ -139,18 +148,7 @@ impl TailCache {
         Instant::earliest(&due)
     }
 
-    /// Copies a small body so that it does not keep its read buffer alive.
-    #[must_use]
-    pub fn detached(body: &Bytes) -> Bytes {
-        if body.len() <= COPY_BYTES_MAX {
-            Bytes::copy_from_slice(body)
-        } else {
-            body.clone()
-        }
-    }
-
-    /// Caches an entry that was just stored. Its body must already be
-    /// [`detached`](TailCache::detached).
+    /// Caches an entry that was just stored.
     pub fn insert_appended(&mut self, log: u32, position: Position, body: Bytes) {
         let now = self.now;
         self.appended
@@ -159,13 +157,11 @@ impl TailCache {
 
     /// Caches an entry that was just read from storage.
     pub fn insert_read(&mut self, log: u32, position: Position, body: &Bytes) {
-        self.entries_missed += 1;
-        self.bytes_missed += body.len() as u64;
         self.read.insert(
             &mut self.entries,
             self.now,
             Key(log, position),
-            TailCache::detached(body),
+            body.clone(),
         );
     }
 
@@ -178,6 +174,11 @@ impl TailCache {
     pub(crate) fn count_hit(&mut self, body: &Bytes) {
         self.hits += 1;
         self.hit_bytes += body.len() as u64;
+    }
+
+    pub(crate) fn count_miss(&mut self, body: &Bytes) {
+        self.entries_missed += 1;
+        self.bytes_missed += body.len() as u64;
     }
 
     /// The entries that were evicted for lack of room.
@@ -210,10 +211,25 @@ impl EvictionQueue {
         if cost > self.budget_bytes || entries.contains_key(&key) {
             return;
         }
-        entries.insert(key, body);
+        entries.insert(key, self.detach(body));
         self.order.push_back((now, key, cost));
         self.bytes += cost;
         self.evict_excess(entries);
+    }
+
+    /// Copies a small body so that it does not keep its read buffer alive.
+    fn detach(&mut self, body: Bytes) -> Bytes {
+        if body.len() > COPY_BYTES_MAX {
+            return body;
+        }
+        if body.len() > PACKED_BYTES_MAX {
+            return Bytes::copy_from_slice(&body);
+        }
+        if self.block.capacity() < body.len() {
+            self.block = BytesMut::with_capacity(BLOCK_BYTES);
+        }
+        self.block.extend_from_slice(&body);
+        self.block.split().freeze()
     }
 
     fn evict_excess(&mut self, entries: &mut Entries) {

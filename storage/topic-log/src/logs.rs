@@ -13,6 +13,7 @@ mod prefetch;
 mod reads;
 
 use crate::cache::TailCache;
+use crate::cache::demand::Demand;
 use crate::error_reply;
 use crate::find::Find;
 use crate::read::Read;
@@ -82,6 +83,7 @@ struct Log {
     machine: ManagedLedger,
     /// The bodies of pending appends, in order.
     bodies: SmallQueue<Bytes>,
+    demand: Demand,
     reads: BTreeMap<u32, Read>,
     next_read: u32,
     deadline: Option<Instant>,
@@ -380,6 +382,7 @@ impl TopicLogs {
             topic: topic.clone(),
             machine,
             bodies: SmallQueue::default(),
+            demand: Demand::new(),
             reads: BTreeMap::new(),
             next_read: 0,
             deadline: None,
@@ -414,7 +417,7 @@ impl TopicLogs {
         match request {
             LogRequest::Append { ref body, .. } => {
                 if let Some(log) = self.logs.get_mut(&number) {
-                    log.bodies.push_back(TailCache::detached(body));
+                    log.bodies.push_back(body.clone());
                 }
             }
             LogRequest::Read {

@@ -24,6 +24,7 @@ pub(crate) struct Read {
     /// The range requested from the store.
     in_flight: Option<LedgerRange>,
     attempt: copies::Attempt,
+    fills_cache: bool,
 }
 
 #[derive(Debug)]
@@ -80,7 +81,13 @@ impl Read {
             damaged: Vec::new(),
             in_flight: None,
             attempt: copies::Attempt::default(),
+            fills_cache: true,
         }
+    }
+
+    /// Keeps what is fetched from the store out of the cache.
+    pub(crate) fn skip_caching(&mut self) {
+        self.fills_cache = false;
     }
 
     /// Takes what it can from the cache and returns the next action.
@@ -265,9 +272,13 @@ impl Read {
         cache: &mut TailCache,
     ) {
         let next = range.first + entries.len() as i64;
+        self.entries.reserve(entries.len());
         for Entry { entry, body } in entries {
             let position = Position::new(range.ledger, entry);
-            cache.insert_read(log, position, &body);
+            cache.count_miss(&body);
+            if self.fills_cache {
+                cache.insert_read(log, position, &body);
+            }
             self.entries.push(StoredEntry { position, body });
         }
         if let Selection::Positions(positions) = &mut self.selection {

@@ -40,10 +40,15 @@ fn an_oversized_entry_is_not_cached() {
 #[test]
 fn only_small_bodies_are_copied() {
     let buffer = Bytes::from(vec![7; 64 * 1024]);
-    let small = TailCache::detached(&buffer.slice(..COPY_BYTES_MAX));
-    assert_eq!(small, buffer.slice(..COPY_BYTES_MAX));
-    assert_ne!(small.as_ptr(), buffer.as_ptr());
-    assert_eq!(TailCache::detached(&buffer).as_ptr(), buffer.as_ptr());
+    let mut cache = TailCache::new(1 << 20);
+    let cached = [100, 101, COPY_BYTES_MAX, COPY_BYTES_MAX + 1].map(|bytes| {
+        cache.insert_appended(1, at(bytes as i64), buffer.slice(..bytes));
+        let body = cache.get(1, at(bytes as i64)).unwrap();
+        assert_eq!(body, buffer[..bytes]);
+        assert_eq!(body.as_ptr() == buffer.as_ptr(), bytes > COPY_BYTES_MAX);
+        body.as_ptr_range()
+    });
+    assert_eq!(cached[0].end, cached[1].start, "the smallest share a block");
 }
 
 #[test]

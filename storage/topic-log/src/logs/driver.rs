@@ -35,7 +35,9 @@ impl TopicLogs {
                 hulse_managed_ledger::Effect::Reply(reply) => {
                     match &reply {
                         LogReply::Stored { position, .. } => {
-                            if let Some(body) = log.bodies.pop_front() {
+                            if let Some(body) = log.bodies.pop_front()
+                                && log.demand.on_stored(body.len())
+                            {
                                 self.cache.insert_appended(number, *position, body);
                             }
                         }

@@ -11,6 +11,9 @@ impl TopicLogs {
         let Some(log) = self.logs.get_mut(&number) else {
             return;
         };
+        if !log.demand.caches_reads() {
+            read.skip_caching();
+        }
         let next = match log.machine.is_open() {
             true => read.next(number, &log.machine, &mut self.cache),
             false => read.fail(not_open(&log.topic)),
@@ -29,7 +32,16 @@ impl TopicLogs {
             return;
         };
         match next {
-            Next::Reply(reply) => effects.push(Effect::Reply(log.topic.clone(), reply)),
+            Next::Reply(reply) => {
+                if let LogReply::Read {
+                    result: Ok(entries),
+                    ..
+                } = &reply
+                {
+                    log.demand.on_read(entries);
+                }
+                effects.push(Effect::Reply(log.topic.clone(), reply));
+            }
             Next::Fetch(range, bytes_max) => {
                 let call_id = READ_BIT | log.next_read;
                 log.next_read = (log.next_read + 1) & !READ_BIT;

@@ -1,5 +1,6 @@
 //! Checks the exact requests sent to the stores.
 
+mod demand;
 mod offload;
 
 use crate::{Effect, Settings, Stats, TopicLogs};
