@@ -11,6 +11,7 @@ mod maintenance;
 mod policy_hierarchy;
 mod publish_latency;
 mod release;
+mod runs;
 mod shutdown;
 mod stats_registry;
 mod timers;
@@ -162,6 +163,9 @@ pub enum ManagerEffect {
     },
 }
 
+/// [`Topic::handle`] or [`Topic::handle_in_run`].
+type Handler = fn(&mut Topic, Now, TopicInput, &mut Vec<TopicEffect>);
+
 struct LoadedTopic {
     /// Boxed because a growing hash map moves its values.
     topic: Box<Topic>,
@@ -212,19 +216,11 @@ impl TopicManager {
     /// Handles one input and appends the resulting effects in order.
     pub fn handle(&mut self, now: Now, input: ManagerInput, effects: &mut Vec<ManagerEffect>) {
         match input {
-            ManagerInput::Command(command) => self.handle_command(now, command, effects),
+            ManagerInput::Command(command) => {
+                self.handle_command(now, command, Topic::handle, effects)
+            }
             ManagerInput::LogReply { topic, reply } => {
-                let mut stored_since = None;
-                // Replies for an unloaded topic are dropped.
-                self.with_topic(&topic, effects, |topic, topic_effects| {
-                    if matches!(reply, LogReply::Stored { .. }) {
-                        stored_since = topic.oldest_append_since();
-                    }
-                    topic.handle(now, TopicInput::Log(reply), topic_effects);
-                });
-                if let Some(since) = stored_since {
-                    self.publish_latency.record(since, now.instant);
-                }
+                self.handle_log_reply(now, &topic, reply, Topic::handle, effects)
             }
             ManagerInput::DeadLetterResponse { topic, response } => {
                 self.with_topic(&topic, effects, |topic, topic_effects| {
@@ -363,7 +359,34 @@ impl TopicManager {
         self.topics.is_empty()
     }
 
-    fn handle_command(&mut self, now: Now, to: ToTopic, effects: &mut Vec<ManagerEffect>) {
+    fn handle_log_reply(
+        &mut self,
+        now: Now,
+        name: &TopicName,
+        reply: LogReply,
+        handle: Handler,
+        effects: &mut Vec<ManagerEffect>,
+    ) {
+        let mut stored_since = None;
+        // Replies for an unloaded topic are dropped.
+        self.with_topic(name, effects, |topic, topic_effects| {
+            if matches!(reply, LogReply::Stored { .. }) {
+                stored_since = topic.oldest_append_since();
+            }
+            handle(topic, now, TopicInput::Log(reply), topic_effects);
+        });
+        if let Some(since) = stored_since {
+            self.publish_latency.record(since, now.instant);
+        }
+    }
+
+    fn handle_command(
+        &mut self,
+        now: Now,
+        to: ToTopic,
+        handle: Handler,
+        effects: &mut Vec<ManagerEffect>,
+    ) {
         let ToTopic {
             topic: name,
             session,
@@ -372,7 +395,12 @@ impl TopicManager {
         let mut command = Some(command);
         self.with_topic(&name, effects, |topic, topic_effects| {
             if let Some(command) = command.take() {
-                topic.handle(now, TopicInput::Command { session, command }, topic_effects);
+                handle(
+                    topic,
+                    now,
+                    TopicInput::Command { session, command },
+                    topic_effects,
+                );
             }
         });
         let command = match command {

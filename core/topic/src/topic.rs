@@ -134,6 +134,15 @@ impl Topic {
         self.with_context(now, effects, |lifecycle, ctx| route(lifecycle, input, ctx));
     }
 
+    /// Like [`Topic::handle`], for a publish or a stored entry that is directly followed by another
+    /// one. Dispatch and housekeeping are left to the last of the run.
+    pub fn handle_in_run(&mut self, now: Now, input: TopicInput, effects: &mut Vec<TopicEffect>) {
+        self.with_context(now, effects, |lifecycle, ctx| {
+            ctx.run_continues = true;
+            route(lifecycle, input, ctx);
+        });
+    }
+
     /// When to deliver the next [`TopicInput::Timeout`]. May change with every input.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
@@ -245,12 +254,16 @@ impl Topic {
             shared: &mut self.shared,
             in_flight: &mut self.in_flight,
             admissions: &mut self.admissions,
+            run_continues: false,
+            is_tailing: false,
         };
         if let Some(loaded) = self.lifecycle.loaded_mut() {
             loaded.begin_input(&mut ctx);
         }
         action(&mut self.lifecycle, &mut ctx);
-        self.next_deadline = self.lifecycle.finish_input(&mut ctx);
+        if !ctx.run_continues {
+            self.next_deadline = self.lifecycle.finish_input(&mut ctx);
+        }
     }
 
     /// Runs `action` as one input if the log is open. Otherwise there is no input at all, because a

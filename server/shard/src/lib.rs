@@ -122,6 +122,21 @@ pub enum ShardInput {
     Timeout,
 }
 
+impl ShardInput {
+    /// Whether both are publishes, or both are confirmed appends. Such a run passes through each
+    /// component as a whole.
+    #[must_use]
+    pub fn forms_run_with(&self, next: &ShardInput) -> bool {
+        let is_publish = |to: &ToTopic| matches!(to.command, TopicCommand::Publish(_));
+        let is_stored = |reply| matches!(reply, &LedgerReply::Appended { result: Ok(()), .. });
+        match (self, next) {
+            (ShardInput::Command(a), ShardInput::Command(b)) => is_publish(a) && is_publish(b),
+            (ShardInput::Ledger(a), ShardInput::Ledger(b)) => is_stored(a) && is_stored(b),
+            _ => false,
+        }
+    }
+}
+
 /// The outputs of one step. The caller drains them before the next.
 #[derive(Debug, Default)]
 pub struct ShardOutputs {
@@ -253,7 +268,10 @@ impl Shard {
     /// Drains `inputs` and appends the results to `outputs`.
     pub fn step(&mut self, now: Now, inputs: &mut Vec<ShardInput>, outputs: &mut ShardOutputs) {
         self.prefetch(inputs);
-        for input in inputs.drain(..) {
+        let mut inputs = inputs.drain(..);
+        while let Some(input) = inputs.next() {
+            let next = inputs.as_slice().first();
+            let run_continues = next.is_some_and(|next| input.forms_run_with(next));
             match input {
                 ShardInput::Command(message) => self.handle_command(now, message, outputs),
                 ShardInput::DeadLetterEvent(message) => {
@@ -319,7 +337,9 @@ impl Shard {
                     }
                 }
             }
-            self.drain_work(now, outputs);
+            if !run_continues {
+                self.drain_work(now, outputs);
+            }
         }
         self.count_unloaded_traffic();
         self.finish_releases(now, outputs);
@@ -432,7 +452,13 @@ impl Shard {
                 Work::Call(topic, call) => self.send_call(now, topic, *call, outputs),
                 Work::CallResult(op_id, result) => self.complete_call(op_id, result),
                 Work::Manager(input) => {
-                    self.manager.handle(now, input, &mut self.manager_effects);
+                    let effects = &mut self.manager_effects;
+                    match self.work.front() {
+                        Some(Work::Manager(next)) => {
+                            self.manager.handle_before(now, input, next, effects)
+                        }
+                        _ => self.manager.handle(now, input, effects),
+                    }
                     self.route_manager_effects(outputs);
                 }
                 Work::Log(mut topic, mut request) => {

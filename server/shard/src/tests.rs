@@ -15,6 +15,7 @@ use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use std::sync::Arc;
 
 mod cluster;
+mod runs;
 mod schemas;
 mod stats;
 mod unloaded;
@@ -85,13 +86,17 @@ impl Fixture {
     }
 
     fn send(&mut self, command: TopicCommand) -> Vec<SessionEvent> {
-        let topic = TopicName::parse("t").unwrap();
+        self.queue("t", command);
+        self.run_until_idle().0
+    }
+
+    fn queue(&mut self, topic: &str, command: TopicCommand) {
+        let topic = TopicName::parse(topic).unwrap();
         self.inputs.push(ShardInput::Command(ToTopic {
             topic,
             session: SessionId(1),
             command,
         }));
-        self.run_until_idle().0
     }
 
     fn run_until_idle(&mut self) -> (Vec<SessionEvent>, Vec<ShardResponse>) {
@@ -165,6 +170,11 @@ impl Fixture {
     }
 
     fn publish(&mut self, sequence_id: u64) -> Vec<SessionEvent> {
+        self.queue_publish("t", sequence_id);
+        self.run_until_idle().0
+    }
+
+    fn queue_publish(&mut self, topic: &str, sequence_id: u64) {
         let metadata = MessageMetadata {
             producer_name: Some("p".to_owned()),
             sequence_id: Some(sequence_id),
@@ -173,15 +183,18 @@ impl Fixture {
         };
         let entry =
             hulse_pulsar_wire::entry::encode_entry(&metadata, format!("m{sequence_id}").as_bytes());
-        self.send(TopicCommand::Publish(Publish {
-            producer_id: 1,
-            sequence_id,
-            highest_sequence_id: None,
-            messages: 1,
-            deliver_at_ms: None,
-            transaction: None,
-            entry,
-        }))
+        self.queue(
+            topic,
+            TopicCommand::Publish(Publish {
+                producer_id: 1,
+                sequence_id,
+                highest_sequence_id: None,
+                messages: 1,
+                deliver_at_ms: None,
+                transaction: None,
+                entry,
+            }),
+        )
     }
 }
 

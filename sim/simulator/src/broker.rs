@@ -101,6 +101,19 @@ impl SimShard {
     }
 }
 
+/// The smallest steps in which a shard behaves as in the broker, so that the checkers see which
+/// inputs caused which events.
+pub(crate) fn split_into_runs(inputs: Vec<ShardInput>) -> Vec<Vec<ShardInput>> {
+    let mut runs: Vec<Vec<ShardInput>> = Vec::new();
+    for input in inputs {
+        match runs.last_mut() {
+            Some(run) if run[0].forms_run_with(&input) => run.push(input),
+            _ => runs.push(vec![input]),
+        }
+    }
+    runs
+}
+
 impl SimBroker {
     /// Returns the effects produced since the last call.
     pub fn take_effects(&mut self) -> Vec<BrokerEffect> {
@@ -137,17 +150,16 @@ impl SimBroker {
             return Ok(());
         };
         checker.model.set_time(now.instant);
-        // One input at a time, so that the checker sees which input caused which events.
-        for input in sim_shard.take_inputs(now) {
-            if let ShardInput::Command(message) = &input
-                && let Some(topic) = plan.topic_index(&message.topic)
-            {
-                checker.on_command(topic, message);
+        for mut run in split_into_runs(sim_shard.take_inputs(now)) {
+            for input in &run {
+                if let ShardInput::Command(message) = input
+                    && let Some(topic) = plan.topic_index(&message.topic)
+                {
+                    checker.on_command(topic, message);
+                }
             }
             let before = sim_shard.outputs.events.len();
-            sim_shard
-                .shard
-                .step(now, &mut vec![input], &mut sim_shard.outputs);
+            sim_shard.shard.step(now, &mut run, &mut sim_shard.outputs);
             for message in sim_shard.outputs.events.get(before..).unwrap_or_default() {
                 checker.on_event(message)?;
             }

@@ -170,6 +170,7 @@ impl Dispatcher {
     }
 
     pub(super) fn begin_read(&mut self, read_type: ReadType, ctx: &mut Context<'_>) -> u64 {
+        self.round_robin.begin_read(ctx.is_tailing);
         let op_id = ctx.next_op_id();
         ctx.in_flight.reads.insert(op_id, self.name.clone());
         self.reader.in_flight = Some(PendingRead {
@@ -211,6 +212,8 @@ impl Dispatcher {
         let Some(read) = self.reader.in_flight.take_if(|read| read.op_id == op_id) else {
             return;
         };
+        // Entries that were stored during a tailing read find the same consumers waiting.
+        ctx.is_tailing = self.round_robin.is_tailing();
         // A compaction has passed the read, and the log may have trimmed entries from it.
         let is_passed =
             matches!(read.read_type, ReadType::New { .. }) && self.is_before_horizon(view);

@@ -10,9 +10,19 @@ use crate::context::ClientKey;
 pub(crate) struct RoundRobin {
     last: Option<ClientKey>,
     used: u32,
+    is_tailing: bool,
 }
 
 impl RoundRobin {
+    /// Waiting consumers take turns entry by entry, however many entries were stored together.
+    pub(crate) fn begin_read(&mut self, is_tailing: bool) {
+        self.is_tailing = is_tailing;
+    }
+
+    pub(crate) fn is_tailing(&self) -> bool {
+        self.is_tailing
+    }
+
     /// A consumer's batch ends with the read that served it, as in Pulsar, so that messages
     /// arriving one at a time also rotate.
     pub(crate) fn end_batch(&mut self) {
@@ -31,6 +41,10 @@ impl Dispatcher {
         bytes: usize,
         settings: &TopicSettings,
     ) -> Option<usize> {
+        let batch_max = match self.round_robin.is_tailing {
+            true => 1,
+            false => settings.round_robin_entries_max.max(1),
+        };
         let count = self.consumers.len();
         let has_capacity = |at: &usize| {
             let found = self.consumers.get(*at);
@@ -52,12 +66,7 @@ impl Dispatcher {
             .last
             .and_then(|client_key| self.index_of(client_key));
         let chosen = match last.filter(same_level) {
-            Some(last)
-                if self.round_robin.used < settings.round_robin_entries_max.max(1)
-                    && has_capacity(&last) =>
-            {
-                last
-            }
+            Some(last) if self.round_robin.used < batch_max && has_capacity(&last) => last,
             Some(last) => {
                 let later = (last + 1..count).filter(same_level).find(has_capacity);
                 later.or(first).or_else(|| (0..count).find(has_capacity))?
@@ -65,14 +74,13 @@ impl Dispatcher {
             None => first.or_else(|| (0..count).find(has_capacity))?,
         };
         let client_key = self.consumers.get(chosen)?.client_key;
-        if self.round_robin.last == Some(client_key)
-            && self.round_robin.used < settings.round_robin_entries_max.max(1)
-        {
+        if self.round_robin.last == Some(client_key) && self.round_robin.used < batch_max {
             self.round_robin.used += 1;
         } else {
             self.round_robin = RoundRobin {
                 last: Some(client_key),
                 used: 1,
+                ..self.round_robin
             };
         }
         Some(chosen)

@@ -166,6 +166,8 @@ impl LoadedTopic {
         let Some(append) = self.publisher.pop_pending_append(op_id, ctx) else {
             return;
         };
+        // The delayed index is maintained after each of its entries, so that no bucket overflows.
+        ctx.run_continues &= append.deliver_at_ms.is_none();
         self.ledgers
             .on_stored(position, append.messages, append.bytes, ctx.now.wall);
         self.record_append(append.transaction(), Some((position, append.bytes)), ctx);
@@ -191,7 +193,10 @@ impl LoadedTopic {
             Some(entry) => self.on_marker_stored(&entry, position, ctx),
             None => Self::want_snapshot(ctx),
         }
-        self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+        if !ctx.run_continues {
+            ctx.is_tailing = true;
+            self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+        }
     }
 
     pub(super) fn on_append_failed(&mut self, op_id: u64, error: &LogError, ctx: &mut Context<'_>) {

@@ -32,6 +32,12 @@ const ITERATION_MAX: Duration = Duration::from_millis(1);
 /// Inputs processed between clock reads.
 const INPUTS_PER_CHUNK: usize = 16;
 
+/// A chunk grows to this size while it ends in a run, whose inputs are cheap.
+const RUN_INPUTS_MAX: usize = 64;
+
+/// While inputs are queued, events wait this long for others to share a wakeup and a socket write.
+const EVENT_DELAY_MAX: Duration = Duration::from_millis(4);
+
 /// The handles that a shard's event loop needs.
 pub struct ShardContext {
     /// This shard's inbox.
@@ -176,6 +182,7 @@ impl ShardContext {
     ) {
         let mut chunk = Vec::new();
         let mut waiting = inputs.drain(..);
+        let mut events_since = None;
         loop {
             let now = context::read_clock(&self.clock);
             let (started, cpu_time_before) = (Instant::now(), thread_cpu_time());
@@ -184,12 +191,24 @@ impl ShardContext {
             }
             loop {
                 chunk.extend(waiting.by_ref().take(INPUTS_PER_CHUNK));
+                while chunk.len() < RUN_INPUTS_MAX
+                    && let (Some(last), Some(next)) = (chunk.last(), waiting.as_slice().first())
+                    && last.forms_run_with(next)
+                {
+                    chunk.extend(waiting.next());
+                }
                 shard.step(now, &mut chunk, outputs);
                 if waiting.len() == 0 || started.elapsed() >= ITERATION_BUDGET {
                     break;
                 }
             }
-            self.dispatch_outputs(outputs);
+            self.dispatch_requests(outputs);
+            if waiting.len() == 0
+                || events_since.get_or_insert(started).elapsed() >= EVENT_DELAY_MAX
+            {
+                events_since = None;
+                self.dispatch_events(outputs);
+            }
             // Use CPU time for long iterations, because the thread may have been preempted.
             let elapsed = match started.elapsed() {
                 elapsed if elapsed > ITERATION_MAX => {
@@ -204,7 +223,7 @@ impl ShardContext {
         }
     }
 
-    fn dispatch_outputs(&self, outputs: &mut ShardOutputs) {
+    fn dispatch_requests(&self, outputs: &mut ShardOutputs) {
         // Dispatch disk I/O first, since it takes longest.
         if !outputs.ledger.is_empty() {
             self.ledgers.submit(std::mem::take(&mut outputs.ledger));
@@ -240,6 +259,9 @@ impl ShardContext {
         for request in outputs.replication.drain(..) {
             drop(self.replication.send(request));
         }
+    }
+
+    fn dispatch_events(&self, outputs: &mut ShardOutputs) {
         self.registry.dispatch(outputs.events.drain(..));
         for response in outputs.responses.drain(..) {
             self.shard_client.handle_response(response);

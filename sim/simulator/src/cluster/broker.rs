@@ -261,12 +261,17 @@ impl ClusterBroker {
         inputs
     }
 
-    /// Runs a shard on one input. The result goes to `route_outputs` once it has been checked.
-    pub fn step_shard(&mut self, number: usize, now: Now, input: ShardInput) -> ShardOutputs {
+    /// Runs a shard on some inputs. The result goes to `route_outputs` once it has been checked.
+    pub fn step_shard(
+        &mut self,
+        number: usize,
+        now: Now,
+        mut inputs: Vec<ShardInput>,
+    ) -> ShardOutputs {
         let mut outputs = ShardOutputs::default();
         self.shards[number]
             .shard
-            .step(now, &mut vec![input], &mut outputs);
+            .step(now, &mut inputs, &mut outputs);
         outputs
     }
 

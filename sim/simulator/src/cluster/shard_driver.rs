@@ -1,6 +1,7 @@
 //! Runs a shard and shows its commands and events to the checker of each topic that it owns.
 
 use super::ClusterSimulation;
+use crate::broker::split_into_runs;
 use crate::broker::{check_topic_stalls, check_topic_state};
 use crate::checks::stalls::CheckContext;
 use crate::violation::Violation;
@@ -18,12 +19,13 @@ impl ClusterSimulation {
     pub(super) fn step_shard(&mut self, instance: u32, shard: usize) -> Result<(), Violation> {
         let now = self.events.now();
         let process = self.processes.get_mut(&instance).expect("the broker runs");
-        // One input at a time, so that the checkers see which input caused which events.
-        for input in process.broker.take_inbox(shard, now) {
-            self.observe_input(instance, shard, &input);
-            self.check_copies(&input)?;
+        for run in split_into_runs(process.broker.take_inbox(shard, now)) {
+            for input in &run {
+                self.observe_input(instance, shard, input);
+                self.check_copies(input)?;
+            }
             let process = self.processes.get_mut(&instance).expect("the broker runs");
-            let outputs = process.broker.step_shard(shard, now, input);
+            let outputs = process.broker.step_shard(shard, now, run);
             if !self.restore.has_rolled_back() {
                 for event in &outputs.events {
                     self.observe_event(instance, event)?;

@@ -1,0 +1,79 @@
+//! Entries that are published and stored together.
+
+use super::*;
+
+/// Gives consumer `n` the topic `consumers[n]`, publishes in one step, and returns the consumer and
+/// the entry ids of each delivery event.
+fn deliveries(consumers: &[&str], published: &[&str]) -> Vec<(u64, Vec<i64>)> {
+    let mut fixture = Fixture::new();
+    for (consumer_id, topic) in (0..).zip(consumers) {
+        let add = AddConsumer::with_defaults(consumer_id, "sub", SubscriptionType::Shared);
+        fixture.queue(topic, TopicCommand::AddConsumer(Box::new(add)));
+        fixture.run_until_idle();
+        fixture.queue(
+            topic,
+            TopicCommand::AddProducer(Box::new(AddProducer::with_defaults(1))),
+        );
+        fixture.queue(
+            topic,
+            TopicCommand::Flow {
+                consumer_id,
+                permits: 100,
+            },
+        );
+        fixture.run_until_idle();
+    }
+    for (sequence_id, topic) in (0..).zip(published) {
+        fixture.queue_publish(topic, sequence_id);
+    }
+    let mut all = Vec::new();
+    for event in fixture.run_until_idle().0 {
+        if let SessionEvent::Deliver {
+            consumer_id,
+            deliveries,
+        } = event
+        {
+            all.push((
+                consumer_id,
+                deliveries.iter().map(|it| it.position.entry).collect(),
+            ));
+        }
+    }
+    all.sort();
+    all
+}
+
+#[test]
+fn a_run_is_delivered_at_once_and_waiting_consumers_take_turns() {
+    assert_eq!(
+        deliveries(&["t"; 2], &["t"; 6]),
+        [(0, vec![0, 2, 4]), (1, vec![1, 3, 5])]
+    );
+}
+
+#[test]
+fn a_run_ends_where_the_topic_changes() {
+    assert_eq!(
+        deliveries(&["a", "b"], &["a", "a", "b", "b"]),
+        [(0, vec![0, 1]), (1, vec![0, 1])]
+    );
+}
+
+#[test]
+fn a_run_for_an_unloaded_topic_is_dropped_and_leaves_nothing_loaded() {
+    let mut fixture = Fixture::new();
+    (0..3).for_each(|sequence_id| fixture.queue_publish("t", sequence_id));
+    assert_eq!(
+        fixture.run_until_idle().0,
+        vec![SessionEvent::Dropped { producer_id: 1 }; 3]
+    );
+    assert!(fixture.shard.is_idle());
+}
+
+#[test]
+fn waiting_consumers_also_take_turns_when_topics_alternate() {
+    assert_eq!(
+        deliveries(&["a", "a", "b"], &["a", "b"].repeat(5))[..3],
+        [(0, vec![0]), (0, vec![2, 4]), (1, vec![1, 3])]
+    );
+}
