@@ -11,9 +11,11 @@ use std::thread;
 use std::time::Instant;
 
 use crate::file_removal;
+use bytes::Bytes;
 use hulse_io::disk::write_zeros;
 use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
-use rustix::io::{Errno, pwritev};
+use rustix::buffer::spare_capacity;
+use rustix::io::{Errno, pread, pwritev};
 
 /// Bytes of zeros per write. Each write is followed by an equally long pause, so that zero-filling
 /// does not delay publish receipts.
@@ -306,6 +308,21 @@ impl DiskFile for OsFile {
             }
         }
         Ok(filled)
+    }
+
+    /// Unlike the default, does not clear the buffer first.
+    fn read_bytes(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
+        let mut buffer = Vec::with_capacity(bytes);
+        while buffer.len() < bytes {
+            let at = offset + buffer.len() as u64;
+            match pread(&self.file, spare_capacity(&mut buffer), at) {
+                Ok(0) => break,
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => return Err(self.error("cannot read", error.into())),
+            }
+        }
+        buffer.truncate(bytes);
+        Ok(buffer.into())
     }
 
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {

@@ -444,6 +444,8 @@ impl Connection {
                 } => self.handle_reloaded(Err(error)),
                 event => self.handle_input_at(now, SessionInput::Event(event)),
             }
+            // An effect is large, and a whole batch of them would not stay in the CPU cache.
+            self.apply_effects();
         }
         self.apply_effects();
         // From here on the entries are accounted to this connection's outbox.

@@ -4,7 +4,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 
 /// CRC32C of the bytes: reflected, initial value and final xor all ones, as Pulsar writes it.
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    crc32c_parts(&[bytes])
+    crc_fast::crc32_iscsi(bytes)
 }
 
 /// CRC32C of the concatenated slices.

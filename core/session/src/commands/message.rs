@@ -7,7 +7,7 @@ use crate::session::{Context, Session};
 use bytes::Bytes;
 use hulse_events::Delivery;
 use hulse_model::ConsumerId;
-use hulse_pulsar_wire::entry::add_checksum;
+use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
@@ -60,7 +60,10 @@ pub(crate) fn deliver(
 /// validation error.
 #[must_use]
 pub fn entry_for_delivery(entry: Bytes) -> Bytes {
-    add_checksum(&entry).unwrap_or(entry)
+    match EntryHeaders::parse(&entry).is_ok_and(|headers| headers.checksum.is_none()) {
+        true => add_checksum(&entry).unwrap_or(entry),
+        false => entry,
+    }
 }
 
 /// Can precede the SUCCESS for SUBSCRIBE, because the topic emits it while adding the consumer.

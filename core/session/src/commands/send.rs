@@ -251,16 +251,14 @@ pub(crate) fn on_completed(
     let Some(producer) = take_oldest(session, id) else {
         return on_orphan_completed(session, id);
     };
-    let mut due = vec![response];
+    let mut due = Vec::new();
     while let Some(PendingSend::LocalResponse { .. }) = producer.sends.front() {
         if let Some(PendingSend::LocalResponse { response }) = producer.sends.pop_front() {
             due.push(*response);
         }
     }
-    session
-        .backpressure
-        .publishes
-        .decrease(due.len() as u64 - 1);
+    session.backpressure.publishes.decrease(due.len() as u64);
+    session.send(ctx, response);
     for command in due {
         session.send(ctx, command);
     }

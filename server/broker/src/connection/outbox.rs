@@ -21,6 +21,9 @@ const COPIED_BYTES_MAX: usize = 512;
 /// The header buffer is split at this size so that written parts can be freed.
 const HEADER_BYTES: usize = 16 * 1024;
 
+/// When frames queue up, the header buffer grows by this much, not by one header at a time.
+const HEADER_RESERVE_BYTES: usize = 2 * 1024;
+
 /// Frames not yet written to the socket. The session bounds responses and the topics bound
 /// deliveries; both learn of freed capacity through [`WrittenFrames`].
 #[derive(Default)]
@@ -61,6 +64,9 @@ impl Outbox {
     /// Appends a frame.
     pub fn push(&mut self, frame: OutFrame) {
         let before = self.gathered.len();
+        if !self.is_empty() && self.gathered.capacity() - before < HEADER_RESERVE_BYTES / 32 {
+            self.gathered.reserve(HEADER_RESERVE_BYTES);
+        }
         let mut has_own_chunk = false;
         match frame.payload {
             None => {
