@@ -20,8 +20,10 @@ impl ShardId {
         if shards <= 1 {
             return ShardId(0);
         }
-        let hash = murmur3_32(topic.as_str().as_bytes()) as usize;
-        ShardId((hash % shards) as u32)
+        let hash = murmur3_32(topic.base().as_bytes());
+        // Partitions take turns, because hashing spreads a few of them unevenly.
+        let turn = u64::from(hash) + u64::from(topic.partition().unwrap_or(0));
+        ShardId((turn % shards as u64) as u32)
     }
 
     /// The index in a list of all shards.
@@ -52,3 +54,6 @@ impl fmt::Display for ShardId {
         write!(f, "shard {}", self.0)
     }
 }
+
+#[cfg(test)]
+mod tests;
