@@ -9,7 +9,7 @@ use std::sync::Arc;
 use hulse_bookkeeper_wire::recovery_keys::RESTORE_PENDING;
 
 use crate::bookies::Bookies;
-use crate::copy::{Copier, Extent, Pace};
+use crate::copy::{Copier, Extent};
 use crate::inventory::{Held, Inventory};
 use crate::lane::Attempt;
 use crate::ledger::{self, Ledger, StoredLedger};
@@ -230,7 +230,10 @@ impl Checker<'_> {
         extent: Extent,
         damage: &mut Damage,
     ) {
-        let (mut remaining, mut pace) = (ledger.first_entry(fragment)..=extent.last, Pace::new());
+        let (mut remaining, mut pace) = (
+            ledger.first_entry(fragment)..=extent.last,
+            self.copier.begin_series(),
+        );
         loop {
             let batch: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
             if batch.is_empty() {

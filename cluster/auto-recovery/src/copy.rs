@@ -1,7 +1,7 @@
 //! Reads, verifies and copies the entries of one replica. Copies keep their bytes, and only an entry
 //! that matches its digest is copied.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use crate::connections::Connections;
 use crate::ledger::{Ledger, Replica};
 use crate::{Counters, Error, Settings, Store};
 
-/// A batch has as many entries as fit into this, judging by the largest entry so far.
+/// The series that run at the same time share this. A batch has as many entries as fit into its
+/// share, judging by the largest entry so far.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// Why a replica is incomplete.
@@ -75,22 +76,20 @@ pub(crate) struct Pace {
     pub(crate) batch_size: usize,
     largest: usize,
     started: Instant,
+    /// How many series are running.
+    series: Arc<AtomicUsize>,
 }
 
-impl Pace {
-    pub(crate) fn new() -> Pace {
-        Pace {
-            batch_size: 1,
-            largest: 1,
-            started: Instant::now(),
-        }
+impl Drop for Pace {
+    fn drop(&mut self) {
+        self.series.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 pub(crate) struct Copier {
     pub(crate) connections: Connections,
     batch_entries_max: usize,
-    batch_bytes: usize,
+    series: Arc<AtomicUsize>,
     bytes_per_second: u64,
     /// The time by which the rate limit allows what has been copied.
     paid_until: Arc<Mutex<Instant>>,
@@ -106,7 +105,7 @@ impl Copier {
         Ok(Copier {
             connections: Connections::new(store, settings)?,
             batch_entries_max: settings.batch_entries_max.max(1),
-            batch_bytes: BATCH_BYTES,
+            series: Arc::default(),
             bytes_per_second: settings.bytes_per_second,
             paid_until: Arc::new(Mutex::new(Instant::now())),
             counters,
@@ -117,7 +116,7 @@ impl Copier {
     pub(crate) fn split(&self, count: usize) -> impl Iterator<Item = Copier> {
         (0..count).map(move |_| Copier {
             connections: self.connections.unconnected(),
-            batch_bytes: self.batch_bytes / count,
+            series: Arc::clone(&self.series),
             paid_until: Arc::clone(&self.paid_until),
             counters: Arc::clone(&self.counters),
             ..*self
@@ -234,7 +233,7 @@ impl Copier {
         target: &str,
     ) -> Result<(), CopyError> {
         let is_in_place = target == ledger.bookie(replica);
-        let (mut remaining, mut pace) = (ledger.entries(replica, extent.last), Pace::new());
+        let (mut remaining, mut pace) = (ledger.entries(replica, extent.last), self.begin_series());
         let mut result = Ok(());
         loop {
             let mut entries: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
@@ -285,11 +284,22 @@ impl Copier {
         }
     }
 
+    pub(crate) fn begin_series(&self) -> Pace {
+        self.series.fetch_add(1, Ordering::Relaxed);
+        Pace {
+            batch_size: 1,
+            largest: 1,
+            started: Instant::now(),
+            series: Arc::clone(&self.series),
+        }
+    }
+
     /// Sizes the next batch by the entries that were read, and waits as the rate limit requires.
     pub(crate) async fn end_batch(&self, pace: &mut Pace, sizes: &[usize]) {
         pace.largest = sizes.iter().copied().fold(pace.largest, usize::max);
         let grown = self.batch_entries_max.min(4 * pace.batch_size);
-        pace.batch_size = (self.batch_bytes / pace.largest).clamp(1, grown);
+        let share = BATCH_BYTES / pace.series.load(Ordering::Relaxed);
+        pace.batch_size = (share / pace.largest).clamp(1, grown);
         if self.bytes_per_second > 0 {
             let seconds = sizes.iter().sum::<usize>() as f64 / self.bytes_per_second as f64;
             let until = {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::bookies::Bookies;
-use crate::copy::{Copier, Pace};
+use crate::copy::Copier;
 use crate::inventory::Inventory;
 use crate::ledger::{End, Ledger};
 
@@ -33,7 +33,7 @@ impl Search<'_> {
             let sources = self.sources(ledger, fragment);
             let last = ledger.last_entry(fragment);
             let mut remaining = ledger.first_entry(fragment)..=last.unwrap_or(i64::MAX);
-            let mut pace = Pace::new();
+            let mut pace = self.copier.begin_series();
             while !remaining.is_empty() {
                 let batch: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
                 let (mut answers, mut sizes) = (Vec::new(), Vec::new());

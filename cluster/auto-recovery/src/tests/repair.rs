@@ -4,6 +4,7 @@ use hulse_bookkeeper_wire::{Request, Status, metadata};
 use hulse_model::paths::ledgers::ledger_path;
 
 use super::fixture::{Cluster, entry};
+use crate::copy::Copier;
 use crate::lane::Attempt;
 use crate::marks::Locks;
 
@@ -284,4 +285,18 @@ async fn ledgers_that_are_repaired_together_share_the_rate_limit() {
     );
     // A hundred payloads of 100 bytes.
     assert!(started.elapsed() >= Duration::from_millis(250));
+}
+
+#[tokio::test]
+async fn only_the_ledgers_being_copied_share_the_memory() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.settings.batch_entries_max = 100;
+    let copier = Copier::new(&cluster.store, &cluster.settings, Default::default()).unwrap();
+    let lanes = Vec::from_iter(copier.split(16));
+    let mut series = Vec::from_iter(lanes.iter().map(Copier::begin_series));
+    for (running, entries) in [(16, 1), (4, 4), (1, 16)] {
+        series.truncate(running);
+        lanes[0].end_batch(&mut series[0], &[256 * 1024]).await;
+        assert_eq!(series[0].batch_size, entries);
+    }
 }
