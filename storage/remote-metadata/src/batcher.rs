@@ -7,7 +7,7 @@ use std::rc::{Rc, Weak};
 use tokio::sync::{Notify, Semaphore};
 
 /// The default of etcd's `--max-txn-ops`.
-const MAX_OPERATIONS: usize = 128;
+pub(crate) const MAX_OPERATIONS: usize = 128;
 
 /// Half of ZooKeeper's default limit for a request, and a third of etcd's. A larger one goes alone.
 const MAX_BYTES: usize = 512 * 1024;
@@ -42,6 +42,7 @@ type WeakBatch<S> = (Weak<Batch<S>>, WeakShared<Call>);
 
 pub(crate) struct Batcher<S: Sender> {
     sender: Rc<S>,
+    operations_max: usize,
     turns: Rc<Semaphore>,
     latest: RefCell<Option<WeakBatch<S>>>,
 }
@@ -60,9 +61,10 @@ struct Parts<S: Sender> {
 }
 
 impl<S: Sender> Batcher<S> {
-    pub fn new(sender: S) -> Batcher<S> {
+    pub fn new(sender: S, operations_max: usize) -> Batcher<S> {
         Batcher {
             sender: Rc::new(sender),
+            operations_max,
             turns: Rc::new(Semaphore::new(MAX_PARTIAL_BATCHES)),
             latest: RefCell::default(),
         }
@@ -88,7 +90,7 @@ impl<S: Sender> Batcher<S> {
         if let Some((batch, call)) = &*latest
             && let (Some(batch), Some(call)) = (batch.upgrade(), call.upgrade())
         {
-            let place = batch.parts.borrow_mut().add(request);
+            let place = batch.parts.borrow_mut().add(request, self.operations_max);
             match place {
                 Some(place) => return (batch, place, call),
                 None => batch.full.notify_one(),
@@ -134,12 +136,12 @@ impl<S: Sender> Batch<S> {
 
 impl<S: Sender> Parts<S> {
     /// Returns the request's place, unless it needs another batch.
-    fn add(&mut self, request: &Rc<S::Request>) -> Option<usize> {
+    fn add(&mut self, request: &Rc<S::Request>, operations_max: usize) -> Option<usize> {
         let (operations, bytes) = S::size(request);
         let size = (self.size.0 + operations, self.size.1 + bytes);
         let mut others = self.requests.iter().filter_map(Weak::upgrade);
         if self.is_closed
-            || size.0 > MAX_OPERATIONS
+            || size.0 > operations_max
             || size.1 > MAX_BYTES
             || others.any(|other| S::conflict(request, &other))
         {

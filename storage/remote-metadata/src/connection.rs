@@ -30,6 +30,7 @@ pub(crate) struct Server<'a> {
     pub address: &'a str,
     pub tls: Option<&'a Tls>,
     pub credentials: Option<&'a Credentials>,
+    pub batch_operations_max: usize,
 }
 
 /// Changed paths. After an error, changes may be missed and the stream must not be polled.

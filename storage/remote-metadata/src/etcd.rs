@@ -46,9 +46,9 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    fn new(channel: Channel, lease: Rc<Lease>) -> Connection {
+    fn new(channel: Channel, lease: Rc<Lease>, operations_max: usize) -> Connection {
         let channel = Rc::new(channel);
-        let batcher = || Batcher::new(Transactions(Rc::clone(&channel)));
+        let batcher = || Batcher::new(Transactions(Rc::clone(&channel)), operations_max);
         Connection {
             reads: batcher(),
             writes: batcher(),
@@ -61,13 +61,13 @@ impl Connection {
     pub async fn open(server: Server<'_>, timeout: Duration) -> Result<Connection, Failure> {
         let channel = Channel::connect(server).await?;
         let lease = Rc::new(Lease::open(&channel, timeout).await?);
-        Ok(Connection::new(channel, lease))
+        Ok(Connection::new(channel, lease, server.batch_operations_max))
     }
 
     pub async fn resume(server: Server<'_>, lease: Rc<Lease>) -> Result<Connection, Failure> {
         let channel = Channel::connect(server).await?;
         lease.renew(&channel).await?;
-        Ok(Connection::new(channel, lease))
+        Ok(Connection::new(channel, lease, server.batch_operations_max))
     }
 
     pub fn lease(&self) -> Rc<Lease> {

@@ -29,6 +29,7 @@ pub(crate) struct Access {
     pub address: Address,
     pub tls: Option<Tls>,
     pub credentials: Option<Credentials>,
+    pub batch_operations_max: usize,
 }
 
 /// The current session with one store.
@@ -36,6 +37,7 @@ pub(crate) struct Session {
     address: Address,
     tls: Option<Tls>,
     credentials: Option<Credentials>,
+    batch_operations_max: usize,
     requested_timeout: Duration,
     granted_timeout: Cell<Duration>,
     /// Modulo the number of servers, the server in use.
@@ -58,6 +60,7 @@ impl Session {
             address: access.address,
             tls: access.tls,
             credentials: access.credentials,
+            batch_operations_max: access.batch_operations_max,
             requested_timeout: timeout,
             granted_timeout: Cell::new(timeout),
             // Spreads brokers over the servers.
@@ -171,6 +174,7 @@ impl Session {
             address: self.server(),
             tls: self.tls.as_ref(),
             credentials: self.credentials.as_ref(),
+            batch_operations_max: self.batch_operations_max,
         }
     }
 

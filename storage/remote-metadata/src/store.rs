@@ -41,6 +41,8 @@ pub struct Options {
     /// `metadataStoreOperationTimeoutSeconds`: the limit for a request, including its time in the
     /// queue, and for the first connection.
     pub operation_timeout: Duration,
+    /// The most operations that concurrent requests are joined into. With 1, each is sent alone.
+    pub batch_operations_max: usize,
     /// Turns TLS on. An `https://` URL does so too, trusting the system's certificates.
     pub tls: Option<TlsOptions>,
     /// The same for the configuration store.
@@ -58,6 +60,7 @@ impl Default for Options {
         Options {
             session_timeout: Duration::from_secs(30),
             operation_timeout: Duration::from_secs(30),
+            batch_operations_max: crate::batcher::MAX_OPERATIONS,
             tls: None,
             configuration_tls: None,
             credentials: None,
@@ -169,10 +172,20 @@ fn prepare(
         "" => None,
         url => Some(Address::parse(url)?).filter(|address| *address != local),
     };
-    let local = access(local, options.tls.as_ref(), options.credentials.clone())?;
+    let local = access(
+        local,
+        options.tls.as_ref(),
+        options.credentials.clone(),
+        options.batch_operations_max,
+    )?;
     let configuration = configuration.map(|address| {
         let credentials = options.configuration_credentials.clone();
-        access(address, options.configuration_tls.as_ref(), credentials)
+        access(
+            address,
+            options.configuration_tls.as_ref(),
+            credentials,
+            options.batch_operations_max,
+        )
     });
     Ok((local, configuration.transpose()?))
 }
@@ -181,6 +194,7 @@ fn access(
     address: Address,
     options: Option<&TlsOptions>,
     credentials: Option<Credentials>,
+    batch_operations_max: usize,
 ) -> Result<Access, ConnectError> {
     let default = address.requires_tls.then(TlsOptions::default);
     let tls = options
@@ -190,6 +204,7 @@ fn access(
         tls: tls.transpose()?,
         address,
         credentials,
+        batch_operations_max,
     })
 }
 

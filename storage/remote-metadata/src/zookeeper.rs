@@ -70,7 +70,7 @@ async fn connect(connector: zk::Connector, server: Server<'_>) -> Result<Connect
         ),
         None => (connector, "no ZooKeeper server accepted the connection"),
     };
-    let is_tls = server.tls.is_some();
+    let (is_tls, operations_max) = (server.tls.is_some(), server.batch_operations_max);
     let server = server.address.to_owned();
     spawn_thread("zookeeper", async move || {
         let serve = async {
@@ -89,8 +89,8 @@ async fn connect(connector: zk::Connector, server: Server<'_>) -> Result<Connect
     .map_err(|error| Failure::Unavailable(error.to_string()))?;
     match connected.await {
         Ok(Ok(client)) => Ok(Connection {
-            reads: Batcher::new(Reads(client.clone())),
-            writes: Batcher::new(Writes(client.clone())),
+            reads: Batcher::new(Reads(client.clone()), operations_max),
+            writes: Batcher::new(Writes(client.clone()), operations_max),
             client,
             _stop: stop,
         }),

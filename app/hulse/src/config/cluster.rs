@@ -97,6 +97,14 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("metadataStoreOperationTimeoutSeconds", |_, s, v| {
         set(&mut s.options.operation_timeout, seconds(v))
     }),
+    ("metadataStoreBatchingEnabled", |_, s, v| {
+        let max = &mut s.options.batch_operations_max;
+        set(max, Some(if boolean(v)? { *max } else { 1 }))
+    }),
+    ("metadataStoreBatchingMaxOperations", |_, s, v| {
+        let max = &mut s.options.batch_operations_max;
+        set(max, Some(number::<usize>(v)?.min(*max)))
+    }),
     ("zooKeeperSessionTimeoutMillis", |_, s, v| {
         set_if_positive(&mut s.options.session_timeout, millis(v)?)
     }),

@@ -32,7 +32,7 @@ impl Sender for Doubler {
 }
 
 async fn batches_of(numbers: &[u32]) -> Vec<Vec<u32>> {
-    let batcher = Batcher::new(Doubler::default());
+    let batcher = Batcher::new(Doubler::default(), 128);
     let doubled = join_all(numbers.iter().map(|it| batcher.run(*it))).await;
     assert_eq!(doubled, Vec::from_iter(numbers.iter().map(|it| it * 2)));
     batcher.sender.0.take()
@@ -51,7 +51,7 @@ async fn requests_that_another_has_failed_are_sent_again() {
 
 #[tokio::test]
 async fn a_cancelled_request_is_not_sent_and_stops_no_other() {
-    let batcher = Batcher::new(Doubler::default());
+    let batcher = Batcher::new(Doubler::default(), 128);
     let [mut first, mut second] = [1, 2].map(|it| batcher.run(it).boxed_local());
     assert_eq!(
         [&mut first, &mut second].map(FutureExt::now_or_never),

@@ -25,9 +25,9 @@ impl Sender for Reads {
     type Request = Read;
     type Response = Result<MultiReadResult, Error>;
 
-    /// A response can have a megabyte, so a read counts twice.
+    /// A value can have a megabyte, and the server builds the whole response on its heap.
     fn size((Read::Data(path) | Read::Children(path)): &Read) -> (usize, usize) {
-        (2, STEP_OVERHEAD_BYTES + path.len())
+        (4, STEP_OVERHEAD_BYTES + path.len())
     }
 
     async fn send(&self, batch: &[Rc<Read>]) -> Vec<Option<Self::Response>> {

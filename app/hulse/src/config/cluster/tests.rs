@@ -119,3 +119,17 @@ fn a_password_in_a_stores_url_is_not_shown() {
         );
     }
 }
+
+#[test]
+fn batching_keys_only_lower_the_size_of_a_batch() {
+    for (is_enabled, given, expected) in [(true, 1000, 128), (true, 16, 16), (false, 16, 1)] {
+        let config = checked(&[
+            &format!("metadataStoreBatchingEnabled={is_enabled}"),
+            &format!("metadataStoreBatchingMaxOperations={given}"),
+        ]);
+        assert_eq!(
+            config.unwrap().stores.options.batch_operations_max,
+            expected
+        );
+    }
+}

@@ -107,6 +107,21 @@ fn etcd_gets_few_requests_for_many_keys() {
 
 #[test]
 #[ignore = "needs etcd"]
+fn without_batching_etcd_gets_each_request_alone() {
+    let etcd = Metadata::start(MetadataKind::Etcd, 1).unwrap();
+    let options = Options {
+        batch_operations_max: 1,
+        ..Options::default()
+    };
+    let client = Client::connect(etcd.url(), "", &options);
+    let before = etcd.requests().unwrap();
+    let replies = client.execute_all((0..50).map(|n| create(&format!("/keys/{n}"))).collect());
+    assert_eq!(results(replies), vec![Ok(()); 50]);
+    assert!(etcd.requests().unwrap() - before >= 50);
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn etcd_with_a_low_limit_of_operations_gets_single_requests() {
     let etcd = Metadata::start_small_etcd(&["--max-txn-ops=8"]).unwrap();
     let client = Client::connect(etcd.url(), "", &Options::default());
