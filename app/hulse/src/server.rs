@@ -75,7 +75,8 @@ fn log_memory_budget(settings: &BrokerSettings) {
     if sum < limit {
         tracing::info!(
             "queues and caches may take {sum_mb} MB of the {limit_mb} MB of available memory \
-             ('hulse config' lists them)"
+             with hulse.shards={} ('hulse config' lists them)",
+            settings.shards
         );
         return;
     }

@@ -137,8 +137,8 @@ pub enum MetadataError {
     /// The path is invalid.
     #[error("{0} is not a valid metadata path: {1}")]
     BadPath(String, String),
-    /// The request timed out and may or may not take effect.
-    #[error("metadata request for {0} timed out")]
+    /// The request got no answer and may or may not take effect.
+    #[error("metadata request for {0} timed out or lost its connection")]
     Timeout(String),
     /// A storage error occurred.
     #[error("metadata storage failed at {0}: {1}")]

@@ -300,7 +300,7 @@ pub enum LogError {
     )]
     IsPartitioned(String),
     /// Another owner fenced the log.
-    #[error("the log of {0} is fenced: another owner took over")]
+    #[error("the log of {0} is fenced: this broker no longer owns the topic")]
     Fenced(String),
     /// The log is terminated and accepts no appends.
     #[error("Topic {0} is terminated")]
