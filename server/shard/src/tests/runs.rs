@@ -6,14 +6,19 @@ use super::*;
 /// the entry ids of each delivery event.
 fn deliveries(consumers: &[&str], published: &[&str]) -> Vec<(u64, Vec<i64>)> {
     let mut fixture = Fixture::new();
+    // Entry 0 opens the ledger, so that later appends keep their order across topics. It is the
+    // first consumer's turn.
+    for topic in std::collections::BTreeSet::from_iter(consumers) {
+        let add = AddProducer::with_defaults(1);
+        fixture.queue(topic, TopicCommand::AddProducer(Box::new(add)));
+        fixture.run_until_idle();
+        fixture.queue_publish(topic, 0);
+        fixture.run_until_idle();
+    }
     for (consumer_id, topic) in (0..).zip(consumers) {
         let add = AddConsumer::with_defaults(consumer_id, "sub", SubscriptionType::Shared);
         fixture.queue(topic, TopicCommand::AddConsumer(Box::new(add)));
         fixture.run_until_idle();
-        fixture.queue(
-            topic,
-            TopicCommand::AddProducer(Box::new(AddProducer::with_defaults(1))),
-        );
         fixture.queue(
             topic,
             TopicCommand::Flow {
@@ -23,7 +28,7 @@ fn deliveries(consumers: &[&str], published: &[&str]) -> Vec<(u64, Vec<i64>)> {
         );
         fixture.run_until_idle();
     }
-    for (sequence_id, topic) in (0..).zip(published) {
+    for (sequence_id, topic) in (1..).zip(published) {
         fixture.queue_publish(topic, sequence_id);
     }
     let mut all = Vec::new();
@@ -47,7 +52,7 @@ fn deliveries(consumers: &[&str], published: &[&str]) -> Vec<(u64, Vec<i64>)> {
 fn a_run_is_delivered_at_once_and_waiting_consumers_take_turns() {
     assert_eq!(
         deliveries(&["t"; 2], &["t"; 6]),
-        [(0, vec![0, 2, 4]), (1, vec![1, 3, 5])]
+        [(0, vec![2, 4, 6]), (1, vec![1, 3, 5])]
     );
 }
 
@@ -55,7 +60,7 @@ fn a_run_is_delivered_at_once_and_waiting_consumers_take_turns() {
 fn a_run_ends_where_the_topic_changes() {
     assert_eq!(
         deliveries(&["a", "b"], &["a", "a", "b", "b"]),
-        [(0, vec![0, 1]), (1, vec![0, 1])]
+        [(0, vec![1, 2]), (1, vec![1, 2])]
     );
 }
 
@@ -74,6 +79,6 @@ fn a_run_for_an_unloaded_topic_is_dropped_and_leaves_nothing_loaded() {
 fn waiting_consumers_also_take_turns_when_topics_alternate() {
     assert_eq!(
         deliveries(&["a", "a", "b"], &["a", "b"].repeat(5))[..3],
-        [(0, vec![0]), (0, vec![2, 4]), (1, vec![1, 3])]
+        [(0, vec![2, 4]), (1, vec![1]), (1, vec![3, 5])]
     );
 }
