@@ -148,14 +148,10 @@ fn publish(broker: &Broker, number: usize, ended: &AtomicBool, stored: &AtomicU6
     }
 }
 
-/// The broker's peak resident memory in bytes, without the pages of the program file. The kernel
-/// can drop those, and a test build has about 50 MB of them.
+/// The broker's peak resident memory in bytes.
 fn peak(broker: &Broker) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
-    let bytes = |name| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name));
-        let kibibytes = line.unwrap().trim().strip_suffix(" kB").unwrap();
-        kibibytes.parse::<u64>().unwrap() * 1024
-    };
-    bytes("VmHWM:") - bytes("RssFile:")
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kibibytes = line.unwrap().trim().strip_suffix(" kB").unwrap();
+    kibibytes.parse::<u64>().unwrap() * 1024
 }
