@@ -389,8 +389,7 @@ impl Client {
                     let text = "The connection was lost before the broker responded";
                     ctx.fail_call(token, ClientError::local(text));
                 }
-                Request::Close(handle) => self.close(ctx, handle),
-                Request::Lookup(_) | Request::Open(_) | Request::Reopen(_) => {}
+                Request::Lookup(_) | Request::Open(_) | Request::Close(_) | Request::Reopen(_) => {}
             }
         }
         self.connection.schedule_reconnect(ctx);

@@ -62,7 +62,7 @@ pub enum LifecycleInput {
     Fail(ClientError),
     /// The broker sent CLOSE_PRODUCER or CLOSE_CONSUMER.
     ClosedByBroker,
-    /// The connection was lost. If a `Request::Close` was lost with it, `Close` must follow.
+    /// The connection was lost, which completes a close.
     Disconnected,
     /// The application closes it.
     Close,
@@ -163,6 +163,7 @@ impl Lifecycle {
                 }
             }
             (Input::Fail(error), _) => return self.finish(Transition::Failed(error)),
+            (Input::Disconnected, Stage::Closing(_)) => return self.finish(Transition::Closed),
             (Input::Disconnected, _) => self.stage = Stage::Scheduled(Instant(0)),
             (Input::Close, stage) if stage.is_attached() => {
                 let id = self.send_close(ctx, connection, Request::Close(self.handle));

@@ -875,3 +875,24 @@ fn an_ack_that_is_answered_with_an_error_completes() {
     };
     assert_eq!(error.as_ref().unwrap().message, "no");
 }
+
+#[test]
+fn closes_finish_when_they_time_out_together_with_a_request_that_ends_the_connection() {
+    let mut fixture = Fixture::open();
+    fixture.send(1);
+    fixture.receive(send_error(0, ServerError::PersistenceError));
+    fixture.request(ClientRequest::CloseProducer(1));
+    fixture.request(ClientRequest::CloseConsumer(1));
+    fixture.wait(ClientSettings::default().operation_timeout.as_millis() as u64);
+    assert_eq!(fixture.closes.len(), 1);
+    for closed in [
+        ClientEvent::ProducerClosed { producer_id: 1 },
+        ClientEvent::ConsumerClosed { consumer_id: 1 },
+    ] {
+        assert_eq!(fixture.events.iter().filter(|it| **it == closed).count(), 1);
+    }
+    fixture.handle(ClientInput::Connected);
+    fixture.clear();
+    fixture.receive(connected());
+    assert!(fixture.sent.is_empty(), "{:?}", fixture.sent);
+}
