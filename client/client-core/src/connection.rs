@@ -126,7 +126,11 @@ impl Connection {
         self.state = State::Handshaking { next_tick };
         let auth_data = self.auth_data.as_ref();
         let is_replicator = self.settings.is_replicator;
+        let original = self.settings.original.as_ref();
         ctx.send(Cmd::Connect(CommandConnect {
+            original_principal: original.map(|it| it.role.clone()),
+            original_auth_method: original.map(|it| it.method.clone()),
+            original_auth_data: original.and_then(|it| it.data.clone()),
             auth_method_name: auth_data.map(|it| it.method.clone()),
             auth_data: auth_data.map(|it| it.data.clone()),
             feature_flags: (auth_data.is_some() || is_replicator).then(|| FeatureFlags {

@@ -110,8 +110,8 @@ impl Consumer {
             read_compacted: options.read_compacted.then_some(true),
             replicate_subscription_state: options.is_replicated.then_some(true),
             schema: options.schema.clone(),
-            durable: options.start.map(|_| false),
-            start_message_id: options.start.map(to_wire_id),
+            durable: options.start.or(options.non_durable_start).map(|_| false),
+            start_message_id: options.start.or(options.non_durable_start).map(to_wire_id),
             force_topic_creation: options.must_exist.then_some(false),
             ..Default::default()
         }));
@@ -324,6 +324,11 @@ impl Consumer {
     /// Changes [`Consumer::start`] for the next incarnation. A durable subscription has none.
     pub fn set_start(&mut self, position: Position) {
         self.options.start = self.options.start.map(|_| position);
+    }
+
+    /// Moves `Subscribe::non_durable_start`, if that is set.
+    pub fn set_non_durable_start(&mut self, position: Position) {
+        self.options.non_durable_start = self.options.non_durable_start.map(|_| position);
     }
 
     /// Replaces a non-durable subscription by a new one at `position`.

@@ -203,6 +203,9 @@ pub struct Subscribe {
     /// after the last entry received, or with `whole_entries` at the position last given to
     /// [`Consumer::set_start`](crate::Consumer::set_start).
     pub start: Option<Position>,
+    /// Makes the subscription non-durable without making it a reader's. It starts here if the broker
+    /// does not have it.
+    pub non_durable_start: Option<Position>,
     /// Whether to fail rather than create the topic.
     pub must_exist: bool,
 }

@@ -52,4 +52,4 @@ pub use lookup::{Lookup, LookupOutcome, Route};
 pub use producer::Producer;
 pub use received::Received;
 pub use requests::{Handle, Request};
-pub use settings::ClientSettings;
+pub use settings::{ClientSettings, OriginalPrincipal};

@@ -30,6 +30,19 @@ pub struct ClientSettings {
     /// Announces that replicated entries carry their source position, by which brokers then
     /// deduplicate and confirm them.
     pub is_replicator: bool,
+    /// The client on whose behalf the connections are made.
+    pub original: Option<OriginalPrincipal>,
+}
+
+/// The fields of CONNECT by which a proxy names its client.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OriginalPrincipal {
+    /// `original_principal`.
+    pub role: String,
+    /// `original_auth_method`.
+    pub method: String,
+    /// `original_auth_data`.
+    pub data: Option<String>,
 }
 
 impl Default for ClientSettings {
@@ -46,6 +59,7 @@ impl Default for ClientSettings {
             batch_index_acks: true,
             use_tls: false,
             is_replicator: false,
+            original: None,
         }
     }
 }

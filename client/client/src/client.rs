@@ -1,6 +1,7 @@
 //! The client and its options.
 
 use crate::driver::{self, Connector, DriverHandle};
+use crate::gateway;
 use crate::service_url::ServiceUrl;
 use crate::transaction::Coordinators;
 use crate::util::random;
@@ -57,6 +58,7 @@ pub struct ClientBuilder {
     reconnect_timeout: Option<Duration>,
     discovery_interval: Duration,
     prefer_service_url: bool,
+    pub(crate) gateway: Option<gateway::Connections>,
 }
 
 impl Client {
@@ -79,6 +81,7 @@ impl Client {
             reconnect_timeout: None,
             discovery_interval: Duration::from_secs(60),
             prefer_service_url: false,
+            gateway: None,
         }
     }
 
@@ -254,7 +257,10 @@ impl ClientBuilder {
             let text = "prefer_service_url needs a pulsar:// or pulsar+ssl:// URL";
             return Err(Error::invalid(text));
         }
-        let tls = self.connector(&url)?;
+        let tls = match self.gateway {
+            None => self.connector(&url)?,
+            Some(_) => None,
+        };
         let (driver, connected) = driver::start(driver::Settings {
             protocol: ClientSettings {
                 operation_timeout: self.operation_timeout,
@@ -266,11 +272,13 @@ impl ClientBuilder {
                 // Producers limit their pending bytes.
                 pending_sends_max: usize::MAX,
                 use_tls: url.is_tls,
+                original: self.gateway.as_ref().and_then(|it| it.original.clone()),
                 ..ClientSettings::default()
             },
             addresses: url.addresses,
             is_http: url.is_http,
             tls,
+            dialer: self.gateway.map(|it| it.dialer),
             credentials: self.credentials,
             reconnect_timeout: self.reconnect_timeout,
             prefer_service_url: self.prefer_service_url,

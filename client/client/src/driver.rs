@@ -18,6 +18,7 @@ pub(crate) use producers::OpenedProducer;
 pub(crate) use state::State;
 pub(crate) use transport::Connector;
 
+use crate::gateway::Dialer;
 use crate::producer::PendingSend;
 use crate::util::unix_millis;
 use crate::{Credentials, Error, ErrorKind, Result};
@@ -51,6 +52,8 @@ pub(crate) struct Settings {
     /// Whether they are web services.
     pub is_http: bool,
     pub tls: Option<Connector>,
+    /// Opens the connections instead of `transport`.
+    pub dialer: Option<Arc<dyn Dialer>>,
     pub credentials: Credentials,
     pub reconnect_timeout: Option<Duration>,
     pub prefer_service_url: bool,

@@ -58,6 +58,8 @@ mod consumer;
 mod driver;
 mod encryption;
 mod error;
+#[doc(hidden)]
+pub mod gateway;
 mod memory;
 mod message;
 mod message_id;

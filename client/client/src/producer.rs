@@ -25,7 +25,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use encoder::PAYLOAD_BYTES_MAX;
 use hulse_pulsar_wire::Message as _;
-use hulse_pulsar_wire::proto::SingleMessageMetadata;
+use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -44,12 +44,15 @@ pub(crate) struct Registration {
 }
 
 /// A message to send, without its schema.
-pub(crate) struct Draft {
+#[doc(hidden)]
+pub struct Draft {
     pub metadata: SingleMessageMetadata,
     pub payload: Bytes,
     /// Milliseconds since 1970.
     pub deliver_at: Option<u64>,
     pub partition: Option<u32>,
+    /// Fields that only an entry has. With them, the message is not batched.
+    pub entry: Option<Box<MessageMetadata>>,
 }
 
 impl Draft {
@@ -59,7 +62,16 @@ impl Draft {
             payload,
             deliver_at: None,
             partition: None,
+            entry: None,
         }
+    }
+
+    fn size(&self) -> usize {
+        self.payload.len() + self.metadata.encoded_len() + BATCHED_OVERHEAD
+    }
+
+    fn can_be_batched(&self) -> bool {
+        self.deliver_at.is_none() && self.entry.is_none()
     }
 
     fn from_parts(Parts { key, payload }: Parts) -> Draft {
@@ -190,6 +202,17 @@ impl<S> Producer<S> {
 
     pub(crate) async fn enqueue(&self, draft: Draft) -> Result<Receipt> {
         enqueue(&self.handle.shared, draft, None).await
+    }
+
+    /// Queues a message outside `max_pending_bytes`.
+    pub(crate) fn push(&self, draft: Draft) -> Result<Receipt> {
+        let size = draft.size();
+        push(&self.handle.shared, draft, size, 0, None)
+    }
+
+    pub(crate) fn schema_version(&self) -> Option<Bytes> {
+        let batcher = lock(&self.handle.shared.batcher);
+        (batcher.producers()).find_map(|it| lock(&it.registration).schema_version.clone())
     }
 
     /// Whether a send has failed since the last flush.
@@ -339,13 +362,13 @@ async fn enqueue(
     draft: Draft,
     operation: Option<&Operation>,
 ) -> Result<Receipt> {
-    let size = draft.payload.len() + draft.metadata.encoded_len() + BATCHED_OVERHEAD;
+    let size = draft.size();
     if size > PAYLOAD_BYTES_MAX {
         let text = format!("The message size of {size} bytes exceeds {PAYLOAD_BYTES_MAX}");
         return Err(Error::new(ErrorKind::MessageTooLarge, text));
     }
     let options = &producer.options;
-    let is_batched = options.batching.is_some() && draft.deliver_at.is_none();
+    let is_batched = options.batching.is_some() && draft.can_be_batched();
     let reserved = size + if is_batched { 0 } else { ENTRY_OVERHEAD };
     let reserved = reserved.min(options.max_pending_bytes);
     let memory = &producer.pending.memory;
@@ -356,10 +379,22 @@ async fn enqueue(
     let permit = memory.acquire_many(reserved as u32).await;
     let permit = permit.map_err(|_| Error::closed("producer"))?;
     operation.map_or(Ok(()), Operation::check)?;
+    let receipt = push(producer, draft, size, reserved, operation)?;
+    permit.forget();
+    Ok(receipt)
+}
+
+#[inline]
+fn push(
+    producer: &supervisor::Shared,
+    draft: Draft,
+    size: usize,
+    reserved: usize,
+    operation: Option<&Operation>,
+) -> Result<Receipt> {
     let mut batcher = lock(&producer.batcher);
     let was_waiting = batcher.needs_flush();
     let receipt = batcher.push(draft, size, reserved, operation)?;
-    permit.forget();
     if !was_waiting && batcher.needs_flush() {
         producer.batch_opened.notify_one();
     }

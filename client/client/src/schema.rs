@@ -26,6 +26,7 @@ mod protobuf;
 pub use avro::Avro;
 pub use info::{SchemaInfo, SchemaType};
 pub use key_value::KeyValue;
+pub(crate) use key_value::part_info;
 pub use primitive::{Bool, Double, Float, Int8, Int16, Int32, Int64};
 #[cfg(feature = "protobuf")]
 pub use protobuf::Protobuf;

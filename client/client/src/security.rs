@@ -18,7 +18,7 @@ use std::path::PathBuf;
 /// What the client presents to the broker. It is obtained again for each connection, and when the
 /// broker reports that it has expired. `Debug` shows no secret.
 #[derive(Clone, Debug, Default)]
-pub struct Credentials(hulse_credentials::Credentials);
+pub struct Credentials(pub(crate) hulse_credentials::Credentials);
 
 impl Credentials {
     /// A fixed token.

@@ -8,7 +8,7 @@ use crate::util::{lock, set_property, unix_millis};
 use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
 use bytes::Bytes;
 use hulse_pulsar_wire::Message as _;
-use hulse_pulsar_wire::proto::SingleMessageMetadata;
+use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -296,8 +296,17 @@ impl DeadLetters {
                 set_property(&mut metadata.properties, key.to_owned(), value);
             }
         }
+        let entry = message
+            .delivery
+            .opaque_metadata()
+            .map(|it| MessageMetadata {
+                highest_sequence_id: None,
+                replicated_from: None,
+                ..it.clone()
+            });
         Draft {
             metadata,
+            entry: entry.map(Box::new),
             ..Draft::new(message.payload.clone())
         }
     }
@@ -330,6 +339,7 @@ impl DeadLetters {
         }
         let mut builder = self.client.producer(&key.0).batching(None).chunking(true);
         builder.options.encryption = self.policy.encryption.clone();
+        builder.options.gateway.is_encrypted = draft.entry.is_some();
         if retry_topic.is_none() {
             builder.options.initial_subscription = self.policy.initial_subscription.clone();
         }

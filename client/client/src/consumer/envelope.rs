@@ -9,6 +9,7 @@ use crate::{MessageId, Result};
 use bytes::Bytes;
 use hulse_client_core::MessageId as AckId;
 use hulse_model::Position;
+use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU32};
@@ -75,6 +76,11 @@ impl Delivery {
             partition: self.partition.name.partition(),
             first_chunk: self.chunks.first().copied(),
         }
+    }
+
+    /// The metadata of an entry that is delivered still encrypted.
+    pub fn opaque_metadata(&self) -> Option<&MessageMetadata> {
+        Some(&*self.metadata).filter(|it| self.partition.options.gateway.is_opaque(it))
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Position> {
@@ -209,6 +215,30 @@ impl Envelope {
         if self.delivery.is_tracked {
             self.start_timeout();
         }
+        if self.delivery.partition.options.gateway.is_non_durable {
+            self.pass();
+        }
+    }
+
+    /// Lets a non-durable subscription that the broker has lost continue after this message. The
+    /// rest of its batch, and the chunked messages that it overtook, must come again.
+    fn pass(&self) {
+        let delivery = &self.delivery;
+        let is_partial = self.batch.is_some_and(|(index, size)| index + 1 < size);
+        let next = (delivery.resume_at).or(is_partial.then_some(delivery.position));
+        let passed = next.map_or(delivery.position, Position::before);
+        delivery.partition.pass(delivery.generation, passed);
+    }
+
+    /// Frees what an ack or nack does not need, and returns the size of the rest.
+    pub fn shrink(&mut self) -> usize {
+        match self.delivery.is_last_attempt() {
+            true => self.payload = Bytes::copy_from_slice(&self.payload),
+            false => (self.payload, self.metadata) = (Bytes::new(), None),
+        }
+        let size = self.batch.map_or(1, |(_, size)| size as usize);
+        let own = self.metadata.as_ref().map_or(0, |it| it.encoded_len());
+        self.payload.len() + own + self.delivery.metadata.encoded_len() / size
     }
 
     fn start_timeout(&self) {

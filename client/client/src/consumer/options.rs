@@ -80,6 +80,7 @@ pub(crate) struct Options {
     pub dead_letter: Option<DeadLetter>,
     pub keys: Option<Arc<dyn KeyReader>>,
     pub on_unreadable: OnUnreadable,
+    pub gateway: crate::gateway::ConsumerOptions,
 }
 
 impl Options {
@@ -108,6 +109,7 @@ impl Options {
             dead_letter: None,
             keys: None,
             on_unreadable: OnUnreadable::default(),
+            gateway: Default::default(),
         }
     }
 
@@ -116,6 +118,10 @@ impl Options {
             self.subscription_type,
             SubscriptionType::Shared | SubscriptionType::KeyShared
         )
+    }
+
+    pub fn is_durable(&self) -> bool {
+        !self.is_reader && !self.gateway.is_non_durable
     }
 
     pub fn budget(&self) -> Budget {

@@ -64,7 +64,7 @@ struct Progress {
     acks: Acks,
     /// Messages of earlier generations are revoked.
     first_generation: u64,
-    /// A reader has opened all entries up to this one.
+    /// A reader or non-durable consumer has opened all entries up to this one.
     passed: Option<Position>,
 }
 
@@ -309,6 +309,10 @@ impl Partition {
         if generation >= progress.first_generation {
             progress.passed = progress.passed.max(Some(position));
         }
+    }
+
+    pub fn passed(&self) -> Option<Position> {
+        lock(&self.progress).passed
     }
 
     pub fn has_passed(&self, position: Position) -> bool {

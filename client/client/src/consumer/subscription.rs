@@ -46,6 +46,11 @@ impl Subscription {
         lock(&self.partitions).values().cloned().collect()
     }
 
+    /// The memory of the messages that have arrived and were not yet received.
+    pub fn held_bytes(&self) -> u64 {
+        self.queue.budget.held(super::Use::Queued) + self.queue.budget.unpacked()
+    }
+
     pub(super) fn add_partition(&self, name: TopicName) -> Arc<Partition> {
         let (id, driver) = (self.client.next_id(), self.client.driver().clone());
         let partition = Partition::new(id, name, self.options.clone(), self.queue.clone(), driver);
@@ -62,6 +67,10 @@ impl Subscription {
         let retry_topic = self.dead_letters.as_ref().and_then(|it| it.retry_topic());
         let is_named =
             options.topics.iter().any(is_named) || retry_topic == Some(partition.name.base());
+        let first = match seek_target(start) {
+            SeekTarget::Entry(skip) => skip.first,
+            SeekTarget::Time(_) => EntryPosition::LATEST,
+        };
         Subscribe {
             consumer_id: partition.id,
             topic: topic.to_owned(),
@@ -74,7 +83,7 @@ impl Subscription {
             },
             initial_position: match start {
                 // For a reader, the broker applies this when its start is beyond the last entry.
-                Position::Earliest if !options.is_reader => InitialPosition::Earliest,
+                Position::Earliest if options.is_durable() => InitialPosition::Earliest,
                 _ => InitialPosition::Latest,
             },
             name: self.consumer_name.clone(),
@@ -85,10 +94,8 @@ impl Subscription {
             read_compacted: options.read_compacted,
             is_replicated: options.is_replicated,
             schema: self.wire_schema.clone(),
-            start: options.is_reader.then(|| match seek_target(start) {
-                SeekTarget::Entry(skip) => skip.first,
-                SeekTarget::Time(_) => EntryPosition::LATEST,
-            }),
+            start: options.is_reader.then_some(first),
+            non_durable_start: options.gateway.is_non_durable.then_some(first),
             must_exist: !is_named || !options.creates_topics,
             whole_entries: true,
             ..Subscribe::default()
@@ -257,7 +264,7 @@ impl Subscription {
 
     /// Records the entry that precedes a reader's first.
     async fn fix_reader_start(&self, partition: &Partition, start: Position) -> Result<()> {
-        if !self.options.is_reader || !partition.is_persistent {
+        if self.options.is_durable() || !partition.is_persistent {
             return Ok(());
         }
         let id = partition.id;

@@ -221,14 +221,21 @@ impl Unpacker {
             mut redelivery_count,
             ..
         } = *entry.received?;
+        let is_opaque = self.options.gateway.is_opaque(&metadata);
         let size = metadata.num_messages_in_batch.map(i32::unsigned_abs);
-        let is_chunk = metadata.num_chunks_from_msg() > 1;
+        let size = size.filter(|_| !is_opaque);
+        let is_chunk = metadata.num_chunks_from_msg() > 1 && !is_opaque;
         if skip >= size.unwrap_or(1) && !is_chunk || ack_set.as_ref().is_some_and(AckSet::is_empty)
         {
             let _ = partition.ack(generation, [whole_entry(position)].into_iter());
             return None;
         }
-        let (payload, mut chunks) = match self.decrypt(&metadata, payload) {
+        let payload = match is_opaque {
+            true => Ok(payload),
+            false => (self.options.gateway.check_size(&metadata))
+                .and_then(|()| self.decrypt(&metadata, payload)),
+        };
+        let (payload, mut chunks) = match payload {
             payload if is_chunk => {
                 let chunk = Chunk {
                     partition: &partition,
@@ -246,7 +253,10 @@ impl Unpacker {
         };
         position = chunks.pop().unwrap_or(position);
         let [incomplete, resume_at] = self.chunks.overtake(partition.id, metadata.publish_time());
-        let payload = payload.map(|it| it.and_then(|it| uncompressed(&metadata, it)));
+        let payload = match is_opaque {
+            true => payload,
+            false => payload.map(|it| it.and_then(|it| uncompressed(&metadata, it))),
+        };
         let single = size.is_none().then(|| take_single(&mut metadata));
         let gap = incomplete.into_iter().chain(skipped).min();
         let options = &self.options;
@@ -306,17 +316,17 @@ impl Unpacker {
     ) -> Option<Result<Envelope>> {
         match (message, self.options.on_unreadable) {
             (Ok(message), _) => Some(Ok(message)),
-            (Err(error), OnUnreadable::Fail) => {
-                self.skip(delivery, false);
-                delivery.nack();
-                Some(Err(error.for_message(delivery.id(None))))
-            }
-            (Err(error), OnUnreadable::Discard) => {
+            (Err(error), OnUnreadable::Discard) if self.options.gateway.may_discard(&error) => {
                 let position = delivery.position;
                 tracing::warn!("skipped the unreadable entry at {position}: {error}");
                 // If it is revoked, it is redelivered and discarded then.
                 let _ = delivery.ack(None);
                 None
+            }
+            (Err(error), _) => {
+                self.skip(delivery, false);
+                delivery.nack();
+                Some(Err(error.for_message(delivery.id(None))))
             }
         }
     }

@@ -192,6 +192,21 @@ impl State {
         if slot.partition.is_redelivered() {
             slot.partition.discard_entries();
         }
+        self.keep_non_durable_position(id);
+    }
+
+    /// The broker forgets a non-durable subscription together with its last consumer.
+    fn keep_non_durable_position(&mut self, id: ConsumerId) {
+        if let Some(passed) = self
+            .consumers
+            .slots
+            .get(&id)
+            .and_then(|it| it.partition.passed())
+        {
+            self.pool.with_consumer(self.now, id, |consumer, _, _| {
+                consumer.set_non_durable_start(passed.after());
+            });
+        }
     }
 
     pub(super) fn handle_active_change(&mut self, id: ConsumerId, is_active: bool) {

@@ -4,7 +4,8 @@ use super::Settings;
 use super::http::Http;
 use super::http_lookup::HttpLookup;
 use super::outbound::Outbound;
-use super::transport::{Stream, open, unreachable};
+use super::transport::{open, unreachable};
+use crate::gateway::Io;
 use crate::producer::Reservation;
 use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
@@ -22,6 +23,9 @@ use tokio::time::{Sleep, sleep};
 /// The size of a read buffer. Large entries keep the one that they were read into.
 const READ_BYTES: usize = 256 * 1024;
 
+/// The same in a gateway, which has a client for each of its callers.
+const GATEWAY_READ_BYTES: usize = 32 * 1024;
+
 /// A read buffer with less room than this is replaced.
 const READ_BYTES_MIN: usize = 16 * 1024;
 
@@ -29,6 +33,7 @@ pub(super) struct Link {
     address: String,
     socket: Socket,
     inbound: BytesMut,
+    read_bytes: usize,
     outbound: Outbound,
     /// The rest of the frame that `inbound` starts with.
     missing_bytes: usize,
@@ -41,7 +46,7 @@ pub(super) struct Link {
 
 enum Socket {
     Connecting(BoxFuture<'static, Result<(Socket, Option<AuthData>)>>),
-    Open(Box<Stream>),
+    Open(Box<dyn Io>),
     Http(HttpLookup),
 }
 
@@ -59,6 +64,7 @@ impl Link {
     pub fn connect(address: &str, is_http: bool, delay: Duration, settings: &Settings) -> Link {
         let (tls, credentials) = (settings.tls.clone(), settings.credentials.clone());
         let (target, limit) = (address.to_owned(), settings.protocol.operation_timeout);
+        let dialer = settings.dialer.clone();
         let connecting = async move {
             if !delay.is_zero() {
                 sleep(delay).await;
@@ -68,13 +74,19 @@ impl Link {
                 return Ok((Socket::Http(lookup), None));
             }
             let auth_data = credentials.auth_data().await?;
-            let stream = open(&target, tls.as_ref()).await?;
-            Ok((Socket::Open(Box::new(stream)), auth_data))
+            let stream = match dialer {
+                Some(dialer) => {
+                    (dialer.dial(&target).await).map_err(|it| unreachable(&target, it))?
+                }
+                None => Box::new(open(&target, tls.as_ref()).await?),
+            };
+            Ok((Socket::Open(stream), auth_data))
         };
         Link {
             address: address.to_owned(),
             socket: Socket::Connecting(Box::pin(connecting)),
             inbound: BytesMut::new(),
+            read_bytes: (settings.dialer.as_ref()).map_or(READ_BYTES, |_| GATEWAY_READ_BYTES),
             outbound: Outbound::default(),
             missing_bytes: 0,
             credentials: None,
@@ -131,7 +143,8 @@ impl Link {
         };
         let room = self.inbound.capacity() - self.inbound.len();
         if room < self.missing_bytes.max(READ_BYTES_MIN) {
-            self.inbound.reserve(self.missing_bytes.max(READ_BYTES));
+            self.inbound
+                .reserve(self.missing_bytes.max(self.read_bytes));
         }
         let read = ready!(pin!(stream.read_buf(&mut self.inbound)).poll(cx));
         Poll::Ready(match read {

@@ -40,6 +40,8 @@ struct Slot {
     closed: Option<Reply<()>>,
     failure: Option<Error>,
     has_warned: bool,
+    /// Whether its creation waits while the backlog quota holds producers.
+    waits_for_quota: bool,
     /// When the backlog quota last held it.
     blocked_at: Option<Instant>,
 }
@@ -72,6 +74,7 @@ impl State {
         &mut self,
         options: CreateProducer,
         send_timeout: Option<Duration>,
+        waits_for_quota: bool,
         reply: Reply<OpenedProducer>,
     ) {
         let slot = Slot {
@@ -83,6 +86,7 @@ impl State {
             closed: None,
             failure: None,
             has_warned: false,
+            waits_for_quota,
             blocked_at: None,
         };
         self.producers.slots.insert(options.producer_id, slot);
@@ -198,9 +202,13 @@ impl Producers {
         }
     }
 
-    pub fn set_blocked(&mut self, id: ProducerId, now: Instant) {
+    pub fn set_blocked(&mut self, id: ProducerId, now: Instant, error: Error) {
         if let Some(slot) = self.slots.get_mut(&id) {
             slot.blocked_at = Some(now);
+            if slot.opened.is_some() && !slot.waits_for_quota {
+                slot.has_warned = true;
+                slot.fail(error);
+            }
         }
     }
 

@@ -103,7 +103,9 @@ impl State {
             } => self.handle_producer_created(producer_id, name, last_sequence_id),
             Event::ProducerReopened { producer_id } => self.update_registration(producer_id),
             Event::ProducerBlocked { producer_id, error } => {
-                self.producers.set_blocked(producer_id, self.now.instant);
+                let cause = Error::from_core(error.clone());
+                self.producers
+                    .set_blocked(producer_id, self.now.instant, cause);
                 self.producers.warn(producer_id, |topic| {
                     format!(
                         "publishing to {topic} is blocked: {error}; waiting until some of its \

@@ -25,6 +25,7 @@ use std::time::SystemTime;
 pub(super) struct Batcher {
     batching: Option<Batching>,
     key_hash: KeyHash,
+    first_sequence_id: Option<u64>,
     router: Option<Router>,
     sink: Sink,
     partitions: Vec<Partition>,
@@ -81,6 +82,7 @@ impl Batcher {
         Ok(Batcher {
             batching: options.batching,
             key_hash: options.key_hash,
+            first_sequence_id: options.gateway.first_sequence_id,
             router: options.router.clone(),
             sink: Sink {
                 encoder: Encoder::new(options)?,
@@ -100,7 +102,8 @@ impl Batcher {
         let max_bytes = self.batching.map_or(0, |batching| batching.max_bytes);
         self.partitions.push(Partition {
             max_batch_bytes: (self.sink.encoder.max_batch_bytes(max_message_size)).min(max_bytes),
-            next_sequence_id: producer.last_sequence_id.map_or(0, |last| last + 1),
+            next_sequence_id: (self.first_sequence_id)
+                .unwrap_or(producer.last_sequence_id.map_or(0, |last| last + 1)),
             producer,
             index: name.partition(),
             name,
@@ -151,7 +154,7 @@ impl Batcher {
         let sequence_id = *draft.metadata.sequence_id.get_or_insert(next);
         // The broker drops a whole batch as a duplicate if its first message is one.
         let batching = self.batching.filter(|_| {
-            sequence_id >= next && draft.deliver_at.is_none() && size <= partition.max_batch_bytes
+            sequence_id >= next && draft.can_be_batched() && size <= partition.max_batch_bytes
         });
         let mut has_sent = batching.is_none() || partition.bytes + size > partition.max_batch_bytes;
         if has_sent {
@@ -271,7 +274,7 @@ impl Partition {
             null_value: single.null_value,
             null_partition_key: single.null_partition_key,
             deliver_at_time: (draft.deliver_at).map(|it| it.try_into().unwrap_or(i64::MAX)),
-            ..MessageMetadata::default()
+            ..draft.entry.map_or_else(MessageMetadata::default, |it| *it)
         };
         self.encode(sink, metadata, draft.payload)?;
         let outcome = Outcome::new(self.index);

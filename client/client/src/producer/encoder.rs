@@ -59,11 +59,13 @@ impl Encoder {
         max_message_size: usize,
         entries: &mut Vec<EncodedEntry>,
     ) -> Result<()> {
-        metadata.uncompressed_size = Some(payload.len() as u32);
+        (metadata.uncompressed_size).get_or_insert(payload.len() as u32);
         let payload = (self.compress(&mut metadata, payload))
             .map_err(|error| Error::invalid(format!("cannot compress the message: {error}")))?;
-        let is_batch = metadata.num_messages_in_batch.is_some();
-        let Some(max_chunk_bytes) = self.max_chunk_bytes.filter(|_| !is_batch) else {
+        // Consumers decrypt each chunk by itself.
+        let is_whole =
+            metadata.num_messages_in_batch.is_some() || !metadata.encryption_keys.is_empty();
+        let Some(max_chunk_bytes) = self.max_chunk_bytes.filter(|_| !is_whole) else {
             entries.push(self.entry(metadata, &payload, max_message_size)?);
             return Ok(());
         };

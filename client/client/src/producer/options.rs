@@ -120,6 +120,7 @@ pub(crate) struct Options {
     pub max_pending_bytes: usize,
     pub wire_schema: Option<proto::Schema>,
     pub initial_subscription: Option<String>,
+    pub gateway: crate::gateway::ProducerOptions,
 }
 
 /// The options of a [`Producer`]; see [`Client::producer`].
@@ -148,6 +149,7 @@ impl ProducerBuilder {
             max_pending_bytes: 16 * 1024 * 1024,
             wire_schema: None,
             initial_subscription: None,
+            gateway: Default::default(),
         };
         ProducerBuilder {
             client,

@@ -196,9 +196,11 @@ impl Supervisor {
                 lock(&self.ids).push(id);
                 let command = create_command(&shared.options, id, name);
                 let timeout = shared.options.send_timeout;
+                let waits = !shared.options.gateway.fails_when_blocked;
                 let driver = self.client.driver();
-                opening
-                    .push(driver.ask(move |it, reply| it.open_producer(command, timeout, reply)));
+                opening.push(
+                    driver.ask(move |it, reply| it.open_producer(command, timeout, waits, reply)),
+                );
             }
             for opened in join_all(opening).await {
                 producers.push(opened?);
@@ -245,6 +247,6 @@ fn create_command(options: &Options, producer_id: ProducerId, topic: &TopicName)
             AccessMode::WaitForExclusive => ProducerAccessMode::WaitForExclusive,
             AccessMode::ExclusiveWithFencing => ProducerAccessMode::ExclusiveWithFencing,
         },
-        is_encrypted: options.encryption.is_some(),
+        is_encrypted: options.encryption.is_some() || options.gateway.is_encrypted,
     }
 }

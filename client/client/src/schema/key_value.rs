@@ -150,7 +150,7 @@ fn decode_part<S: Schema>(
     schema.decode(bytes, writer.transpose()?.as_ref()).map(Some)
 }
 
-fn part_info(pair: &SchemaInfo, index: usize) -> Option<SchemaInfo> {
+pub(crate) fn part_info(pair: &SchemaInfo, index: usize) -> Option<SchemaInfo> {
     let property = |name| {
         let key = format!("{}.schema.{name}", ["key", "value"][index]);
         let value = pair.properties().get(&key).map(String::as_str);

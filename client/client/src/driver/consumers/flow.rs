@@ -270,6 +270,7 @@ impl State {
             }
             Some(Recovery::Reopen) => {
                 self.request_ack_receipt(id);
+                self.keep_non_durable_position(id);
                 self.pool
                     .with_consumer(self.now, id, |consumer, ctx, connection| {
                         consumer.reopen(ctx, connection);
