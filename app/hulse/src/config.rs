@@ -33,6 +33,7 @@ mod spelling;
 pub mod store_file;
 mod table;
 mod tls;
+mod websocket;
 
 pub use check::{ValidConfig, check};
 pub use cluster::StoreSettings;

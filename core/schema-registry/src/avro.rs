@@ -3,6 +3,7 @@
 //! Stored versions must keep passing this validation, so it is lenient: names are resolved across
 //! the whole definition, ignoring namespaces. A new version must also pass [`strict`].
 
+pub(crate) mod json_encoding;
 mod resolution;
 pub(crate) mod strict;
 mod types;

@@ -24,6 +24,7 @@ mod protobuf;
 mod schema_type;
 mod validation;
 
+pub use avro::json_encoding::avro_from_json;
 pub use metrics::{NamespaceMetrics, OperationMetrics};
 pub use registry::{Effect, Registry};
 pub use schema_type::{AUTO_CONSUME, NONE, kind_name, kind_of};

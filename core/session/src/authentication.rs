@@ -3,7 +3,7 @@
 //! The session does not check credentials. It emits `Authenticate` and waits for `Authenticated`,
 //! one request at a time: first for the peer, then for the client behind it if the peer is a proxy.
 
-use crate::authorization::Principal;
+use crate::authorization::{Action, GATEWAY_METHOD, Principal, Resource};
 use crate::commands::{connect, non_empty};
 use crate::error_responses::NO_REQUEST;
 use crate::interface::{CloseReason, SessionEffect};
@@ -87,6 +87,8 @@ enum Stage {
 enum Original {
     Absent,
     Named(String),
+    /// The caller of another broker's gateway.
+    Impersonated(Principal),
     Forwarded(AuthenticationRequest),
 }
 
@@ -122,7 +124,13 @@ pub(crate) fn start(
     command: CommandConnect,
 ) {
     let method = |name| non_empty(name).unwrap_or_else(|| "none".to_owned());
+    let is_gateway = command.original_auth_method() == GATEWAY_METHOD;
     let original = match non_empty(command.original_principal) {
+        name if is_gateway => Original::Impersonated(match (name, command.original_auth_data) {
+            (None, _) => Principal::Anonymous,
+            (Some(role), None) => Principal::Role(role),
+            (Some(original), Some(proxy)) => Principal::Proxied { proxy, original },
+        }),
         None => Original::Absent,
         Some(name) if !policy.authenticate_original => Original::Named(name),
         Some(_) => Original::Forwarded(AuthenticationRequest {
@@ -168,6 +176,14 @@ pub(crate) fn on_result(
     let principal = match &mut state.stage {
         Stage::Peer(original) => match std::mem::replace(original, Original::Absent) {
             Original::Absent => Principal::Role(role),
+            Original::Impersonated(caller) => {
+                let (provider, peer) = (&session.authorization, Principal::Role(role));
+                if let Err(error) = provider.authorize(&peer, Action::Impersonate, Resource::Broker)
+                {
+                    return connect::reject(session, ctx, error);
+                }
+                caller
+            }
             Original::Named(original) => {
                 is_refreshable = false;
                 Principal::Proxied {

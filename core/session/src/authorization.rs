@@ -8,6 +8,10 @@ use hulse_events::dead_letter::{
 use hulse_model::TopicName;
 use std::fmt;
 
+/// The `original_auth_method` by which another broker's gateway asks to be treated as its caller,
+/// `original_principal`. If the caller came through a proxy, `original_auth_data` is the proxy's role.
+pub const GATEWAY_METHOD: &str = "hulse-gateway";
+
 /// A client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Principal {
@@ -56,6 +60,8 @@ impl fmt::Display for Principal {
 )]
 pub enum Action {
     Connect,
+    /// Connect with the identity of a caller that this peer has authenticated.
+    Impersonate,
     FindPartitions,
     Lookup,
     OpenProducer,

@@ -119,6 +119,11 @@ impl Session {
         }
     }
 
+    /// Names a peer that is authenticated already, before its CONNECT. That then needs no credentials.
+    pub fn set_principal(&mut self, principal: crate::Principal) {
+        self.peer.principal = principal;
+    }
+
     /// Handles one input and appends the resulting effects.
     pub fn handle(&mut self, now: Now, input: SessionInput, effects: &mut Vec<SessionEffect>) {
         let ctx = &mut Context { now, effects };

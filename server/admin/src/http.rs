@@ -20,3 +20,4 @@ pub(crate) mod server;
 pub(crate) mod streaming_body;
 pub(crate) mod target;
 mod transport;
+pub mod upgrade;

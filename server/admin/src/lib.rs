@@ -26,6 +26,7 @@ use facade::BrokerFacade;
 use http::limiter::{RequestLimiter, RoleLimiter};
 use hulse_broker::Budget;
 use hulse_broker::handle::{BrokerHandle, Port};
+use hulse_gateway::Gateway;
 use metrics::MetricsManager;
 use ownership::Ownership;
 use rest::messages::{MESSAGES_BYTES_MAX, MESSAGES_MAX};
@@ -58,6 +59,7 @@ pub const BUDGETS: [Budget; 2] = [
 #[derive(Clone)]
 struct Api {
     broker: BrokerFacade,
+    gateway: Arc<Gateway>,
     workflows: Arc<Workflows>,
     metrics: Arc<MetricsManager>,
     /// Limits concurrent requests that return a message.
@@ -82,8 +84,10 @@ async fn start_api(
     ownership: Option<Arc<dyn Ownership>>,
 ) -> Api {
     let stage = broker.stage.clone();
+    let gateway = Gateway::new(Arc::clone(&broker.context), stage.clone());
     let broker = BrokerFacade::new(broker);
     let api = Api {
+        gateway,
         workflows: Arc::new(Workflows::new(broker.clone())),
         ownership: ownership.unwrap_or_else(|| Arc::new(broker.clone())),
         broker,

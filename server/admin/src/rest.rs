@@ -28,6 +28,7 @@ pub(crate) mod overview;
 mod partitions;
 mod peek;
 mod permissions;
+mod produce;
 mod publish;
 mod resource_quotas;
 mod schemas;
@@ -42,6 +43,7 @@ mod topic_properties;
 mod topic_stats;
 mod topics;
 mod transactions;
+mod websocket;
 mod why;
 
 use crate::http::route::{Route, Routes};
@@ -77,6 +79,7 @@ pub fn routes() -> Vec<Route> {
         partitions::declare,
         peek::declare,
         permissions::declare,
+        produce::declare,
         publish::declare,
         resource_quotas::declare,
         schemas::declare,
@@ -91,6 +94,7 @@ pub fn routes() -> Vec<Route> {
         topic_stats::declare,
         topics::declare,
         transactions::declare,
+        websocket::declare,
         why::declare,
     ] {
         declare(&mut routes);

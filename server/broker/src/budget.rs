@@ -85,6 +85,11 @@ pub fn budgets(settings: &BrokerSettings, http: impl IntoIterator<Item = Budget>
         ),
     ];
     all.extend(http);
+    all.extend(settings.websocket.is_enabled.then_some(budget(
+        "messages of WebSocket clients",
+        settings.websocket.memory_bytes,
+        Some("webSocketPulsarClientMemoryLimitInMB"),
+    )));
     all.extend([
         budget(
             "metadata store page cache",

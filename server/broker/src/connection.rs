@@ -13,6 +13,7 @@ mod memory;
 mod outbox;
 pub(crate) mod refusal_log;
 mod reservation;
+mod transport;
 
 use crate::admission::{Ticket, evicted};
 use crate::context::{BrokerContext, to_std_instant};
@@ -28,7 +29,6 @@ use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_session::{
     CloseReason, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames,
 };
-use hulse_tls::Socket;
 pub use inbound::READ_BYTES_MAX as CONNECTION_READ_BYTES_MAX;
 use inbound::{Inbound, ReadOutcome};
 use memory::wait_writable;
@@ -39,6 +39,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
+pub use transport::Transport;
 
 /// Limits event batches per iteration so that writes are not starved.
 const BATCHES_PER_ITERATION_MAX: usize = 64;
@@ -57,7 +58,7 @@ pub enum BrokerStage {
 /// A binary protocol connection.
 pub struct Connection {
     broker: Arc<BrokerContext>,
-    socket: Socket,
+    socket: Transport,
     peer: SocketAddr,
     id: SessionId,
     session: Session,
@@ -120,7 +121,7 @@ impl Connection {
     pub fn new(
         broker: Arc<BrokerContext>,
         settings: Arc<SessionSettings>,
-        socket: Socket,
+        socket: Transport,
         peer: SocketAddr,
         id: SessionId,
         mailbox: Mailbox,
@@ -168,6 +169,12 @@ impl Connection {
         Connection { ticket, ..self }
     }
 
+    /// Names a peer that is authenticated already.
+    pub fn with_principal(mut self, principal: hulse_session::Principal) -> Connection {
+        self.session.set_principal(principal);
+        self
+    }
+
     /// Serves the peer until one side closes.
     pub async fn serve(mut self) {
         let end = self.run().await;
@@ -194,8 +201,8 @@ impl Connection {
         self.broker.registry.unregister(self.id, self.peer.ip());
         self.broker.resources.watchers.remove_session(self.id);
         self.record_counters();
-        if matches!(end, ExitReason::Closed(_)) {
-            linger(self.socket.into_tcp()).await;
+        if let (ExitReason::Closed(_), Transport::Socket(socket)) = (end, self.socket) {
+            linger(socket.into_tcp()).await;
         }
     }
 

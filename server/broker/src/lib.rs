@@ -24,6 +24,7 @@ mod registry;
 mod admission;
 mod connection;
 mod listener;
+mod pipe;
 
 mod cluster;
 mod embedded;
@@ -61,7 +62,7 @@ pub use metadata::cluster_init::{
 pub use metadata::compatibility::{IncompatibleCluster, check_cluster};
 pub use replication::EdgeEndpoint;
 pub use server::{Broker, ShutdownOutcome, url};
-pub use settings::{BacklogQuotaSettings, BrokerSettings};
+pub use settings::{BacklogQuotaSettings, BrokerSettings, WebSocketSettings};
 pub use start_error::StartError;
 pub use threads::sizing::socket_threads;
 pub use tls::TlsSettings;

@@ -1,16 +1,18 @@
 //! The binary protocol listener, which accepts connections and enforces connection limits.
 
 use crate::admission::{Admission, Ticket, evicted};
-use crate::connection::{BrokerStage, Connection, linger};
+use crate::connection::{BrokerStage, Connection, Transport, linger};
 use crate::context::BrokerContext;
 use crate::counters::add;
 use crate::inline_poll;
-use crate::registry::ConnectionLimits;
+use crate::pipe::Pipe;
+use crate::registry::{ConnectionLimits, Mailbox};
 use crate::sockets::Port;
 use bytes::BytesMut;
 use hulse_events::ErrorCode;
-use hulse_session::SessionSettings;
-use hulse_tls::{Acceptor, Socket, Stream};
+use hulse_model::SessionId;
+use hulse_session::{Principal, SessionSettings};
+use hulse_tls::{Acceptor, Stream};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -136,7 +138,14 @@ impl FileBudget {
     }
 }
 
-fn configure(socket: &TcpStream, peer: SocketAddr) {
+/// Fails if a long-lived connection with this descriptor would take one that storage needs.
+pub fn check_descriptor(fd: i32) -> Result<(), String> {
+    let files = FileBudget::new(hulse_os_io::limits::open_files());
+    (files.allows_connection(fd).then_some(())).ok_or_else(|| files.limit_message())
+}
+
+/// Sets the options of a socket that carries messages.
+pub fn configure(socket: &TcpStream, peer: SocketAddr) {
     // Avoids delaying small responses. The connection still works if this fails.
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!("cannot set TCP_NODELAY for {peer}: {error}");
@@ -169,26 +178,61 @@ impl Incoming {
 
     fn start(self, stream: Stream) {
         let Incoming { broker, peer, .. } = self;
-        let limits = ConnectionLimits {
-            connections_max: broker.settings.connections_max,
-            per_address_max: broker.settings.connections_per_address_max,
-        };
-        match broker.registry.register(peer.ip(), limits) {
+        match register(&broker, peer) {
             Ok((session, mailbox)) => {
-                add(&broker.counters.connections_opened, 1);
                 tracing::debug!("{peer} connected as {session}");
-                let (settings, stage, socket) = (self.settings, self.stage, Socket::from(stream));
+                let (settings, stage) = (self.settings, self.stage);
+                let socket = Transport::Socket(stream.into());
                 let connection =
                     Connection::new(broker, settings, socket, peer, session, mailbox, stage);
                 inline_poll::spawn(connection.with_ticket(self.ticket).serve());
             }
             Err(reason) => {
-                add(&broker.counters.connections_rejected, 1);
                 tracing::warn!("rejected connection from {peer}: {reason}");
                 tokio::spawn(reject_connection(stream, reason));
             }
         }
     }
+}
+
+/// Connects a client in this process on behalf of `peer`, which is authenticated as `principal`.
+pub fn connect_in_process(
+    broker: &Arc<BrokerContext>,
+    stage: watch::Receiver<BrokerStage>,
+    peer: SocketAddr,
+    principal: Principal,
+) -> Result<Pipe, String> {
+    if *stage.borrow() != BrokerStage::Serving {
+        return Err("the broker is stopping".to_owned());
+    }
+    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+    let (session, mailbox) = register(broker, peer)?;
+    let [client, server] = Pipe::pair();
+    let (settings, pipe) = (
+        Arc::clone(&broker.session_settings),
+        Transport::Pipe(server),
+    );
+    let connection = Connection::new(
+        Arc::clone(broker),
+        settings,
+        pipe,
+        peer,
+        session,
+        mailbox,
+        stage,
+    );
+    inline_poll::spawn(connection.with_principal(principal).serve());
+    Ok(client)
+}
+
+fn register(broker: &BrokerContext, peer: SocketAddr) -> Result<(SessionId, Mailbox), String> {
+    let limits = ConnectionLimits {
+        connections_max: broker.settings.connections_max,
+        per_address_max: broker.settings.connections_per_address_max,
+    };
+    (broker.registry.register(peer.ip(), limits))
+        .inspect(|_| add(&broker.counters.connections_opened, 1))
+        .inspect_err(|_| add(&broker.counters.connections_rejected, 1))
 }
 
 /// Sends the error right after accept, without waiting for CONNECT.

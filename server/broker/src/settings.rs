@@ -47,6 +47,8 @@ pub struct BrokerSettings {
     pub authentication: AuthenticationSettings,
     /// Superusers, proxies, and whether permissions are enforced.
     pub authorization: AuthorizationSettings,
+    /// The WebSocket API.
+    pub websocket: WebSocketSettings,
     /// The bundles of a new namespace (`defaultNumberOfNamespaceBundles`).
     pub namespace_bundles: u32,
     /// Connection limit; 0 means unlimited (`brokerMaxConnections`).
@@ -228,6 +230,7 @@ impl Default for BrokerSettings {
             cluster_settings: ClusterSettings::default(),
             authentication: AuthenticationSettings::default(),
             authorization: AuthorizationSettings::default(),
+            websocket: WebSocketSettings::default(),
             namespace_bundles: 4,
             connections_max: 0,
             connections_per_address_max: 0,
@@ -274,6 +277,36 @@ impl Default for BrokerSettings {
             configuration: Vec::new(),
             dynamic: Default::default(),
             shutdown_timeout: Duration::from_secs(60),
+        }
+    }
+}
+
+/// The settings of the WebSocket API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebSocketSettings {
+    /// Whether it is served (`webSocketServiceEnabled`).
+    pub is_enabled: bool,
+    /// The largest message from a client (`webSocketMaxTextFrameSize`).
+    pub frame_bytes_max: usize,
+    /// Closes a socket without traffic; zero: never (`webSocketSessionIdleTimeoutMillis`).
+    pub idle_timeout: Duration,
+    /// Zero: no pings (`webSocketPingDurationSeconds`).
+    pub ping_interval: Duration,
+    /// The memory for the messages of all sockets (`webSocketPulsarClientMemoryLimitInMB`).
+    pub memory_bytes: u64,
+    /// The other origins whose pages may connect (`hulse.webSocketAllowedOrigins`).
+    pub allowed_origins: Vec<String>,
+}
+
+impl Default for WebSocketSettings {
+    fn default() -> WebSocketSettings {
+        WebSocketSettings {
+            is_enabled: true,
+            frame_bytes_max: 1024 * 1024,
+            idle_timeout: Duration::from_secs(300),
+            ping_interval: Duration::ZERO,
+            memory_bytes: 128 * 1024 * 1024,
+            allowed_origins: Vec::new(),
         }
     }
 }

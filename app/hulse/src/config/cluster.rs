@@ -331,6 +331,7 @@ pub fn setter(key: &str) -> Option<Setter> {
 
 /// Replaces the defaults that differ from those of `hulse standalone`.
 pub fn apply_defaults(settings: &mut BrokerSettings) {
+    settings.websocket.is_enabled = false;
     settings.cluster = String::new();
     let system = rustix::system::uname();
     settings.advertised_address = system.nodename().to_string_lossy().into_owned();

@@ -27,6 +27,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
         super::replication::SETTERS,
         super::replicated_subscriptions::SETTERS,
         super::tls::SETTERS,
+        super::websocket::SETTERS,
     ];
     tables.into_iter().flatten()
 }

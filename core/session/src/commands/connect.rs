@@ -1,11 +1,12 @@
 //! CONNECT. Response: CONNECTED, or ERROR with request id -1 followed by a disconnect.
 
 use crate::authentication;
-use crate::authorization::{Action, Resource};
+use crate::authorization::{Action, Principal, Resource};
 use crate::error_responses::NO_REQUEST;
 use crate::interface::CloseReason;
 use crate::peer::PROTOCOL_VERSION;
 use crate::session::{Context, Phase, Session};
+use hulse_events::BrokerError;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, FeatureFlags};
 
@@ -23,17 +24,17 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     session.peer.uses_source_positions = (command.feature_flags.as_ref())
         .is_some_and(FeatureFlags::supports_repl_dedup_by_lid_and_eid);
     match session.settings.authentication {
-        Some(policy) => authentication::start(session, ctx, policy, command),
-        None => complete(session, ctx),
+        Some(policy) if session.peer.principal == Principal::Anonymous => {
+            authentication::start(session, ctx, policy, command);
+        }
+        _ => complete(session, ctx),
     }
 }
 
 /// Ends the handshake once the client's principal is known.
 pub(crate) fn complete(session: &mut Session, ctx: &mut Context<'_>) {
     if let Err(error) = session.authorize(Action::Connect, Resource::Broker) {
-        let reason = CloseReason::ConnectRejected(error.message.clone());
-        session.send_error(ctx, NO_REQUEST, error);
-        return session.close(ctx, reason);
+        return reject(session, ctx, error);
     }
     session.phase = Phase::Connected;
     let connected = CommandConnected {
@@ -45,6 +46,12 @@ pub(crate) fn complete(session: &mut Session, ctx: &mut Context<'_>) {
         feature_flags: Some(supported_features(session)),
     };
     session.send(ctx, Cmd::Connected(connected));
+}
+
+pub(crate) fn reject(session: &mut Session, ctx: &mut Context<'_>, error: BrokerError) {
+    let reason = CloseReason::ConnectRejected(error.message.clone());
+    session.send_error(ctx, NO_REQUEST, error);
+    session.close(ctx, reason);
 }
 
 /// Advertises only implemented features, because clients rely on the flags without checking

@@ -11,10 +11,15 @@ use axum::middleware::Next;
 use axum::response::Response;
 use hulse_auth::HttpCredentials;
 use hulse_credentials::METHOD_HEADER;
+use hulse_model::WallTime;
 use hulse_session::Principal;
 
 /// The header in which a proxy names its client.
 const ORIGINAL_PRINCIPAL: &str = "X-Original-Principal";
+
+/// When a request's credentials expire.
+#[derive(Clone)]
+pub struct Expiry(pub Option<WallTime>);
 
 pub async fn authenticate(
     State(broker): State<BrokerFacade>,
@@ -44,8 +49,8 @@ pub async fn authenticate(
         query: head.uri.query(),
         certificate_name: connection.certificate_name(),
     };
-    let role = match authenticator.authenticate_http(credentials).await {
-        Ok(identity) => identity.role,
+    let (role, expires_at_ms) = match authenticator.authenticate_http(credentials).await {
+        Ok(identity) => (identity.role, identity.expires_at_ms),
         Err(reason) => {
             return Err(ApiError::new(
                 401,
@@ -62,6 +67,7 @@ pub async fn authenticate(
         },
     };
     head.extensions.insert(principal);
+    head.extensions.insert(Expiry(expires_at_ms.map(WallTime)));
     Ok(next.run(Request::from_parts(head, body)).await)
 }
 

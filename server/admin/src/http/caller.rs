@@ -1,10 +1,12 @@
 //! The authenticated caller, for the checks that depend on a request's query or body.
 
+use super::authentication::Expiry;
+use super::connections::ActiveRequests;
 use super::error::{ApiError, ApiResult};
 use crate::Api;
 use crate::authorization::to_error;
 use crate::facade::BrokerFacade;
-use axum::extract::FromRequestParts;
+use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::Extensions;
 use axum::http::request::Parts;
 use hulse_broker::authorization::Access;
@@ -21,6 +23,23 @@ pub struct Caller {
 /// The identity that authentication has attached to a request.
 pub(super) fn principal_of(extensions: &Extensions) -> Principal {
     extensions.get().cloned().unwrap_or(Principal::Anonymous)
+}
+
+pub(super) fn connection_of(extensions: &Extensions) -> ApiResult<&ActiveRequests> {
+    let connection = extensions.get().map(|ConnectInfo(connection)| connection);
+    connection.ok_or_else(|| ApiError::new(500, "the request has no connection"))
+}
+
+impl FromRequestParts<Api> for hulse_gateway::Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Api) -> ApiResult<Self> {
+        Ok(hulse_gateway::Caller {
+            principal: principal_of(&parts.extensions),
+            expires_at: parts.extensions.get().and_then(|Expiry(at)| *at),
+            peer: connection_of(&parts.extensions)?.peer(),
+        })
+    }
 }
 
 impl FromRequestParts<Api> for Caller {

@@ -11,6 +11,7 @@ use hulse_broker::handle::{Admission, Port, Ticket};
 use hulse_tls::PeerCertificate;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -58,6 +59,7 @@ pub struct ActiveRequests(Arc<ConnectionState>);
 #[derive(Debug)]
 struct ConnectionState {
     peer: SocketAddr,
+    descriptor: OnceLock<RawFd>,
     count: AtomicUsize,
     /// Set when a TLS handshake completes, with the client's verified certificate.
     tls: Arc<OnceLock<Option<PeerCertificate>>>,
@@ -73,6 +75,11 @@ impl ActiveRequests {
     /// The client's address.
     pub fn peer(&self) -> SocketAddr {
         self.0.peer
+    }
+
+    /// The socket's file descriptor.
+    pub fn descriptor(&self) -> RawFd {
+        self.0.descriptor.get().copied().unwrap_or(-1)
     }
 
     /// Whether the connection uses TLS.
@@ -155,6 +162,7 @@ impl Listener for HttpListener {
             };
             let mut connection = HttpConnection::new(Transport::Closed, address, permit);
             *connection.active_requests.ticket() = ticket;
+            (connection.active_requests.0.descriptor).get_or_init(|| socket.as_raw_fd());
             connection.socket = match acceptor {
                 None => Transport::Open(socket.into()),
                 Some(acceptor) => {
@@ -182,6 +190,7 @@ impl<Io> HttpConnection<Io> {
             socket,
             active_requests: ActiveRequests(Arc::new(ConnectionState {
                 peer,
+                descriptor: OnceLock::new(),
                 count: AtomicUsize::new(0),
                 tls: Arc::default(),
                 ticket: Mutex::default(),
@@ -190,6 +199,10 @@ impl<Io> HttpConnection<Io> {
             idle_timer: Box::pin(sleep(IDLE_TIMEOUT)),
             request_started_at: None,
         }
+    }
+
+    pub fn into_socket(self) -> Io {
+        self.socket
     }
 
     /// Called after each completed read.

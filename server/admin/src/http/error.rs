@@ -151,6 +151,12 @@ impl From<ClusterError> for ApiError {
     }
 }
 
+impl From<hulse_gateway::Refusal> for ApiError {
+    fn from(refusal: hulse_gateway::Refusal) -> ApiError {
+        ApiError::new(refusal.status, refusal.reason)
+    }
+}
+
 impl fmt::Display for ApiError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.reason)

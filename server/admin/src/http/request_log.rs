@@ -76,6 +76,8 @@ pub async fn log_request(
             }
             // The broker that forwarded it logs the change.
             None if uri.path() == FORWARDED_PATH => {}
+            // REST produce.
+            None if uri.path().starts_with("/topics/") => {}
             None if !method.is_safe() && status.is_success() => {
                 let line = format!("admin change: {}", call());
                 log.write(&log.changes, line, |line| tracing::info!("{line}"));

@@ -42,7 +42,7 @@ impl AuthorizationProvider for AuthorizationService {
                 namespace = NamespaceName::parse(name).map_err(invalid)?;
                 Access::ListTopics(&namespace)
             }
-            // `ForwardDeadLetters`, `UseAnyTransaction`, and any action that has no rule above.
+            // `ForwardDeadLetters`, `Impersonate`, `UseAnyTransaction`, and any action that has no rule above.
             _ => Access::Superuser,
         };
         Ok(self.check(principal, access)?)

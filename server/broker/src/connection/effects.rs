@@ -18,10 +18,7 @@ impl Connection {
                 }
                 SessionEffect::Command(message) => self.commands.add(&self.broker, message),
                 SessionEffect::Authenticate(request) => {
-                    let name = self
-                        .socket
-                        .peer_certificate()
-                        .and_then(|it| it.common_name());
+                    let name = self.socket.certificate_name();
                     self.authenticating = Some(authentication::start(&self.broker, request, name));
                 }
                 SessionEffect::FindOwner(request) => {

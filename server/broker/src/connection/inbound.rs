@@ -1,10 +1,10 @@
 //! Read buffering and frame decoding.
 
+use super::Transport;
 use bytes::BytesMut;
 use hulse_pulsar_wire::frame::{
     Frame, FrameError, check_command_size, decode_frame, missing_bytes,
 };
-use hulse_tls::Socket;
 use std::io;
 
 /// Read size for a quiet connection.
@@ -95,7 +95,7 @@ impl Inbound {
     /// `is_memory_low` reduces the read size.
     pub fn read(
         &mut self,
-        socket: &mut Socket,
+        socket: &mut Transport,
         has_permit: bool,
         is_memory_low: bool,
     ) -> io::Result<ReadOutcome> {

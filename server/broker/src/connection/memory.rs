@@ -2,10 +2,10 @@
 //! Outbound entries that the client is not reading are evicted and later reloaded from the log.
 
 use super::Connection;
+use super::Transport;
 use crate::memory_manager::{MemoryManager, WRITE_STALL_MAX};
 use hulse_events::{AdminOp, AdminResult, EntrySelector, ToTopic, TopicCommand};
 use hulse_session::entry_for_delivery;
-use hulse_tls::Socket;
 use std::io;
 use tokio::time::Instant;
 
@@ -91,7 +91,7 @@ impl Connection {
 /// Waits until the socket is writable and, if the next entry was evicted, until there is memory to
 /// reload it.
 pub(super) async fn wait_writable(
-    socket: &Socket,
+    socket: &Transport,
     is_evicted: bool,
     memory: &MemoryManager,
 ) -> io::Result<()> {

@@ -4,11 +4,11 @@
 //! Entries for a stalled socket can be evicted. A placeholder stays in the queue, and the entry is
 //! reloaded from the log when it reaches the front.
 
+use super::Transport;
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::frame::{encode_command, encode_payload_header};
 use hulse_session::{OutFrame, WriteToken, WrittenFrames};
-use hulse_tls::Socket;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
@@ -177,7 +177,7 @@ impl Outbox {
 
     /// Writes until the socket would block or nothing writable is left. Adds the tokens of fully
     /// written frames to `written`.
-    pub fn write(&mut self, socket: &mut Socket, written: &mut WrittenFrames) -> io::Result<()> {
+    pub fn write(&mut self, socket: &mut Transport, written: &mut WrittenFrames) -> io::Result<()> {
         self.finish_chunk();
         while self.chunks.front().is_some_and(|chunk| !chunk.is_empty()) {
             let sent = {

@@ -1,3 +1,4 @@
+use crate::connection::Transport;
 use crate::connection::inbound::{Inbound, ReadOutcome};
 use crate::connection::outbox::Outbox;
 use bytes::{Bytes, BytesMut};
@@ -10,12 +11,15 @@ use hulse_session::{OutFrame, WrittenFrames, handshake_error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-async fn pair() -> (hulse_tls::Socket, TcpStream) {
+async fn pair() -> (Transport, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap())
         .await
         .unwrap();
-    (listener.accept().await.unwrap().0.into(), client)
+    (
+        Transport::Socket(listener.accept().await.unwrap().0.into()),
+        client,
+    )
 }
 
 fn send_command() -> BaseCommand {

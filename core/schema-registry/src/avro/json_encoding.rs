@@ -1,0 +1,161 @@
+//! Converts values from Avro's JSON encoding to its binary encoding. `apache-avro` cannot read the
+//! former, and must not be given a client's definition.
+
+use super::types::{Graph, Kind, PRIMITIVES, Symbols, TypeId};
+use serde_json::Value;
+
+/// The enum symbols and union branches that one call may compare.
+const COMPARISONS_MAX: usize = 20_000_000;
+
+/// Converts each text by the schema in `definition`. The outer error concerns that.
+pub fn avro_from_json<'a>(
+    definition: &[u8],
+    texts: impl Iterator<Item = &'a str>,
+) -> Result<Vec<Result<Vec<u8>, String>>, String> {
+    let definition = super::parse(definition)?;
+    super::validate(&definition)?;
+    let mut symbols = Symbols::default();
+    let graph = Graph::parse(&definition, &mut symbols);
+    let mut writer = Writer {
+        graph: &graph,
+        symbols: &symbols,
+        comparisons: 0,
+        bytes: Vec::new(),
+    };
+    let convert = |text| {
+        let value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let written = writer.write(graph.root, &value);
+        let bytes = std::mem::take(&mut writer.bytes);
+        written.map(|()| bytes)
+    };
+    Ok(texts.map(convert).collect())
+}
+
+struct Writer<'a> {
+    graph: &'a Graph<'a>,
+    symbols: &'a Symbols<'a>,
+    comparisons: usize,
+    bytes: Vec<u8>,
+}
+
+impl Writer<'_> {
+    /// Recurses no deeper than the value, which the JSON parser limits.
+    fn write(&mut self, id: TypeId, value: &Value) -> Result<(), String> {
+        let (expected, symbols) = (self.graph.get(id), self.symbols);
+        self.comparisons += expected.symbols.len() + expected.parts.len();
+        if self.comparisons > COMPARISONS_MAX {
+            return Err("the request has too many values of large enums or unions".to_owned());
+        }
+        let element = expected.parts.first().copied().unwrap_or_default();
+        let invalid = |what: &str| {
+            let start = String::from_iter(value.to_string().chars().take(40));
+            format!("{start} is not {what}")
+        };
+        match (expected.kind, value) {
+            (Kind::Primitive(index), _) => {
+                let name = PRIMITIVES.get(index).copied().unwrap_or_default();
+                (self.primitive(name, value)).ok_or_else(|| invalid(&format!("of type {name}")))?;
+            }
+            (Kind::Record(_), Value::Object(given)) => {
+                for field in &expected.fields {
+                    let value = given.get(symbols.text(field.name));
+                    (value.ok_or_else(|| "it is missing".to_owned()))
+                        .and_then(|value| self.write(field.type_id, value))
+                        .map_err(|cause| format!("field {}: {cause}", symbols.show(field.name)))?;
+                }
+            }
+            (Kind::Enum(_), _) => {
+                let symbol = value.as_str().and_then(|it| symbols.find(it));
+                let index = expected.symbols.iter().position(|it| Some(*it) == symbol);
+                self.long(index.ok_or_else(|| invalid("a symbol of the enum"))? as i64);
+            }
+            (Kind::Fixed(_), _) => {
+                let bytes = latin1(value).filter(|it| it.len() as u64 == expected.size);
+                self.bytes
+                    .extend(bytes.ok_or_else(|| invalid(&format!("{} bytes", expected.size)))?);
+            }
+            (Kind::Array, Value::Array(all)) => {
+                self.long(all.len() as i64);
+                all.iter().try_for_each(|it| self.write(element, it))?;
+                self.bytes.extend((!all.is_empty()).then_some(0));
+            }
+            (Kind::Map, Value::Object(all)) => {
+                self.long(all.len() as i64);
+                for (key, value) in all {
+                    self.sized(key.as_bytes());
+                    self.write(element, value)?;
+                }
+                self.bytes.extend((!all.is_empty()).then_some(0));
+            }
+            (Kind::Union, _) => {
+                let labelled = match value {
+                    Value::Null => Some(("null", value)),
+                    Value::Object(one) if one.len() == 1 => {
+                        one.iter().map(|(label, it)| (&**label, it)).next()
+                    }
+                    _ => None,
+                };
+                let branch = labelled.and_then(|(label, value)| {
+                    let name = label.rsplit_once('.').unwrap_or(("", label));
+                    let mut branches = (0..).zip(&expected.parts);
+                    Some((
+                        branches.find(|(_, it)| self.name(**it) == Some(name))?,
+                        value,
+                    ))
+                });
+                let unknown = || invalid(r#"a branch of the union, written as {"type": value}"#);
+                let ((index, branch), value) = branch.ok_or_else(unknown)?;
+                self.long(index);
+                self.write(*branch, value)?;
+            }
+            (Kind::Array, _) => return Err(invalid("an array")),
+            (Kind::Record(_) | Kind::Map, _) => return Err(invalid("an object")),
+        }
+        Ok(())
+    }
+
+    /// The namespace and name that select a branch of a union.
+    fn name(&self, id: TypeId) -> Option<(&str, &str)> {
+        Some(match self.graph.get(id).kind {
+            Kind::Primitive(index) => ("", PRIMITIVES.get(index)?),
+            Kind::Array => ("", "array"),
+            Kind::Map => ("", "map"),
+            Kind::Union => return None,
+            Kind::Record(it) | Kind::Enum(it) | Kind::Fixed(it) => {
+                (self.symbols.text(it.namespace), self.symbols.text(it.local))
+            }
+        })
+    }
+
+    fn primitive(&mut self, name: &str, value: &Value) -> Option<()> {
+        match name {
+            "null" => value.as_null()?,
+            "boolean" => self.bytes.push(value.as_bool()?.into()),
+            "int" => self.long(i32::try_from(value.as_i64()?).ok()?.into()),
+            "long" => self.long(value.as_i64()?),
+            "float" => self.bytes.extend((value.as_f64()? as f32).to_le_bytes()),
+            "double" => self.bytes.extend(value.as_f64()?.to_le_bytes()),
+            "bytes" => self.sized(&latin1(value)?),
+            _ => self.sized(value.as_str()?.as_bytes()),
+        }
+        Some(())
+    }
+
+    fn long(&mut self, number: i64) {
+        let zigzag = (number << 1 ^ number >> 63).cast_unsigned();
+        prost::encoding::encode_varint(zigzag, &mut self.bytes);
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        self.long(bytes.len() as i64);
+        self.bytes.extend(bytes);
+    }
+}
+
+fn latin1(value: &Value) -> Option<Vec<u8>> {
+    value
+        .as_str()?
+        .chars()
+        .map(|it| it.try_into().ok())
+        .collect()
+}

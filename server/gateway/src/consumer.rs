@@ -1,0 +1,194 @@
+//! A WebSocket consumer or reader.
+
+mod delivery;
+mod options;
+
+pub use options::Source;
+
+use crate::connections::CallerClient;
+use crate::json::{Scalar, decode_id, number};
+use crate::socket::{Close, Endpoint, Session};
+use crate::{Caller, Gateway, Parameters, Refusal};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt};
+use hulse_client::gateway::{held_bytes, shrink};
+use hulse_client::{Consumer, ErrorKind, Message, MessageId};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio_websockets::CloseCode;
+
+/// The memory of an unanswered message besides its contents.
+const MESSAGE_OVERHEAD: usize = 600;
+
+impl Gateway {
+    /// Creates the consumer or reader of a WebSocket.
+    pub async fn open_consumer(
+        self: &Arc<Self>,
+        caller: Caller,
+        source: Source,
+        query: &Parameters,
+    ) -> Result<Session, Refusal> {
+        let client = CallerClient::connect(self, caller).await?;
+        let endpoint = ConsumerEndpoint {
+            gateway: Arc::clone(self),
+            flow: match query.is_true("pullMode") && !source.is_reader() {
+                true => Flow::Permits(0),
+                false => Flow::Window(options::queue_size(query)? as usize),
+            },
+            consumer: source.builder(&client, query)?.subscribe().await?,
+            source,
+            unanswered: BTreeMap::new(),
+            unanswered_bytes: 0,
+            untracked: 0,
+            unsubscribing: None,
+        };
+        Ok(Session::new(client, endpoint))
+    }
+}
+
+struct ConsumerEndpoint {
+    gateway: Arc<Gateway>,
+    source: Source,
+    consumer: Consumer,
+    flow: Flow,
+    /// Each with its memory. No two topics share a ledger, so the id suffices.
+    unanswered: BTreeMap<MessageId, (Message, usize)>,
+    unanswered_bytes: usize,
+    /// The unanswered messages that take no ack: a reader's, and non-persistent ones.
+    untracked: usize,
+    unsubscribing: Option<BoxFuture<'static, hulse_client::Result<()>>>,
+}
+
+/// What limits deliveries.
+enum Flow {
+    /// The most unanswered ones.
+    Window(usize),
+    /// How many more the client has asked for.
+    Permits(u64),
+}
+
+/// Pulsar's `ConsumerCommand`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", expecting = "a command object")]
+struct Command<'a> {
+    #[serde(borrow)]
+    r#type: Option<Scalar<'a>>,
+    message_id: Option<Scalar<'a>>,
+    permit_messages: Option<Scalar<'a>>,
+}
+
+impl ConsumerEndpoint {
+    fn may_deliver(&self) -> bool {
+        match self.flow {
+            Flow::Window(size) => self.unanswered.len() + self.untracked < size,
+            Flow::Permits(count) => count > 0,
+        }
+    }
+
+    fn track(&mut self, mut message: Message) {
+        if let Flow::Permits(count) = &mut self.flow {
+            *count -= 1;
+        }
+        if self.source.is_reader() || message.topic().starts_with("non-persistent:") {
+            self.untracked += 1;
+            return;
+        }
+        let bytes = shrink(&mut message) + MESSAGE_OVERHEAD;
+        let earlier = self.unanswered.insert(message.id(), (message, bytes));
+        self.unanswered_bytes = self.unanswered_bytes + bytes - earlier.map_or(0, |it| it.1);
+    }
+
+    /// An ack can only fail if its message is delivered again, and the protocol has no answer for it.
+    fn answer(&mut self, id: MessageId, is_ack: bool) {
+        match (self.unanswered.remove(&id), &self.source) {
+            (Some((message, bytes)), _) => {
+                self.unanswered_bytes -= bytes;
+                match is_ack {
+                    true => drop(self.consumer.ack(&message)),
+                    false => self.consumer.nack(&message),
+                }
+            }
+            _ if self.untracked > 0 => self.untracked -= 1,
+            // It may have come through an earlier socket.
+            (None, Source::Topic(topic, _)) if is_ack => {
+                drop(self.consumer.ack_id(topic.as_str(), id))
+            }
+            (None, _) => {}
+        }
+    }
+}
+
+impl Endpoint for ConsumerEndpoint {
+    fn accepts_text(&self) -> bool {
+        self.unsubscribing.is_none()
+    }
+
+    fn handle_text(&mut self, text: &str) -> Result<Option<String>, Close> {
+        let command: Command<'_> = serde_json::from_str(text)
+            .map_err(|error| Close::invalid(format!("invalid JSON: {error}")))?;
+        match command.r#type.as_deref() {
+            Some("isEndOfTopic") => {
+                let has_ended = self.consumer.has_reached_end_of_topic();
+                return Ok(Some(format!(r#"{{"endOfTopic":{has_ended}}}"#)));
+            }
+            _ if self.source.is_reader() => self.untracked = self.untracked.saturating_sub(1),
+            Some("permit") => {
+                let added =
+                    number("permitMessages", &command.permit_messages).map_err(Close::invalid)?;
+                let added = added.ok_or_else(|| Close::invalid("a permit needs permitMessages"))?;
+                if let Flow::Permits(count) = &mut self.flow {
+                    *count = count.saturating_add(added);
+                }
+            }
+            Some("unsubscribe") => {
+                let consumer = self.consumer.clone();
+                self.unsubscribing = Some(Box::pin(async move { consumer.unsubscribe().await }));
+            }
+            // As in Pulsar, any other type acknowledges.
+            kind => {
+                let id = command.message_id.as_deref().and_then(decode_id);
+                let id = id.ok_or_else(|| Close::invalid("messageId is missing or invalid"))?;
+                self.answer(id, kind != Some("negativeAcknowledge"));
+            }
+        }
+        Ok(None)
+    }
+
+    fn poll_text(&mut self, cx: &mut Context<'_>) -> Poll<Result<String, Close>> {
+        if let Some(unsubscribing) = &mut self.unsubscribing {
+            ready!(unsubscribing.poll_unpin(cx)).map_err(|error| Close::from(&error))?;
+            // The socket stays open, or a client that reconnects would subscribe again.
+            (self.unsubscribing, self.flow) = (None, Flow::Window(0));
+        }
+        while self.may_deliver() {
+            let error = match ready!(self.consumer.poll_next_unpin(cx)) {
+                Some(Ok(message)) => {
+                    let text = delivery::to_json(&message);
+                    self.track(message);
+                    return Poll::Ready(Ok(text));
+                }
+                Some(Err(error)) => error,
+                None => {
+                    return Poll::Ready(Err(Close::new(
+                        CloseCode::GOING_AWAY,
+                        "the consumer is closed",
+                    )));
+                }
+            };
+            let id = error.message_id().ok_or_else(|| Close::from(&error))?;
+            let reason = format!("message {id} cannot be delivered: {error}");
+            if error.kind() == ErrorKind::MessageTooLarge {
+                return Poll::Ready(Err(Close::new(CloseCode::MESSAGE_TOO_BIG, reason)));
+            }
+            self.gateway
+                .warn(format!("WebSocket on {}: {reason}", self.source));
+        }
+        Poll::Pending
+    }
+
+    fn held_bytes(&self) -> usize {
+        held_bytes(&self.consumer) + self.unanswered_bytes
+    }
+}

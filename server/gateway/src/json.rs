@@ -1,0 +1,167 @@
+//! The JSON of a message to publish, which WebSocket and REST share.
+
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurposeConfig};
+use bytes::Bytes;
+use hulse_client::MessageId;
+use hulse_client::gateway::Draft;
+use hulse_model::WallTime;
+use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
+use serde::de::{Error, Visitor};
+use serde::{Deserialize, Deserializer};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Deref;
+use std::str::FromStr;
+
+/// Java's decoder is this lenient.
+const BASE64_CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
+    .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+    .with_decode_allow_trailing_bits(true);
+
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+pub static BASE64: std::sync::LazyLock<base64::engine::Simd> =
+    std::sync::LazyLock::new(|| base64::engine::Simd::standard(BASE64_CONFIG));
+
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+pub static BASE64: base64::engine::GeneralPurpose =
+    base64::engine::GeneralPurpose::new(&base64::alphabet::STANDARD, BASE64_CONFIG);
+
+pub fn encode_id(id: MessageId) -> String {
+    BASE64.encode(id.to_bytes())
+}
+
+pub fn decode_id(text: &str) -> Option<MessageId> {
+    MessageId::from_bytes(&BASE64.decode(text).ok()?).ok()
+}
+
+/// Pulsar's `ProducerMessage`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", expecting = "a message object")]
+pub struct NewMessage<'a> {
+    #[serde(borrow)]
+    pub payload: Option<Scalar<'a>>,
+    pub context: Option<Scalar<'a>>,
+    pub key: Option<Scalar<'a>>,
+    pub sequence_id: Option<Scalar<'a>>,
+    pub encryption_param: Option<Scalar<'a>>,
+    pub compression_type: Option<Scalar<'a>>,
+    pub uncompressed_message_size: Option<Scalar<'a>>,
+    properties: Option<BTreeMap<String, Scalar<'a>>>,
+    event_time: Option<Scalar<'a>>,
+    deliver_at: Option<Scalar<'a>>,
+    deliver_after_ms: Option<Scalar<'a>>,
+    replication_clusters: Option<Vec<String>>,
+    disable_replication: Option<bool>,
+}
+
+impl NewMessage<'_> {
+    pub fn to_draft(
+        &self,
+        payload: Bytes,
+        now: impl FnOnce() -> WallTime,
+    ) -> Result<Draft, String> {
+        let mut draft = Draft::new(payload);
+        draft.metadata.partition_key = self.key.as_deref().map(str::to_owned);
+        draft.metadata.properties = key_values(self.properties.iter().flatten());
+        let event_time = self.event_time.as_deref().filter(|it| !it.is_empty());
+        draft.metadata.event_time = event_time.map(parse_time).transpose()?;
+        draft.deliver_at = match positive("deliverAfterMs", &self.deliver_after_ms)? {
+            Some(delay) => Some(now().0.saturating_add(delay)),
+            None => positive("deliverAt", &self.deliver_at)?,
+        };
+        let replicate_to = match self.disable_replication {
+            Some(true) => vec!["__local__".to_owned()],
+            _ => self.replication_clusters.clone().unwrap_or_default(),
+        };
+        draft.entry = (!replicate_to.is_empty()).then(|| {
+            Box::new(MessageMetadata {
+                replicate_to,
+                ..MessageMetadata::default()
+            })
+        });
+        Ok(draft)
+    }
+}
+
+pub fn key_values<'a>(pairs: impl Iterator<Item = (&'a String, &'a Scalar<'a>)>) -> Vec<KeyValue> {
+    let pairs = pairs.map(|(key, value)| KeyValue {
+        key: Some(key.clone()),
+        value: Some(value.to_string()),
+    });
+    pairs.collect()
+}
+
+fn parse_time(text: &str) -> Result<u64, String> {
+    let iso = || {
+        text.parse::<jiff::Timestamp>()
+            .ok()?
+            .as_millisecond()
+            .try_into()
+            .ok()
+    };
+    let invalid = "eventTime must be milliseconds since 1970, or a time like 2030-01-31T12:00:00Z";
+    text.parse()
+        .ok()
+        .or_else(iso)
+        .ok_or_else(|| invalid.to_owned())
+}
+
+pub fn number<T: FromStr<Err: fmt::Display>>(
+    name: &str,
+    value: &Option<Scalar<'_>>,
+) -> Result<Option<T>, String> {
+    let parsed = value.as_deref().map(str::parse).transpose();
+    parsed.map_err(|error| format!("{name} is not a valid number: {error}"))
+}
+
+/// Expectation: Java clients write 0 for a number that is not set.
+pub fn positive(name: &str, value: &Option<Scalar<'_>>) -> Result<Option<u64>, String> {
+    Ok(number::<i64>(name, value)?
+        .filter(|it| *it > 0)
+        .map(i64::unsigned_abs))
+}
+
+/// A string, number or boolean as text.
+///
+/// Expectation: Pulsar converts between them, and clients send `"context": 5`.
+pub struct Scalar<'a>(Cow<'a, str>);
+
+impl Deref for Scalar<'_> {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl<'de: 'a, 'a> Deserialize<'de> for Scalar<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Scalar<'a>, D::Error> {
+        deserializer.deserialize_any(ScalarVisitor).map(Scalar)
+    }
+}
+
+struct ScalarVisitor;
+
+macro_rules! visit_as_text {
+    ($($method:ident $type:ty),*) => {$(
+        fn $method<E: Error>(self, value: $type) -> Result<Self::Value, E> {
+            Ok(value.to_string().into())
+        }
+    )*};
+}
+
+impl<'de> Visitor<'de> for ScalarVisitor {
+    type Value = Cow<'de, str>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string or a number")
+    }
+
+    fn visit_borrowed_str<E: Error>(self, value: &'de str) -> Result<Self::Value, E> {
+        Ok(value.into())
+    }
+
+    visit_as_text!(visit_str &str, visit_bool bool, visit_i64 i64, visit_u64 u64, visit_f64 f64);
+}

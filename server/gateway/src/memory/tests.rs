@@ -1,0 +1,20 @@
+use super::*;
+
+#[test]
+fn the_holder_that_has_gone_longest_without_progress_is_evicted() {
+    let memory = Memory::new(10 * UNIT_BYTES);
+    let accounts = [(); 4].map(|()| memory.open());
+    let [small, quiet, busy, stalled] = &accounts;
+    small.set(UNIT_BYTES - 1);
+    busy.set(6 * UNIT_BYTES);
+    stalled.set(4 * UNIT_BYTES);
+    busy.record_progress();
+    assert!(!accounts.iter().any(|it| it.is_evicted()));
+    quiet.add(2 * UNIT_BYTES);
+    stalled.add(9 * UNIT_BYTES);
+    assert_eq!(
+        accounts.map(|it| it.is_evicted()),
+        [false, false, false, true]
+    );
+    assert_eq!(memory.holders().units, 0);
+}
