@@ -36,6 +36,9 @@ pub fn topic_leases(topic: &TopicName) -> String {
 /// The dynamic configuration of all brokers.
 pub const DYNAMIC_CONFIGURATION: &str = "/admin/configuration";
 
+/// One ephemeral key for each stream consumer of the v5 client API. Hulse only.
+pub const STREAM_CONSUMERS: &str = "/hulse/stream-consumers";
+
 /// Topic-level policies. Pulsar stores them as messages in a system topic of each namespace.
 pub const TOPIC_POLICIES: &str = "/hulse/topic-policies";
 

@@ -44,6 +44,15 @@ pub enum SessionEvent {
         /// `None` if this broker owns the topic.
         result: Result<Option<Box<crate::TopicOwner>>, BrokerError>,
     },
+    /// A stream consumer's place among those of its subscription, whenever that changes.
+    Ranked {
+        /// The consumer.
+        consumer_id: ConsumerId,
+        /// How many joined before it.
+        rank: u32,
+        /// How many there are.
+        members: u32,
+    },
     /// The topic does not exist, or the request failed.
     TopicRejected {
         /// The id of the request.

@@ -26,6 +26,7 @@ pub(crate) mod topics_of_namespace;
 pub(crate) mod unsubscribe;
 pub(crate) mod watch_topic_list;
 
+pub(crate) mod scalable_topics;
 pub(crate) mod transactions;
 pub(crate) mod unsupported;
 
@@ -37,6 +38,7 @@ use bytes::Bytes;
 use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::{NameError, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
+use scalable_topics::WatchId;
 
 /// Routes a command to its handler.
 pub(crate) fn dispatch(
@@ -69,6 +71,17 @@ pub(crate) fn dispatch(
         Cmd::GetTopicsOfNamespace(command) => topics_of_namespace::handle(session, ctx, command),
         Cmd::WatchTopicList(command) => watch_topic_list::handle(session, ctx, command),
         Cmd::WatchTopicListClose(command) => watch_topic_list::handle_close(session, ctx, &command),
+        Cmd::ScalableTopicLookup(command) => scalable_topics::handle_lookup(session, ctx, &command),
+        Cmd::ScalableTopicSubscribe(command) => {
+            scalable_topics::handle_subscribe(session, ctx, &command)
+        }
+        Cmd::ScalableTopicClose(command) => {
+            scalable_topics::close(session, ctx, WatchId::Layout(command.session_id()))
+        }
+        Cmd::ScalableTopicUnsubscribe(command) => {
+            scalable_topics::close(session, ctx, WatchId::Consumer(command.consumer_id()));
+            session.send_success(ctx, command.request_id());
+        }
         Cmd::TcClientConnectRequest(_)
         | Cmd::NewTxn(_)
         | Cmd::AddPartitionToTxn(_)

@@ -3,8 +3,8 @@
 use crate::commands::transactions;
 use crate::commands::{
     ack, close_consumer, close_producer, consumer_stats, get_last_message_id, lookup, message,
-    partitioned_metadata, ping, producer, schema, seek, send, subscribe, topic_migrated,
-    topics_of_namespace, unsubscribe, watch_topic_list,
+    partitioned_metadata, ping, producer, scalable_topics, schema, seek, send, subscribe,
+    topic_migrated, topics_of_namespace, unsubscribe, watch_topic_list,
 };
 use crate::interface::SessionEffect;
 use crate::pending::PendingRequest;
@@ -24,6 +24,11 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
         SessionEvent::OwnerFound { request_id, result } => {
             lookup::on_owner_found(session, ctx, request_id, result)
         }
+        SessionEvent::Ranked {
+            consumer_id,
+            rank,
+            members,
+        } => scalable_topics::on_ranked(session, ctx, consumer_id, (rank, members)),
         SessionEvent::TopicRejected { request_id, error } => {
             on_topic_found(session, ctx, request_id, Err(error))
         }
@@ -231,7 +236,7 @@ fn on_topic_needs_creation(
     partitions: u32,
 ) {
     match session.pending.get(op_id) {
-        Some(PendingRequest::Partitions { topic, .. }) => {
+        Some(PendingRequest::Partitions { topic, .. } | PendingRequest::Segments { topic, .. }) => {
             let topic = topic.clone();
             ctx.effects.push(SessionEffect::CreatePartitionedTopic {
                 request_id: op_id,
@@ -252,6 +257,9 @@ fn on_topic_found(
     match session.take_pending(op_id) {
         Some(PendingRequest::Partitions { request_id, topic }) => {
             partitioned_metadata::respond(session, ctx, request_id, &topic, result);
+        }
+        Some(PendingRequest::Segments { id, .. }) => {
+            scalable_topics::on_partitions(session, ctx, (id, op_id), result)
         }
         Some(PendingRequest::Lookup {
             request_id,

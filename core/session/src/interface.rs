@@ -75,6 +75,20 @@ pub enum SessionEffect {
         /// The watcher's id.
         watcher_id: u64,
     },
+    /// Add a stream consumer to those of its subscription. `Ranked` events follow.
+    JoinGroup {
+        /// The consumer.
+        consumer_id: u64,
+        /// Its topic.
+        topic: TopicName,
+        /// Its subscription.
+        subscription: String,
+    },
+    /// Undo a `JoinGroup`, if there was one. All consumers leave when the session closes.
+    LeaveGroup {
+        /// The consumer.
+        consumer_id: u64,
+    },
     /// Call `handle` with `Timeout` at this instant. Replaces the previous `WakeAt`.
     WakeAt(Instant),
     /// Stop reading from the socket. Frames already read may still be passed in.
@@ -202,7 +216,7 @@ pub enum CloseReason {
     #[error("{0} was closed, and this client does not support close notifications")]
     CloseUnsupported(&'static str),
     /// The protocol has no command by which the broker ends a single watch.
-    #[error("the permission of a topic list watcher was revoked")]
+    #[error("the permission of a watcher of topics or segments was revoked")]
     WatchRevoked,
     /// The broker is shutting down.
     #[error("the broker is shutting down")]

@@ -19,6 +19,11 @@ pub(crate) enum PendingRequest {
         topic: TopicName,
     },
     /// `address` belongs to the requested listener.
+    Segments {
+        id: crate::commands::scalable_topics::WatchId,
+        topic: TopicName,
+        is_first: bool,
+    },
     Lookup {
         request_id: RequestId,
         address: Arc<ServiceAddress>,
@@ -90,6 +95,7 @@ impl PendingRequest {
         matches!(
             self,
             PendingRequest::Topics { .. }
+                | PendingRequest::Segments { is_first: true, .. }
                 | PendingRequest::Watch { .. }
                 | PendingRequest::Schema { .. }
         )

@@ -4,7 +4,7 @@
 //! either precedes the check or finds the handle here, even if the topic has not admitted it yet.
 
 use crate::authorization::{Action, Resource};
-use crate::commands::{close_consumer, close_producer};
+use crate::commands::{close_consumer, close_producer, scalable_topics};
 use crate::handles::HandleState;
 use crate::interface::{CloseReason, SessionEffect};
 use crate::session::{Context, Phase, Session};
@@ -40,7 +40,7 @@ impl Session {
             self.authorize(Action::ListTopics, resource).err()
         });
         let (producers, consumers): (Vec<_>, Vec<_>) = (producers.collect(), consumers.collect());
-        let mut errors: Vec<BrokerError> = watches.collect();
+        let mut errors: Vec<BrokerError> = watches.chain(scalable_topics::denials(self)).collect();
         let close_reason = if !errors.is_empty() {
             Some(CloseReason::WatchRevoked)
         } else if !producers.is_empty() && !self.peer.supports_close_producer() {

@@ -50,6 +50,7 @@ pub struct Session {
     pub(crate) counters: SessionCounters,
     /// Topic list watches by watcher id, with the request that last started each, and its namespace.
     pub(crate) watches: BTreeMap<u64, (OpId, NamespaceName)>,
+    pub(crate) segment_watches: commands::scalable_topics::SegmentWatches,
     /// The address selected by the last LOOKUP.
     pub(crate) lookup_address: Option<Arc<ServiceAddress>>,
     /// The transaction coordinators whose unloading closes the connection.
@@ -112,6 +113,7 @@ impl Session {
             backpressure: Backpressure::new(&settings),
             counters: SessionCounters::default(),
             watches: BTreeMap::new(),
+            segment_watches: Default::default(),
             lookup_address: None,
             coordinators: Default::default(),
             scheduled_deadline: None,
@@ -167,8 +169,12 @@ impl Session {
             .authentication
             .as_ref()
             .and_then(|it| it.next_deadline());
-        Instant::earliest(&[self.probes.next_deadline(), expiry_check])
-            .map_or(tick, |deadline| deadline.min(tick))
+        Instant::earliest(&[
+            self.probes.next_deadline(),
+            expiry_check,
+            self.segment_watches.next_deadline(),
+        ])
+        .map_or(tick, |deadline| deadline.min(tick))
     }
 
     /// The session's counters.
@@ -234,6 +240,7 @@ impl Session {
         if self.phase == Phase::Closed {
             return;
         }
+        commands::scalable_topics::refresh_if_due(self, ctx);
         let connecting = self.phase == Phase::AwaitingConnect;
         let interval = self.settings.keepalive_interval;
         match self

@@ -62,6 +62,8 @@ pub struct SessionSettings {
     pub schema_validation_enforced: bool,
     /// `aggregatePublisherStatsByProducerName`.
     pub aggregates_by_producer_name: bool,
+    /// Whether the v5 client API is served: `scalableTopicsEnabled`.
+    pub scalable_topics_enabled: bool,
     /// `transactionCoordinatorEnabled`.
     pub transactions_enabled: bool,
     /// Whether MESSAGE includes its permit cost (PIP-491).
@@ -101,6 +103,7 @@ impl SessionSettings {
             send_assigned_broker_url: false,
             schema_validation_enforced: false,
             aggregates_by_producer_name: false,
+            scalable_topics_enabled: true,
             transactions_enabled: false,
             message_permits_enabled: true,
         }

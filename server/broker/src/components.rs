@@ -35,6 +35,7 @@ pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> Sess
         consumer_metadata_bytes_max: settings.consumer_metadata_bytes_max,
         topics_pattern_length_max: settings.topics_pattern_length_max,
         pattern_evaluation_enabled: settings.topics_patterns_evaluated,
+        scalable_topics_enabled: settings.scalable_topics_enabled,
         topic_watchers_enabled: settings.topic_watchers_enabled,
         send_assigned_broker_url: settings.load_manager == EXTENSIBLE_LOAD_MANAGER
             && settings.multi_phase_unload,

@@ -200,6 +200,7 @@ impl Connection {
         self.submit_remaining().await;
         self.broker.registry.unregister(self.id, self.peer.ip());
         self.broker.resources.watchers.remove_session(self.id);
+        self.broker.consumer_groups.leave(self.id, None);
         self.record_counters();
         if let (ExitReason::Closed(_), Transport::Socket(socket)) = (end, self.socket) {
             linger(socket.into_tcp()).await;

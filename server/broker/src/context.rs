@@ -68,6 +68,7 @@ pub struct BrokerContext {
     /// Starts TLS on connections to other brokers.
     pub tls_connector: hulse_tls::Connector,
     pub(crate) remotes: Arc<crate::replication::Endpoints>,
+    pub(crate) consumer_groups: Arc<crate::consumer_groups::ConsumerGroups>,
     pub(crate) refusals: RefusalLog,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// The driver of the object stores.

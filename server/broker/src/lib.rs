@@ -32,6 +32,7 @@ mod external;
 mod metadata;
 mod threads;
 
+mod consumer_groups;
 pub mod dynamic_configuration;
 pub mod handle;
 mod idle_memory;

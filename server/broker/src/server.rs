@@ -4,6 +4,7 @@ use crate::addresses::Urls;
 use crate::authorization::AuthorizationService;
 use crate::cluster::{self, ClusterStores};
 use crate::connection::BrokerStage;
+use crate::consumer_groups::ConsumerGroups;
 use crate::context::{BrokerContext, Services};
 use crate::embedded::DataDirectory;
 use crate::handle::BrokerHandle;
@@ -206,7 +207,9 @@ impl Broker {
                 services.clone(),
             )?);
         }
+        let shared_store = storage.is_shared.then(|| metadata.clone());
         let context = Arc::new(BrokerContext {
+            consumer_groups: ConsumerGroups::start(shared_store, Arc::clone(&registry))?,
             session_settings: Arc::new(session_settings),
             cluster,
             registry,

@@ -80,6 +80,8 @@ pub struct BrokerSettings {
     pub topics_patterns_evaluated: bool,
     /// Whether topic list watchers are advertised to clients (`enableBrokerTopicListWatcher`).
     pub topic_watchers_enabled: bool,
+    /// Whether the v5 client API is served (`scalableTopicsEnabled`).
+    pub scalable_topics_enabled: bool,
     /// The Pulsar load manager to emulate (`loadManagerClassName`). The extensible one sends
     /// clients the assigned broker address on unload.
     pub load_manager: String,
@@ -244,6 +246,7 @@ impl Default for BrokerSettings {
             topics_pattern_length_max: 50,
             topics_patterns_evaluated: true,
             topic_watchers_enabled: true,
+            scalable_topics_enabled: true,
             load_manager: "org.apache.pulsar.broker.loadbalance.impl.ModularLoadManagerImpl".into(),
             multi_phase_unload: true,
             schema_validation_enforced: false,

@@ -63,6 +63,9 @@ const SETTERS: &[(&str, Setter)] = &[
     ("autoSkipNonRecoverableData", |s, v| {
         set(&mut s.topics.skip_unreadable_entries, boolean(v))
     }),
+    ("scalableTopicsEnabled", |s, v| {
+        set(&mut s.scalable_topics_enabled, boolean(v))
+    }),
     ("clusterName", |s, v| set(&mut s.cluster, name(v))),
     ("defaultNumberOfNamespaceBundles", |s, v| {
         set(&mut s.namespace_bundles, number(v))

@@ -63,6 +63,7 @@ fn supported_features(session: &Session) -> FeatureFlags {
         supports_topic_watcher_reconcile: Some(watchers),
         supports_get_partitioned_metadata_without_auto_creation: Some(true),
         supports_repl_dedup_by_lid_and_eid: Some(true),
+        supports_scalable_topics: session.settings.scalable_topics_enabled.then_some(true),
         ..Default::default()
     }
 }

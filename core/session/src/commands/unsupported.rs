@@ -36,11 +36,7 @@ fn action(command: &Cmd) -> Option<Action> {
         | Cmd::EndTxnOnSubscription(_)
         | Cmd::WatchTcAssignments(_)
         | Cmd::WatchTcAssignmentsClose(_) => Action::Transact,
-        Cmd::ScalableTopicLookup(_)
-        | Cmd::ScalableTopicClose(_)
-        | Cmd::ScalableTopicSubscribe(_)
-        | Cmd::WatchScalableTopics(_)
-        | Cmd::WatchScalableTopicsClose(_) => Action::UseScalableTopics,
+        Cmd::WatchScalableTopics(_) | Cmd::WatchScalableTopicsClose(_) => Action::UseScalableTopics,
         _ => return None,
     })
 }

@@ -166,6 +166,10 @@ fn matches(template: &str, path: &str) -> bool {
 fn not_served(method: Method, uri: Uri) -> ApiError {
     let path = uri.path();
     match method {
+        _ if path.starts_with("/admin/v2/scalable/") => ApiError::new(
+            501,
+            "Scalable topics (topic://) cannot be created, migrated, split or merged on this broker; the v5 client API works on regular topics",
+        ),
         Method::GET | Method::HEAD => {
             ApiError::new(404, format!("{path} is not served by this broker"))
         }

@@ -67,6 +67,17 @@ impl Connection {
                         .watchers
                         .close_watcher(self.id, watcher_id);
                 }
+                SessionEffect::JoinGroup {
+                    consumer_id,
+                    topic,
+                    subscription,
+                } => {
+                    let (id, now) = ((self.id, consumer_id), self.broker.now().wall);
+                    (self.broker.consumer_groups).join(id, &topic, &subscription, now);
+                }
+                SessionEffect::LeaveGroup { consumer_id } => {
+                    (self.broker.consumer_groups).leave(self.id, Some(consumer_id));
+                }
                 SessionEffect::WakeAt(instant) => self.wake_at = Some(instant),
                 SessionEffect::PauseReading => self.reading_paused = true,
                 SessionEffect::ResumeReading => self.reading_paused = false,

@@ -254,6 +254,8 @@ impl Sessions {
                 SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
                 | SessionEffect::Authenticate(_)
+                | SessionEffect::JoinGroup { .. }
+                | SessionEffect::LeaveGroup { .. }
                 | SessionEffect::EndWatch { .. } => {}
                 SessionEffect::WakeAt(instant) => {
                     self.outputs

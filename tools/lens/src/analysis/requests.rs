@@ -71,7 +71,7 @@ pub(crate) fn role(sender: Endpoint, command: &BaseCommand) -> Option<Role> {
              LookupTopic ConsumerStats Seek GetLastMessageId GetTopicsOfNamespace GetSchema
              GetOrCreateSchema NewTxn AddPartitionToTxn AddSubscriptionToTxn EndTxn
              EndTxnOnPartition EndTxnOnSubscription TcClientConnectRequest WatchTopicList
-             WatchTopicListClose ScalableTopicSubscribe],
+             WatchTopicListClose ScalableTopicSubscribe ScalableTopicUnsubscribe],
             [Success Error ProducerSuccess AckResponse PartitionMetadataResponse
              LookupTopicResponse ConsumerStatsResponse GetLastMessageIdResponse
              GetTopicsOfNamespaceResponse GetSchemaResponse GetOrCreateSchemaResponse

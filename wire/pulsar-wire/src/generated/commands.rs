@@ -73,6 +73,7 @@ Cmd::WatchScalableTopicsClose(_) => Type::WatchScalableTopicsClose,
 Cmd::WatchTcAssignments(_) => Type::WatchTcAssignments,
 Cmd::WatchTcAssignmentsUpdate(_) => Type::WatchTcAssignmentsUpdate,
 Cmd::WatchTcAssignmentsClose(_) => Type::WatchTcAssignmentsClose,
+Cmd::ScalableTopicUnsubscribe(_) => Type::ScalableTopicUnsubscribe,
 }
 }
 /// Whether every required field of the body is there.
@@ -148,6 +149,7 @@ Cmd::WatchScalableTopicsClose(body) => body.validate(),
 Cmd::WatchTcAssignments(body) => body.validate(),
 Cmd::WatchTcAssignmentsUpdate(body) => body.validate(),
 Cmd::WatchTcAssignmentsClose(body) => body.validate(),
+Cmd::ScalableTopicUnsubscribe(body) => body.validate(),
 }
 }
 }

@@ -1311,6 +1311,13 @@ pub struct CommandScalableTopicSubscribeResponse {
     #[prost(message, optional, tag = "4")]
     pub assignment: ::core::option::Option<ScalableConsumerAssignment>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommandScalableTopicUnsubscribe {
+    #[prost(uint64, optional, tag = "1")]
+    pub request_id: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub consumer_id: ::core::option::Option<u64>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommandScalableTopicAssignmentUpdate {
     #[prost(uint64, optional, tag = "1")]
@@ -1629,7 +1636,7 @@ pub struct BaseCommand {
     pub r#type: i32,
     #[prost(
         oneof = "base_command::Cmd",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 70, 71, 72, 73, 74, 75, 76, 77, 78, 79, 80, 81"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 70, 71, 72, 73, 74, 75, 76, 77, 78, 79, 80, 81, 82"
     )]
     pub cmd: ::core::option::Option<base_command::Cmd>,
 }
@@ -1718,6 +1725,7 @@ pub mod base_command {
         WatchTcAssignments = 79,
         WatchTcAssignmentsUpdate = 80,
         WatchTcAssignmentsClose = 81,
+        ScalableTopicUnsubscribe = 82,
     }
     impl Type {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -1800,6 +1808,7 @@ pub mod base_command {
                 Self::WatchTcAssignments => "WATCH_TC_ASSIGNMENTS",
                 Self::WatchTcAssignmentsUpdate => "WATCH_TC_ASSIGNMENTS_UPDATE",
                 Self::WatchTcAssignmentsClose => "WATCH_TC_ASSIGNMENTS_CLOSE",
+                Self::ScalableTopicUnsubscribe => "SCALABLE_TOPIC_UNSUBSCRIBE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1889,6 +1898,7 @@ pub mod base_command {
                 "WATCH_TC_ASSIGNMENTS" => Some(Self::WatchTcAssignments),
                 "WATCH_TC_ASSIGNMENTS_UPDATE" => Some(Self::WatchTcAssignmentsUpdate),
                 "WATCH_TC_ASSIGNMENTS_CLOSE" => Some(Self::WatchTcAssignmentsClose),
+                "SCALABLE_TOPIC_UNSUBSCRIBE" => Some(Self::ScalableTopicUnsubscribe),
                 _ => None,
             }
         }
@@ -2035,6 +2045,8 @@ pub mod base_command {
         WatchTcAssignmentsUpdate(super::CommandWatchTcAssignmentsUpdate),
         #[prost(message, tag = "81")]
         WatchTcAssignmentsClose(super::CommandWatchTcAssignmentsClose),
+        #[prost(message, tag = "82")]
+        ScalableTopicUnsubscribe(super::CommandScalableTopicUnsubscribe),
     }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

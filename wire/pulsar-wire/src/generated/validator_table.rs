@@ -52,6 +52,7 @@
 ("CommandScalableTopicLookup", |bytes| hulse_pulsar_wire::proto::CommandScalableTopicLookup::decode(bytes).expect("decodes").validate()),
 ("CommandScalableTopicSubscribe", |bytes| hulse_pulsar_wire::proto::CommandScalableTopicSubscribe::decode(bytes).expect("decodes").validate()),
 ("CommandScalableTopicSubscribeResponse", |bytes| hulse_pulsar_wire::proto::CommandScalableTopicSubscribeResponse::decode(bytes).expect("decodes").validate()),
+("CommandScalableTopicUnsubscribe", |bytes| hulse_pulsar_wire::proto::CommandScalableTopicUnsubscribe::decode(bytes).expect("decodes").validate()),
 ("CommandScalableTopicUpdate", |bytes| hulse_pulsar_wire::proto::CommandScalableTopicUpdate::decode(bytes).expect("decodes").validate()),
 ("CommandSeek", |bytes| hulse_pulsar_wire::proto::CommandSeek::decode(bytes).expect("decodes").validate()),
 ("CommandSend", |bytes| hulse_pulsar_wire::proto::CommandSend::decode(bytes).expect("decodes").validate()),

@@ -396,6 +396,14 @@ if let Some(inner) = &self.assignment { inner.validate()?; }
 Ok(())
 }
 }
+impl crate::proto::CommandScalableTopicUnsubscribe {
+/// Checks that all required fields are present, including in nested messages.
+pub fn validate(&self) -> Result<(), MissingField> {
+if self.request_id.is_none() { return Err(MissingField { message: "CommandScalableTopicUnsubscribe", field: "request_id" }); }
+if self.consumer_id.is_none() { return Err(MissingField { message: "CommandScalableTopicUnsubscribe", field: "consumer_id" }); }
+Ok(())
+}
+}
 impl crate::proto::CommandScalableTopicUpdate {
 /// Checks that all required fields are present, including in nested messages.
 pub fn validate(&self) -> Result<(), MissingField> {

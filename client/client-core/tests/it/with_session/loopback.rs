@@ -167,6 +167,8 @@ impl Fixture {
                 | SessionEffect::CreatePartitionedTopic { .. }
                 | SessionEffect::FindOwner(_)
                 | SessionEffect::Authenticate(_)
+                | SessionEffect::JoinGroup { .. }
+                | SessionEffect::LeaveGroup { .. }
                 | SessionEffect::EndWatch { .. } => {}
             }
         }

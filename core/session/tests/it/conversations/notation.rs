@@ -314,6 +314,8 @@ fn print(effect: &SessionEffect, unwritten: &mut WrittenFrames) -> Option<String
         }
         SessionEffect::Authenticate(request) => format!("D< {request:?}"),
         SessionEffect::FindOwner(request) => format!("D< {request:?}"),
+        SessionEffect::JoinGroup { consumer_id, .. } => format!("D< consumer {consumer_id} joins"),
+        SessionEffect::LeaveGroup { consumer_id } => format!("D< consumer {consumer_id} leaves"),
         SessionEffect::EndWatch { watcher_id } => format!("D< end of watch {watcher_id}"),
         SessionEffect::WakeAt(_) => return None,
         SessionEffect::PauseReading => "=> pause reading".to_owned(),

@@ -606,6 +606,8 @@ impl TestBroker {
                 }
                 SessionEffect::FindOwner(_)
                 | SessionEffect::Authenticate(_)
+                | SessionEffect::JoinGroup { .. }
+                | SessionEffect::LeaveGroup { .. }
                 | SessionEffect::EndWatch { .. }
                 | SessionEffect::WakeAt(_)
                 | SessionEffect::PauseReading
