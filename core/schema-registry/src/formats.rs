@@ -5,6 +5,7 @@
 //! ledger N, entry 0                                       SchemaEntry: a SchemaInfo, and the versions before it
 //! ```
 
+use crate::schema_type::EXTERNAL;
 use bytes::Bytes;
 use hulse_events::{SchemaData, VersionedSchema};
 use prost::Message;
@@ -219,7 +220,10 @@ impl StoredSchema {
         let entry = SchemaEntry::decode(value.clone()).map_err(unreadable)?;
         let data = entry.schema_data.unwrap_or_default();
         let info = SchemaInfo::decode(data).map_err(unreadable)?;
-        let kind = info.kind.unwrap_or(1).saturating_sub(1);
+        let kind = match info.kind.unwrap_or(1) {
+            EXTERNAL => EXTERNAL,
+            stored => stored.saturating_sub(1),
+        };
         let pairs = info.props.into_iter();
         let schema = SchemaData {
             kind,
@@ -244,7 +248,11 @@ impl StoredSchema {
         let info = SchemaInfo {
             schema_id: Some(id.to_owned()),
             user: Some(String::new()),
-            kind: Some(schema.kind.saturating_add(1)),
+            kind: Some(match schema.kind {
+                // The stored numbers leave out AUTO_CONSUME.
+                EXTERNAL => EXTERNAL,
+                kind => kind.saturating_add(1),
+            }),
             schema: Some(schema.data.clone()),
             timestamp: Some(i64::try_from(now_ms).unwrap_or(i64::MAX)),
             deleted: Some(deleted),

@@ -13,6 +13,8 @@ const PROTOBUF: i32 = 3;
 pub(crate) const AVRO: i32 = 4;
 pub(crate) const KEY_VALUE: i32 = 15;
 pub(crate) const PROTOBUF_NATIVE: i32 = 20;
+/// The definitions are in another registry, and each message has its `schema_id`.
+pub(crate) const EXTERNAL: i32 = 22;
 
 /// Pulsar's names, by the protocol's numbers.
 const NAMES: [&str; 21] = [
@@ -46,6 +48,7 @@ pub fn kind_name(kind: i32) -> &'static str {
     match (name, kind) {
         (Some(name), _) => name,
         (None, AUTO_CONSUME) => "AUTO_CONSUME",
+        (None, EXTERNAL) => "EXTERNAL",
         (None, _) => "unknown",
     }
 }
@@ -56,6 +59,9 @@ pub fn kind_of(name: &str) -> Option<i32> {
     // Pulsar stores BYTES as NONE.
     if name == "BYTES" {
         return Some(NONE);
+    }
+    if name == "EXTERNAL" {
+        return Some(EXTERNAL);
     }
     let at = NAMES.iter().position(|known| *known == name)?;
     i32::try_from(at).ok()

@@ -46,7 +46,7 @@ pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
         "STRING" if !is_plain_string(schema) => {
             Err(invalid(format!("it must be empty, but has {bytes} bytes")))
         }
-        "NONE" | "STRING" => Ok(()),
+        "NONE" | "STRING" | "EXTERNAL" => Ok(()),
         _ if bytes > 0 => Err(Invalid(format!(
             "Invalid schema definition data for primitive schemas :length of schema data should be zero, \
              but {bytes} bytes is found"
