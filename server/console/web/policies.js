@@ -49,7 +49,7 @@ async function appliedOf(owner, policy, signal) {
  * @param {any} value
  */
 function store(path, { write, method, encoding }, value) {
-  if (encoding === "query") return change(method, `${path}${write}?messageTTL=${value}`);
+  if (encoding === "query") return change(method, `${path}${write}?${write.slice(1)}=${value}`);
   if (encoding === "path") return change(method, `${path}${write}/${pathOf(value)}`);
   if (encoding === "flag") return change(value ? method : "DELETE", `${path}${write}`);
   return change(method, `${path}${write}`, encoding === "text" ? value : JSON.stringify(value));

@@ -242,7 +242,10 @@ pub fn set(api: &Api, path: &str, is_topic: bool, entry: Entry, value: &Value) -
     let route = entry.write_route(is_topic).map_err(AdminError::usage)?;
     let (path, method) = (format!("{path}{route}"), entry.method(is_topic));
     match (entry.encoding(is_topic), value) {
-        (Encoding::Query, _) => api.call(method, &format!("{path}?messageTTL={value}")),
+        (Encoding::Query, _) => {
+            let name = route.trim_start_matches('/');
+            api.call(method, &format!("{path}?{name}={value}"))
+        }
         (Encoding::Flag, Value::Bool(false)) => api.call(Method::DELETE, &path),
         (Encoding::Path, Value::String(name)) => {
             api.call(method, &format!("{path}/{}", segment(name)?))

@@ -42,7 +42,7 @@ pub enum Encoding {
     Json,
     /// As the body, without quotes.
     Text,
-    /// As the parameter `messageTTL`.
+    /// As a parameter with the name of the route.
     Query,
     /// As the last segment.
     Path,
@@ -164,7 +164,7 @@ impl Entry {
     /// How that request carries the value.
     pub fn encoding(self, is_topic: bool) -> Encoding {
         match self.read_route(is_topic) {
-            Some("messageTTL") if is_topic => Encoding::Query,
+            Some("messageTTL" | "subscriptionExpirationTime") if is_topic => Encoding::Query,
             Some("dispatcherPauseOnAckStatePersistent") => Encoding::Flag,
             Some("resourcegroup") => Encoding::Path,
             Some("antiAffinity") => Encoding::Text,

@@ -48,6 +48,7 @@ struct PolicyQuery {
     backlog_quota_type: Option<String>,
     #[serde(rename = "messageTTL")]
     message_ttl: Option<String>,
+    subscription_expiration_time: Option<String>,
 }
 
 impl PolicyQuery {
@@ -111,18 +112,23 @@ async fn set(
     if policy.field == QUOTAS {
         entry.key = Some(quota_type(&query.backlog_quota_type).to_owned());
     }
-    let mut value = match policy.field {
-        _ if method == DELETE => Value::Null,
-        // Ignoring the body would remove the topic's TTL and apply the namespace's.
-        "message_ttl_in_seconds"
-            if query.message_ttl.is_none() && !json::parse(&body)?.is_null() =>
-        {
-            let text = "messageTTL is required as a query parameter: ?messageTTL=SECONDS";
+    let from_query = |value: &Option<String>, unit| {
+        // Ignoring the body would remove the topic's value and apply the namespace's.
+        if value.is_none() && !json::parse(&body)?.is_null() {
+            let name = policy.topic_path;
+            let text = format!("{name} is required as a query parameter: ?{name}={unit}");
             return Err(ApiError::new(400, text));
         }
+        Ok(json!(value))
+    };
+    let mut value = match policy.field {
+        _ if method == DELETE => Value::Null,
         // These have no body.
         "dispatcherPauseOnAckStatePersistentEnabled" => json!(true),
-        "message_ttl_in_seconds" => json!(query.message_ttl),
+        "message_ttl_in_seconds" => from_query(&query.message_ttl, "SECONDS")?,
+        "subscription_expiration_time_minutes" => {
+            from_query(&query.subscription_expiration_time, "MINUTES")?
+        }
         _ => json::parse(&body)?,
     };
     if !value.is_null() {
