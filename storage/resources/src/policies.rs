@@ -53,7 +53,9 @@ fn defaults() -> Value {
 /// Whether `value` is the field's default.
 #[must_use]
 pub fn is_default(field: &str, value: &Value) -> bool {
-    defaults().get(field) == Some(value)
+    // Admin clients since Pulsar 5 send it.
+    field == "is_allow_auto_update_schema_with_replicator" && value == true
+        || defaults().get(field) == Some(value)
 }
 
 pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
