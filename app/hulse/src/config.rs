@@ -18,6 +18,7 @@ mod check;
 mod cluster;
 mod compaction;
 mod dynamic;
+mod entry_metadata;
 mod error;
 mod kind;
 mod layers;

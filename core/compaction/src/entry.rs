@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes};
 use hulse_compression::{compress, decompress};
 use hulse_model::{AckSet, varint};
 use hulse_pulsar_wire::checksum::crc32c;
-use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::entry::{EntryHeaders, with_broker_entry_metadata};
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::CompressionType;
 use std::borrow::Cow;
@@ -66,6 +66,7 @@ pub(crate) struct Message<'a> {
 /// A decompressed batch.
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
+    broker_metadata: Option<&'a [u8]>,
     metadata: &'a [u8],
     codec: CompressionType,
     payload: Cow<'a, [u8]>,
@@ -156,6 +157,7 @@ impl<'a> Batch<'a> {
             members.push(Member::read(&payload, start)?);
         }
         Some(Batch {
+            broker_metadata: headers.broker_entry_metadata,
             metadata: headers.metadata,
             codec,
             payload,
@@ -205,7 +207,10 @@ impl<'a> Batch<'a> {
         entry.put_slice(&payload);
         let checksum = crc32c(&entry[6..]);
         entry[2..6].copy_from_slice(&checksum.to_be_bytes());
-        Some(entry.into())
+        Some(match self.broker_metadata {
+            Some(encoded) => with_broker_entry_metadata(encoded, &entry),
+            None => entry.into(),
+        })
     }
 }
 

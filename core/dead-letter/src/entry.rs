@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hulse_events::DeadLetterRequest;
 use hulse_model::{TopicName, WallTime};
 use hulse_pulsar_wire::batch::{BatchIter, SingleMessage};
-use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry, strip_broker_entry_metadata};
 use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata};
 
@@ -63,7 +63,7 @@ pub(crate) fn build_entries(
         return vec![DeadLetterEntry {
             sequence_id: producer.first_sequence_id,
             messages: 1,
-            entry: body.clone(),
+            entry: strip_broker_entry_metadata(body).unwrap_or_else(|_| body.clone()),
         }];
     };
     let payload = body.slice_ref(headers.payload);

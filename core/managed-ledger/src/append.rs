@@ -88,6 +88,7 @@ impl ManagedLedger {
         }
         match current.handle_reply(entry, result) {
             Outcome::Stored(op_id, position) => {
+                self.list.last_stored_ms = now.wall.0;
                 effects.push(Effect::Reply(LogReply::Stored { op_id, position }));
             }
             Outcome::Failed(op_ids, error) => {

@@ -19,6 +19,10 @@ pub struct LogDetails {
     pub terminated: Option<Position>,
     /// The last entry, if the log has none left.
     pub last_removed: Option<Position>,
+    /// When the log was created, milliseconds since 1970; 0 if that is unknown.
+    pub created_ms: u64,
+    /// When the last entry was stored; 0 if that is unknown.
+    pub last_stored_ms: u64,
 }
 
 /// A ledger of a log.
@@ -74,6 +78,8 @@ impl ManagedLedger {
             version: self.version,
             terminated: self.list.terminated,
             last_removed: self.list.last_removed,
+            created_ms: self.list.created_ms,
+            last_stored_ms: self.list.last_stored_ms,
         }
     }
 }

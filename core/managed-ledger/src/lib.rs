@@ -17,6 +17,7 @@ mod compaction;
 mod deletion;
 mod details;
 mod dropped_ledgers;
+mod entry_metadata;
 mod fencing;
 mod list_update;
 mod next_ledger;
@@ -45,6 +46,7 @@ mod store;
 
 pub use context::Effect;
 pub use details::{LedgerDetails, LogDetails};
+pub use entry_metadata::EntryMetadata;
 pub use range::LedgerRange;
 pub use settings::Settings;
 pub use state_machine::{Counters, ManagedLedger};

@@ -226,6 +226,9 @@ impl ManagedLedger {
             self.list.ledgers.reserve_exact(1);
         }
         self.list.ledgers.push(ListedLedger::open(ledger));
+        if self.settings.entry_metadata.is_enabled() {
+            self.list.next_index.get_or_insert(0);
+        }
         self.write_list(now, Some(ledger), false, effects);
     }
 
@@ -416,6 +419,9 @@ impl ManagedLedger {
                 listed.messages = Some(current.messages());
                 listed.delayed_until_ms = current.delayed_until_ms();
                 listed.closed_at_ms = i64::try_from(now.wall.0).unwrap_or(i64::MAX).max(1);
+            }
+            if self.settings.entry_metadata.has_index {
+                *self.list.next_index.get_or_insert(0) += current.messages();
             }
             self.list_dirty = true;
             self.counters.rollovers += 1;

@@ -7,6 +7,7 @@
 mod bucket_recovery;
 mod cursors;
 mod fence_and_recover;
+mod index_recovery;
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
@@ -129,6 +130,12 @@ impl ManagedLedger {
                     self.claim_if_recovered(now, effects);
                 }
             }
+            (OpeningStep::Ledgers(pending), Ledger(LedgerReply::Read { first, result, .. })) => {
+                if let Some(ledger) = call_id.and_then(|call_id| pending.remove(&call_id)) {
+                    let result = result.map(|entries| bodies(first, entries));
+                    self.on_last_entry_read(now, (ledger, first), result, effects);
+                }
+            }
             (OpeningStep::Claim(write), reply) => {
                 let progress = write.handle_reply(&mut ctx, reply);
                 self.on_claim_progress(now, progress, effects);
@@ -208,6 +215,9 @@ impl ManagedLedger {
                 self.buckets = Buckets::from_list(&list);
                 self.list = list;
                 self.version = stat.version;
+                if self.list.created_ms == 0 {
+                    self.list.created_ms = stat.created_ms;
+                }
                 match (is_marked_deleted(&self.list), self.delete_requested) {
                     (true, true) => self.resume_deletion(now, None, effects),
                     (true, false) => self.resume_deletion(now, Some(create), effects),
@@ -314,6 +324,7 @@ impl ManagedLedger {
             opening.is_new = true;
         }
         self.compaction = None;
+        self.list.created_ms = now.wall.0;
         self.claim(now, None, effects);
     }
 

@@ -167,6 +167,11 @@ impl CurrentLedger {
         self.next_entry == 0
     }
 
+    /// Whether an append may still succeed.
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     pub(crate) fn is_end_unknown(&self) -> bool {
         self.is_end_unknown
     }

@@ -46,6 +46,8 @@ pub struct Settings {
     pub skip_missing_entries: bool,
     /// The replication of new ledgers, from a `persistence` policy. `None`: the store's default.
     pub quorum: Option<Quorum>,
+    /// What is added to each entry. It must not change while a log is open.
+    pub entry_metadata: crate::EntryMetadata,
     /// Tiered storage.
     pub offload: Arc<OffloadSettings>,
     /// The stores are remote and shared with other brokers. Rollovers are then postponed while no
@@ -76,6 +78,7 @@ impl Default for Settings {
             retry_pause: Duration::from_secs(1),
             skip_missing_entries: false,
             quorum: None,
+            entry_metadata: Default::default(),
             offload: Arc::default(),
             is_clustered: false,
             outage_timeout: Duration::from_secs(60),

@@ -61,6 +61,8 @@ pub struct ManagedLedger {
     /// Appends received after `Close` or `Terminate`. Rejected after earlier appends have their
     /// replies.
     pub(crate) late_appends: Vec<OpId>,
+    /// The message index that follows the pending appends.
+    pub(crate) next_index: u64,
     pub(crate) properties: PropertyWrites,
     pub(crate) termination: Termination,
     /// Pending `TrimNow` requests; the first is in progress.
@@ -171,6 +173,7 @@ impl ManagedLedger {
             cursors: SmallMap::default(),
             buckets: Buckets::default(),
             compaction: None,
+            next_index: 0,
             counters: Counters::default(),
             delete_requested: false,
             is_unopened: false,

@@ -32,7 +32,6 @@ mod shutdown;
 
 pub use authentication::{Authenticated, AuthenticationPolicy, AuthenticationRequest};
 pub use authorization::{Action, AllowAll, AuthorizationProvider, Principal, Resource};
-pub use commands::message::entry_for_delivery;
 pub use commands::producer::DEAD_LETTER_PRODUCER_PROPERTY;
 pub use error_responses::handshake_error;
 pub use interface::{

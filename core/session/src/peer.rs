@@ -20,6 +20,7 @@ pub(crate) struct Peer {
     pub uses_source_positions: bool,
     /// A producer has one name on all partitions.
     pub supports_partial_producer: bool,
+    pub supports_entry_metadata: bool,
 }
 
 impl Peer {
@@ -31,6 +32,7 @@ impl Peer {
             client_version: String::new(),
             uses_source_positions: false,
             supports_partial_producer: false,
+            supports_entry_metadata: false,
         }
     }
 

@@ -64,6 +64,8 @@ pub struct SessionSettings {
     pub aggregates_by_producer_name: bool,
     /// Whether the v5 client API is served: `scalableTopicsEnabled`.
     pub scalable_topics_enabled: bool,
+    /// `exposingBrokerEntryMetadataToClientEnabled`.
+    pub exposes_entry_metadata: bool,
     /// `transactionCoordinatorEnabled`.
     pub transactions_enabled: bool,
     /// Whether MESSAGE includes its permit cost (PIP-491).
@@ -104,6 +106,7 @@ impl SessionSettings {
             schema_validation_enforced: false,
             aggregates_by_producer_name: false,
             scalable_topics_enabled: true,
+            exposes_entry_metadata: false,
             transactions_enabled: false,
             message_permits_enabled: true,
         }

@@ -16,6 +16,7 @@ mod forwarded;
 mod isolation_policies;
 mod lag;
 mod lookup;
+mod message_index;
 pub(crate) mod messages;
 mod metrics;
 mod namespace_bundles;
@@ -67,6 +68,7 @@ pub fn routes() -> Vec<Route> {
         isolation_policies::declare,
         lag::declare,
         lookup::declare,
+        message_index::declare,
         messages::declare,
         metrics::declare,
         namespace_bundles::declare,

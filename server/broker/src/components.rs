@@ -36,6 +36,7 @@ pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> Sess
         topics_pattern_length_max: settings.topics_pattern_length_max,
         pattern_evaluation_enabled: settings.topics_patterns_evaluated,
         scalable_topics_enabled: settings.scalable_topics_enabled,
+        exposes_entry_metadata: settings.exposes_entry_metadata,
         topic_watchers_enabled: settings.topic_watchers_enabled,
         send_assigned_broker_url: settings.load_manager == EXTENSIBLE_LOAD_MANAGER
             && settings.multi_phase_unload,
@@ -113,6 +114,7 @@ pub fn new_shard(
                 // The log limits a record to a quarter of a segment.
                 cursor_part_bytes_max: (settings.ledgers.cursor_part_bytes_max)
                     .min(settings.segment_bytes as usize / 8),
+                entry_metadata: settings.entry_metadata,
                 skip_missing_entries: settings.topics.skip_unreadable_entries,
                 offload: Arc::new(OffloadSettings {
                     // The operating system provides the hasher's keys.

@@ -56,6 +56,7 @@ pub use cluster::{BookieList, ClusterSettings, ClusterStores, StorageHealth};
 pub use dry_run::check_start;
 pub use embedded::{DISK_BYTES_MIN, check_data_directory, discard_orphan_ledgers};
 pub use external::ExternalStores;
+pub use hulse_managed_ledger::EntryMetadata;
 pub use hulse_replicator::{EdgeSettings, ReplicationSettings};
 pub use metadata::cluster_init::{
     NewCluster, has_had_broker, initialize_bookkeeper, initialize_cluster,

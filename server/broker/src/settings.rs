@@ -9,6 +9,7 @@ use crate::replication::EdgeEndpoint;
 use crate::tls::TlsSettings;
 use hulse_auth::AuthenticationSettings;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
+use hulse_managed_ledger::EntryMetadata;
 use hulse_replicator::ReplicationSettings;
 use hulse_topic::TopicSettings;
 use std::path::PathBuf;
@@ -82,6 +83,10 @@ pub struct BrokerSettings {
     pub topic_watchers_enabled: bool,
     /// Whether the v5 client API is served (`scalableTopicsEnabled`).
     pub scalable_topics_enabled: bool,
+    /// What is added to each stored entry (`brokerEntryMetadataInterceptors`).
+    pub entry_metadata: EntryMetadata,
+    /// Whether clients that ask receive it (`exposingBrokerEntryMetadataToClientEnabled`).
+    pub exposes_entry_metadata: bool,
     /// The Pulsar load manager to emulate (`loadManagerClassName`). The extensible one sends
     /// clients the assigned broker address on unload.
     pub load_manager: String,
@@ -247,6 +252,8 @@ impl Default for BrokerSettings {
             topics_patterns_evaluated: true,
             topic_watchers_enabled: true,
             scalable_topics_enabled: true,
+            entry_metadata: EntryMetadata::default(),
+            exposes_entry_metadata: false,
             load_manager: "org.apache.pulsar.broker.loadbalance.impl.ModularLoadManagerImpl".into(),
             multi_phase_unload: true,
             schema_validation_enforced: false,

@@ -411,12 +411,17 @@ impl TopicLogs {
         &mut self,
         now: Now,
         number: u32,
-        request: LogRequest,
+        mut request: LogRequest,
         effects: &mut Vec<Effect>,
     ) {
         match request {
-            LogRequest::Append { ref body, .. } => {
+            LogRequest::Append {
+                ref mut body,
+                messages,
+                ..
+            } => {
                 if let Some(log) = self.logs.get_mut(&number) {
+                    log.machine.add_entry_metadata(now, body, messages);
                     log.bodies.push_back(body.clone());
                 }
             }

@@ -14,7 +14,7 @@ use prost::Message;
 use thiserror::Error;
 
 use crate::checksum;
-use crate::proto::MessageMetadata;
+use crate::proto::{BrokerEntryMetadata, MessageMetadata};
 
 /// Marks the broker entry metadata section.
 const BROKER_ENTRY_METADATA_MAGIC: u16 = 0x0e02;
@@ -133,6 +133,30 @@ pub fn add_checksum(entry: &Bytes) -> Result<Bytes, EntryError> {
     put_checksum(&[headers.covered], &mut out);
     out.put_slice(headers.covered);
     Ok(out.freeze())
+}
+
+/// An entry's broker entry metadata. It is empty if the entry has none that can be read.
+pub fn broker_entry_metadata(entry: &[u8]) -> BrokerEntryMetadata {
+    let section = after_magic(entry, BROKER_ENTRY_METADATA_MAGIC).and_then(length_prefixed);
+    let metadata = section.and_then(|(encoded, _)| BrokerEntryMetadata::decode(encoded).ok());
+    metadata.unwrap_or_default()
+}
+
+/// A copy of an entry with this encoded broker entry metadata instead of its own.
+pub fn with_broker_entry_metadata(encoded: &[u8], entry: &[u8]) -> Bytes {
+    let section = after_magic(entry, BROKER_ENTRY_METADATA_MAGIC).and_then(length_prefixed);
+    let (magic, length) = (
+        BROKER_ENTRY_METADATA_MAGIC.to_be_bytes(),
+        (encoded.len() as u32).to_be_bytes(),
+    );
+    [
+        &magic[..],
+        &length,
+        encoded,
+        section.map_or(entry, |it| it.1),
+    ]
+    .concat()
+    .into()
 }
 
 /// Removes the broker entry metadata without copying. Consumers receive it only if both they and

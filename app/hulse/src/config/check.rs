@@ -98,6 +98,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
         super::replication::check(&validator.settings)?;
         let mut warnings = authentication::check(config, &validator.settings)?;
         warnings.extend(validator.warnings());
+        warnings.extend(super::entry_metadata::warnings(config));
         tls::check(config, &validator.settings)?;
         let nats = nats::check(config, validator.nats, &validator.settings, &mut warnings)?;
         match deployment {

@@ -23,6 +23,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
         SETTERS,
         super::authentication::SETTERS,
         super::authorization::SETTERS,
+        super::entry_metadata::SETTERS,
         super::offload::SETTERS,
         super::replication::SETTERS,
         super::replicated_subscriptions::SETTERS,

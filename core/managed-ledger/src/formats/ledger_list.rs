@@ -27,6 +27,10 @@ const REQUIRES_OFFLOAD: &str = "hulse.requires.offload";
 /// The list has a compacted ledger. A broker that ignored it would serve tables without their keys.
 const REQUIRES_COMPACTION: &str = "hulse.requires.compaction";
 
+/// Entries may have broker entry metadata. A broker that ignored it would send it to clients that
+/// cannot read it.
+const REQUIRES_ENTRY_METADATA: &str = "hulse.requires.entry-metadata";
+
 /// One ledger of the list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedLedger {
@@ -66,6 +70,12 @@ pub struct LedgerList {
     pub last_removed: Option<Position>,
     /// Offloaded copies whose objects are to be deleted.
     pub obsolete_copies: Vec<ObsoleteCopy>,
+    /// When the log was created, milliseconds since 1970; 0 if that is unknown.
+    pub created_ms: u64,
+    /// When the last entry was stored; 0 if that is unknown.
+    pub last_stored_ms: u64,
+    /// Set if entries may have broker entry metadata: the index that follows the sealed ledgers.
+    pub next_index: Option<u64>,
 }
 
 impl ListedLedger {
@@ -122,6 +132,7 @@ impl LedgerList {
             .map_err(|error| FormatError::Unreadable("ManagedLedgerInfo", error.to_string()))?;
         let has_copies = take_requirement(&mut info.properties, REQUIRES_OFFLOAD);
         take_requirement(&mut info.properties, REQUIRES_COMPACTION);
+        take_requirement(&mut info.properties, REQUIRES_ENTRY_METADATA);
         let mut ledgers: Vec<ListedLedger> = Vec::with_capacity(info.ledger_info.len());
         for listed in info.ledger_info {
             let mut ledger = read_ledger(listed)?;
@@ -150,6 +161,9 @@ impl LedgerList {
             terminated,
             properties,
             owner: info.hulse_owner,
+            created_ms: info.hulse_created.unwrap_or(0),
+            last_stored_ms: info.hulse_last_stored.unwrap_or(0),
+            next_index: info.hulse_next_index,
             highest_removed: info.hulse_highest_ledger_id,
             last_removed: info.hulse_last_entry.and_then(|it| read_position(it).ok()),
             obsolete_copies: (info.hulse_obsolete_copies.into_iter())
@@ -209,6 +223,9 @@ impl LedgerList {
                 .map(write_position),
             properties: self.properties.iter().map(write_property).collect(),
             hulse_owner: self.owner.clone(),
+            hulse_created: Some(self.created_ms).filter(|it| *it > 0),
+            hulse_last_stored: Some(self.last_stored_ms).filter(|it| *it > 0),
+            hulse_next_index: self.next_index,
             hulse_obsolete_copies: (self.obsolete_copies.iter().map(ObsoleteCopy::encode))
                 .collect(),
             hulse_highest_ledger_id: self
@@ -220,6 +237,10 @@ impl LedgerList {
         let is_compacted = self.properties.iter().any(|(key, _)| key == COMPACTED);
         info.properties
             .extend(is_compacted.then(|| requirement(REQUIRES_COMPACTION)));
+        info.properties.extend(
+            self.next_index
+                .map(|_| requirement(REQUIRES_ENTRY_METADATA)),
+        );
         info.encode_to_vec().into()
     }
 }

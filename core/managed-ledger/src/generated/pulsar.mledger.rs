@@ -61,6 +61,12 @@ pub struct ManagedLedgerInfo {
     pub hulse_owner: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "1003")]
     pub hulse_last_entry: ::core::option::Option<NestedPositionInfo>,
+    #[prost(uint64, optional, tag = "1004")]
+    pub hulse_created: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "1005")]
+    pub hulse_last_stored: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "1006")]
+    pub hulse_next_index: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "1010")]
     pub hulse_obsolete_copies: ::prost::alloc::vec::Vec<managed_ledger_info::LedgerInfo>,
 }

@@ -86,6 +86,10 @@ impl ManagedLedger {
                     listed.size = i64::try_from(length).unwrap_or(i64::MAX);
                     listed.closed_at_ms = i64::try_from(now.wall.0).unwrap_or(i64::MAX).max(1);
                 }
+                self.list.last_stored_ms = 0;
+                if self.list.next_index.is_some() {
+                    return self.read_last_entry(now, (ledger, last), effects);
+                }
             }
             Err(error @ LedgerError::Corrupt(..)) => {
                 return self.fail_to_open(LogError::Damaged(error.to_string()), effects);

@@ -7,7 +7,7 @@ use crate::session::{Context, Session};
 use bytes::Bytes;
 use hulse_events::Delivery;
 use hulse_model::ConsumerId;
-use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum};
+use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum, strip_broker_entry_metadata};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
@@ -45,7 +45,7 @@ pub(crate) fn deliver(
         let position = delivery.position;
         ctx.effects.push(SessionEffect::SendFrame(OutFrame {
             command: BaseCommand::new(Cmd::Message(message)),
-            payload: Some(entry_for_delivery(delivery.entry)),
+            payload: Some(session.entry_for_delivery(delivery.entry)),
             token: WriteToken {
                 bytes,
                 delivered_to: Some((id, incarnation)),
@@ -55,14 +55,24 @@ pub(crate) fn deliver(
     }
 }
 
-/// Prepares an entry for MESSAGE. Entries published here already have a checksum; others get one
-/// now (see `add_checksum`). An unparsable entry is sent unchanged, and the consumer acks it with a
-/// validation error.
-#[must_use]
-pub fn entry_for_delivery(entry: Bytes) -> Bytes {
-    match EntryHeaders::parse(&entry).is_ok_and(|headers| headers.checksum.is_none()) {
-        true => add_checksum(&entry).unwrap_or(entry),
-        false => entry,
+impl Session {
+    /// Prepares an entry for MESSAGE. Entries published here already have a checksum; others get one
+    /// now (see `add_checksum`). An unparsable entry is sent unchanged, and the consumer acks it with a
+    /// validation error.
+    #[must_use]
+    pub fn entry_for_delivery(&self, mut entry: Bytes) -> Bytes {
+        let Ok(headers) = EntryHeaders::parse(&entry) else {
+            return entry;
+        };
+        let lacks_checksum = headers.checksum.is_none();
+        let is_exposed = self.settings.exposes_entry_metadata && self.peer.supports_entry_metadata;
+        if headers.broker_entry_metadata.is_some() && !is_exposed {
+            entry = strip_broker_entry_metadata(&entry).unwrap_or(entry);
+        }
+        match lacks_checksum {
+            true => add_checksum(&entry).unwrap_or(entry),
+            false => entry,
+        }
     }
 }
 

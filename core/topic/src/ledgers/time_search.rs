@@ -8,7 +8,7 @@
 use hulse_cursor::EntryRanges;
 use hulse_events::StoredEntry;
 use hulse_model::Position;
-use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::peek::peek;
 
 /// Number of entries read at a time after an unreadable probe.
@@ -166,8 +166,12 @@ fn is_older(entry: &[u8], time_ms: u64) -> bool {
     publish_time(entry).is_some_and(|published_ms| published_ms < time_ms)
 }
 
-/// An entry's publish time by the producer's clock, in Unix milliseconds.
+/// An entry's publish time in Unix milliseconds: by the broker's clock if it has recorded that, or
+/// else by the producer's.
 pub(crate) fn publish_time(entry: &[u8]) -> Option<u64> {
     let headers = EntryHeaders::parse(entry).ok()?;
-    Some(peek(headers.metadata).ok()?.publish_time_ms)
+    let by_producer = || Some(peek(headers.metadata).ok()?.publish_time_ms);
+    broker_entry_metadata(entry)
+        .broker_timestamp
+        .or_else(by_producer)
 }

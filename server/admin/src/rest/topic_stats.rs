@@ -8,10 +8,14 @@ use crate::stats::internal::InternalStatsJson;
 use crate::stats::partitioned::AggregatedStats;
 use crate::stats::topic_stats::TopicStatsJson;
 use futures_util::FutureExt;
-use hulse_model::{Domain, TopicName};
+use hulse_model::{Domain, Position, TopicName};
 use hulse_topic::SubscriptionStats;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -139,6 +143,15 @@ async fn stats_of(
         && !query.subscription_backlog_size.is_none_or(Flag::is_true)
     {
         json.exclude_backlog_sizes();
+    }
+    // After a crash or an upgrade, only the last entry has the time. Statistics must not depend on it.
+    let last = snapshot.log.ledgers.iter().rfind(|it| it.entries > 0);
+    if let Some(last) = last.filter(|_| snapshot.log.last_stored_ms == 0)
+        && let position = Position::new(last.ledger, last.entries.cast_signed() - 1)
+        && let Ok(Ok(Some(time))) =
+            timeout(READ_TIMEOUT, broker.publish_time(topic, position)).await
+    {
+        json.set_last_publish_time(time);
     }
     if query.exclude_publishers.is_true() {
         json.exclude_publishers();

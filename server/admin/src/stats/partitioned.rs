@@ -132,11 +132,12 @@ fn combine_numbers(name: &str, one: &Value, other: &Number) -> Value {
     let (Some(one), Some(other)) = (one.as_i64(), other.as_i64()) else {
         return json!(one.as_f64().unwrap_or(0.0) + other.as_f64().unwrap_or(0.0));
     };
+    let is_earliest = name.starts_with("earliest") || name == "topicCreationTimeStamp";
     json!(match name {
         _ if name.starts_with("last") || MAX_FIELDS.contains(&name) => one.max(other),
         // A value below 1 means no backlog or not requested.
-        _ if name.starts_with("earliest") && one > 0 && other > 0 => one.min(other),
-        _ if name.starts_with("earliest") => one.max(other),
+        _ if is_earliest && one > 0 && other > 0 => one.min(other),
+        _ if is_earliest => one.max(other),
         _ => one.saturating_add(other),
     })
 }

@@ -58,6 +58,8 @@ pub struct TopicStatsJson {
     delayed_message_index_size_in_bytes: u64,
     compaction: CompactionStatsJson,
     owner_broker: String,
+    topic_creation_time_stamp: u64,
+    last_publish_time_stamp: u64,
     publishers: Vec<PublisherStatsJson>,
     subscriptions: BTreeMap<String, SubscriptionStatsJson>,
     replication: BTreeMap<String, ReplicatorStatsJson>,
@@ -182,6 +184,8 @@ impl TopicStatsJson {
                 .map(CompactionStatsJson::new)
                 .unwrap_or_default(),
             owner_broker: broker_id.to_owned(),
+            topic_creation_time_stamp: snapshot.log.created_ms,
+            last_publish_time_stamp: snapshot.log.last_stored_ms,
             publishers,
             subscriptions,
             replication,
@@ -204,6 +208,10 @@ impl TopicStatsJson {
         for subscription in self.subscriptions.values_mut() {
             subscription.backlog_size = -1;
         }
+    }
+
+    pub fn set_last_publish_time(&mut self, time: u64) {
+        self.last_publish_time_stamp = time;
     }
 
     pub fn exclude_publishers(&mut self) {

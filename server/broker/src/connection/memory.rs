@@ -5,7 +5,6 @@ use super::Connection;
 use super::Transport;
 use crate::memory_manager::{MemoryManager, WRITE_STALL_MAX};
 use hulse_events::{AdminOp, AdminResult, EntrySelector, ToTopic, TopicCommand};
-use hulse_session::entry_for_delivery;
 use std::io;
 use tokio::time::Instant;
 
@@ -71,7 +70,10 @@ impl Connection {
         self.reservation.last_write_progress = Instant::now();
         let cause = match result {
             Ok(AdminResult::Entry(Some(entry))) => {
-                if self.outbox.restore(&entry_for_delivery(entry.body)) {
+                if self
+                    .outbox
+                    .restore(&self.session.entry_for_delivery(entry.body))
+                {
                     self.reservation.set_reloading(0, &self.outbox);
                     return;
                 }

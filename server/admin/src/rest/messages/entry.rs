@@ -14,7 +14,7 @@ use hulse_events::StoredEntry;
 use hulse_events::transaction_reports::EntryState;
 use hulse_model::WallTime;
 use hulse_pulsar_wire::Message;
-use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata};
 use serde_json::{Map, Value};
@@ -126,6 +126,7 @@ fn headers_of(
         .map(|pair| (pair.key().to_owned(), Value::from(pair.value())))
         .collect();
     let time = |millis: u64| format_timestamp(WallTime(millis));
+    let added = broker_entry_metadata(&entry.body);
     let mut headers: Headers = vec![
         ("X-Pulsar-Message-ID", entry.position.to_string()),
         (
@@ -144,6 +145,12 @@ fn headers_of(
         ("X-Pulsar-sequence-id", metadata.sequence_id().to_string()),
         ("X-Pulsar-txn-uncommitted", state.is_held_back.to_string()),
     ];
+    let (timestamp, index) = (
+        added.broker_timestamp.map(time),
+        added.index.map(|it| it.to_string()),
+    );
+    headers.extend(timestamp.map(|it| ("X-Pulsar-Broker-Entry-METADATA-timestamp", it)));
+    headers.extend(index.map(|it| ("X-Pulsar-Broker-Entry-METADATA-index", it)));
     let mut add_header = |name, value: Option<String>| {
         headers.extend(value.map(|value| (name, value)));
     };
