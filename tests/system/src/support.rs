@@ -4,6 +4,7 @@ pub mod admin;
 pub mod broker;
 pub mod cluster;
 pub mod disks;
+pub mod flink;
 pub mod java;
 pub mod offload;
 pub mod programs;
