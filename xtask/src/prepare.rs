@@ -4,7 +4,7 @@ use crate::client_setup;
 use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
@@ -96,6 +96,23 @@ fn unpack(package: &str) -> Result<()> {
 /// The MinIO server.
 pub fn minio_binary() -> Result<PathBuf> {
     from_conda_forge("minio", "minio", &["minio-server"])
+}
+
+/// The path of `postgres`, beside which are its tools. Unless it is on the PATH or Debian's package is
+/// installed, it goes into `prefix`: root must run it as another user, who cannot read the cache.
+pub fn postgres(prefix: &Path) -> Result<PathBuf> {
+    let debian = std::fs::read_dir("/usr/lib/postgresql")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let debian = debian.map(|version| version.path().join("bin/postgres"));
+    match std::iter::once("postgres".into())
+        .chain(debian)
+        .find(|it| is_installed(it))
+    {
+        Some(installed) => Ok(installed),
+        None => from_conda_forge("postgres", &prefix.to_string_lossy(), &["postgresql"]),
+    }
 }
 
 /// `helm` or `docker-compose`.

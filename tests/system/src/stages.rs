@@ -7,6 +7,7 @@ mod cluster;
 mod console;
 mod deploy;
 mod dist;
+mod ecosystem;
 mod etcd;
 pub mod guests;
 mod kills;
@@ -48,7 +49,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
     ],
     // `recovery` and `monitoring` mostly wait for sessions to expire.
     &[&["kills", "nats", "offload"], &["recovery", "monitoring"]],
-    &[&["etcd", "upgrade", "cluster"]],
+    &[&["ecosystem", "etcd", "upgrade", "cluster"]],
 ];
 
 /// A stage with its options. [`xtask::cli::names`] has the summaries.
@@ -61,6 +62,7 @@ pub enum Stage {
     Console(console::Options),
     Deploy,
     Dist(dist::Options),
+    Ecosystem(ecosystem::Options),
     Etcd,
     Guests(guests::Options),
     Kills(kills::Options),
@@ -114,6 +116,7 @@ fn run_stage(
         Stage::Console(options) => console::run(workspace, options, report),
         Stage::Deploy => deploy::run(workspace, report)?,
         Stage::Dist(options) => dist::run(workspace, options, report)?,
+        Stage::Ecosystem(options) => ecosystem::run(workspace, options, report),
         Stage::Etcd => etcd::run(workspace, report),
         Stage::Guests(options) => guests::run(workspace, options, report)?,
         Stage::Kills(options) => kills::run(workspace, options, report)?,

@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 28] = [
+pub const STAGES: [(&str, &str); 29] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -26,6 +26,7 @@ pub const STAGES: [(&str, &str); 28] = [
     ("deploy", "The compose file and the Helm chart, as local processes"),
     ("monitoring", "The dashboard's queries and the alerts, in Prometheus"),
     ("recovery", "A cluster's stores are destroyed, filled, moved and restored"),
+    ("ecosystem", "Pulsar 5's client and tools, Spring Boot, Flink, functions and connectors"),
     ("etcd", "The crates' etcd tests on etcd 3.5 and 3.6"),
     ("upgrade", "A rolling upgrade from the last release and back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
@@ -34,7 +35,7 @@ pub const STAGES: [(&str, &str); 28] = [
 ];
 
 /// The stages that the short tier leaves out.
-pub const LONG_ONLY: [&str; 4] = ["authorization", "etcd", "upgrade", "mutants"];
+pub const LONG_ONLY: [&str; 5] = ["authorization", "ecosystem", "etcd", "upgrade", "mutants"];
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]

@@ -88,7 +88,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     }
     match absent.as_slice() {
         [] => report.step("docs/reference/clients.md matches the test results", || {
-            page::check(workspace, &results, write)
+            page::check(workspace, results, write)
         }),
         _ if only.is_empty() => report.skip(
             "docs/reference/clients.md matches the test results",

@@ -84,6 +84,15 @@ pub fn can_run(what: &str, report: &mut Report) -> bool {
     missing.is_none()
 }
 
+/// Fetches the [`CURRENT`] release. Returns a `java` that is new enough for it, and its class path.
+pub fn fetch_current(workspace: &Workspace) -> Result<(PathBuf, String)> {
+    let cache = xtask::prepare::cache()?;
+    let mut fetch = script(&workspace.root.join("oracle/pulsar"), "fetch", &cache);
+    let output = run_checked(fetch.env("PULSAR_VERSION", CURRENT), LONG_TIMEOUT)?;
+    let jars = format!("{}/lib-{CURRENT}/*", cache.display());
+    Ok((output.trim().into(), jars))
+}
+
 impl Pulsar {
     /// Starts Pulsar. `settings` override `oracle/standalone.conf`.
     pub fn start(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {

@@ -1,5 +1,7 @@
 //! Generates the compatibility matrix in docs/reference/clients.md from the output of the client tests.
 
+use crate::stages::ecosystem;
+use crate::support::pulsar::CURRENT;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -10,7 +12,7 @@ use xtask::workspace::Workspace;
 mod tests;
 
 /// The matrix rows and their scenarios. Every client must run each scenario or report it as a gap.
-const ROWS: [(&str, &str); 31] = [
+pub const ROWS: [(&str, &str); 31] = [
     ("Exclusive subscriptions", "exclusive"),
     ("Shared subscriptions", "shared"),
     (
@@ -106,10 +108,15 @@ impl ScenarioResults {
 }
 
 /// Checks the page against the results, or rewrites it if `write` is set.
-pub fn check(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Result<()> {
+pub fn check(workspace: &Workspace, mut results: ScenarioResults, write: bool) -> Result<()> {
     let titles = CLIENTS.map(|client| Ok((client, title(workspace, client)?)));
-    let titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
-    let generated = text(&titles, results)? + &crate::stages::check_client::section(workspace)?;
+    let mut titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
+    // The `ecosystem` stage fails unless this client passes every row.
+    titles.push(("java-5", format!("[Java {CURRENT}](#ecosystem)")));
+    for (_, scenario) in ROWS {
+        results.add_output("java-5", &format!("ok {scenario}"));
+    }
+    let generated = text(&titles, &results)? + &crate::stages::check_client::section(workspace)?;
     let path = workspace.root.join("docs/reference/clients.md");
     if write {
         return std::fs::write(&path, generated)
@@ -162,6 +169,7 @@ fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<
     for (at, note) in notes.iter().enumerate() {
         writeln!(out, "{}. {note}", at + 1)?;
     }
+    out.push_str(&ecosystem::section());
     out.push_str(BETWEEN_LANGUAGES);
     out.push_str(TRANSACTIONS);
     out.push_str("\n## Other passing scenarios\n\n");
@@ -174,7 +182,9 @@ fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<
             .filter(|name| !ROWS.iter().any(|(_, row)| row == name))
             .collect();
         let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
-        writeln!(out, "- {title}: {}", others.join(", "))?;
+        if !others.is_empty() {
+            writeln!(out, "- {title}: {}", others.join(", "))?;
+        }
     }
     Ok(out)
 }
