@@ -2,3 +2,4 @@ mod cluster;
 mod limits;
 mod recovery;
 mod route;
+mod websocket_client;

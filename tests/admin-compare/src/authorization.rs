@@ -8,7 +8,7 @@ mod commands;
 mod credentials;
 mod routes;
 
-pub use credentials::{SUPERUSER, settings, token};
+pub use credentials::{SUPERUSER, expiring_token, settings, token};
 
 use crate::differences::matches;
 use credentials::{CALLERS, Caller};

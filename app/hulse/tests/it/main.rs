@@ -6,3 +6,5 @@ mod peer;
 mod process;
 mod servers;
 mod support;
+#[path = "../../../../server/admin/src/tests/websocket_client.rs"]
+mod websocket_client;

@@ -101,7 +101,7 @@ impl Peer {
         }
     }
 
-    fn receive_frame(&mut self) -> Option<Frame> {
+    pub fn receive_frame(&mut self) -> Option<Frame> {
         loop {
             if let Some(frame) = decode_frame(&mut self.buffer, FRAME_BYTES_MAX).unwrap() {
                 return Some(frame);

@@ -305,7 +305,7 @@ fn without_registration_an_equal_schema_must_exist() {
 #[test]
 fn invalid_schemas_are_rejected_without_storage_calls() {
     let mut fixture = Fixture::default();
-    for (kind, data) in [(4, "{"), (1, "x"), (21, ""), (22, ""), (8, "x"), (-3, "")] {
+    for (kind, data) in [(4, "{"), (1, "x"), (21, ""), (23, ""), (8, "x"), (-3, "")] {
         fixture.put(1, schema_data(kind, data));
     }
     assert!(fixture.calls.is_empty());

@@ -51,7 +51,7 @@ fn every_type_with_an_empty_definition() {
     for kind in 0..=23 {
         let expected = match kind {
             2 | 3 | 4 | 20 | 21 => Invalid,
-            15 | 22 | 23 => Malformed,
+            15 | 23 => Malformed,
             _ => Registered,
         };
         assert_eq!(outcome(kind, b"", &[]), expected, "{}", kind_name(kind));

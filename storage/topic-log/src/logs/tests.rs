@@ -612,3 +612,30 @@ fn find_reports_the_partition_count_unless_deleted() {
     assert_eq!(partitions_of(whole, live), Some(3));
     assert_eq!(partitions_of(whole, deleting), None);
 }
+
+#[test]
+fn the_indexes_of_failed_appends_are_used_again() {
+    let mut settings = Settings::default();
+    settings.managed_ledger.entry_metadata.has_index = true;
+    let mut fixture = Fixture::with_entries(settings, 2);
+    fixture.append(2);
+    let indexes = |effects: Vec<Effect>| {
+        Vec::from_iter(effects.iter().filter_map(|effect| match effect {
+            // The magic, the length and the field's tag precede it.
+            Effect::Ledger(LedgerRequest::Append { body, .. }) => Some(body[7]),
+            _ => None,
+        }))
+    };
+    assert_eq!(indexes(fixture.append(3)), [2, 3]);
+    for entry in [2, 3] {
+        let result = Err(LedgerError::Io("failed".to_owned()));
+        fixture.ledger(LedgerReply::Appended {
+            ledger: 5,
+            entry,
+            result,
+        });
+    }
+    fixture.append(4);
+    let log = fixture.logs.logs.values().next().unwrap();
+    assert_eq!(Vec::from_iter(log.bodies.iter().map(|body| body[7])), [2]);
+}

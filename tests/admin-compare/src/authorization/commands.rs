@@ -97,6 +97,8 @@ pub(super) fn scripts(table: &str) -> io::Result<Vec<(&'static str, Vec<&'static
         if let [_, name, status, ..] = Vec::from_iter(line.split('\t'))[..]
             && status != "not yet"
             && !NOTIFICATIONS.contains(&name)
+            // The reference lacks them; see `conversations/session/authorization.txt`.
+            && !name.starts_with("SCALABLE_TOPIC_")
             && !COORDINATOR_COMMANDS.contains(&name)
             && !BROKER_COMMANDS.iter().any(|end| name.ends_with(end))
             && !SCRIPTS.iter().any(|(script, _)| *script == name)

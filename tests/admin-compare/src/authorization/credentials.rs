@@ -74,6 +74,13 @@ pub fn token(role: &str) -> String {
     sign(&json!({"sub": role}), &KEY)
 }
 
+/// Like [`token`], valid for this many seconds.
+#[must_use]
+pub fn expiring_token(role: &str, seconds: u64) -> String {
+    let expiry = jsonwebtoken::get_current_timestamp() + seconds;
+    sign(&json!({"sub": role, "exp": expiry}), &KEY)
+}
+
 fn sign(claims: &serde_json::Value, key: &[u8]) -> String {
     EncodingKey::from_secret(key)
         .and_then(|key| jsonwebtoken::encode(&Header::default(), claims, &key))

@@ -8,7 +8,9 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 13] = [
+const COUNTERPARTS: [(&str, &str); 14] = [
+    // Without a handshake. `server/admin/src/tests/cluster/authorization/gateway.rs` makes one.
+    ("GET /ws/", "GET /admin/v2/brokers/version"),
     ("GET /ui", "GET /status.html"),
     ("GET /hulse/cluster", "GET /admin/v2/bookies/all"),
     (
@@ -76,6 +78,13 @@ pub(super) fn counterpart(route: &str) -> &str {
         } else {
             "GET /admin/v2/bookies/all"
         };
+    }
+    // These are newer than the reference.
+    if route.ends_with("/getMessageIdByIndex") {
+        return "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/lastMessageId";
+    }
+    if route.ends_with("{topic}/subscriptionExpirationTime") {
+        return "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/messageTTL";
     }
     let found = COUNTERPARTS.iter().find(|(own, _)| route.starts_with(own));
     found.map_or(route, |(_, counterpart)| *counterpart)

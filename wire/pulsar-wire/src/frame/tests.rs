@@ -114,7 +114,7 @@ fn an_absent_type_is_a_missing_field() {
 
 #[test]
 fn unknown_types_are_rejected() {
-    for number in [1, 41, 69, 82, -1] {
+    for number in [1, 41, 69, 83, -1] {
         let command = BaseCommand {
             r#type: number,
             ..ping()

@@ -67,7 +67,7 @@ fn required_in_proto_files() -> usize {
 #[test]
 fn every_command_round_trips() {
     let commands = every_command();
-    assert_eq!(commands.len(), 70);
+    assert_eq!(commands.len(), 71);
     for (command, payload) in commands {
         let bytes = frame_of(&command, payload);
         let frame = decode_frame(&mut bytes.clone(), u32::MAX).unwrap().unwrap();

@@ -98,19 +98,19 @@ fn too_small_disk_limit_is_rejected() {
 fn unsupported_key_warns_once_unless_default() {
     assert_eq!(
         warnings(&[
-            "webSocketServiceEnabled=true",
+            "lazyCursorRecovery=true",
             "functionsWorkerEnabled=true",
             "numIOThreads=16",
             "bookkeeper_throttle=5"
         ]),
         [
             "Pulsar settings not supported in this version: functionsWorkerEnabled (--set), \
-             webSocketServiceEnabled (--set)",
+             lazyCursorRecovery (--set)",
             "Pulsar settings that do not apply to Hulse: bookkeeper_throttle (--set), numIOThreads (--set)"
         ]
     );
     let usual = [
-        "webSocketServiceEnabled=FALSE",
+        "lazyCursorRecovery=FALSE",
         "tlsCertificateFilePath=",
         "managedLedgerDefaultMarkDeleteRateLimit=0.10",
         "supportedNamespaceBundleSplitAlgorithms=topic_count_equally_divide, range_equally_divide,\
@@ -209,22 +209,12 @@ fn shipped_file_warnings(name: &str) -> Vec<String> {
 
 #[test]
 fn shipped_files_load_with_warnings() {
-    for (name, lines) in [
-        ("4.0-standalone", [300, 265]),
-        ("4.2-standalone", [306, 271]),
-    ] {
-        let [sync, socket] = lines;
+    for (name, sync) in [("4.0-standalone", 300), ("4.2-standalone", 306)] {
         assert_eq!(
             shipped_file_warnings(name),
-            [
-                format!(
-                    "journalSyncData=false (conf:{sync}) is ignored because it would weaken durability"
-                ),
-                format!(
-                    "Pulsar settings not supported in this version: webSocketServiceEnabled \
-                     (conf:{socket})"
-                ),
-            ],
+            [format!(
+                "journalSyncData=false (conf:{sync}) is ignored because it would weaken durability"
+            ),],
             "{name}"
         );
     }

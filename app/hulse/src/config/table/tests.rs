@@ -72,6 +72,10 @@ fn boundary_values_change_the_settings() {
             _ if key.allowed.starts_with("NAME:") => vec!["other:pulsar://other:1".into()],
             _ if key.allowed.starts_with("hulse:") => vec!["hulse:key == 'a'".into()],
             _ if key.allowed == "tenant/namespace" => vec!["other/other".into()],
+            _ if key.allowed.contains("origins") => vec!["https://other".into()],
+            _ if name.ends_with("Interceptors") => {
+                vec!["org.apache.pulsar.common.intercept.AppendIndexMetadataInterceptor".into()]
+            }
             Kind::Choice | Kind::List if !key.allowed.is_empty() => {
                 key.allowed.split('|').map(str::to_owned).collect()
             }

@@ -9,7 +9,7 @@ use crate::support::Broker;
 use prost_reflect::DynamicMessage;
 
 /// Commands that clients send. Only brokers send the others.
-const CLIENT_COMMANDS: [&str; 37] = [
+const CLIENT_COMMANDS: [&str; 38] = [
     "connect",
     "subscribe",
     "producer",
@@ -43,6 +43,7 @@ const CLIENT_COMMANDS: [&str; 37] = [
     "scalableTopicLookup",
     "scalableTopicClose",
     "scalableTopicSubscribe",
+    "scalableTopicUnsubscribe",
     "watchScalableTopics",
     "watchScalableTopicsClose",
     "watchTcAssignments",
@@ -93,7 +94,7 @@ fn broker_only_commands_close_the_connection() {
         assert_eq!(peer.receive_text(), "closed", "{}", body.as_str());
         count += 1;
     }
-    assert_eq!(count, 70 - CLIENT_COMMANDS.len());
+    assert_eq!(count, 71 - CLIENT_COMMANDS.len());
     Canary::connect(&broker).round_trip();
     await_cleanup_with_new_canary(&broker);
 }

@@ -51,7 +51,7 @@ fn log_events_and_errors_are_escaped() {
         assert_one_escaped_line(&failure(config(format)).1, escaped);
     }
     // The warning names the file.
-    std::fs::write(&file, "webSocketServiceEnabled=true").unwrap();
+    std::fs::write(&file, "lazyCursorRecovery=true").unwrap();
     for (format, escaped) in formats {
         assert_one_escaped_line(&String::from_utf8(config(format).stderr).unwrap(), escaped);
     }

@@ -182,3 +182,18 @@ fn format_3_directory_keeps_outcomes_and_open_transactions() {
     assert_eq!(consume("in", 2), ["i1", "new"]);
     assert_eq!(consume("out", 3), ["committed", "open", "new"]);
 }
+
+#[test]
+fn format_4_directory_continues_its_indexes() {
+    use super::entry_metadata::{SETTINGS, indexes};
+    let folder = unpack("format-4.tar.gz");
+    let broker = Broker::start(&folder.path().join("data"), &SETTINGS);
+    broker.produce("t", &["new"]);
+    assert_eq!(indexes(&broker, true, 3), [Some(2), Some(3), Some(4)]);
+    assert_eq!(
+        broker.consume("t", 5, &["-s", "s"]),
+        ["b0", "b1", "b2", "late", "new"]
+    );
+    let (_, schema) = broker.get("/admin/v2/schemas/public/default/external/schema");
+    assert!(schema.contains(r#""type":"EXTERNAL""#), "{schema}");
+}

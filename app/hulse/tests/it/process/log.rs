@@ -35,12 +35,7 @@ fn blocked_stderr_does_not_block_the_broker() {
 
 #[test]
 fn empty_rust_log_uses_the_default_level() {
-    let mut command = hulse(&[
-        "config",
-        "--changed",
-        "--set",
-        "webSocketServiceEnabled=true",
-    ]);
+    let mut command = hulse(&["config", "--changed", "--set", "lazyCursorRecovery=true"]);
     let output = run(command.env("RUST_LOG", ""));
     let output = String::from_utf8(output.stderr).unwrap();
     assert!(output.contains("not supported in this version"), "{output}");
@@ -81,7 +76,7 @@ fn text_between<'a>(line: &'a str, before: &str, after: &str) -> &'a str {
 
 /// The stderr of `hulse config` with a setting that causes a warning.
 fn warning_with(arguments: &[&str], environment: &[(&str, &str)]) -> String {
-    let mut command = hulse(&["config", "--set", "webSocketServiceEnabled=true"]);
+    let mut command = hulse(&["config", "--set", "lazyCursorRecovery=true"]);
     let output = run(command.args(arguments).envs(environment.iter().copied()));
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stderr).unwrap()
@@ -107,7 +102,7 @@ fn json_format_covers_log_events_and_fatal_errors() {
     let mut command = hulse(&["--log-format", "json", "standalone", "-c", "no-such.conf"]);
     let (_, error) = failure(run(&mut command));
     for (line, level, part) in [
-        (warning, "WARN", "webSocket"),
+        (warning, "WARN", "lazyCursor"),
         (error, "ERROR", "no-such.conf"),
     ] {
         let event: serde_json::Value = serde_json::from_str(&line).unwrap();

@@ -97,7 +97,7 @@ fn a_start_that_hangs_can_be_ended() {
 fn ignored_settings_are_logged_at_startup() {
     let folder = tempfile::tempdir().unwrap();
     let sets = [
-        "webSocketServiceEnabled=true",
+        "lazyCursorRecovery=true",
         "brokerServisePort=1",
         "journalSyncData=false",
     ];
@@ -121,7 +121,7 @@ fn ignored_settings_are_logged_at_startup() {
         .unwrap();
     child.wait().unwrap();
     for part in [
-        "not supported in this version: webSocketServiceEnabled (--set)",
+        "not supported in this version: lazyCursorRecovery (--set)",
         "did you mean brokerServicePort?",
         "journalSyncData=false (--set) is ignored",
     ] {

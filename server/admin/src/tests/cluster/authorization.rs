@@ -1,5 +1,7 @@
 //! Two brokers with tokens and permissions.
 
+mod gateway;
+mod stream_consumers;
 mod transactions;
 
 use super::test_stores::SharedStores;

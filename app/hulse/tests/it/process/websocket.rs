@@ -1,0 +1,216 @@
+//! The guards and limits of the WebSocket API. `client::websocket` has its features.
+
+use crate::client::support::{block_on, eventually, publish_padded, run_with};
+use crate::support::{Broker, standalone};
+use crate::websocket_client::Socket;
+use futures_util::{SinkExt, StreamExt};
+use hulse_admin_compare::authorization::{SUPERUSER, expiring_token, settings, token};
+use hulse_client::Compression;
+use serde_json::json;
+use std::process::Stdio;
+
+const PRODUCER: &str = "v2/producer/persistent/public/default/t";
+const CONSUMER: &str = "v2/consumer/persistent/public/default/t/s";
+
+fn with_broker(settings: &[&str], test: impl AsyncFnOnce(Broker)) {
+    let folder = tempfile::tempdir().unwrap();
+    block_on(test(Broker::start(folder.path(), settings)));
+}
+
+#[test]
+fn a_page_needs_the_same_origin_or_an_allowed_one() {
+    with_broker(
+        &["hulse.webSocketAllowedOrigins=https://app.test/"],
+        async |broker| {
+            for (origin, status) in [
+                ("https://app.test.other", Some(403)),
+                ("http://app.test", Some(403)),
+                ("null", Some(403)),
+                ("https://app.test", None),
+                (&format!("http://{}", broker.web), None),
+            ] {
+                let opened =
+                    Socket::open_with(&broker.web, PRODUCER, &[("origin", origin)], None).await;
+                assert_eq!(opened.err(), status, "{origin}");
+                assert_eq!(
+                    broker.get("/admin/v2/persistent/public/default").1 == "[]",
+                    status.is_some()
+                );
+            }
+            assert_eq!(broker.get(&format!("/ws/{CONSUMER}")).0, 400);
+        },
+    );
+    with_broker(&["webSocketServiceEnabled=false"], async |broker| {
+        assert_eq!(Socket::open(&broker.web, PRODUCER).await.err(), Some(404));
+    });
+}
+
+#[test]
+fn a_socket_ends_with_its_token_which_is_not_logged() {
+    let (folder, settings) = (tempfile::tempdir().unwrap(), settings());
+    let settings = Vec::from_iter(settings.iter().map(String::as_str));
+    let mut broker = Broker::spawn(standalone(folder.path(), &settings).stderr(Stdio::piped()));
+    block_on(async {
+        let open =
+            async |token| Socket::open(&broker.web, &format!("{PRODUCER}?token={token}")).await;
+        assert_eq!(open(token("guest")).await.err(), Some(403));
+        let closed = open(expiring_token(SUPERUSER, 5))
+            .await
+            .unwrap()
+            .receive()
+            .await;
+        assert_eq!(
+            closed,
+            json!({"closed": 1008, "reason": "the credentials have expired"})
+        );
+    });
+    let stderr = broker.stderr();
+    broker.signal("TERM");
+    let log = std::io::read_to_string(stderr).unwrap();
+    assert!(log.contains("token=...") && !log.contains("eyJ"), "{log}");
+}
+
+#[test]
+fn limits_close_a_socket_with_their_code() {
+    with_broker(
+        &[
+            "webSocketMaxTextFrameSize=100",
+            "webSocketPingDurationSeconds=1",
+        ],
+        async |broker| {
+            let mut socket = Socket::open(&broker.web, PRODUCER).await.unwrap();
+            assert!(socket.0.next().await.unwrap().unwrap().is_ping());
+            socket.send(" ".repeat(101)).await;
+            let close = socket
+                .0
+                .filter_map(async |it| Some(u16::from(it.ok()?.as_close()?.0)));
+            assert_eq!(close.collect::<Vec<_>>().await, [1009]);
+        },
+    );
+    with_broker(&["webSocketSessionIdleTimeoutMillis=100"], async |broker| {
+        let mut socket = Socket::open(&broker.web, CONSUMER).await.unwrap();
+        assert_eq!(socket.receive().await["closed"], 1001);
+    });
+}
+
+#[test]
+fn a_close_stores_the_acks_and_frees_the_subscription() {
+    with_broker(&[], async |broker| {
+        let mut producer = Socket::open(&broker.web, PRODUCER).await.unwrap();
+        for number in (0..20).map(|it| it.to_string()) {
+            let mut consumer = Socket::open(&broker.web, CONSUMER).await.unwrap();
+            assert_eq!(producer.publish(&number).await, "ok");
+            assert_eq!(consumer.consume().await, number);
+            consumer.0.close().await.unwrap();
+        }
+        assert_eq!(broker.signal("TERM").0, Some(0));
+        assert_eq!(producer.receive().await["closed"], 1001);
+    });
+}
+
+#[test]
+fn sockets_count_as_client_connections_and_leave_the_admin_api_free() {
+    with_broker(&["brokerMaxConnections=270"], async |broker| {
+        let mut sockets = Vec::new();
+        let status = loop {
+            match Socket::open(&broker.web, PRODUCER).await {
+                Ok(socket) => sockets.push(socket),
+                Err(status) => break status,
+            }
+        };
+        assert_eq!((sockets.len(), status), (270, 503));
+        drop(sockets);
+        eventually(|| broker.metric("pulsar_active_connections") == Some(0.0)).await;
+    });
+}
+
+#[test]
+fn a_producer_does_not_wait_for_the_backlog_quota() {
+    run_with(&[], async |it| {
+        it.consumer("t")
+            .subscribe()
+            .await
+            .unwrap()
+            .close()
+            .await
+            .unwrap();
+        it.publish("t", 0..9, 1).await;
+        let quota = r#"{"limitSize": 1, "policy": "producer_request_hold"}"#;
+        it.admin(
+            "POST",
+            &format!("namespaces/{}/backlogQuota", it.namespace),
+            quota,
+        );
+        let path = format!("v2/producer/persistent/{}/t", it.namespace);
+        assert_eq!(Socket::open(&it.web, &path).await.err(), Some(503));
+    });
+}
+
+#[test]
+fn a_message_that_exceeds_the_memory_limit_is_kept_for_another_client() {
+    run_with(&["webSocketPulsarClientMemoryLimitInMB=8"], async |it| {
+        for (name, producer) in [
+            (
+                "compressed",
+                it.producer("compressed").compression(Compression::Zstd),
+            ),
+            ("chunked", it.producer("chunked").max_chunk_bytes(100_000)),
+        ] {
+            let path = format!(
+                "v2/consumer/persistent/{}/{name}/s?cryptoFailureAction=DISCARD",
+                it.namespace
+            );
+            let mut socket = Socket::open(&it.web, &path).await.unwrap();
+            publish_padded(producer, 0..1, |_| 2 << 20).await;
+            assert_eq!(socket.receive().await["closed"], 1009);
+            eventually(|| it.subscription(name)["consumers"] == json!([])).await;
+            let message = it.consumer(name).subscribe().await.unwrap().receive().await;
+            assert_eq!(message.unwrap().payload().len(), 2 << 20);
+        }
+    });
+}
+
+#[test]
+fn sockets_that_are_not_read_take_a_bounded_part_of_a_backlog() {
+    run_with(&["webSocketPulsarClientMemoryLimitInMB=24"], async |it| {
+        publish_padded(it.producer("t"), 0..40, |_| 1 << 20).await;
+        let open = async |name: String| {
+            let path = format!(
+                "v2/consumer/persistent/{}/t/{name}?subscriptionInitialPosition=Earliest",
+                it.namespace
+            );
+            Socket::open(&it.web, &path).await.unwrap()
+        };
+        let mut stalled = Vec::new();
+        for number in 0..30 {
+            stalled.push(open(number.to_string()).await);
+        }
+        let subscriptions = || {
+            Vec::from_iter(
+                it.stats("t")["subscriptions"]
+                    .as_object()
+                    .unwrap()
+                    .values()
+                    .cloned(),
+            )
+        };
+        // Each holds a message of 1 MiB in Base64.
+        eventually(|| {
+            subscriptions()
+                .iter()
+                .filter(|it| it["consumers"] != json!([]))
+                .count()
+                <= 18
+        })
+        .await;
+        let mut reading = open("s".to_owned()).await;
+        for number in 0..40 {
+            assert_eq!(reading.consume().await.trim_end(), number.to_string());
+        }
+        it.wait_for_backlog("t", 0).await;
+        let is_held_back = |it: &serde_json::Value| {
+            it["msgBacklog"] == 40 && it["msgOutCounter"].as_u64() < Some(15)
+        };
+        assert_eq!(subscriptions().into_iter().filter(is_held_back).count(), 30);
+    });
+}
