@@ -17,6 +17,7 @@ mod suspend;
 mod syncs;
 mod topics;
 mod transactions;
+mod websocket;
 
 use anyhow::Result;
 use xtask::report::Report;
@@ -38,6 +39,7 @@ pub enum Benchmark {
     Replication(replication::Options),
     Topics(topics::Options),
     Transactions(transactions::Options),
+    Websocket(websocket::Options),
 }
 
 /// Measures and prints the results.
@@ -55,5 +57,6 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Replication(options) => replication::measure(workspace, options, report),
         Benchmark::Topics(options) => topics::measure(workspace, options, report),
         Benchmark::Transactions(options) => transactions::measure(workspace, options, report),
+        Benchmark::Websocket(options) => websocket::measure(workspace, options),
     }
 }

@@ -39,11 +39,12 @@ pub const LONG_ONLY: [&str; 5] = ["authorization", "ecosystem", "etcd", "upgrade
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 12] = [
+pub const BENCHMARKS: [(&str, &str); 13] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
     ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
     ("transactions", "CPU time and commit latency beside Apache Pulsar's, and loading a topic"),
+    ("websocket", "CPU time per message of the WebSocket API beside Apache Pulsar's"),
     ("client", "CPU time per message of hulse-client and three other clients"),
     ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
     ("topics", "Thousands of topics: creation, fail-over, repair of their ledgers, and metrics"),

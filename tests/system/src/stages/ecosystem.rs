@@ -7,7 +7,9 @@ mod functions;
 mod java_client;
 mod local_runner;
 mod postgres;
+mod pulsar_5;
 mod spring;
+mod websocket;
 
 use anyhow::Result;
 use clap::builder::PossibleValuesParser;
@@ -36,6 +38,18 @@ const PARTS: &[Part] = &[
         covers: "[Everyday commands](../../guests/java-tools/admin-5.tsv) for tenants, namespaces, \
                  policies, topics, subscriptions and schemas",
         run: admin::run,
+    },
+    Part {
+        name: "pulsar-5",
+        program: "`pulsar-client-v5` 5.0.1",
+        covers: "[The v5 API and the other additions](../use/pulsar-5.md), standalone and on clusters",
+        run: pulsar_5::run,
+    },
+    Part {
+        name: "websocket",
+        program: "`pulsar-client` and `pulsar-perf` 4.0.8, and Chromium",
+        covers: "Producers, consumers and readers of the [WebSocket API](../use/websocket.md)",
+        run: websocket::run,
     },
     Part {
         name: "spring",

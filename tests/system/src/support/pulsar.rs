@@ -99,6 +99,11 @@ impl Pulsar {
         Pulsar::start_with(workspace, REFERENCE, settings, &super::java::FAST_START)
     }
 
+    /// Like [`Pulsar::start`], for the [`CURRENT`] release.
+    pub fn start_current(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
+        Pulsar::start_with(workspace, CURRENT, settings, &super::java::FAST_START)
+    }
+
     /// Like [`Pulsar::start`], with the JVM's optimizing compiler and default collector.
     pub fn start_for_benchmark(
         workspace: &Workspace,
@@ -159,7 +164,14 @@ impl Pulsar {
 
     /// A command of the [`REFERENCE`]'s `pulsar-perf` for the given broker.
     pub fn perf(&self, url: &str, web: &str) -> Command {
-        let mut command = script(&self.script, "perf", &self.directory);
+        self.tool("perf", url, web)
+    }
+
+    /// Like [`Pulsar::perf`], for `pulsar-NAME`.
+    pub fn tool(&self, name: &str, url: &str, web: &str) -> Command {
+        let mut command = script(&self.script, name, &self.directory);
+        // `pulsar-perf websocket-producer` leaves a histogram there.
+        command.current_dir(&self.directory);
         command.env("URL", url).env("WEB", format!("http://{web}"));
         // The histograms and four producers' pending messages can exceed the script's default 512
         // MB heap.
