@@ -15,12 +15,18 @@ use hulse_client::gateway::{held_bytes, shrink};
 use hulse_client::{Consumer, ErrorKind, Message, MessageId};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::{Instant, Sleep, sleep};
 use tokio_websockets::CloseCode;
 
 /// The memory of an unanswered message besides its contents.
 const MESSAGE_OVERHEAD: usize = 600;
+
+/// The time between searches for messages whose ack has timed out.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Gateway {
     /// Creates the consumer or reader of a WebSocket.
@@ -41,6 +47,8 @@ impl Gateway {
             source,
             unanswered: BTreeMap::new(),
             unanswered_bytes: 0,
+            ack_timeout: options::ack_timeout(query)?,
+            expiry: Box::pin(sleep(EXPIRY_INTERVAL)),
             untracked: 0,
             unsubscribing: None,
         };
@@ -53,12 +61,20 @@ struct ConsumerEndpoint {
     source: Source,
     consumer: Consumer,
     flow: Flow,
-    /// Each with its memory. No two topics share a ledger, so the id suffices.
-    unanswered: BTreeMap<MessageId, (Message, usize)>,
+    /// No two topics share a ledger, so the id suffices.
+    unanswered: BTreeMap<MessageId, Unanswered>,
     unanswered_bytes: usize,
+    ack_timeout: Option<Duration>,
+    expiry: Pin<Box<Sleep>>,
     /// The unanswered messages that take no ack: a reader's, and non-persistent ones.
     untracked: usize,
     unsubscribing: Option<BoxFuture<'static, hulse_client::Result<()>>>,
+}
+
+struct Unanswered {
+    message: Message,
+    bytes: usize,
+    deadline: Option<Instant>,
 }
 
 /// What limits deliveries.
@@ -96,14 +112,38 @@ impl ConsumerEndpoint {
             return;
         }
         let bytes = shrink(&mut message) + MESSAGE_OVERHEAD;
-        let earlier = self.unanswered.insert(message.id(), (message, bytes));
-        self.unanswered_bytes = self.unanswered_bytes + bytes - earlier.map_or(0, |it| it.1);
+        let deadline = self.ack_timeout.map(|timeout| Instant::now() + timeout);
+        let earlier = self.unanswered.insert(
+            message.id(),
+            Unanswered {
+                message,
+                bytes,
+                deadline,
+            },
+        );
+        self.unanswered_bytes = self.unanswered_bytes + bytes - earlier.map_or(0, |it| it.bytes);
+    }
+
+    /// Frees the places of messages that have timed out. The client has them redelivered, perhaps to
+    /// another consumer, so no answer may ever come.
+    fn poll_expiry(&mut self, cx: &mut Context<'_>) {
+        while self.ack_timeout.is_some()
+            && !self.unanswered.is_empty()
+            && self.expiry.poll_unpin(cx).is_ready()
+        {
+            let now = Instant::now();
+            let expired = self
+                .unanswered
+                .extract_if(.., |_, it| it.deadline <= Some(now));
+            self.unanswered_bytes -= expired.map(|(_, it)| it.bytes).sum::<usize>();
+            self.expiry.as_mut().reset(now + EXPIRY_INTERVAL);
+        }
     }
 
     /// An ack can only fail if its message is delivered again, and the protocol has no answer for it.
     fn answer(&mut self, id: MessageId, is_ack: bool) {
         match (self.unanswered.remove(&id), &self.source) {
-            (Some((message, bytes)), _) => {
+            (Some(Unanswered { message, bytes, .. }), _) => {
                 self.unanswered_bytes -= bytes;
                 match is_ack {
                     true => drop(self.consumer.ack(&message)),
@@ -111,7 +151,7 @@ impl ConsumerEndpoint {
                 }
             }
             _ if self.untracked > 0 => self.untracked -= 1,
-            // It may have come through an earlier socket.
+            // It may have timed out, or come through an earlier socket.
             (None, Source::Topic(topic, _)) if is_ack => {
                 drop(self.consumer.ack_id(topic.as_str(), id))
             }
@@ -146,11 +186,16 @@ impl Endpoint for ConsumerEndpoint {
                 let consumer = self.consumer.clone();
                 self.unsubscribing = Some(Box::pin(async move { consumer.unsubscribe().await }));
             }
-            // As in Pulsar, any other type acknowledges.
             kind => {
+                let is_ack = match kind.unwrap_or_default() {
+                    "negativeAcknowledge" => false,
+                    // Pulsar acknowledges on any other type, even a misspelled nack.
+                    name if name.is_empty() || name.to_lowercase().starts_with("ack") => true,
+                    name => return Err(Close::invalid(format!("unknown type '{name:.40}'"))),
+                };
                 let id = command.message_id.as_deref().and_then(decode_id);
                 let id = id.ok_or_else(|| Close::invalid("messageId is missing or invalid"))?;
-                self.answer(id, kind != Some("negativeAcknowledge"));
+                self.answer(id, is_ack);
             }
         }
         Ok(None)
@@ -162,6 +207,7 @@ impl Endpoint for ConsumerEndpoint {
             // The socket stays open, or a client that reconnects would subscribe again.
             (self.unsubscribing, self.flow) = (None, Flow::Window(0));
         }
+        self.poll_expiry(cx);
         while self.may_deliver() {
             let error = match ready!(self.consumer.poll_next_unpin(cx)) {
                 Some(Ok(message)) => {

@@ -153,9 +153,10 @@ impl Batcher {
         let next = partition.next_sequence_id;
         let sequence_id = *draft.metadata.sequence_id.get_or_insert(next);
         // The broker drops a whole batch as a duplicate if its first message is one.
-        let batching = self.batching.filter(|_| {
-            sequence_id >= next && draft.can_be_batched() && size <= partition.max_batch_bytes
-        });
+        let is_new = sequence_id >= next && Some(sequence_id) > partition.producer.last_sequence_id;
+        let batching = self
+            .batching
+            .filter(|_| is_new && draft.can_be_batched() && size <= partition.max_batch_bytes);
         let mut has_sent = batching.is_none() || partition.bytes + size > partition.max_batch_bytes;
         if has_sent {
             partition.flush(sink);

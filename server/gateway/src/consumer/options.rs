@@ -107,6 +107,10 @@ pub(super) fn queue_size(query: &Parameters) -> Result<u32, Refusal> {
         .map_or(QUEUE_SIZE_MAX, |it| it.clamp(1, QUEUE_SIZE_MAX)))
 }
 
+pub(super) fn ack_timeout(query: &Parameters) -> Result<Option<Duration>, Refusal> {
+    Ok(query.millis("ackTimeoutMillis")?.filter(|it| !it.is_zero()))
+}
+
 fn start(query: &Parameters) -> Result<Position, Refusal> {
     let start = query.parse(
         "messageId",
@@ -146,7 +150,7 @@ fn subscription(
     let mut builder = (builder.subscription_type(kind))
         .initial_position(query.choice("subscriptionInitialPosition", positions)?)
         .priority_level(query.number("priorityLevel")?.unwrap_or(0));
-    if let Some(timeout) = query.millis("ackTimeoutMillis")?.filter(|it| !it.is_zero()) {
+    if let Some(timeout) = ack_timeout(query)? {
         builder = builder.ack_timeout(timeout);
     }
     if let Some(delay) = query.millis("negativeAckRedeliveryDelay")? {

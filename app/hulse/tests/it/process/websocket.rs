@@ -2,7 +2,7 @@
 
 use crate::client::support::{block_on, eventually, publish_padded, run_with};
 use crate::support::{Broker, standalone};
-use crate::websocket_client::Socket;
+use crate::websocket_client::{Socket, payload};
 use futures_util::{SinkExt, StreamExt};
 use hulse_admin_compare::authorization::{SUPERUSER, expiring_token, settings, token};
 use hulse_client::Compression;
@@ -105,6 +105,65 @@ fn a_close_stores_the_acks_and_frees_the_subscription() {
         }
         assert_eq!(broker.signal("TERM").0, Some(0));
         assert_eq!(producer.receive().await["closed"], 1001);
+    });
+}
+
+#[test]
+fn a_message_that_times_out_frees_its_place() {
+    with_broker(&[], async |broker| {
+        let query =
+            "subscriptionType=Shared&ackTimeoutMillis=100&maxRedeliverCount=1&receiverQueueSize=1";
+        let mut silent = Socket::open(&broker.web, &format!("{CONSUMER}?{query}"))
+            .await
+            .unwrap();
+        let mut letters = Socket::open(&broker.web, &CONSUMER.replace("/t/", "/t-s-DLQ/"))
+            .await
+            .unwrap();
+        for text in ["a", "b"] {
+            broker.produce("t", &[text]);
+            for _ in 0..2 {
+                assert_eq!(payload(&silent.receive().await), text);
+            }
+            assert_eq!(letters.consume().await, text);
+        }
+    });
+}
+
+#[test]
+fn a_misspelled_nack_acknowledges_nothing() {
+    with_broker(&[], async |broker| {
+        let mut socket = Socket::open(&broker.web, &format!("{CONSUMER}?subscriptionType=Shared"))
+            .await
+            .unwrap();
+        broker.produce("t", &["a", "b"]);
+        for kind in ["ACK", "negativeAck"] {
+            let id = socket.receive().await["messageId"].take();
+            socket.send(json!({"type": kind, "messageId": id})).await;
+        }
+        assert_eq!(socket.receive().await["closed"], 1007);
+        assert_eq!(
+            broker.consume("t", 1, &["-s", "s", "--type", "shared"]),
+            ["b"]
+        );
+    });
+}
+
+#[test]
+fn new_messages_are_not_batched_with_duplicates() {
+    with_broker(&["brokerDeduplicationEnabled=true"], async |broker| {
+        let mut consumer = Socket::open(&broker.web, CONSUMER).await.unwrap();
+        let query =
+            "producerName=p&initialSequenceId=0&batchingEnabled=true&batchingMaxPublishDelay=200";
+        for (payloads, new) in [(&["YQ=="][..], "a"), (&["YQ==", "Yg=="], "b")] {
+            let mut producer = Socket::open(&broker.web, &format!("{PRODUCER}?{query}"))
+                .await
+                .unwrap();
+            for payload in payloads {
+                producer.send(json!({"payload": payload})).await;
+            }
+            assert_eq!(consumer.consume().await, new);
+            producer.0.close().await.unwrap();
+        }
     });
 }
 
