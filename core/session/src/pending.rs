@@ -18,12 +18,12 @@ pub(crate) enum PendingRequest {
         request_id: RequestId,
         topic: TopicName,
     },
-    /// `address` belongs to the requested listener.
     Segments {
         id: crate::commands::scalable_topics::WatchId,
         topic: TopicName,
         is_first: bool,
     },
+    /// `address` belongs to the requested listener.
     Lookup {
         request_id: RequestId,
         address: Arc<ServiceAddress>,

@@ -92,10 +92,10 @@ final class V5Api {
         admin.topics().createPartitionedTopic(topic, 3);
         for (int first : List.of(0, 100)) {
             try (var consumer = streamOf(client, topic, "a"); var producer = producer(topic)) {
+                admin.topics().unload(topic);
                 publish(producer, first, first + 100);
                 expect(() -> consumer.receive(WAIT), consumer::acknowledgeCumulative, first, first + 100);
                 awaitNoBacklog(topic);
-                admin.topics().unload(topic);
             }
         }
     }

@@ -34,7 +34,8 @@ fn run_tools(pulsar: &Pulsar, broker: &Endpoints) -> Result<()> {
     call_v2(broker, "PUT", &format!("{path}/subscription/s"), "")?;
     let url = format!("ws://{}/", broker.web);
     let perf = format!("websocket-producer -u {url} -r 1000 -m 500");
-    let both = ["first", "second"];
+    // The tool prints whole frames.
+    let both = ["Zmlyc3Q=", "c2Vjb25k"];
     for (tool, arguments, printed, backlog) in [
         ("client", "produce -m first,second", &[][..], 2),
         ("client", "read -m earliest -n 2", &both, 2),
