@@ -36,17 +36,17 @@ const TESTED_ELSEWHERE: [(&str, &str); 2] = [
 /// Seeds known to detect a rarely needed sync. They are tried first, because a search takes
 /// minutes. A stale seed only costs that time, and the output shows its replacement.
 const KNOWN_SEEDS: [(&str, u64); 6] = [
-    ("sync_dir log/segments while opening", 113),
-    ("sync_data log/segments/*.seg (entries) while opening", 64),
+    ("sync_dir log/segments while opening", 42),
+    ("sync_data log/segments/*.seg (entries) while opening", 123),
     ("sync_data metadata.redb.new", 155),
-    ("sync_dir log/segments (remove log/segments/*.seg)", 353),
+    ("sync_dir log/segments (remove log/segments/*.seg)", 147),
     (
         "sync_dir log/segments (rename log/segments/*.survivors to log/segments/*.seg)",
         4,
     ),
     (
         "sync_dir log/segments (rename log/segments/*.seg to log/segments/*.spare)",
-        31,
+        216,
     ),
 ];
 
