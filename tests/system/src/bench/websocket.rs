@@ -1,6 +1,6 @@
 //! `cargo xtask bench websocket`: CPU time per message of the WebSocket API, beside Apache Pulsar 5.
 //!
-//! `pulsar-perf` does not wait for receipts, so it runs at a fixed rate that both brokers sustain.
+//! `pulsar-perf` ignores failed sends, so it runs at a fixed rate, and the backlog gives the count.
 //! It has no WebSocket consumer: Node.js runs the loads at full speed.
 
 use super::monitor::Monitor;
@@ -9,9 +9,8 @@ use super::suspend::SuspendGuard;
 use super::syncs;
 use crate::support::admin::call_v2;
 use crate::support::broker::Broker;
-use crate::support::eventually;
 use crate::support::pulsar::{CURRENT, Endpoints, Pulsar};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use std::process::Command;
 use xtask::run::{LONG_TIMEOUT, run_checked};
 use xtask::workspace::Workspace;
@@ -69,33 +68,33 @@ fn run_loads(
         node.arg("--experimental-websocket");
         node.arg(workspace.root.join("server/console/test/websocket-load.js"));
         node.args([format!("ws://{web}/ws/v2/{path}"), count.to_string()]);
-        (node, count)
+        node
     };
-    let both = 2 * messages;
-    for (name, (mut client, count), backlog) in [
-        ("pulsar-perf websocket-producer", (perf, messages), messages),
-        ("publish", node(format!("producer/{path}"), messages), both),
-        ("consume + ack", node(format!("consumer/{path}/s"), both), 0),
-    ] {
-        let monitor = Monitor::start(*pid);
+    let backlog = || {
+        let stats = call_v2(broker, "GET", &format!("{path}/stats"), "")?;
+        stats["subscriptions"]["s"]["msgBacklog"]
+            .as_u64()
+            .context("no backlog")
+    };
+    let mut run = |name: &str, mut client: Command| {
+        let (before, monitor) = (backlog()?, Monitor::start(*pid));
         let outcome = run_checked(&mut client, LONG_TIMEOUT);
         let usage = monitor.finish();
         outcome?;
-        eventually(|| {
-            let stats = call_v2(broker, "GET", &format!("{path}/stats"), "")?;
-            let found = &stats["subscriptions"]["s"]["msgBacklog"];
-            ensure!(
-                found == backlog,
-                "{name}: the backlog is {found}, not {backlog}"
-            );
-            Ok(())
-        })?;
+        let count = backlog()?.abs_diff(before);
+        round.add(&format!("{name}, completed"), count as f64, "messages");
         round.add(name, count as f64 * usage.share_per_second, "messages/s");
         round.add(
             &format!("{name}, broker CPU"),
             usage.micros_each(count),
             "µs/message",
         );
-    }
-    Ok(())
+        anyhow::Ok(())
+    };
+    run("pulsar-perf websocket-producer", perf)?;
+    run("publish", node(format!("producer/{path}"), messages))?;
+    run(
+        "consume + ack",
+        node(format!("consumer/{path}/s"), backlog()?),
+    )
 }
