@@ -327,6 +327,10 @@ fn policies_are_set_read_back_and_removed_at_each_of_their_levels() {
                 .iter()
                 .map(|it| it.as_str().unwrap())
             {
+                // Pulsar 4.0 lacks this route.
+                if !it.is_hulse && (name, level) == ("subscription-expiration-time", "topic") {
+                    continue;
+                }
                 let target = if level == "topic" { "NS/t" } else { "NS" };
                 let is_set = || {
                     let table = ok(it, &format!("policies get {target} {name}")).replace('_', "-");

@@ -142,7 +142,7 @@ fn a_compacted_batch_keeps_its_index_and_the_broker_clock_dates_a_message() {
         sequence_id: Some(0),
         ..Default::default()
     };
-    peer.publish(send, &entry.into());
+    peer.publish(send, &entry);
     assert!(peer.receive_text().starts_with("SEND_RECEIPT"));
     assert_eq!(
         admin(&broker, "GET", "old/messageid/5000", "")["entryId"],
