@@ -56,15 +56,24 @@ async fn delete(stream: &Stream, subject: &Subject, before: Option<u64>) -> Resu
     // In 2.9, a purge of one subject neither shrinks files that hold other subjects nor lowers the
     // usage that the server checks against its limits. Deleting single messages does both.
     let mut scan = Scan::to_end(stream, subject, 1, Content::Headers).await?;
-    let mut requests = Vec::new();
+    let mut sequences = Vec::new();
     while let Some((sequence, _)) = scan.next_message().await?
         && before.is_none_or(|before| sequence < before)
     {
-        let request = json!({ "seq": sequence, "no_erase": true });
-        requests.push(stream.request("STREAM.MSG.DELETE", request));
-        if requests.len() == REQUESTS_IN_FLIGHT {
-            try_join_all(std::mem::take(&mut requests)).await?;
-        }
+        sequences.push(sequence);
     }
-    try_join_all(requests).await.map(drop)
+    // Backwards, so that a file keeps its first message while the server rewrites it: after a kill,
+    // 2.9 would use the old index for the new file. The last one stays longest, for a later scan.
+    let last = sequences.pop();
+    for chunk in sequences
+        .rchunks(REQUESTS_IN_FLIGHT)
+        .chain([last.as_slice()])
+    {
+        let requests = chunk
+            .iter()
+            .rev()
+            .map(|it| json!({ "seq": it, "no_erase": true }));
+        try_join_all(requests.map(|it| stream.request("STREAM.MSG.DELETE", it))).await?;
+    }
+    Ok(())
 }
