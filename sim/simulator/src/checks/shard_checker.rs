@@ -326,8 +326,9 @@ impl ShardChecker {
                     (&op, result)
                 {
                     let stored = self.model.last_position(*topic);
-                    // A fully acked log may have been trimmed to empty, and then has no last entry.
-                    let is_present = last.ledger >= 0 || self.model.has_backlog(*topic);
+                    // An acked or expired log may have been trimmed to empty, and then has no last entry.
+                    let is_present =
+                        last.ledger >= 0 || !self.expires && self.model.has_backlog(*topic);
                     let stored = stored.filter(|_| is_present);
                     self.terminations.on_terminated(*topic, *last, stored)?;
                 }
