@@ -177,8 +177,7 @@ fn resolve(api: &Api, target: &Target, entries: &[Entry]) -> Result<Vec<Applied>
         let responses = api.get_all(routes.map(|route| format!("{path}/{route}{query}")))?;
         for (applied, response) in open.into_iter().zip(responses) {
             let value = match response {
-                // A broker without topic policies has only the other levels.
-                Err(error) if error.to_string().starts_with("Topic level policies") => continue,
+                Err(error) if is_topic && lacks_topic_level(&error.to_string()) => continue,
                 response => applied.entry.extract(response?),
             };
             if level == "broker" || !applied.entry.is_unset(&value, is_topic) {
@@ -206,6 +205,13 @@ fn resolve(api: &Api, target: &Target, entries: &[Entry]) -> Result<Vec<Applied>
         }
     }
     Ok(all)
+}
+
+/// Whether the broker has topic policies off, or is too old to have this one's route.
+fn lacks_topic_level(error: &str) -> bool {
+    error.starts_with("Topic level policies")
+        || error.contains("Error 404 Not Found")
+        || error.contains("is not served by this broker")
 }
 
 /// Adds the fields that were left out. The broker would take them for 0, which can delete data.

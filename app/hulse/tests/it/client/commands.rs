@@ -317,6 +317,9 @@ dispatch-rate bytes=1MiB messages=100 period=1s relative=false";
 fn policies_are_set_read_back_and_removed_at_each_of_their_levels() {
     run(async |it| {
         ok(it, "topics create NS/t");
+        let inherited = json(it, "policies get NS/t subscription-expiration-time");
+        assert_eq!(inherited["level"], "broker");
+        ok(it, "policies get NS/t");
         let catalog = json(it, "policies list");
         for (name, value) in POLICIES.lines().map(|line| line.split_once(' ').unwrap()) {
             let mut all = catalog.as_array().unwrap().iter();
