@@ -215,9 +215,12 @@ fn on_request_rejected(
     match session.take_pending(op_id) {
         Some(
             PendingRequest::Unsubscribe { request_id, .. }
-            | PendingRequest::Seek { request_id }
             | PendingRequest::LastMessageId { request_id, .. },
         ) => session.send_error(ctx, request_id, error),
+        Some(PendingRequest::Seek { request_id, closed }) => {
+            close_consumer::send_deferred(session, ctx, closed);
+            session.send_error(ctx, request_id, error)
+        }
         Some(PendingRequest::Transaction(pending)) => {
             transactions::respond(session, ctx, pending, Err(error))
         }

@@ -54,6 +54,8 @@ pub(crate) struct Consumer {
     pub metadata_bytes: usize,
     /// Distinguishes successive consumers with the same id.
     pub incarnation: u64,
+    /// Its last SEEK, which may have ended.
+    pub seek: Option<crate::pending::OpId>,
 }
 
 #[derive(Debug, Default)]
@@ -204,6 +206,7 @@ impl Consumers {
                 state: HandleState::Pending(op_id),
                 metadata_bytes,
                 incarnation: self.incarnations,
+                seek: None,
             },
         );
     }

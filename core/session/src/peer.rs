@@ -62,6 +62,12 @@ impl Peer {
         !self.client_version.starts_with("Pulsar-Go")
     }
 
+    /// `Expectation:` in the C++ client 3.5, which Python and Node.js wrap, a seek never returns if
+    /// its response arrives while the consumer is subscribing again.
+    pub fn may_resubscribe_during_seek(&self) -> bool {
+        !self.client_version.starts_with("Pulsar-CPP")
+    }
+
     /// `Expectation:` the Go client looks a transaction coordinator up again only when its
     /// connection closes.
     pub fn follows_coordinators(&self) -> bool {

@@ -76,8 +76,10 @@ pub(crate) enum PendingRequest {
         consumer_id: ConsumerId,
         incarnation: u64,
     },
+    /// `closed` is a consumer whose CLOSE_CONSUMER waits for the response.
     Seek {
         request_id: RequestId,
+        closed: Option<ConsumerId>,
     },
     LastMessageId {
         request_id: RequestId,
@@ -128,6 +130,10 @@ impl PendingRequests {
 
     pub fn get(&self, op_id: OpId) -> Option<&PendingRequest> {
         self.open.get(&op_id)
+    }
+
+    pub fn get_mut(&mut self, op_id: OpId) -> Option<&mut PendingRequest> {
+        self.open.get_mut(&op_id)
     }
 
     pub fn take(&mut self, op_id: OpId) -> Option<PendingRequest> {

@@ -113,9 +113,14 @@ pub(crate) fn on_closed_by_topic(
 ) {
     match session.consumers.get(id).map(|consumer| consumer.state) {
         Some(HandleState::Ready) => {
+            let seek = session.consumers.get(id).and_then(|it| it.seek);
+            let seek = seek.filter(|_| !session.peer.may_resubscribe_during_seek());
             session.consumers.remove(id);
             if session.peer.supports_close_consumer() {
-                send_close(session, ctx, id, assigned);
+                match seek.and_then(|it| session.pending.get_mut(it)) {
+                    Some(PendingRequest::Seek { closed, .. }) => *closed = Some(id),
+                    _ => send_close(session, ctx, id, assigned),
+                }
             } else {
                 session.close(ctx, CloseReason::CloseUnsupported("a consumer"));
             }
@@ -143,6 +148,13 @@ pub(crate) fn disconnect(
             request_close(session, ctx, id, CloseNotification::Nothing);
         }
         Some(HandleState::Closing(_)) | None => {}
+    }
+}
+
+/// Sends the CLOSE_CONSUMER that waited for a seek, unless the client has used the id again.
+pub(crate) fn send_deferred(session: &mut Session, ctx: &mut Context<'_>, id: Option<ConsumerId>) {
+    if let Some(id) = id.filter(|id| session.consumers.get(*id).is_none()) {
+        send_close(session, ctx, id, None);
     }
 }
 

@@ -26,7 +26,13 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Com
         Ok(consumer) => consumer.topic.clone(),
         Err(error) => return session.send_error(ctx, request_id, error),
     };
-    let op_id = session.add_pending(PendingRequest::Seek { request_id });
+    let op_id = session.add_pending(PendingRequest::Seek {
+        request_id,
+        closed: None,
+    });
+    if let Some(consumer) = session.consumers.get_mut(consumer_id) {
+        consumer.seek = Some(op_id);
+    }
     let topic_command = TopicCommand::Seek {
         request_id: op_id,
         consumer_id,
@@ -36,7 +42,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Com
 }
 
 pub(crate) fn on_done(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
-    if let Some(PendingRequest::Seek { request_id }) = session.take_pending(op_id) {
+    if let Some(PendingRequest::Seek { request_id, closed }) = session.take_pending(op_id) {
+        super::close_consumer::send_deferred(session, ctx, closed);
         session.send_success(ctx, request_id);
     }
 }
