@@ -73,7 +73,9 @@ async fn delete(stream: &Stream, subject: &Subject, before: Option<u64>) -> Resu
             .iter()
             .rev()
             .map(|it| json!({ "seq": it, "no_erase": true }));
-        try_join_all(requests.map(|it| stream.request("STREAM.MSG.DELETE", it))).await?;
+        let deleted = try_join_all(requests.map(|it| stream.request("STREAM.MSG.DELETE", it)));
+        // Requests that yield to Tokio's scheduler before they are sent resume in another order.
+        tokio::task::unconstrained(deleted).await?;
     }
     Ok(())
 }

@@ -4,13 +4,17 @@ mod refusals;
 mod suites;
 mod support;
 
+use futures_util::StreamExt;
 use hulse_jetstream::Settings;
 use hulse_ledger_store::LedgerError;
 use hulse_test_servers::{Nats, Proxy};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;
-use support::{Process, SMALL_MESSAGES, api, bodies, put, refusal, settings, state, wait_until};
+use support::{
+    Process, SMALL_MESSAGES, TIMEOUT, api, bodies, put, refusal, runtime, settings, state,
+    wait_until,
+};
 
 #[test]
 #[ignore = "needs nats-server"]
@@ -240,6 +244,40 @@ fn a_start_deletes_the_messages_of_deleted_ledgers() {
     let process = Process::start(&settings);
     wait_until("the messages are deleted", || state(&nats, "bytes") < 2000);
     assert_eq!(process.read_all(kept), bodies([10]));
+}
+
+/// NATS 2.9 can lose a file if it is killed while rewriting one whose first message is deleted.
+#[test]
+#[ignore = "needs nats-server"]
+fn single_messages_are_deleted_backwards_except_for_the_last() {
+    let (nats, runtime) = (Nats::start().unwrap(), runtime());
+    let process = Process::start(&settings(nats.url()));
+    let ledger = process.create();
+    for (entry, body) in bodies([10; 100]).chunks(1).enumerate() {
+        process.send(ledger, entry, body);
+        process.confirm(ledger, entry..entry + 1);
+    }
+    let last = state(&nats, "last_seq");
+    let expected = Vec::from_iter((last - 99..last).rev().chain([last]));
+    let observe = async {
+        let client = async_nats::connect(nats.url()).await.unwrap();
+        let can_purge = client.is_server_compatible(2, 10, 0);
+        let (action, expected) = match can_purge {
+            true => ("PURGE", vec![0]),
+            false => ("MSG.DELETE", expected),
+        };
+        let subject = format!("$JS.API.STREAM.{action}.hulse");
+        let requests = client.subscribe(subject).await.unwrap();
+        // The reply shows that the server has the subscription.
+        client.request("$JS.API.INFO", "".into()).await.unwrap();
+        process.delete(ledger);
+        let sequences = requests.take(expected.len()).map(|request| {
+            serde_json::from_slice::<Value>(&request.payload).unwrap()["seq"].take()
+        });
+        let sequences = tokio::time::timeout(TIMEOUT, sequences.collect::<Vec<_>>());
+        assert_eq!(sequences.await.unwrap(), expected);
+    };
+    runtime.block_on(observe);
 }
 
 /// The server rewrites a file once most of its messages are deleted.

@@ -29,7 +29,7 @@ pub fn settings(url: String) -> Settings {
     }
 }
 
-fn runtime() -> Runtime {
+pub fn runtime() -> Runtime {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(1).enable_all().build().unwrap()
 }
