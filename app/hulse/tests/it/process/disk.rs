@@ -1,6 +1,8 @@
 //! A full disk blocks producers, consumers continue, and consuming frees space.
 
+use crate::client::support::block_on;
 use crate::support::{Broker, hulse};
+use crate::websocket_client::Socket;
 use hulse_admin_compare::http::call;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -64,6 +66,34 @@ fn much_more_than_the_disk_holds_passes_through_it() {
         megabytes += round + 1;
     }
     assert!(megabytes > 20, "{megabytes} MB went through");
+}
+
+#[test]
+fn a_socket_waits_for_space_and_new_http_producers_are_refused() {
+    const TOPIC: &str = "persistent/public/default/flood";
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &SMALL);
+    block_on(async {
+        let open = async |path: String| Socket::open(&broker.web, &path).await;
+        let mut consumer = open(format!("v2/consumer/{TOPIC}/s")).await.unwrap();
+        let mut producer = open(format!("v2/producer/{TOPIC}")).await.unwrap();
+        let blocked = (1..=16).find_map(|round| Some((round, publish(&broker)?)));
+        let (rounds, mut waiting) = blocked.expect("the disk fills up");
+        assert_eq!(open(format!("v2/producer/{TOPIC}")).await.err(), Some(503));
+        let body = r#"{"messages": [{"payload": "refused"}]}"#;
+        let refused = call(&broker.web, "POST", &format!("/topics/{TOPIC}"), body).unwrap();
+        assert_eq!(refused.status, 503);
+        assert!(refused.body.contains("disk is nearly full"), "{refused:?}");
+
+        producer.send(r#"{"payload": "YQ=="}"#).await;
+        let mut bytes = 0;
+        for _ in 0..=rounds * 10 {
+            bytes += consumer.consume().await.len();
+        }
+        assert_eq!(bytes, rounds * 1_000_000 + 1);
+        assert_eq!(producer.receive().await["result"], "ok");
+        assert!(waiting.wait().unwrap().success());
+    });
 }
 
 /// The ledgers of these topics are neither full nor old: they would stay open for hours.

@@ -1,5 +1,6 @@
 //! Transactions across restarts, under authorization, and on the ways out of a broker.
 
+use crate::process::entry_metadata::{self, indexes};
 use crate::process::regions::{
     RETAIN, TOPICS, admin, block_on, get, publish, receive_texts, record, stats, texts, wait_for,
 };
@@ -222,29 +223,35 @@ fn only_its_owner_and_a_superuser_can_use_a_transaction() {
     });
 }
 
-#[test]
-fn an_offloaded_ledger_delivers_only_what_is_committed() {
-    let [data, objects] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let uri = format!("fileSystemURI=file://{}", objects.path().display());
-    let sets = [
-        "managedLedgerOffloadDriver=filesystem",
-        &uri,
-        "managedLedgerOffloadDeletionLagMs=0",
-    ];
-    let broker = start(data.path(), &sets);
-    let ids = begin(&broker);
-    admin(&broker, "PUT", &format!("{TOPICS}/t/unload"), ());
+const OFFLOAD: [&str; 2] = [
+    "managedLedgerOffloadDriver=filesystem",
+    "managedLedgerOffloadDeletionLagMs=0",
+];
+
+/// Leaves the first ledger of `t` only in the object store.
+fn offload(broker: &Broker) {
+    admin(broker, "PUT", &format!("{TOPICS}/t/unload"), ());
     admin(
-        &broker,
+        broker,
         "PUT",
         &format!("{TOPICS}/t/offload"),
         json!({"ledgerId": i64::MAX, "entryId": 0}),
     );
     let info = format!("/admin/v2/{TOPICS}/t/internal-info");
     wait_for(
-        || get(&broker, &info)["ledgers"][0]["bookkeeperDeleted"].take(),
+        || get(broker, &info)["ledgers"][0]["bookkeeperDeleted"].take(),
         true,
     );
+}
+
+#[test]
+fn an_offloaded_ledger_delivers_only_what_is_committed() {
+    let [data, objects] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let uri = format!("fileSystemURI=file://{}", objects.path().display());
+    let sets = [&OFFLOAD[..], &[&uri]].concat();
+    let broker = start(data.path(), &sets);
+    let ids = begin(&broker);
+    offload(&broker);
     broker.kill();
 
     let broker = start(data.path(), &sets);
@@ -276,6 +283,31 @@ fn only_what_is_committed_is_replicated() {
     replicate(&a, "b", record(&b));
     replicate(&b, "a", record(&a));
     expect_only_committed(&a, begin(&a), &b);
+}
+
+#[test]
+fn indexes_survive_an_offload_and_each_region_has_its_own() {
+    let [folder, objects] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let uri = format!("fileSystemURI=file://{}", objects.path().display());
+    let sets = [entry_metadata::SETTINGS, OFFLOAD, [ENABLED, &uri]].concat();
+    let a = region(&folder, "a", &sets);
+    let [interceptors, exposed] = entry_metadata::SETTINGS;
+    let b = region(
+        &folder,
+        "b",
+        &[interceptors, exposed, "brokerDeduplicationEnabled=true"],
+    );
+    replicate(&a, "b", record(&b));
+    replicate(&b, "a", record(&a));
+    let ids = begin(&a);
+    offload(&a);
+    a.kill();
+    let a = region(&folder, "a", &sets);
+    finish(&a, ids);
+    assert_eq!(receive_texts(&b, "t", 3), COMMITTED);
+    // The aborted messages have the indexes 0 and 2.
+    assert_eq!(indexes(&a, true, 3), [1, 3, 4].map(Some));
+    assert_eq!(indexes(&b, true, 3), [0, 1, 2].map(Some));
 }
 
 #[test]
