@@ -47,6 +47,17 @@ fn dispatch_is_round_robin() {
 }
 
 #[test]
+fn each_redelivery_goes_to_the_next_consumer() {
+    let mut fixture = two_consumers(1);
+    fixture.flow(1, 1, 100);
+    fixture.flow(2, 1, 100);
+    for session in [1, 2, 1, 2] {
+        assert_eq!(fixture.take_entry_ids(session), [0]);
+        fixture.redeliver(session, 1, &[at(0)], None);
+    }
+}
+
+#[test]
 fn consumer_gets_several_entries_per_round() {
     let mut fixture = two_consumers(8);
     fixture.flow(2, 1, 2);
