@@ -25,6 +25,10 @@ async fn the_topic_limit_applies_to_admin_and_automatic_creation() {
         .unwrap();
     let reply = other.call("PUT", &format!("{TOPICS}/c"), "").await;
     assert_eq!((reply.status, &reply.body["reason"]), (409, &json!(REASON)));
+    // A client's lookup makes the topic's shard read the namespace's current policies.
+    owner
+        .get("/lookup/v2/topic/persistent/public/default/c")
+        .await;
     assert_eq!(consumer(&owner.broker, "c").await.unwrap_err(), REASON);
     consumer(&cluster.owner_and_other("a").0.broker, "a")
         .await
