@@ -306,12 +306,10 @@ fn a_consumer_takes_a_list_of_topics_or_a_pattern() {
 fn a_non_durable_consumer_continues_after_an_unload_and_leaves_nothing() {
     run(async |it| {
         it.publish("t", 0..1, 1).await;
-        let mut socket = open(
-            it,
-            "consumer",
-            "t/s?subscriptionMode=NonDurable&receiverQueueSize=1",
-        )
-        .await;
+        // Pulsar's consumer can lose one permit when it reconnects.
+        let window = if it.is_hulse { 1 } else { 2 };
+        let path = format!("t/s?subscriptionMode=NonDurable&receiverQueueSize={window}");
+        let mut socket = open(it, "consumer", &path).await;
         assert_eq!(it.subscription("t")["isDurable"], false);
         it.publish("t", 1..9, 1).await;
         assert_eq!(numbers(&mut socket, 2).await, [1, 2]);
