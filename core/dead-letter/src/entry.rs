@@ -71,7 +71,9 @@ pub(crate) fn build_entries(
     let batch = can_unpack.then(|| unpack_batch(&metadata, &payload));
     let Some(batch) = batch.flatten() else {
         let messages = metadata.num_messages_in_batch.unwrap_or(1).max(1);
+        let uuid = request.chunk.as_ref().map(|chunk| chunk.uuid.clone());
         let whole = MessageMetadata {
+            uuid: uuid.or_else(|| metadata.uuid.clone()),
             properties: with_origin(metadata.properties.clone(), request, producer, None),
             num_messages_in_batch: metadata.num_messages_in_batch,
             ..republish_metadata(&metadata, producer)

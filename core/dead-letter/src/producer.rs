@@ -5,6 +5,9 @@
 //!   Lookup ─▶ AddingProducer ─▶ (ReadingSchema ─▶ RegisteringSchema) ─▶ Publishing ─▶ success
 //!      any rejection, or loss of the producer ──────────────────────────────────────▶ error
 //! ```
+//!
+//! Producers can overtake each other, so chunks wait in a queue per dead-letter topic and start one
+//! at a time.
 
 use crate::entry::{DeadLetterEntry, ProducerInfo, build_entries, metadata_of, unbatched_size};
 use crate::session_of;
@@ -99,33 +102,55 @@ impl DeadLetterProducer {
     ) {
         let bytes = memory_estimate(&request, &source);
         let is_full = self.bytes + bytes > BYTES_MAX && !self.transfers.is_empty();
-        if self.transfers.len() >= TRANSFERS_MAX || is_full {
-            let response = DeadLetterResponse {
-                op_id: request.op_id,
-                result: Err(DeadLetterError::Busy),
-            };
-            return effects.push(DeadLetterEffect::Response(source, response));
+        let after = request.chunk.as_ref().and_then(|chunk| chunk.after);
+        let skips_a_chunk = after.is_some_and(|op_id| {
+            let mut all = self.transfers.values().rev();
+            !all.any(|it| it.request.op_id == op_id && it.source == source)
+        });
+        if self.transfers.len() >= TRANSFERS_MAX || is_full || skips_a_chunk {
+            return effects.push(busy(source, &request));
         }
         // Copy the entry so that it does not keep its whole read buffer alive.
         request.entry.body = Bytes::copy_from_slice(&request.entry.body);
         self.last_id += 1;
         let id = self.last_id;
+        let is_queued = request.chunk.is_some() && self.first_chunk(&request.target).is_some();
         let transfer = Transfer {
             name: format!("{source}-{}-{}-{id}-DLQ", request.subscription, now.wall.0),
             target: request.target.clone(),
             source,
             request,
             first_sequence_id: 0,
-            stage: Stage::Lookup,
+            stage: Stage::Queued,
             bytes,
         };
+        self.bytes += bytes;
+        self.transfers.insert(id, transfer);
+        if !is_queued {
+            self.start_lookup(id, effects);
+        }
+    }
+
+    /// The oldest transfer of a chunk to this topic.
+    fn first_chunk(&self, target: &TopicName) -> Option<RequestId> {
+        let mut all = self.transfers.iter();
+        let first = all.find(|(_, it)| it.request.chunk.is_some() && it.request.target == *target);
+        first.map(|(id, _)| *id)
+    }
+
+    /// Does nothing if the transfer has started.
+    fn start_lookup(&mut self, id: RequestId, effects: &mut Vec<DeadLetterEffect>) {
+        let transfer = self.transfers.get_mut(&id);
+        let Some(transfer) = transfer.filter(|it| it.stage == Stage::Queued) else {
+            return;
+        };
+        transfer.stage = Stage::Lookup;
         let command = TopicCommand::FindTopic {
             request_id: id,
             may_create: true,
         };
-        effects.push(self.command(&transfer.target, command));
-        self.bytes += bytes;
-        self.transfers.insert(id, transfer);
+        let target = transfer.target.clone();
+        effects.push(self.command(&target, command));
     }
 
     fn handle_event(&mut self, now: Now, event: SessionEvent, effects: &mut Vec<DeadLetterEffect>) {
@@ -223,6 +248,14 @@ impl DeadLetterProducer {
         let Some(transfer) = self.transfers.get_mut(&id) else {
             return;
         };
+        // A producer on another broker is ready again once it has reopened and resent its entries.
+        if transfer.stage != Stage::AddingProducer {
+            if transfer.stage.is_sent() && transfer.request.chunk.is_some() {
+                let text = "the topic was closed before a chunk was confirmed".to_owned();
+                self.finish(id, Err(text), effects);
+            }
+            return;
+        }
         transfer.first_sequence_id = u64::try_from(last_sequence_id).map_or(0, |last| last + 1);
         let metadata = metadata_of(&transfer.request.entry.body);
         let version = metadata.and_then(|metadata| version_of(metadata.schema_version()));
@@ -374,11 +407,37 @@ impl DeadLetterProducer {
             };
             effects.push(self.command(&transfer.target, command));
         }
+        let has_failed = result.is_err();
         let response = DeadLetterResponse {
             op_id: transfer.request.op_id,
-            result,
+            result: result.map(|()| transfer.target),
         };
         effects.push(DeadLetterEffect::Response(transfer.source, response));
+        if let Some(chunk) = transfer.request.chunk {
+            if has_failed {
+                self.cancel_chunks_after(id, &chunk.uuid, effects);
+            }
+            if let Some(next) = self.first_chunk(&transfer.request.target) {
+                self.start_lookup(next, effects);
+            }
+        }
+    }
+
+    /// Cancels the rest of a message. None of it has started.
+    fn cancel_chunks_after(
+        &mut self,
+        id: RequestId,
+        uuid: &str,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let rest = self.transfers.extract_if(id.., |_, transfer| {
+            let chunk = transfer.request.chunk.as_ref();
+            chunk.is_some_and(|chunk| chunk.uuid == uuid)
+        });
+        for (_, queued) in rest {
+            self.bytes -= queued.bytes;
+            effects.push(busy(queued.source, &queued.request));
+        }
     }
 
     fn schema_command(
@@ -403,6 +462,14 @@ impl DeadLetterProducer {
             command,
         })
     }
+}
+
+fn busy(source: TopicName, request: &DeadLetterRequest) -> DeadLetterEffect {
+    let response = DeadLetterResponse {
+        op_id: request.op_id,
+        result: Err(DeadLetterError::Busy),
+    };
+    DeadLetterEffect::Response(source, response)
 }
 
 /// Selects the partition. Equal for all chunks of a message, and for messages with the same key.

@@ -24,6 +24,8 @@ pub(crate) struct Transfer {
 /// What a transfer is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
+    /// Earlier chunks for the same dead-letter topic.
+    Queued,
     /// The target's existence and partition count.
     Lookup,
     /// The target to accept the producer.
@@ -39,7 +41,7 @@ pub(crate) enum Stage {
 impl Stage {
     /// Whether a producer was added to the target, or is being added.
     pub fn has_producer(self) -> bool {
-        self != Stage::Lookup
+        !matches!(self, Stage::Queued | Stage::Lookup)
     }
 
     /// Whether the target may already have stored the message.

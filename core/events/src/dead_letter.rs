@@ -42,6 +42,18 @@ pub struct DeadLetterRequest {
     pub entry: StoredEntry,
     /// The messages of a batch to dead-letter, or `None` for all.
     pub remaining: Option<AckSet>,
+    /// Set if the entry is part of a chunked message.
+    pub chunk: Option<DeadLetterChunk>,
+}
+
+/// A chunk's place in one copy of its message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetterChunk {
+    /// Unique to this copy, so that clients do not mix it up with an interrupted one.
+    pub uuid: String,
+    /// The request for the previous chunk, if it has no response yet. Unless that one succeeds,
+    /// this one gets [`DeadLetterError::Busy`].
+    pub after: Option<u64>,
 }
 
 /// The outcome of a dead-letter request.
@@ -49,9 +61,9 @@ pub struct DeadLetterRequest {
 pub struct DeadLetterResponse {
     /// The request's id.
     pub op_id: u64,
-    /// `Ok` if all messages are durable in the target. After an error, some or all may still have
-    /// been stored.
-    pub result: Result<(), DeadLetterError>,
+    /// The topic or partition in which all messages are durable. After an error, some or all may
+    /// still have been stored.
+    pub result: Result<TopicName, DeadLetterError>,
 }
 
 /// Why a dead-letter request failed.

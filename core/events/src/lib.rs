@@ -25,7 +25,9 @@ pub mod transaction_reports;
 pub mod transactions;
 
 pub use admin::{AdminOp, AdminResult, BacklogAnalysis, EntrySelector, Expiry, Explanation};
-pub use dead_letter::{DEAD_LETTER_TOPIC, DeadLetterError, DeadLetterRequest, DeadLetterResponse};
+pub use dead_letter::{
+    DEAD_LETTER_TOPIC, DeadLetterChunk, DeadLetterError, DeadLetterRequest, DeadLetterResponse,
+};
 pub use error::{BrokerError, ErrorCode, TOO_MANY_TOPICS};
 pub use log::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 pub use owner::{OwnerRequest, TopicOwner};

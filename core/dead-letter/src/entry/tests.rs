@@ -38,6 +38,7 @@ fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> 
             body: entry,
         },
         remaining,
+        chunk: None,
     };
     let producer = ProducerInfo {
         source: &from,

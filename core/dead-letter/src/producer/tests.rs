@@ -2,8 +2,8 @@ use crate::entry::metadata_of;
 use crate::{DeadLetterEffect, DeadLetterInput, DeadLetterProducer, session_of, shard_of};
 use bytes::Bytes;
 use hulse_events::{
-    BrokerError, DeadLetterError, DeadLetterRequest, ErrorCode, Publish, SchemaData, SchemaRequest,
-    SessionEvent, StoredEntry, TopicCommand, VersionedSchema,
+    BrokerError, DeadLetterChunk, DeadLetterError, DeadLetterRequest, ErrorCode, Publish,
+    SchemaData, SchemaRequest, SessionEvent, StoredEntry, TopicCommand, VersionedSchema,
 };
 use hulse_model::{Now, Position, SessionId, ShardId, TopicName};
 use hulse_pulsar_wire::Message;
@@ -39,7 +39,8 @@ impl Fixture {
                 }
                 DeadLetterEffect::Response(topic, response) => {
                     assert_eq!(topic.local(), "t");
-                    self.responses.push((response.op_id, response.result));
+                    self.responses
+                        .push((response.op_id, response.result.map(drop)));
                 }
             }
         }
@@ -52,6 +53,27 @@ impl Fixture {
     fn request(&mut self, op_id: u64, entry: Bytes) {
         let from = TopicName::parse("t").unwrap();
         self.handle(DeadLetterInput::Request(from, request(op_id, entry)));
+    }
+
+    fn request_chunk(&mut self, op_id: u64, uuid: &str, after: Option<u64>) {
+        let uuid = uuid.to_owned();
+        let request = DeadLetterRequest {
+            chunk: Some(DeadLetterChunk { uuid, after }),
+            ..request(op_id, entry(10, None))
+        };
+        self.handle(DeadLetterInput::Request(
+            TopicName::parse("t").unwrap(),
+            request,
+        ));
+    }
+
+    /// The transfers that have started.
+    fn take_lookups(&mut self) -> Vec<u64> {
+        let id = |(_, command)| match command {
+            TopicCommand::FindTopic { request_id, .. } => Some(request_id),
+            _ => None,
+        };
+        self.take().into_iter().filter_map(id).collect()
     }
 
     fn found(&mut self, request_id: u64, partitions: u32) {
@@ -98,6 +120,7 @@ fn request(op_id: u64, entry: Bytes) -> DeadLetterRequest {
             body: entry,
         },
         remaining: None,
+        chunk: None,
     }
 }
 
@@ -425,4 +448,64 @@ fn batch_memory_estimate_includes_names() {
     };
     assert_eq!(rejected("sub"), 0);
     assert_eq!(rejected(&"s".repeat(4000)), 13, "8.6 MB each");
+}
+
+#[test]
+fn a_chunk_starts_when_the_one_before_is_stored() {
+    let mut fixture = Fixture::new();
+    let chunks = [(1, "a", None), (2, "a", Some(1)), (3, "b", None)];
+    for (id, uuid, after) in chunks {
+        fixture.request_chunk(id, uuid, after);
+    }
+    for (id, uuid, _) in chunks {
+        assert_eq!(fixture.take_lookups(), [id]);
+        fixture.found(id, 0);
+        fixture.ready(id, -1);
+        let [_, (_, TopicCommand::Publish(publish))] = &fixture.take()[..] else {
+            panic!("chunk {id} was not sent alone");
+        };
+        assert_eq!(metadata_of(&publish.entry).unwrap().uuid(), uuid);
+        fixture.stored(id);
+    }
+    assert_eq!(fixture.producer.leftover_state(), 0);
+}
+
+#[test]
+fn a_failed_chunk_cancels_only_the_rest_of_its_message() {
+    let mut fixture = Fixture::new();
+    fixture.request_chunk(1, "a", None);
+    fixture.request_chunk(2, "a", Some(1));
+    fixture.request_chunk(3, "b", None);
+    fixture.request(4, entry(10, None));
+    assert_eq!(fixture.take_lookups(), [1, 4]);
+    fixture.send_event(SessionEvent::Dropped { producer_id: 1 });
+    fixture.request_chunk(5, "a", Some(2));
+    assert_eq!(fixture.take_lookups(), [3]);
+    let cancelled = [2, 5].map(|id| (id, Err(DeadLetterError::Busy)));
+    assert_eq!(fixture.responses[1..], cancelled);
+    fixture.handle(DeadLetterInput::Cancel(TopicName::parse("t").unwrap()));
+    assert_eq!(fixture.producer.leftover_state(), 0);
+}
+
+/// The entry may be stored twice, which makes a chunked message unreadable.
+#[test]
+fn a_reopened_producer_fails_only_a_chunk() {
+    let mut fixture = Fixture::new();
+    fixture.request_chunk(1, "a", None);
+    fixture.request(2, entry(10, None));
+    for id in [1, 2] {
+        fixture.found(id, 0);
+        fixture.ready(id, -1);
+        fixture.take();
+        fixture.ready(id, -1);
+        fixture.stored(id);
+        assert!(matches!(
+            fixture.take()[..],
+            [(_, TopicCommand::CloseProducer { .. })]
+        ));
+    }
+    assert!(matches!(
+        fixture.responses[..],
+        [(1, Err(DeadLetterError::Rejected(_))), (2, Ok(()))]
+    ));
 }

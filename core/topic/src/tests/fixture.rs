@@ -224,7 +224,9 @@ impl Fixture {
         let request = self.dead_letter_requests.remove(0);
         self.input(TopicInput::DeadLetterResponse(DeadLetterResponse {
             op_id: request.op_id,
-            result: result.map_err(|text| DeadLetterError::Rejected(text.to_owned())),
+            result: result
+                .map(|()| request.target.clone())
+                .map_err(|text| DeadLetterError::Rejected(text.to_owned())),
         }));
         request
     }

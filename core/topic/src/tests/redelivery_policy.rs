@@ -1,5 +1,7 @@
 //! The per-subscription redelivery policy: backoff, then dead-lettering.
 
+mod chunked_copies;
+
 use super::fixture::{
     Fixture, at, bits, chunk_entry, code, delayed_entry, entry, keyed_entry, subscribe, text,
 };
@@ -507,61 +509,6 @@ fn chunks_are_dead_lettered_and_acked_together() {
     }
 }
 
-/// The number of messages a client can reassemble. An out-of-sequence chunk discards the current
-/// message.
-fn messages_in(chunks: &[Position], size: i64) -> usize {
-    let (mut next, mut whole) = (0, 0);
-    for chunk in chunks {
-        next = match chunk.entry {
-            0 => 1,
-            entry if entry == next => next + 1,
-            _ => 0,
-        };
-        whole += usize::from(next == size);
-    }
-    whole
-}
-
-#[test]
-fn dead_lettered_chunks_reassemble_despite_rejections() {
-    for kind in [Shared, KeyShared] {
-        for (busy_at, rejected_at) in [(0, 1), (1, 5), (2, 3), (9, 9)] {
-            let mut fixture = with_chunks(kind, &[ONE_DELIVERY]);
-            publish_chunks(&mut fixture, 0..3);
-            fixture.redeliver(1, 1, &[at(2)], None);
-            let mut dead_lettered = Vec::new();
-            for attempt in 0.. {
-                if backlog(&fixture) == 0 {
-                    break;
-                }
-                assert!(attempt < 40, "{dead_lettered:?}");
-                if fixture.dead_letter_requests.is_empty() {
-                    fixture.advance(1000);
-                } else if attempt == busy_at {
-                    fixture.reject_dead_letter_as_busy();
-                } else if attempt == rejected_at {
-                    fixture.complete_dead_letter(Err("not now"));
-                } else {
-                    dead_lettered.push(fixture.complete_dead_letter(Ok(())).entry.position);
-                }
-            }
-            assert_eq!(
-                messages_in(&dead_lettered, 3),
-                1,
-                "{kind:?}: {dead_lettered:?}"
-            );
-            assert!(
-                dead_lettered.len() <= 6,
-                "resent at most once: {dead_lettered:?}"
-            );
-            while !fixture.dead_letter_requests.is_empty() {
-                fixture.complete_dead_letter(Ok(()));
-            }
-            assert_eq!(fixture.topic.find_leak(), None);
-        }
-    }
-}
-
 /// A short-lived client that negatively acknowledges and exits.
 #[test]
 fn all_chunks_are_dead_lettered_after_consumer_closes() {
@@ -616,15 +563,10 @@ fn partly_dead_lettered_message_stays_whole_when_policy_changes() {
     publish_chunks(&mut fixture, 0..3);
     fixture.take_events();
     fixture.redeliver(1, 1, &[at(2)], None);
-    // After one rejection the chunks are sent one at a time.
-    fixture.complete_dead_letter(Err("no"));
-    (0..2).for_each(|_| drop(fixture.complete_dead_letter(Ok(()))));
-    fixture.advance(1000);
     fixture.complete_dead_letter(Ok(()));
-    assert_eq!(fixture.dead_letter_requests.len(), 1);
+    (0..2).for_each(|_| fixture.reject_dead_letter_as_busy());
     set_properties(&mut fixture, &[]);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
-    fixture.complete_dead_letter(Ok(()));
     fixture.ack(1, 1, &[at(0), at(1), at(2)]);
     assert_eq!(fixture.topic.find_leak(), None);
 }

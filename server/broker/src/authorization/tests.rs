@@ -286,6 +286,7 @@ async fn dead_letters_need_the_permissions_of_the_role_that_set_the_policy() {
                 body: bytes::Bytes::new(),
             },
             remaining: None,
+            chunk: None,
         };
         let result = fixture.service.authorize_dead_letter(&topic("a"), &request);
         assert_eq!(result.is_ok(), is_allowed, "{role:?} {target}");

@@ -189,6 +189,16 @@ impl Forwarder {
                     ready: true,
                 });
             }
+            ClientEvent::ProducerReopened { producer_id } => {
+                self.reply(SessionEvent::ProducerReady {
+                    request_id: producer_id,
+                    producer_id,
+                    name: String::new(),
+                    last_sequence_id: -1,
+                    topic_epoch: None,
+                    ready: true,
+                });
+            }
             ClientEvent::Sent {
                 producer_id,
                 sequence_id,

@@ -27,8 +27,8 @@ struct Message {
     is_in_progress: bool,
     /// The highest redelivery count among the chunks.
     redelivery_count: u32,
-    /// The dead-letter topic rejected a chunk, so the chunks are now sent one at a time.
-    is_sequential: bool,
+    /// Its transfer to the dead-letter topic has been restarted after a stall.
+    has_stalled: bool,
 }
 
 impl ChunkedMessages {
@@ -142,16 +142,26 @@ impl ChunkedMessages {
             .collect()
     }
 
-    pub fn is_sequential(&self, position: Position) -> bool {
-        let message = self.by_position.get(&position);
-        let message = message.and_then(|key| self.messages.get(key));
-        message.is_some_and(|message| message.is_sequential)
+    /// Records that the message's dead-letter transfer stalled. Returns true the first time.
+    pub fn record_stall(&mut self, position: Position) -> bool {
+        let message = self.message_of(position);
+        message.is_some_and(|it| !std::mem::replace(&mut it.has_stalled, true))
     }
 
-    pub fn set_sequential(&mut self, position: Position) {
-        if let Some(message) = self.message_of(position) {
-            message.is_sequential = true;
-        }
+    /// The unacknowledged chunk before this one in its message.
+    pub fn previous(&self, position: Position) -> Option<Position> {
+        self.unacked_chunks(position)?
+            .range(..position)
+            .next_back()
+            .copied()
+    }
+
+    /// The unacknowledged chunk after this one in its message.
+    pub fn next(&self, position: Position) -> Option<Position> {
+        self.unacked_chunks(position)?
+            .range(position..)
+            .nth(1)
+            .copied()
     }
 
     /// Removes an acknowledged chunk. Returns [`Chunk::message`] if it was the last known one, so

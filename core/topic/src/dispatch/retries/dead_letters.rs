@@ -2,11 +2,12 @@
 //! acknowledged once the copy is on disk, so a crash can duplicate a message but not lose it.
 //! Failed transfers are retried.
 
+mod chunks;
+
 use super::Retries;
 use super::backoff::BackoffKind;
 use crate::TopicEffect;
 use crate::context::{Context, InFlight};
-use crate::dispatch::chunks::messages::ChunkedMessages;
 use crate::dispatch::{Dispatcher, TopicView};
 use hulse_events::{DeadLetterError, DeadLetterRequest, DeadLetterResponse, StoredEntry};
 use hulse_model::{AckSet, Instant, Position, TopicName};
@@ -17,9 +18,6 @@ use std::time::Duration;
 const IN_FLIGHT_MAX: usize = 64;
 /// Retry delay when too many transfers are in flight.
 const BUSY_RETRY_AFTER: Duration = Duration::from_millis(50);
-
-/// How long a chunk waits before rechecking the chunk before it.
-const CHUNK_WAIT: Duration = Duration::from_secs(10);
 
 /// How long closing the log waits for outstanding receipts. The dead-letter producer may be gone or
 /// rate limited.
@@ -42,16 +40,18 @@ pub(crate) struct Transfers {
 }
 
 /// The transfer of one entry.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Transfer {
     op_id: u64,
     bytes: u32,
     /// The entry has left the dispatch queues and must be requeued on failure. False from a rewind
     /// until the entry is read again.
     is_dequeued: bool,
-    /// The copy is stored and waits for the other chunks of its message, which are acknowledged
-    /// together.
-    is_stored: bool,
+    /// The uuid of a chunk's copy.
+    uuid: Option<String>,
+    /// Where and when the copy was stored. It waits for the other chunks of its message, which are
+    /// acknowledged together.
+    stored: Option<(TopicName, Instant)>,
 }
 
 impl Transfers {
@@ -96,25 +96,13 @@ impl Transfers {
         let stored = self
             .in_flight
             .iter()
-            .filter(|(_, transfer)| transfer.is_stored);
+            .filter(|(_, transfer)| transfer.stored.is_some());
         stored.map(|(position, _)| *position)
     }
 
     fn is_stored(&self, position: Position) -> bool {
         let transfer = self.in_flight.get(&position);
-        transfer.is_some_and(|transfer| transfer.is_stored)
-    }
-
-    /// The first chunk that must be sent before this one. Clients drop chunks that arrive out of
-    /// order.
-    fn chunk_before(&self, position: Position, messages: &ChunkedMessages) -> Option<Position> {
-        let is_sequential = messages.is_sequential(position);
-        let is_sent = |chunk: Position| match is_sequential {
-            true => self.is_stored(chunk),
-            false => self.is_in_flight(chunk),
-        };
-        let mut before = messages.unacked_chunks(position)?.range(..position);
-        before.find(|chunk| !is_sent(**chunk)).copied()
+        transfer.is_some_and(|transfer| transfer.stored.is_some())
     }
 
     /// Removes an acknowledged entry. A transfer still in flight stays until its response arrives.
@@ -127,7 +115,7 @@ impl Transfers {
     /// Removes stored transfers up to `mark_delete`.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         let is_kept = |position: &Position, transfer: &mut Transfer| {
-            *position > mark_delete || !transfer.is_stored
+            *position > mark_delete || transfer.stored.is_none()
         };
         self.in_flight.retain(is_kept);
     }
@@ -205,34 +193,28 @@ impl Dispatcher {
         let position = entry.position;
         let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
         let target = self.dead_letter_topic(view.topic);
+        if self.defer_chunk(position, bytes, now) {
+            return;
+        }
+        let op_id = ctx.next_op_id();
+        let new_uuid = || format!("{}-{}-{}-{op_id}", view.topic, self.name, ctx.now.wall.0);
+        let chunk = self.dead_letter_chunk(position, new_uuid);
         let Some(retries) = &mut self.retries else {
             return;
         };
-        if let Some(before) = retries
-            .transfers
-            .chunk_before(position, &self.chunked_messages)
-        {
-            let until = retries.backoff.until(before);
-            // The chunk normally resumes when the earlier one is stored. The timeout covers that
-            // one being acknowledged meanwhile.
-            let until = until.unwrap_or_else(|| now.after(CHUNK_WAIT));
-            return retries
-                .backoff
-                .add(position, until, BackoffKind::DeadLetter(bytes));
-        }
         if ctx.in_flight.dead_letters.len() >= IN_FLIGHT_MAX {
             return retries.defer_while_busy(position, bytes, now);
         }
         let transfer = Transfer {
-            op_id: ctx.next_op_id(),
+            op_id,
             bytes,
             is_dequeued: true,
-            is_stored: false,
+            uuid: chunk.as_ref().map(|chunk| chunk.uuid.clone()),
+            stored: None,
         };
-        let op_id = transfer.op_id;
         let target = match target {
             Ok(target) => target,
-            Err(reason) => return self.on_transfer_failed(position, transfer, reason, view, ctx),
+            Err(reason) => return self.on_transfer_failed(position, &transfer, reason, view, ctx),
         };
         retries.transfers.in_flight.insert(position, transfer);
         ctx.in_flight.dead_letters.insert(op_id, self.name.clone());
@@ -245,6 +227,7 @@ impl Dispatcher {
                 role: retries.policy.role.clone(),
                 entry,
                 remaining,
+                chunk,
             },
         )));
     }
@@ -266,101 +249,37 @@ impl Dispatcher {
         let Some(transfers) = self.retries.as_mut().map(|retries| &mut retries.transfers) else {
             return;
         };
-        let mut all = transfers.in_flight.iter();
-        let transfer = all.find(|(_, transfer)| transfer.op_id == response.op_id);
-        let Some((position, transfer)) = transfer.map(|(at, transfer)| (*at, *transfer)) else {
+        let is_answered = |_: &Position, it: &mut Transfer| it.op_id == response.op_id;
+        let answered = transfers.in_flight.extract_if(.., is_answered).next();
+        let Some((position, mut transfer)) = answered.filter(|_| !is_being_reset) else {
             return;
         };
-        transfers.in_flight.remove(&position);
-        if is_being_reset {
-            return;
-        }
+        let now = ctx.now.instant;
+        let previous = self.chunked_messages.previous(position);
+        let previous = previous.and_then(|it| transfers.in_flight.get(&it)?.stored.as_ref());
         match response.result {
-            Ok(()) => {
+            Ok(topic) if previous.is_some_and(|(other, _)| *other != topic) => {
+                let reason = "the topic or its partitions changed between two chunks".to_owned();
+                self.on_transfer_failed(position, &transfer, reason, view, ctx);
+            }
+            Ok(topic) => {
                 transfers.completed += 1;
-                transfers.failures = 0;
-                transfers.last_error = None;
-                let stored = Transfer {
-                    is_stored: true,
-                    ..transfer
-                };
-                transfers.in_flight.insert(position, stored);
-                self.send_chunk_after(position);
+                transfer.stored = Some((topic, now));
+                transfers.in_flight.insert(position, transfer);
+                match self.chunked_messages.next(position) {
+                    Some(next) => self.release_chunk(next),
+                    None => (transfers.failures, transfers.last_error) = (0, None),
+                }
             }
             Err(DeadLetterError::Rejected(reason)) => {
-                self.on_transfer_failed(position, transfer, reason, view, ctx);
-                self.restart_chunked_transfer(position);
+                self.on_transfer_failed(position, &transfer, reason, view, ctx);
             }
             Err(DeadLetterError::Busy) => {
                 let is_wanted = transfer.is_dequeued && !self.cursor.is_acked(position);
                 if let Some(retries) = self.retries.as_mut().filter(|_| is_wanted) {
-                    retries.defer_while_busy(position, transfer.bytes, ctx.now.instant);
+                    retries.defer_while_busy(position, transfer.bytes, now);
                 }
-                self.restart_chunked_transfer(position);
-            }
-        }
-    }
-
-    /// If a chunk failed after later chunks were sent, resends the whole message one chunk at a
-    /// time.
-    fn restart_chunked_transfer(&mut self, position: Position) {
-        let (Some(retries), Some(chunks)) = (
-            &mut self.retries,
-            self.chunked_messages.unacked_chunks(position),
-        ) else {
-            return;
-        };
-        let mut after = chunks.range(position..).skip(1);
-        if !after.any(|later| retries.transfers.is_in_flight(*later)) {
-            return;
-        }
-        let until = retries.backoff.until(position);
-        for chunk in chunks {
-            let other = retries.transfers.in_flight.remove(chunk);
-            let Some(other) = other.filter(|other| other.is_dequeued) else {
-                continue;
-            };
-            match until {
-                Some(until) => {
-                    let kind = BackoffKind::DeadLetter(other.bytes);
-                    retries.backoff.add(*chunk, until, kind);
-                }
-                None => self.replay.add(*chunk, other.bytes),
-            }
-        }
-        self.chunked_messages.set_sequential(position);
-    }
-
-    /// Releases the next chunk of a message once this one is stored.
-    fn send_chunk_after(&mut self, position: Position) {
-        let chunks = self.chunked_messages.unacked_chunks(position);
-        let mut after = chunks.into_iter().flat_map(|all| all.range(position..));
-        let Some(next) = after.nth(1).copied() else {
-            return;
-        };
-        let retries = self.retries.as_mut();
-        if let Some(bytes) = retries.and_then(|retries| retries.backoff.take_dead_letter(next)) {
-            self.replay.add(next, bytes);
-        }
-    }
-
-    /// Requeues the transferred or in-flight chunks of messages that were only partly sent.
-    pub(super) fn cancel_partial_transfers(&mut self) {
-        let Some(retries) = &mut self.retries else {
-            return;
-        };
-        let is_partial = |position: &Position| {
-            let chunks = self.chunked_messages.unacked_chunks(*position);
-            chunks.is_some_and(|all| {
-                !all.iter()
-                    .all(|entry| retries.transfers.is_in_flight(*entry))
-            })
-        };
-        let partial: Vec<Position> = retries.transfers.positions().filter(is_partial).collect();
-        for position in partial {
-            let entry = retries.transfers.in_flight.remove(&position);
-            if let Some(entry) = entry.filter(|entry| entry.is_dequeued) {
-                self.replay.add(position, entry.bytes);
+                self.on_chunk_not_sent(position, now);
             }
         }
     }
@@ -387,7 +306,7 @@ impl Dispatcher {
     fn on_transfer_failed(
         &mut self,
         position: Position,
-        transfer: Transfer,
+        transfer: &Transfer,
         reason: String,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
@@ -409,6 +328,7 @@ impl Dispatcher {
             let kind = BackoffKind::DeadLetter(transfer.bytes);
             retries.backoff.add(position, until, kind);
         }
+        self.requeue_chunks(position, .., until);
     }
 
     /// When an entry's backoff ends, and the last transfer error if it should have been
