@@ -9,7 +9,7 @@ use hulse_pulsar_wire::checksum::crc32c;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
-use hulse_pulsar_wire::replication::SOURCE_POSITION_PROPERTY;
+use hulse_pulsar_wire::replication::{OWN_SEQUENCE_ID_PROPERTY, SOURCE_POSITION_PROPERTY};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -80,9 +80,18 @@ impl<'a> Entry<'a> {
                 .any(|field| field.number == REPLICATE_TO && field.value == cluster.as_bytes())
     }
 
+    /// Whether more chunks of its message follow.
+    pub fn is_non_final_chunk(&self) -> bool {
+        let chunk = self
+            .metadata
+            .chunk_id
+            .zip(self.metadata.num_chunks_from_msg);
+        chunk.is_some_and(|(id, count)| id < count.saturating_sub(1))
+    }
+
     /// A copy with these changes and a new checksum.
     pub fn rewrite(&self, changes: Changes<'_>) -> Bytes {
-        let added = MessageMetadata {
+        let mut added = MessageMetadata {
             producer_name: changes.producer.map(|(name, _)| name.to_owned()),
             sequence_id: changes.producer.map(|(_, sequence_id)| sequence_id),
             replicated_from: changes.replicated_from.map(str::to_owned),
@@ -93,6 +102,12 @@ impl<'a> Entry<'a> {
             })),
             ..MessageMetadata::default()
         };
+        if changes.producer.is_some() && self.is_non_final_chunk() {
+            added.properties.push(KeyValue {
+                key: Some(OWN_SEQUENCE_ID_PROPERTY.to_owned()),
+                value: added.producer_name.clone(),
+            });
+        }
         let is_removed = |field: &Field<'_>| match field.number {
             PRODUCER_NAME | SEQUENCE_ID | HIGHEST_SEQUENCE_ID => added.producer_name.is_some(),
             REPLICATED_FROM => added.replicated_from.is_some(),

@@ -10,6 +10,10 @@ pub const REPLICATOR_PREFIX: &str = "pulsar.repl.";
 /// `LEDGER:ENTRY`.
 pub const SOURCE_POSITION_PROPERTY: &str = "__MSG_PROP_REPL_SOURCE_POSITION";
 
+/// The property with which the edge link marks a chunk that has a sequence id of its own. Its value
+/// is the producer's name, so that it means nothing when another producer copies it.
+pub const OWN_SEQUENCE_ID_PROPERTY: &str = "hulse.own-sequence-id";
+
 /// The highest sequence id in the receipt of a marker, if the other receipts carry source
 /// positions.
 pub const MARKER_RECEIPT: u64 = 1 << 63;

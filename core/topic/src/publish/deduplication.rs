@@ -24,7 +24,9 @@ use crate::ledgers::Ledgers;
 use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
 use hulse_model::{Instant, Position};
 use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::replication::OWN_SEQUENCE_ID_PROPERTY;
 use sequences::Sequences;
 use snapshots::Snapshots;
 use sources::SourceMark;
@@ -203,7 +205,7 @@ fn highest(first: u64, highest: Option<u64>) -> i64 {
 
 /// How an entry affects its producer's sequence id.
 enum EntryKind {
-    /// A message, a batch or a last chunk: advances the sequence id.
+    /// A message, a batch, a last chunk or a chunk of the edge link: advances the sequence id.
     Complete,
     /// An earlier chunk. All chunks of a message have one sequence id.
     NonFinalChunk,
@@ -218,9 +220,21 @@ fn kind_of(entry: &[u8]) -> EntryKind {
         return EntryKind::Marker;
     };
     match (metadata.chunk_id, metadata.num_chunks_from_msg) {
-        (Some(chunk), Some(chunks)) if chunk < chunks.saturating_sub(1) => EntryKind::NonFinalChunk,
+        (Some(chunk), Some(chunks))
+            if chunk < chunks.saturating_sub(1) && !headers.is_some_and(has_own_sequence_id) =>
+        {
+            EntryKind::NonFinalChunk
+        }
         _ => EntryKind::Complete,
     }
+}
+
+fn has_own_sequence_id(chunk: EntryHeaders<'_>) -> bool {
+    lenient::message_metadata(chunk.metadata).is_ok_and(|metadata| {
+        let mut properties = metadata.properties.iter();
+        properties
+            .any(|it| it.key() == OWN_SEQUENCE_ID_PROPERTY && it.value == metadata.producer_name)
+    })
 }
 
 impl Deduplication {

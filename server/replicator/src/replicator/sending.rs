@@ -287,10 +287,7 @@ impl Sending {
         match source.position {
             Some(position) if is_edge => {
                 encoded.sequence_id = sequence_id_of(position)?;
-                let is_last_chunk = metadata.chunk_id
-                    == metadata.num_chunks_from_msg.map(|it| it.saturating_sub(1));
-                if encoded.is_chunk
-                    && !is_last_chunk
+                if entry.is_non_final_chunk()
                     && Some(encoded.sequence_id) <= self.stored_sequence_id
                     && !source.was_rejected
                 {

@@ -80,6 +80,45 @@ fn forwarding_resumes_in_order_and_without_duplicates_after_kills_and_lost_recei
     assert_eq!(receive_texts(&service, "sales-1", 121)[120], "new0");
 }
 
+/// The C++ and Python clients discard a message with a repeated chunk.
+#[test]
+fn a_kill_in_the_middle_of_a_chunked_message_repeats_no_chunk() {
+    let folder = tempfile::tempdir().unwrap();
+    let (service, relay) = (cloud(&folder, &[DEDUPLICATE]), Relay::start());
+    relay.connect(Some(&service));
+    let start = || edge(&folder, &relay.url, &["hulse.edge.forwardTopics=t"]);
+    let (broker, sent) = (start(), ["a".repeat(2500), "b".repeat(2500)]);
+    let publish = |texts| {
+        publish(&broker, "t", texts, |it| {
+            it.batching(None).max_chunk_bytes(1000)
+        })
+    };
+    let stored = || {
+        get(
+            &service,
+            "/admin/v2/persistent/public/default/t/internalStats",
+        )["numberOfEntries"]
+            .take()
+    };
+    publish(&sent[..1]);
+    wait_for(|| link(&broker, "t")["replicationBacklog"].take(), 0);
+
+    let rate = "namespaces/public/default/replicatorDispatchRate";
+    let one_entry = json!({"dispatchThrottlingRateInMsg": 1, "ratePeriodInSecond": 3600});
+    admin(&broker, "POST", rate, one_entry);
+    relay.mute();
+    publish(&sent[1..]);
+    wait_for(stored, 4);
+    broker.kill();
+
+    relay.connect(Some(&service));
+    let broker = start();
+    admin(&broker, "DELETE", rate, ());
+    wait_for(|| link(&broker, "t")["replicationBacklog"].take(), 0);
+    assert_eq!(stored(), 6);
+    assert_eq!(receive_texts(&service, "t", 2), sent);
+}
+
 #[test]
 fn pulling_resumes_and_a_topic_in_both_directions_does_not_loop() {
     let folder = tempfile::tempdir().unwrap();
