@@ -228,7 +228,15 @@ impl Dispatcher {
         }
         let count = self.chunked_messages.effective_redelivery_count(position);
         let count = count.unwrap_or_else(|| self.replay.redelivery_count(position));
-        if retries.policy.is_exhausted(count) {
+        // A consumer that got the first chunk before the policy was set needs the others.
+        let is_being_delivered = || {
+            let chunks = self.chunked_messages.unacked_chunks(position);
+            chunks.and_then(|all| all.first()).is_some_and(|first| {
+                let mut consumers = self.consumers.iter();
+                consumers.any(|it| it.pending_acks.contains_key(first))
+            })
+        };
+        if retries.policy.is_exhausted(count) && !is_being_delivered() {
             if let Some(entry) = self.take_head(source) {
                 self.send_to_dead_letter_topic(entry, cost.ack_set.clone(), view, ctx);
             }

@@ -104,6 +104,7 @@ impl Dispatcher {
         let left = until.since(now.instant);
         Some(match last_error.map(str::to_owned) {
             Some(cause) => Reason::DeadLetterFailed { cause, left },
+            None if self.is_queued_for_dead_letter(position) => Reason::DeadLetterQueued,
             None => Reason::Backoff { left },
         })
     }

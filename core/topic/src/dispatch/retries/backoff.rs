@@ -139,6 +139,14 @@ impl BackoffQueue {
         Some(kind)
     }
 
+    /// Whether an entry awaits a dead-letter transfer.
+    pub fn has_dead_letter(&self, position: Position) -> bool {
+        matches!(
+            self.entries.get(&position),
+            Some((_, BackoffKind::DeadLetter(_)))
+        )
+    }
+
     /// Removes an entry that awaits a dead-letter transfer and returns its size.
     pub fn take_dead_letter(&mut self, position: Position) -> Option<u32> {
         let Some((_, BackoffKind::DeadLetter(bytes))) = self.entries.get(&position).copied() else {

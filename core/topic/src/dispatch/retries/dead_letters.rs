@@ -350,6 +350,12 @@ impl Dispatcher {
         retries.any(|retries| retries.transfers.is_in_flight(position))
     }
 
+    /// Whether an entry waits for its transfer to start.
+    pub(crate) fn is_queued_for_dead_letter(&self, position: Position) -> bool {
+        let mut retries = self.retries.iter();
+        retries.any(|it| it.backoff.has_dead_letter(position))
+    }
+
     /// Number of entries transferred to the dead-letter topic.
     pub(crate) fn dead_letters(&self) -> u64 {
         self.retries

@@ -61,6 +61,8 @@ pub(crate) enum Reason {
     DeadLettering {
         to: String,
     },
+    /// It waits to be sent to the dead-letter topic.
+    DeadLetterQueued,
     /// Sending it to the dead-letter topic failed.
     DeadLetterFailed {
         cause: String,
@@ -164,6 +166,7 @@ impl Reason {
                 | Reason::Delayed { .. }
                 | Reason::Backoff { .. }
                 | Reason::DeadLettering { .. }
+                | Reason::DeadLetterQueued
                 | Reason::DeadLetterFailed { .. }
                 | Reason::Damaged
                 | Reason::UnassignedKey
@@ -188,7 +191,7 @@ impl Reason {
             Reason::PendingAck { .. } => "pending-ack",
             Reason::Aborted => "aborted",
             Reason::Delayed { .. } => "delayed",
-            Reason::Backoff { .. } => "resting",
+            Reason::Backoff { .. } | Reason::DeadLetterQueued => "resting",
             Reason::DeadLettering { .. } => "dead-letter",
             Reason::DeadLetterFailed { .. } => "dead-letter-refused",
             Reason::FailoverDelay { .. } => "handover",
@@ -331,6 +334,10 @@ impl Display for Reason {
             Reason::DeadLettering { to } => write!(
                 out,
                 "it reached the subscription's delivery limit and is being moved to {to}"
+            ),
+            Reason::DeadLetterQueued => write!(
+                out,
+                "it reached the subscription's delivery limit and is queued for the dead-letter topic"
             ),
             Reason::DeadLetterFailed { cause, left } => write!(
                 out,

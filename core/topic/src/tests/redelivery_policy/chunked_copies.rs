@@ -65,6 +65,11 @@ fn a_copy_continues_after_a_busy_producer() {
         let mut fixture = transferring(kind);
         let stored = store(&mut fixture, busy);
         cancel_requests(&mut fixture);
+        assert!(
+            why(&fixture, 2)
+                .1
+                .contains("queued for the dead-letter topic")
+        );
         fixture.advance(50);
         let mut unanswered = None;
         for request in &fixture.dead_letter_requests {
@@ -125,4 +130,22 @@ fn a_copy_interrupted_after_its_policy_is_removed_is_delivered_whole() {
     cancel_requests(&mut fixture);
     fixture.advance(50);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
+}
+
+#[test]
+fn a_policy_set_during_a_redelivery_waits_for_its_end() {
+    for kind in [Shared, KeyShared] {
+        let mut fixture = Fixture::new();
+        fixture.subscribe(1, subscribe(1, kind));
+        fixture.flow(1, 1, 4);
+        fixture.producer(900, 1, None);
+        publish_chunks(&mut fixture, 0..3);
+        fixture.redeliver(1, 1, &[at(2)], None);
+        assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 0]);
+        set_properties(&mut fixture, &[ONE_DELIVERY]);
+        fixture.flow(1, 1, 10);
+        assert_eq!(fixture.take_entry_ids(1), [1, 2]);
+        fixture.redeliver(1, 1, &[at(2)], None);
+        assert_eq!(finish(fixture, Vec::new()), [[0, 1, 2]]);
+    }
 }
