@@ -14,7 +14,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A write blocked for this long means that the broker has stopped reading.
-const WRITE_STALL_TIMEOUT: Duration = Duration::from_millis(500);
+pub const WRITE_STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Larger than any frame the broker sends in these tests.
 const FRAME_BYTES_MAX: u32 = 6 * 1024 * 1024;

@@ -5,6 +5,7 @@ mod cluster;
 mod cursors;
 mod deletion;
 mod dropped_ledgers;
+mod entry_metadata;
 mod fault_injection;
 mod full_bookies;
 mod offload;

@@ -79,3 +79,18 @@ fn only_a_policy_that_somebody_set_causes_a_warning() {
         "{log}"
     );
 }
+
+#[test]
+fn the_v5_api_has_a_switch_and_a_limit_per_connection() {
+    let lookup = |id| format!(r#"SCALABLE_TOPIC_LOOKUP session_id={id} topic="t""#);
+    for (settings, allowed, reason) in [
+        (&["scalableTopicsEnabled=false"][..], 0, "are disabled"),
+        (&[], 10_000, "may have 10000"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = Broker::start(folder.path(), settings);
+        let mut peer = Peer::connected(&broker);
+        (0..allowed).for_each(|id| peer.expect(&lookup(id), "segments="));
+        peer.expect(&lookup(allowed), reason);
+    }
+}

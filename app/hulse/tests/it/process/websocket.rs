@@ -1,6 +1,7 @@
 //! The guards and limits of the WebSocket API. `client::websocket` has its features.
 
 use crate::client::support::{block_on, eventually, publish_padded, run_with};
+use crate::peer::WRITE_STALL_TIMEOUT;
 use crate::support::{Broker, standalone};
 use crate::websocket_client::{Socket, payload};
 use futures_util::{SinkExt, StreamExt};
@@ -8,6 +9,8 @@ use hulse_admin_compare::authorization::{SUPERUSER, expiring_token, settings, to
 use hulse_client::Compression;
 use serde_json::json;
 use std::process::Stdio;
+use tokio::time::timeout;
+use tokio_websockets::Message;
 
 const PRODUCER: &str = "v2/producer/persistent/public/default/t";
 const CONSUMER: &str = "v2/consumer/persistent/public/default/t/s";
@@ -149,6 +152,48 @@ fn a_misspelled_nack_acknowledges_nothing() {
 }
 
 #[test]
+fn only_an_ack_removes_a_message_of_an_earlier_socket() {
+    with_broker(&[], async |broker| {
+        let mut earlier = Socket::open(&broker.web, CONSUMER).await.unwrap();
+        let mut answers = Vec::new();
+        for kind in ["ack", "negativeAcknowledge"] {
+            broker.produce("t", &[kind]);
+            answers.push(json!({"type": kind, "messageId": earlier.receive().await["messageId"]}));
+        }
+        earlier.0.close().await.unwrap();
+        let paused = format!("{CONSUMER}?pullMode=true");
+        let mut later = Socket::open(&broker.web, &paused).await.unwrap();
+        for answer in answers {
+            later.send(answer).await;
+        }
+        later.0.close().await.unwrap();
+        broker.produce("t", &["last"]);
+        assert_eq!(
+            broker.consume("t", 1, &["-s", "s"]),
+            ["negativeAcknowledge"]
+        );
+    });
+}
+
+#[test]
+fn a_producer_that_returns_is_deduplicated_on_a_partitioned_topic() {
+    run_with(&["brokerDeduplicationEnabled=true"], async |it| {
+        it.partition("t", 4);
+        it.topic_admin("PUT", "t/subscription/s", "");
+        let path = format!(
+            "v2/producer/persistent/{}/t?producerName=p&initialSequenceId=0",
+            it.namespace
+        );
+        for _ in 0..8 {
+            let mut producer = Socket::open(&it.web, &path).await.unwrap();
+            assert_eq!(producer.publish("m").await, "ok");
+            producer.0.close().await.unwrap();
+        }
+        assert_eq!(it.total_backlog("t"), 1);
+    });
+}
+
+#[test]
 fn new_messages_are_not_batched_with_duplicates() {
     with_broker(&["brokerDeduplicationEnabled=true"], async |broker| {
         let mut consumer = Socket::open(&broker.web, CONSUMER).await.unwrap();
@@ -271,5 +316,25 @@ fn sockets_that_are_not_read_take_a_bounded_part_of_a_backlog() {
             it["msgBacklog"] == 40 && it["msgOutCounter"].as_u64() < Some(15)
         };
         assert_eq!(subscriptions().into_iter().filter(is_held_back).count(), 30);
+    });
+}
+
+#[test]
+fn a_socket_is_not_read_while_its_answers_are_not() {
+    with_broker(&[], async |broker| {
+        let text = json!({"payload": "", "context": "c".repeat(10_000)}).to_string();
+        for message in [Message::text(text), Message::ping(vec![0; 125])] {
+            let mut socket = Socket::open(&broker.web, PRODUCER).await.unwrap();
+            let tcp = socket.0.get_ref().tcp();
+            rustix::net::sockopt::set_socket_send_buffer_size(tcp, 64 * 1024).unwrap();
+            let mut accepted = 0;
+            while let Ok(sent) = timeout(WRITE_STALL_TIMEOUT, socket.0.feed(message.clone())).await
+            {
+                sent.unwrap();
+                accepted += message.as_payload().len();
+                // More than the kernel's buffers hold.
+                assert!(accepted < 96 << 20, "the broker applied no backpressure");
+            }
+        }
     });
 }

@@ -60,6 +60,13 @@ async fn start_with(
     settings: BrokerSettings,
     coordinators: Option<u32>,
 ) -> ([Broker; 2], [String; 2]) {
+    start_each([settings.clone(), settings], coordinators).await
+}
+
+async fn start_each(
+    [first, second]: [BrokerSettings; 2],
+    coordinators: Option<u32>,
+) -> ([Broker; 2], [String; 2]) {
     let stores = SharedStores::default();
     let cluster = NewCluster {
         name: "c".to_owned(),
@@ -71,12 +78,12 @@ async fn start_with(
     initialize_cluster(stores.open().metadata, &cluster)
         .await
         .unwrap();
-    let start = async || {
-        Broker::start_in_cluster(settings.clone(), stores.open(), crate::start)
+    let start = async |settings| {
+        Broker::start_in_cluster(settings, stores.open(), crate::start)
             .await
             .unwrap()
     };
-    let brokers = [start().await, start().await];
+    let brokers = [start(first).await, start(second).await];
     let members = async || {
         call(&brokers[0], SUPERUSER, "GET", "/admin/v2/brokers/c", "")
             .await

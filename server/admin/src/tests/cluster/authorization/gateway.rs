@@ -156,3 +156,19 @@ async fn sockets_with_a_client_certificate_follow_their_topic_over_tls() {
     assert_eq!(reader.consume().await, "after");
     gateway.stop().await;
 }
+
+/// As during a rolling restart that turns authentication on.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_without_authentication_does_not_lend_its_credentials() {
+    let (mut owner, mut unsecured) = (secured(), secured());
+    owner.authentication.anonymous_role = "guest".to_owned();
+    unsecured.authentication.enabled = false;
+    unsecured.authorization.is_enabled = false;
+    let (brokers, [protected, own]) = start_each([owner, unsecured], None).await;
+    let web = brokers[1].web_address().to_string();
+    for (topic, status) in [(own, None), (protected, Some(403))] {
+        let opened = Socket::open(&web, &path("producer", &topic)).await;
+        assert_eq!(opened.err(), status);
+    }
+    futures_util::future::join_all(brokers.map(Broker::stop)).await;
+}
