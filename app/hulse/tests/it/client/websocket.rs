@@ -338,6 +338,7 @@ fn a_non_persistent_topic_delivers_more_than_the_window() {
                 .contains(r#""availablePermits":50"#)
         })
         .await;
+        let mut repeated = Vec::new();
         for number in (0..120).map(|it| it.to_string()) {
             assert_eq!(producer.publish(&number).await, "ok");
             if it.is_hulse {
@@ -345,11 +346,15 @@ fn a_non_persistent_topic_delivers_more_than_the_window() {
                 continue;
             }
             // Under load, Pulsar drops a message now and then although the consumer has permits.
-            while tokio::time::timeout(20 * SOON, consumer.consume())
-                .await
-                .is_err()
-            {
-                assert_eq!(producer.publish(&number).await, "ok");
+            loop {
+                match tokio::time::timeout(20 * SOON, consumer.consume()).await {
+                    Ok(text) if text == number => break,
+                    Ok(text) => assert!(repeated.contains(&text), "{text} instead of {number}"),
+                    Err(_) => {
+                        repeated.push(number.clone());
+                        assert_eq!(producer.publish(&number).await, "ok");
+                    }
+                }
             }
         }
     });
