@@ -7,6 +7,8 @@ use hulse_events::SubscriptionType::{Exclusive, Shared};
 use hulse_events::{AccessMode, BacklogQuota, BacklogQuotaPolicy, LogRequest, Publish};
 use hulse_events::{AdminOp, SessionEvent, TopicCommand};
 use hulse_model::Position;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -150,6 +152,30 @@ fn sequence_id_is_recorded_at_last_chunk() {
         .map(|(_, at)| *at)
         .collect();
     assert_eq!(found, [0, 1, 2, 3, 4, -1, -1, -1]);
+}
+
+/// An application may copy the property, and all its chunks have one sequence id.
+#[test]
+fn only_the_named_producer_has_a_sequence_id_per_chunk() {
+    for (named, last) in [("p", 4), ("edge", -1)] {
+        let mut fixture = with_deduplication(|_| {});
+        last_sequence_id(&mut fixture, 1);
+        let metadata = MessageMetadata {
+            producer_name: Some("p".to_owned()),
+            sequence_id: Some(4),
+            publish_time: Some(1),
+            chunk_id: Some(0),
+            num_chunks_from_msg: Some(2),
+            properties: vec![KeyValue {
+                key: Some("hulse.own-sequence-id".to_owned()),
+                value: Some(named.to_owned()),
+            }],
+            ..MessageMetadata::default()
+        };
+        publish(&mut fixture, (4, None), encode_entry(&metadata, b"c"));
+        fixture.crash();
+        assert_eq!(last_sequence_id(&mut fixture, 1), last);
+    }
 }
 
 #[test]
