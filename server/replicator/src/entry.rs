@@ -80,15 +80,6 @@ impl<'a> Entry<'a> {
                 .any(|field| field.number == REPLICATE_TO && field.value == cluster.as_bytes())
     }
 
-    /// Whether more chunks of its message follow.
-    pub fn is_non_final_chunk(&self) -> bool {
-        let chunk = self
-            .metadata
-            .chunk_id
-            .zip(self.metadata.num_chunks_from_msg);
-        chunk.is_some_and(|(id, count)| id < count.saturating_sub(1))
-    }
-
     /// A copy with these changes and a new checksum.
     pub fn rewrite(&self, changes: Changes<'_>) -> Bytes {
         let mut added = MessageMetadata {
@@ -102,7 +93,7 @@ impl<'a> Entry<'a> {
             })),
             ..MessageMetadata::default()
         };
-        if changes.producer.is_some() && self.is_non_final_chunk() {
+        if changes.producer.is_some() && self.metadata.is_non_final_chunk() {
             added.properties.push(KeyValue {
                 key: Some(OWN_SEQUENCE_ID_PROPERTY.to_owned()),
                 value: added.producer_name.clone(),

@@ -37,6 +37,8 @@ pub(crate) struct Replicator {
     /// The last entry that the remote rejected. Nothing follows it until it is confirmed, so that
     /// later entries are not stored again with each attempt.
     rejected: Option<Position>,
+    /// A policy of the remote topic has rejected an entry, perhaps for its size.
+    has_hit_limit: bool,
 }
 
 enum Step {
@@ -66,6 +68,7 @@ impl Replicator {
             step: Step::Retrying,
             failures: 0,
             rejected: None,
+            has_hit_limit: false,
         }
     }
 

@@ -77,6 +77,12 @@ impl MetadataPeek<'_> {
             .max(1)
     }
 
+    /// Whether more chunks of its message follow.
+    pub fn is_non_final_chunk(&self) -> bool {
+        let chunk = self.chunk_id.zip(self.num_chunks_from_msg);
+        chunk.is_some_and(|(id, count)| id < count.saturating_sub(1))
+    }
+
     /// The compression type, if known to this protocol version.
     pub fn known_compression(&self) -> Option<CompressionType> {
         CompressionType::try_from(self.compression).ok()

@@ -219,13 +219,9 @@ fn kind_of(entry: &[u8]) -> EntryKind {
     let Some(metadata) = metadata.filter(|metadata| metadata.marker_type.is_none()) else {
         return EntryKind::Marker;
     };
-    match (metadata.chunk_id, metadata.num_chunks_from_msg) {
-        (Some(chunk), Some(chunks))
-            if chunk < chunks.saturating_sub(1) && !headers.is_some_and(has_own_sequence_id) =>
-        {
-            EntryKind::NonFinalChunk
-        }
-        _ => EntryKind::Complete,
+    match metadata.is_non_final_chunk() && !headers.is_some_and(has_own_sequence_id) {
+        true => EntryKind::NonFinalChunk,
+        false => EntryKind::Complete,
     }
 }
 

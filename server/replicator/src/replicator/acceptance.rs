@@ -4,6 +4,7 @@
 //! then drops the retry. It does not announce a topic's limits. So an entry that exceeds all
 //! confirmed ones in some respect is followed only by entries that the same limit would reject too.
 
+use hulse_client_core::EncodedEntry;
 use hulse_pulsar_wire::peek::MetadataPeek;
 
 /// What a topic policy can limit: an entry's size, its delay and its lack of encryption.
@@ -11,15 +12,14 @@ use hulse_pulsar_wire::peek::MetadataPeek;
 pub(super) struct Demands([u64; 3]);
 
 impl Demands {
-    /// `bytes` is the entry's size as it is sent.
-    pub fn of(metadata: &MetadataPeek<'_>, bytes: usize) -> Demands {
-        let is_exempt_from_size_limit = metadata.num_chunks_from_msg > Some(1);
+    pub fn of(metadata: &MetadataPeek<'_>, sent: &EncodedEntry) -> Demands {
+        let is_exempt_from_size_limit = sent.is_chunk;
         let due_ms = (metadata.deliver_at_time_ms).and_then(|it| u64::try_from(it).ok());
         Demands([
             if is_exempt_from_size_limit {
                 0
             } else {
-                bytes as u64
+                sent.bytes.len() as u64
             },
             due_ms.unwrap_or(0).saturating_sub(metadata.publish_time_ms),
             u64::from(!metadata.encrypted),

@@ -14,7 +14,7 @@ use hulse_events::Delivery;
 use hulse_events::replication::{EDGE_REMOTE, ReplicatorProgress, ReplicatorUpdate};
 use hulse_model::{Domain, Position};
 use hulse_pulsar_wire::frame::max_frame_size;
-use hulse_pulsar_wire::proto::CommandSendError;
+use hulse_pulsar_wire::proto::{CommandSendError, ServerError};
 use hulse_pulsar_wire::replication::is_replication_marker;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl Sending {
 enum Disposition {
     Send(EncodedEntry, Option<Origin>, Demands),
     Skip,
-    /// A chunk that the remote has received and would store again, because it deduplicates only a
+    /// A chunk that the remote has received and may store again, if it deduplicates only a
     /// message's last chunk. Its write may still fail, so the next receipt confirms it.
     AlreadySent,
     Expired(u32),
@@ -161,6 +161,7 @@ impl Replicator {
         match rejected.filter(|_| self.topic.domain() == Domain::Persistent) {
             Some(position) => {
                 self.rejected = rejected;
+                self.has_hit_limit |= error.error() == ServerError::NotAllowedError;
                 refused(&format!("entry {position}"), error.message())
             }
             None => refused("an entry", error.message()),
@@ -186,6 +187,7 @@ impl Replicator {
                         position: Some(position).filter(|_| topic.domain() == Domain::Persistent),
                         ttl,
                         was_rejected: self.rejected == Some(position),
+                        has_hit_limit: self.has_hit_limit,
                     };
                     sending.decide(&entry, &source, &links.remote, ctx)?
                 }
@@ -257,6 +259,7 @@ struct Source {
     position: Option<Position>,
     ttl: Duration,
     was_rejected: bool,
+    has_hit_limit: bool,
 }
 
 impl Sending {
@@ -287,12 +290,15 @@ impl Sending {
         match source.position {
             Some(position) if is_edge => {
                 encoded.sequence_id = sequence_id_of(position)?;
-                if entry.is_non_final_chunk()
+                if metadata.is_non_final_chunk()
                     && Some(encoded.sequence_id) <= self.stored_sequence_id
                     && !source.was_rejected
                 {
                     return Ok(Disposition::AlreadySent);
                 }
+                // With this flag, Apache Pulsar exempts a non-final chunk from deduplication as well as
+                // from the topic's size limit.
+                encoded.is_chunk &= !metadata.is_non_final_chunk() || source.has_hit_limit;
                 changes.producer = Some((self.producer_name.as_str(), encoded.sequence_id));
             }
             Some(position) => {
@@ -315,7 +321,7 @@ impl Sending {
         };
         encoded.bytes = entry.rewrite(changes);
         self.sent += 1;
-        let demands = Demands::of(metadata, encoded.bytes.len());
+        let demands = Demands::of(metadata, &encoded);
         Ok(Disposition::Send(encoded, origin, demands))
     }
 }

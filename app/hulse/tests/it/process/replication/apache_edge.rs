@@ -2,9 +2,11 @@
 
 use super::clients::{finish, producer, subscribe};
 use super::regions::{Mesh, Region, wait_until};
-use crate::process::regions::{RETAIN, Relay, publish, publish_singly, receive_texts, stats};
+use crate::process::regions::{
+    RETAIN, Relay, admin, publish, publish_singly, receive_texts, stats,
+};
 use crate::support::Broker;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 #[test]
 #[ignore = "needs Apache Pulsar"]
@@ -34,15 +36,18 @@ fn lost_receipts_and_a_kill_repeat_no_message_or_chunk_and_pulling_works() {
             stats(edge, "t")["replication"]["@edge"]["replicationBacklog"] == 0
         });
     };
-    // The second has five chunks.
-    let texts = ["the first", &"x".repeat(4500), "a", "b"].map(str::to_owned);
+    // The second has five chunks. They are smaller than the first, so none waits for a receipt.
+    let texts = [&"w".repeat(2000), &"x".repeat(4500), "a", "b"].map(str::to_owned);
     let edge = start();
     publish_singly(&edge, "t", &texts[..1]);
     wait_until_forwarded(&edge);
     relay.mute();
-    publish(&edge, "t", &texts[1..3], |producer| {
-        producer.batching(None).chunking(true).max_chunk_bytes(1000)
-    });
+    let publish_chunked = |edge: &Broker, texts| {
+        publish(edge, "t", texts, |producer| {
+            producer.batching(None).chunking(true).max_chunk_bytes(1000)
+        })
+    };
+    publish_chunked(&edge, &texts[1..3]);
     wait_until("Apache Pulsar has the entries", || stored_entries() == 7);
     edge.kill();
 
@@ -53,6 +58,34 @@ fn lost_receipts_and_a_kill_repeat_no_message_or_chunk_and_pulling_works() {
     for text in &texts {
         assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
     }
+
+    // A kill in the middle of a message.
+    let rate = "namespaces/public/default/replicatorDispatchRate";
+    let one_entry = json!({"dispatchThrottlingRateInMsg": 1, "ratePeriodInSecond": 3600});
+    admin(&edge, "POST", rate, one_entry);
+    relay.mute();
+    publish_chunked(&edge, &texts[1..2]);
+    wait_until("Apache Pulsar has a chunk", || stored_entries() == 9);
+    edge.kill();
+    let edge = start();
+    admin(&edge, "DELETE", rate, ());
+    wait_until_forwarded(&edge);
+    assert_eq!(stored_entries(), 13);
+    assert_eq!(finish(consumer.receive()).payload(), texts[1].as_bytes());
+
+    // A size limit between the last chunk and the others.
+    edge.signal("TERM");
+    let limit = format!("/admin/v2/persistent/{namespace}/t/maxMessageSize");
+    assert_eq!(apache.call("POST", &limit, "900").0, 204);
+    wait_until("the limit is set", || {
+        apache.call("GET", &limit, "").1 == "900"
+    });
+    let edge = start();
+    publish_chunked(&edge, &texts[1..3]);
+    for text in &texts[1..3] {
+        assert_eq!(finish(consumer.receive()).payload(), text.as_bytes());
+    }
+    assert_eq!(stored_entries(), 19);
 
     let down = format!("persistent://{namespace}/down");
     wait_until("the edge link pulls", || {
