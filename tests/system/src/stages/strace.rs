@@ -39,9 +39,9 @@ fn check_receipt_order(workspace: &Workspace) -> Result<()> {
         "-f",
         "-y",
         "-ttt",
-        // Capture enough bytes to recognize a receipt.
+        // A receipt can follow other responses in one write.
         "-s",
-        "64",
+        "1024",
         "-e",
         "trace=pwrite64,pwritev,pwritev2,fdatasync,fsync,write,writev,sendto,sendmsg",
     ]);
