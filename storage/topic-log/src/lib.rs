@@ -5,8 +5,8 @@
 //! emits [`Effect`]s. Rollover and trimming are decided in `managed-ledger`, and dispatch in the
 //! topic.
 //!
-//! Start with [`logs`], then [`read`] and [`cache`]. [`memory`] implements the same interface with
-//! fault injection, and [`suite`] holds the conformance tests for both.
+//! Start with [`logs`], then [`read`] and [`cache`]. [`suite`] holds the conformance tests, which
+//! run on each kind of store.
 
 pub mod logs;
 
@@ -16,8 +16,6 @@ pub mod find;
 pub mod read;
 mod retention;
 pub mod settings;
-
-pub mod memory;
 
 pub mod suite;
 

@@ -1,6 +1,6 @@
-//! Conformance tests for implementations of the topic log interface.
+//! Conformance tests for topic logs, on any ledger store and metadata store.
 //!
-//! An implementation provides [`LogsUnderTest`] in its tests, and calls [`run`] with error-free
+//! A test implements [`LogsUnderTest`] for its stores, and calls [`run`] with error-free
 //! logs and [`run_with_faults()`] with all faults enabled. A failed check panics with the violated
 //! guarantee.
 

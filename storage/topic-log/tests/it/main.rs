@@ -1,4 +1,3 @@
 //! The integration tests of this crate.
 
-mod memory;
 mod stores;
