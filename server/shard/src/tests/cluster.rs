@@ -8,7 +8,8 @@ mod policies;
 mod releases;
 mod transactions;
 
-use crate::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardResponse, ShardSettings};
+use super::node::{Call, Node};
+use crate::{ShardInput, ShardRequest, ShardResponse};
 use bytes::Bytes;
 use hulse_events::{
     AckId, AckKind, AddConsumer, AddProducer, Publish, SessionEvent, SubscriptionType, ToTopic,
@@ -17,14 +18,11 @@ use hulse_events::{
 use hulse_ledger_store::memory::MemoryLedgerStore;
 use hulse_metadata_store::tree::Tree;
 use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest, Quorum};
-use hulse_model::metadata::{Expect, KeyKind, MetadataError, MetadataRequest};
-use hulse_model::{
-    Bundle, BundleRange, Instant, Now, Position, SessionId, ShardId, TopicName, WallTime,
-};
+use hulse_model::metadata::{Expect, KeyKind, MetadataError};
+use hulse_model::{Bundle, BundleRange, Now, Position, SessionId, TopicName, WallTime};
 use hulse_pulsar_wire::proto::MessageMetadata;
 use hulse_sim_io::SimRng;
-use hulse_topic::{ProducerNameGenerator, TopicSettings};
-use std::collections::VecDeque;
+use hulse_topic::TopicSettings;
 use std::sync::Arc;
 
 const A: usize = 0;
@@ -34,29 +32,12 @@ const NAMESPACE_NODE: &str = "/admin/policies/public/default";
 const TOPIC_POLICIES_NODE: &str = "/hulse/topic-policies/public/default/persistent/t";
 const LOG_NODE: &str = "/managed-ledgers/public/default/persistent/t";
 
-#[derive(Debug)]
-enum Call {
-    Metadata(MetadataRequest),
-    Ledger(LedgerRequest),
-}
-
-struct Broker {
-    shard: Shard,
-    inputs: Vec<ShardInput>,
-    /// Storage calls that have not been executed yet.
-    calls: VecDeque<Call>,
-    /// Calls are not executed.
-    is_partitioned: bool,
-    deadline: Option<Instant>,
-    events: Vec<SessionEvent>,
-    responses: Vec<ShardResponse>,
-    reports: Vec<String>,
-    remote_calls: Vec<hulse_events::transactions::TxnCall>,
-    lease: String,
-}
-
 struct Cluster {
-    brokers: [Broker; 2],
+    brokers: [Node; 2],
+    /// The broker's storage calls are not executed.
+    is_partitioned: [bool; 2],
+    /// Each broker's newest lease.
+    leases: [String; 2],
     metadata: Tree,
     ledgers: MemoryLedgerStore,
     /// The topic that commands go to.
@@ -92,34 +73,16 @@ impl Cluster {
 
     fn with(adjust: impl Fn(&mut TopicSettings, &mut hulse_managed_ledger::Settings)) -> Cluster {
         let broker = |name: &str| {
-            let (mut topic, mut log) = (
-                TopicSettings::default(),
-                hulse_topic_log::Settings::default(),
-            );
-            adjust(&mut topic, &mut log.managed_ledger);
-            Broker {
-                shard: Shard::new(ShardSettings {
-                    shard_index: (ShardId(0), 1),
-                    topic: Arc::new(topic),
-                    names: Arc::new(ProducerNameGenerator::new(name, 0, 1)),
-                    log,
-                    requires_leases: true,
-                    cluster: "c".to_owned(),
-                    topic_policies_enabled: true,
-                }),
-                inputs: Vec::new(),
-                calls: VecDeque::new(),
-                is_partitioned: false,
-                deadline: None,
-                events: Vec::new(),
-                responses: Vec::new(),
-                reports: Vec::new(),
-                remote_calls: Vec::new(),
-                lease: String::new(),
-            }
+            Node::new(name, 1, |settings| {
+                (settings.requires_leases, settings.cluster) = (true, "c".to_owned());
+                let topic = Arc::make_mut(&mut settings.topic);
+                adjust(topic, &mut settings.log.managed_ledger);
+            })
         };
         let mut cluster = Cluster {
             brokers: [broker("a"), broker("b")],
+            is_partitioned: [false; 2],
+            leases: Default::default(),
             metadata: Tree::default(),
             ledgers: MemoryLedgerStore::default(),
             topic: TopicName::parse("t").unwrap(),
@@ -158,13 +121,13 @@ impl Cluster {
         self.lease_count += 1;
         let lease = format!("/hulse/leases/{}", self.lease_count);
         self.write(&lease, "");
-        self.brokers[broker].lease.clone_from(&lease);
+        self.leases[broker].clone_from(&lease);
         self.input(broker, ShardInput::BundleAcquired { bundle, lease });
     }
 
     /// Deletes the broker's newest lease without telling it.
     fn expire(&mut self, broker: usize) {
-        let lease = &self.brokers[broker].lease;
+        let lease = &self.leases[broker];
         self.metadata.delete(lease, Expect::Anything).unwrap();
     }
 
@@ -175,7 +138,7 @@ impl Cluster {
     }
 
     fn is_released(&mut self, broker: usize) -> bool {
-        let responses = std::mem::take(&mut self.brokers[broker].responses);
+        let responses = std::mem::take(&mut self.brokers[broker].outputs.responses);
         matches!(responses[..], [ShardResponse::Pong { id: 1 }])
     }
 
@@ -189,21 +152,20 @@ impl Cluster {
 
     fn request(&mut self, broker: usize, request: ShardRequest) -> ShardResponse {
         self.input(broker, ShardInput::Request(request));
-        self.brokers[broker].responses.pop().unwrap()
+        self.brokers[broker].outputs.responses.pop().unwrap()
     }
 
     fn input(&mut self, broker: usize, input: ShardInput) -> Vec<SessionEvent> {
-        self.brokers[broker].inputs.push(input);
+        self.brokers[broker].inputs[0].push(input);
         self.run(broker)
     }
 
     fn queue(&mut self, broker: usize, command: TopicCommand) {
-        let input = ShardInput::Command(ToTopic {
+        self.brokers[broker].send(ToTopic {
             topic: self.topic.clone(),
             session: SessionId(1),
             command,
         });
-        self.brokers[broker].inputs.push(input);
     }
 
     fn send(&mut self, broker: usize, command: TopicCommand) -> Vec<SessionEvent> {
@@ -218,28 +180,21 @@ impl Cluster {
     /// Runs a broker until it is idle or its next storage call matches.
     fn run_until(&mut self, broker: usize, stop: impl Fn(&Call) -> bool) -> Vec<SessionEvent> {
         loop {
-            let (state, mut outputs) = (&mut self.brokers[broker], ShardOutputs::default());
-            (state.shard).step(Now::at_millis(self.millis), &mut state.inputs, &mut outputs);
-            state.deadline = outputs.next_deadline;
-            (state.events).extend(outputs.events.into_iter().map(|to| to.event));
-            (state.reports).extend(outputs.reports.into_iter().map(|(_, text)| text));
-            state.responses.extend(outputs.responses);
-            state.remote_calls.extend(outputs.remote_calls);
-            (state.calls).extend(outputs.ledger.into_iter().map(Call::Ledger));
-            (state.calls).extend(outputs.metadata.into_iter().map(Call::Metadata));
-            let is_connected = !state.is_partitioned;
-            let Some(call) = state.calls.pop_front_if(|call| is_connected && !stop(call)) else {
-                return std::mem::take(&mut state.events);
+            let node = &mut self.brokers[broker];
+            node.step(0, Now::at_millis(self.millis));
+            let may_run = |call: &Call| !self.is_partitioned[broker] && !stop(call);
+            let Some((shard, call)) = node.calls.pop_front_if(|(_, call)| may_run(call)) else {
+                return node.outputs.events.drain(..).map(|to| to.event).collect();
             };
             let reply = self.execute(call);
-            self.brokers[broker].inputs.push(reply);
+            self.brokers[broker].inputs[shard].push(reply);
         }
     }
 
     /// Lets time pass for one broker, firing its timers.
     fn advance(&mut self, broker: usize, millis: u64) -> Vec<SessionEvent> {
         let (end, mut events) = (self.millis + millis, Vec::new());
-        while let Some(due) = self.brokers[broker].deadline
+        while let Some(due) = self.brokers[broker].deadlines[0]
             && due <= Now::at_millis(end).instant
         {
             let wait = due.since(Now::at_millis(self.millis).instant);

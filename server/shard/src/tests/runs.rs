@@ -72,7 +72,7 @@ fn a_run_for_an_unloaded_topic_is_dropped_and_leaves_nothing_loaded() {
         fixture.run_until_idle().0,
         vec![SessionEvent::Dropped { producer_id: 1 }; 3]
     );
-    assert!(fixture.shard.is_idle());
+    assert!(fixture.node.is_idle());
 }
 
 #[test]

@@ -33,13 +33,13 @@ impl Fixture {
             strategy: None,
         };
         assert_eq!(fixture.request_schema(put), Some(0));
-        fixture.rejects_writes = rejects_writes;
+        fixture.stores.rejects_writes = rejects_writes;
         fixture.send(TopicCommand::DeleteTopic {
             request_id: 8,
             force: true,
         });
         fixture.advance(600_000);
-        fixture.rejects_writes = false;
+        fixture.stores.rejects_writes = false;
         let newest = SchemaRequest::Get { version: None };
         fixture.request_schema(newest).is_some()
     }

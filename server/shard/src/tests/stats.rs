@@ -9,7 +9,7 @@ impl Fixture {
     /// One page, and whether it is the last.
     fn stats_after(&mut self, last: Option<TopicName>) -> (Vec<TopicStatsEntry>, bool) {
         let request = ShardRequest::Stats { id: 1, last };
-        self.inputs.push(ShardInput::Request(request));
+        self.node.inputs[0].push(ShardInput::Request(request));
         let (_, mut responses) = self.run_until_idle();
         match responses.pop() {
             Some(ShardResponse::Stats { topics, logs, .. }) => (topics, logs.is_some()),
@@ -29,7 +29,7 @@ fn stats_are_paginated_without_duplicates() {
             request_id: 1,
             may_create: true,
         };
-        fixture.inputs.push(ShardInput::Command(ToTopic {
+        fixture.node.inputs[0].push(ShardInput::Command(ToTopic {
             topic: topic.clone(),
             session: SessionId(1),
             command,
@@ -50,7 +50,7 @@ fn stats_are_paginated_without_duplicates() {
     assert_eq!(pages, [400, 400, 100]);
 
     let mut query = |request| {
-        fixture.inputs.push(ShardInput::Request(request));
+        fixture.node.inputs[0].push(ShardInput::Request(request));
         fixture.run_until_idle().1.pop()
     };
     let known = |last| ShardRequest::KnownTopics { id: 2, last };

@@ -1,10 +1,10 @@
 //! Retained data expires even if its topic is unloaded.
 
 use super::Fixture;
-use crate::{ShardInput, ShardOutputs};
+use crate::ShardInput;
 use hulse_bookie::{BookieReply, BookieRequest};
 use hulse_events::TopicCommand;
-use hulse_model::{Instant, Now};
+use hulse_model::Instant;
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -15,24 +15,19 @@ impl Fixture {
         let end = self.millis + millis;
         loop {
             self.run_until_idle();
-            // A step without inputs only reports the next deadline.
-            let mut outputs = ShardOutputs::default();
-            let now = Now::at_millis(self.millis);
-            self.shard.step(now, &mut self.inputs, &mut outputs);
-            let due = outputs
-                .next_deadline
-                .map_or(u64::MAX, |Instant(at)| at.div_ceil(1_000_000));
+            let due = self.node.deadlines[0].map_or(u64::MAX, |Instant(at)| at.div_ceil(1_000_000));
             if due > end {
                 break;
             }
             self.millis = self.millis.max(due);
-            self.inputs.push(ShardInput::Timeout);
+            self.node.inputs[0].push(ShardInput::Timeout);
         }
         self.millis = self.millis.max(end);
     }
 
     pub(super) fn ledgers(&mut self) -> usize {
-        let replies = self.bookie.step(vec![BookieRequest::Ledgers { op_id: 0 }]);
+        let bookie = self.stores.bookie.as_mut().unwrap();
+        let replies = bookie.step(vec![BookieRequest::Ledgers { op_id: 0 }]);
         let ledgers = replies.into_iter().find_map(|reply| match reply {
             BookieReply::Ledgers { ledgers, .. } => Some(ledgers.len()),
             _ => None,
@@ -47,7 +42,7 @@ impl Fixture {
         fixture.publish(0);
         fixture.send(TopicCommand::SessionClosed);
         fixture.advance(2 * MINUTE);
-        assert!(fixture.shard.is_idle(), "the topic is unloaded");
+        assert!(fixture.node.is_idle(), "the topic is unloaded");
         assert_eq!(fixture.ledgers(), 1, "retained for a later subscriber");
         fixture
     }
@@ -60,7 +55,7 @@ fn unloaded_topic_trims_expired_data() {
     assert_eq!(fixture.ledgers(), 1);
     fixture.advance(HOUR);
     assert_eq!(fixture.ledgers(), 0);
-    assert!(fixture.shard.is_idle(), "the topic is unloaded again");
+    assert!(fixture.node.is_idle(), "the topic is unloaded again");
 }
 
 #[test]
@@ -76,9 +71,7 @@ fn unloaded_topic_is_trimmed_after_restart() {
 #[test]
 fn full_disk_trims_unloaded_topics() {
     let mut fixture = Fixture::with_unloaded_topic();
-    fixture
-        .inputs
-        .push(ShardInput::DiskChanged { is_full: true });
+    fixture.node.inputs[0].push(ShardInput::DiskChanged { is_full: true });
     fixture.advance(MINUTE);
     assert_eq!(fixture.ledgers(), 0);
 }
@@ -92,7 +85,7 @@ fn lookup_does_not_cancel_scheduled_trim() {
     };
     let mut fixture = Fixture::with_unloaded_topic();
     fixture.send(lookup());
-    assert!(fixture.shard.is_idle());
+    assert!(fixture.node.is_idle());
     fixture.advance(4 * HOUR);
     assert_eq!(fixture.ledgers(), 0);
 

@@ -31,7 +31,7 @@ fn deleting_after_an_hour() -> Policies {
 
 impl Fixture {
     fn set_namespace_policies(&mut self, policies: &Policies) {
-        self.inputs.push(ShardInput::PoliciesChanged {
+        self.node.inputs[0].push(ShardInput::PoliciesChanged {
             namespace: topic().namespace().clone(),
             policies: Box::new(policies.clone()),
         });
@@ -39,9 +39,8 @@ impl Fixture {
     }
 
     fn has_node(&mut self, path: String) -> bool {
-        self.metadata
-            .submit(vec![MetadataRequest::Get { op_id: 0, path }]);
-        let replies = self.metadata.step(&mut self.rng);
+        let get = MetadataRequest::Get { op_id: 0, path };
+        let replies = self.stores.run_metadata(vec![get]);
         matches!(
             replies[..],
             [MetadataReply::Got {
@@ -59,13 +58,12 @@ impl Fixture {
         self.send(TopicCommand::SessionClosed);
         let op = Box::new(AdminOp::Unload);
         self.send(TopicCommand::Admin { request_id: 1, op });
-        assert!(self.shard.is_idle());
+        assert!(self.node.is_idle());
     }
 
     /// The backlog of each subscription, without loading the topic.
     fn backlogs(&self) -> Vec<u64> {
-        let entry = self
-            .shard
+        let entry = self.node.shards[0]
             .manager()
             .stats_of(Now::at_millis(self.millis), &topic());
         let subscriptions = entry
@@ -78,7 +76,7 @@ impl Fixture {
 #[test]
 fn an_unloaded_inactive_topic_is_deleted_with_its_policies() {
     let mut fixture = Fixture::new();
-    fixture.metadata.submit(vec![MetadataRequest::Put {
+    fixture.stores.run_metadata(vec![MetadataRequest::Put {
         op_id: 0,
         path: paths::topic_policies(&topic()),
         value: Bytes::from_static(b"{}"),
@@ -90,7 +88,7 @@ fn an_unloaded_inactive_topic_is_deleted_with_its_policies() {
     fixture.publish(0);
     fixture.send(TopicCommand::SessionClosed);
     fixture.advance(59 * MINUTE);
-    assert!(fixture.shard.is_idle() && fixture.has_topic());
+    assert!(fixture.node.is_idle() && fixture.has_topic());
     assert!(fixture.has_node(paths::topic_policies(&topic())));
     fixture.advance(2 * MINUTE);
     assert!(!fixture.has_topic() && !fixture.has_node(paths::topic_policies(&topic())));
@@ -144,7 +142,7 @@ fn a_subscription_of_an_unloaded_topic_expires_across_a_restart() {
         fixture.millis += downtime;
         fixture.set_namespace_policies(&policies);
         fixture.advance(4 * MINUTE);
-        assert!(fixture.shard.is_idle());
+        assert!(fixture.node.is_idle());
         assert_eq!(fixture.backlogs(), [0]);
         fixture.advance(2 * MINUTE);
         assert_eq!(fixture.backlogs(), [0; 0]);

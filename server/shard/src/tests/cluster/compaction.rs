@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     pub(super) fn topic_stats(&self, broker: usize) -> TopicStats {
-        let manager = self.brokers[broker].shard.manager();
+        let manager = self.brokers[broker].shards[0].manager();
         manager.topic(&self.topic).unwrap().stats()
     }
 
@@ -126,7 +126,7 @@ impl Cluster {
         self.admin_op(broker, AdminOp::Trim { ignore_retention });
         self.admin_op(broker, AdminOp::Unload);
         self.admin_op(broker, AdminOp::Open);
-        let manager = self.brokers[broker].shard.manager();
+        let manager = self.brokers[broker].shards[0].manager();
         manager.topic(&self.topic).unwrap().details().entries
     }
 
@@ -219,7 +219,7 @@ impl Cluster {
             if self.compaction(A).status != CompactionStatus::Running {
                 return false;
             }
-            self.brokers[A].inputs.push(ShardInput::Timeout);
+            self.brokers[A].inputs[0].push(ShardInput::Timeout);
         }
     }
 }
@@ -325,7 +325,7 @@ fn individual_acks_pass_the_removed_entries_and_only_those() {
     assert_eq!(cluster.backlog_of("sub"), 6, "reading acknowledges nothing");
     cluster.attach(A, consumer());
     cluster.send(A, flow(2));
-    let topic = cluster.brokers[A].shard.manager().topic(&cluster.topic);
+    let topic = cluster.brokers[A].shards[0].manager().topic(&cluster.topic);
     let why = topic.unwrap().why("sub", Some(all[2]), Now::default());
     assert_eq!(why.unwrap().reason, "compacted");
     cluster.send(A, ack(&[all[3]], Some(9)));
@@ -430,7 +430,7 @@ fn compaction_frees_the_originals_without_another_subscription() {
     let mut cluster = cluster_retaining(Some(0), |_| {});
     cluster.put(["a=1"; 12]);
     cluster.compact(A);
-    let topic = cluster.brokers[A].shard.manager().topic(&cluster.topic);
+    let topic = cluster.brokers[A].shards[0].manager().topic(&cluster.topic);
     assert!(topic.unwrap().details().entries <= 2);
     assert_eq!(cluster.table(A).len(), 1);
 }

@@ -55,7 +55,7 @@ fn a_stale_owner_cannot_create_a_subscription() {
     let is_rejected = |event| matches!(event, &SessionEvent::SubscribeRejected { .. });
     assert!(events.iter().any(is_rejected), "{events:?}");
     assert!(!cluster.exists(&format!("{LOG_NODE}/sub")));
-    assert!(cluster.brokers[A].shard.is_idle());
+    assert!(cluster.brokers[A].is_idle());
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_schema_is_visible_on_every_broker_once_it_is_confirmed() {
     // B's first request has read the locator, but B has not seen the reply yet.
     cluster.queue(B, get_schema());
     cluster.run_until(B, |_| true);
-    let read = cluster.brokers[B].calls.pop_front().unwrap();
+    let (_, read) = cluster.brokers[B].calls.pop_front().unwrap();
     let reply = cluster.execute(read);
     assert_eq!(found_schemas(&cluster.send(A, put_schema())), [true]);
     cluster.queue(B, get_schema());
@@ -170,10 +170,11 @@ fn a_paused_deletion_for_inactivity_spares_newer_topic_policies() {
     while cluster.exists(LOG_NODE) {
         assert!(cluster.millis < 100_000_000, "the topic is never deleted");
         cluster.millis += 10_000;
-        cluster.brokers[A].inputs.push(ShardInput::Timeout);
+        cluster.brokers[A].inputs[0].push(ShardInput::Timeout);
         cluster.run_until(A, deletes_policies);
     }
-    assert!(cluster.brokers[A].calls.iter().any(deletes_policies));
+    let mut calls = cluster.brokers[A].calls.iter();
+    assert!(calls.any(|(_, call)| deletes_policies(call)));
     cluster.expire(A);
     cluster.write(TOPIC_POLICIES_NODE, "{}");
     cluster.run(A);

@@ -74,7 +74,7 @@ fn producers_are_disconnected_with_a_reason_if_no_ledger_can_be_created() {
         } else {
             "not enough bookies"
         };
-        assert!(cluster.brokers[A].reports[0].contains(cause));
+        assert!(cluster.brokers[A].outputs.reports[0].1.contains(cause));
     }
 }
 
@@ -95,7 +95,11 @@ fn a_corrupt_entry_stalls_delivery_unless_it_may_be_skipped() {
             continue;
         }
         assert_eq!(delivered, []);
-        assert!(cluster.brokers[B].reports[0].contains("autoSkipNonRecoverableData"));
+        assert!(
+            cluster.brokers[B].outputs.reports[0]
+                .1
+                .contains("autoSkipNonRecoverableData")
+        );
         cluster.corrupt = None;
         assert_eq!(positions(&cluster.advance(B, 20_000)), stored);
     }

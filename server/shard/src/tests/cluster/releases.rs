@@ -65,7 +65,7 @@ fn pending_publishes_get_receipts_before_the_producer_is_closed() {
     let mut cluster = Cluster::new();
     cluster.producer(A);
     cluster.subscribe(A, SubscriptionType::Shared);
-    cluster.brokers[A].is_partitioned = true;
+    cluster.is_partitioned[A] = true;
     cluster.send(A, message(0, |_| {}));
     assert_eq!(
         cluster.release(A, true),
@@ -77,7 +77,7 @@ fn pending_publishes_get_receipts_before_the_producer_is_closed() {
     );
     assert_eq!(cluster.send(A, find()), []);
     assert!(!cluster.is_released(A));
-    cluster.brokers[A].is_partitioned = false;
+    cluster.is_partitioned[A] = false;
     let events = cluster.run(A);
     assert!(
         matches!(
@@ -90,7 +90,7 @@ fn pending_publishes_get_receipts_before_the_producer_is_closed() {
         ),
         "{events:?}"
     );
-    assert!(cluster.is_released(A) && cluster.brokers[A].shard.is_idle());
+    assert!(cluster.is_released(A) && cluster.brokers[A].is_idle());
     cluster.acquire(B);
     cluster.queue(B, add_producer());
     cluster.run_until(B, |call| {
@@ -108,7 +108,7 @@ fn a_release_completes_without_storage() {
         let mut cluster = Cluster::new();
         cluster.producer(A);
         let confirmed = cluster.publish(A, 0);
-        cluster.brokers[A].is_partitioned = true;
+        cluster.is_partitioned[A] = true;
         cluster.send(A, message(1, |_| {}));
         cluster.send(A, find());
         cluster.topic = TopicName::parse("loading").unwrap();
@@ -119,16 +119,16 @@ fn a_release_completes_without_storage() {
             assert!(!cluster.is_released(A));
             events.extend(cluster.advance(A, RELEASE_TIMEOUT.as_millis() as u64));
         }
-        assert!(cluster.is_released(A) && cluster.brokers[A].shard.is_idle());
+        assert!(cluster.is_released(A) && cluster.brokers[A].is_idle());
         assert!(events.contains(&SessionEvent::CloseProducer { producer_id: 1 }));
         let failed_send = |event| matches!(event, &SessionEvent::NotStored { .. });
         assert!(!events.iter().any(failed_send), "{events:?}");
         cluster.expire(A);
         cluster.acquire(B);
         assert_eq!(cluster.consume(B), [confirmed]);
-        cluster.brokers[A].is_partitioned = false;
+        cluster.is_partitioned[A] = false;
         assert_eq!(cluster.run(A), []);
-        assert_eq!(cluster.brokers[A].shard.leftover_state(), None);
+        assert_eq!(cluster.brokers[A].shards[0].leftover_state(), None);
     }
 }
 
@@ -142,7 +142,7 @@ fn non_persistent_topics_are_released() {
             cluster.release(A, save),
             [SessionEvent::CloseProducer { producer_id: 1 }]
         );
-        assert!(cluster.is_released(A) && cluster.brokers[A].shard.is_idle());
+        assert!(cluster.is_released(A) && cluster.brokers[A].is_idle());
     }
 }
 
@@ -156,11 +156,11 @@ fn a_release_forgets_statistics_and_timers() {
     cluster.publish(A, 0);
     cluster.send(A, TopicCommand::SessionClosed);
     cluster.advance(A, 5 * 3_600_000);
-    let shard = &cluster.brokers[A].shard;
+    let shard = &cluster.brokers[A].shards[0];
     assert!(shard.is_idle() && shard.manager().next_deadline().is_some());
     assert_eq!(shard.manager().known_topics(None).count(), 1);
     cluster.release(A, true);
-    let manager = cluster.brokers[A].shard.manager();
+    let manager = cluster.brokers[A].shards[0].manager();
     assert_eq!(
         (manager.known_topics(None).count(), manager.next_deadline()),
         (0, None)
@@ -191,7 +191,7 @@ fn only_an_acquired_bundle_is_scanned() {
 fn a_split_keeps_topics_loaded() {
     let mut cluster = Cluster::new();
     cluster.producer(A);
-    let parent_lease = cluster.brokers[A].lease.clone();
+    let parent_lease = cluster.leases[A].clone();
     for range in Bundles::equal(2).ranges() {
         cluster.acquire_bundle(A, Bundle { range, ..bundle() });
     }

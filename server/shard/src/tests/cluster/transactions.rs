@@ -103,17 +103,15 @@ impl Cluster {
             request_id: 9,
             op: Box::new(AdminOp::Transaction(request)),
         };
-        self.brokers[broker]
-            .inputs
-            .push(ShardInput::Command(ToTopic {
-                topic,
-                session: SessionId(1),
-                command,
-            }));
+        self.brokers[broker].send(ToTopic {
+            topic,
+            session: SessionId(1),
+            command,
+        });
     }
 
     fn coordinator_broker(&self) -> usize {
-        if self.brokers[B].shard.owns(&coordinator_topic(0).unwrap()) {
+        if self.brokers[B].shards[0].owns(&coordinator_topic(0).unwrap()) {
             B
         } else {
             A
@@ -171,7 +169,7 @@ impl Cluster {
     /// Executes a broker's calls on the other, and returns their results without delivering them.
     fn answer(&mut self, from: usize) -> (Vec<ShardInput>, Vec<SessionEvent>) {
         let (mut results, mut events) = (Vec::new(), Vec::new());
-        for call in std::mem::take(&mut self.brokers[from].remote_calls) {
+        for call in std::mem::take(&mut self.brokers[from].outputs.remote_calls) {
             self.queue_request(1 - from, call.target, call.request);
             for event in self.run(1 - from) {
                 match crate::calls::result_of(event.clone()) {
@@ -185,7 +183,7 @@ impl Cluster {
 
     fn forward(&mut self, from: usize) -> Vec<SessionEvent> {
         let (results, mut events) = self.answer(from);
-        self.brokers[from].inputs.extend(results);
+        self.brokers[from].inputs[0].extend(results);
         events.extend(self.run(from));
         events
     }
@@ -195,13 +193,9 @@ impl Cluster {
         let owners = [(A, bundle()), (self.coordinator_broker(), system_bundle())];
         for (broker, bundle) in owners.clone() {
             self.brokers[broker].calls.clear();
-            self.brokers[broker]
-                .inputs
-                .push(ShardInput::Request(ShardRequest::ReleaseBundle {
-                    id: 1,
-                    bundle,
-                    save: false,
-                }));
+            let (id, save) = (1, false);
+            let release = ShardRequest::ReleaseBundle { id, bundle, save };
+            self.brokers[broker].inputs[0].push(ShardInput::Request(release));
         }
         for (broker, bundle) in owners {
             self.acquire_bundle(broker, bundle);
@@ -209,7 +203,7 @@ impl Cluster {
     }
 
     fn check(&self) {
-        for topic in self.brokers[A].shard.manager().topics() {
+        for topic in self.brokers[A].shards[0].manager().topics() {
             topic.check();
             assert_eq!(topic.find_stalled(), None);
         }

@@ -134,8 +134,7 @@ fn a_commit_finishes_whatever_became_of_its_participant() {
         change(&mut cluster);
         cluster.end(id, true);
         cluster.advance(A, 3000);
-        let coordinator = cluster.brokers[A]
-            .shard
+        let coordinator = cluster.brokers[A].shards[0]
             .manager()
             .topic(&coordinator_topic(0).unwrap());
         let next = coordinator.unwrap().next_deadline();

@@ -17,7 +17,7 @@ fn a_crash_at_any_storage_call_of_a_commit_leaves_all_or_nothing() {
         let (left, mut events) = (Cell::new(calls), Vec::new());
         for _ in 0..4 {
             cluster.millis += 500;
-            cluster.brokers[A].inputs.push(ShardInput::Timeout);
+            cluster.brokers[A].inputs[0].push(ShardInput::Timeout);
             events.extend(cluster.run_until(A, |_| left.replace(left.get() - 1) <= 0));
         }
         cluster.crash();
@@ -90,7 +90,7 @@ fn a_thousand_topics_recover_at_once() {
 fn plain_messages_during_the_first_record_and_the_recovery_are_delivered() {
     let mut cluster = cluster_with(B, |_| {});
     let id = cluster.open();
-    cluster.brokers[A].is_partitioned = true;
+    cluster.is_partitioned[A] = true;
     for command in [
         message(0, |_| {}),
         message_in(using(id), |_| {}),
@@ -99,7 +99,7 @@ fn plain_messages_during_the_first_record_and_the_recovery_are_delivered() {
         cluster.send(A, command);
     }
     cluster.forward(A);
-    cluster.brokers[A].is_partitioned = false;
+    cluster.is_partitioned[A] = false;
     let mut sent = receipts(&cluster.run(A));
     cluster.coordinate(end(id, true));
     cluster.crash();

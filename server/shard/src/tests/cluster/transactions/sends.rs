@@ -205,13 +205,13 @@ fn an_abort_that_overtakes_the_verdict_or_the_append_wins() {
         if is_appending {
             cluster.send_in(id);
         }
-        cluster.brokers[A].is_partitioned = true;
+        cluster.is_partitioned[A] = true;
         cluster.send(A, message_in(using(id), |_| {}));
         let (verdicts, _) = cluster.answer(A);
         cluster.coordinate(end(id, false));
         cluster.forward(B);
-        cluster.brokers[A].is_partitioned = false;
-        cluster.brokers[A].inputs.extend(verdicts);
+        cluster.is_partitioned[A] = false;
+        cluster.brokers[A].inputs[0].extend(verdicts);
         let events = cluster.send(A, message(1, |_| {}));
         assert_eq!(
             positions(&events),

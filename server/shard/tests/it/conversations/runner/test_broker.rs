@@ -1,15 +1,14 @@
 //! The broker without its sockets and threads: shards, one bookie, a metadata store, a session for each connection.
 
+#[path = "../../../../src/tests/node.rs"]
+mod node;
+
 use bytes::Bytes;
-use hulse_bookie::{Bookie, BookieRequest, LocalEffect, LocalLedgerStore};
-use hulse_disk_log::LogSettings;
 use hulse_events::{
     AdminOp, AdminResult, BrokerError, ClusterUrl, Policies, SessionEvent, ToTopic, TopicCommand,
     TopicListRequest,
 };
 use hulse_io::Disk;
-use hulse_metadata_store::memory::MemoryStore;
-use hulse_metadata_store::{Expect, KeyKind, MetadataRequest};
 use hulse_model::{
     Instant, NamespaceName, Now, RequestId, SessionId, ShardId, TopicName, WallTime,
 };
@@ -22,8 +21,9 @@ use hulse_session::{
     AllowAll, Session, SessionEffect, SessionInput, SessionSettings, WriteToken, WrittenFrames,
 };
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardSettings};
-use hulse_sim_io::{OpKind, SimDisk, SimRng};
-use hulse_topic::{ProducerNameGenerator, Topic, TopicSettings};
+use hulse_sim_io::OpKind;
+use hulse_topic::{Topic, TopicSettings};
+use node::{Node, Stores};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,28 +53,15 @@ struct Connection {
     closed: bool,
 }
 
-struct ShardState {
-    shard: Shard,
-    ledgers: LocalLedgerStore,
-    /// Effects of `ledgers` that have yet to be routed.
-    ledger_effects: Vec<LocalEffect>,
-    inputs: Vec<ShardInput>,
-    next_deadline: Option<Instant>,
-}
-
 /// A broker that runs from `open` to `kill`. Disk and metadata survive restarts.
 pub struct TestBroker {
     shard_count: usize,
     pub topic_settings: TopicSettings,
     pub session_settings: SessionSettings,
-    disk: SimDisk,
-    rng: SimRng,
-    metadata: MemoryStore,
+    node: Node,
+    stores: Stores,
     instant: Instant,
     start_count: u32,
-    shards: Vec<ShardState>,
-    bookie: Option<Bookie>,
-    bookie_inbox: Vec<(usize, BookieRequest)>,
     pub disk_stalls: bool,
     connections: BTreeMap<SessionId, Connection>,
     last_session: u64,
@@ -96,29 +83,15 @@ const STEPS_MAX: usize = 10_000;
 
 impl TestBroker {
     pub fn new(shard_count: usize) -> TestBroker {
-        let mut metadata = MemoryStore::reliable();
-        let mut rng = SimRng::new(1);
-        metadata.submit(vec![MetadataRequest::Put {
-            op_id: 0,
-            path: "/admin/policies/public/default".to_owned(),
-            value: Bytes::from_static(b"{}"),
-            expect: Expect::Absent,
-            kind: KeyKind::Persistent,
-        }]);
-        metadata.step(&mut rng);
         let url = "pulsar://localhost:6650".to_owned();
         TestBroker {
             shard_count,
             topic_settings: TopicSettings::default(),
             session_settings: SessionSettings::with_service_urls(url, None),
-            disk: SimDisk::new(),
-            rng,
-            metadata,
+            node: Node::default(),
+            stores: Stores::new(),
             instant: Instant(1_000_000_000),
             start_count: 0,
-            shards: Vec::new(),
-            bookie: None,
-            bookie_inbox: Vec::new(),
             disk_stalls: false,
             connections: BTreeMap::new(),
             last_session: 0,
@@ -129,45 +102,16 @@ impl TestBroker {
     }
 
     pub fn is_open(&self) -> bool {
-        self.bookie.is_some()
+        self.stores.bookie.is_some()
     }
 
     pub fn open(&mut self) {
-        let settings = LogSettings {
-            segment_bytes: 1024 * 1024,
-            ..LogSettings::new("log", [7; 16])
-        };
-        let bookie = Bookie::open(Arc::new(self.disk.clone()), settings);
-        self.bookie = Some(bookie.expect("the log opens"));
         self.start_count += 1;
-        for number in 0..self.shard_count {
-            let prefix = format!("here-{}", self.start_count);
-            let settings = ShardSettings {
-                shard_index: (ShardId(number as u32), self.shard_count),
-                topic: Arc::new(self.topic_settings.clone()),
-                names: Arc::new(ProducerNameGenerator::new(
-                    prefix,
-                    number as u64,
-                    self.shard_count as u64,
-                )),
-                log: hulse_topic_log::Settings::default(),
-                requires_leases: false,
-                cluster: "standalone".to_owned(),
-                topic_policies_enabled: true,
-            };
-            let mut ledgers = LocalLedgerStore::new("here:3181");
-            let mut effects = Vec::new();
-            if number == 0 {
-                ledgers.start(&mut effects);
-            }
-            self.shards.push(ShardState {
-                shard: Shard::new(settings),
-                ledgers,
-                ledger_effects: effects,
-                inputs: Vec::new(),
-                next_deadline: None,
-            });
-        }
+        let name = format!("here-{}", self.start_count);
+        self.node = Node::new(&name, self.shard_count, |settings| {
+            settings.topic = Arc::new(self.topic_settings.clone());
+        });
+        self.stores.open(&mut self.node, 1024 * 1024);
         self.migrate(self.migrated_to.clone());
     }
 
@@ -193,8 +137,8 @@ impl TestBroker {
     }
 
     fn change_policies(&mut self, policies: &Policies) {
-        for state in &mut self.shards {
-            state.inputs.push(ShardInput::PoliciesChanged {
+        for inputs in &mut self.node.inputs {
+            inputs.push(ShardInput::PoliciesChanged {
                 namespace: NamespaceName::new("public", "default").expect("a namespace"),
                 policies: Box::new(policies.clone()),
             });
@@ -204,14 +148,13 @@ impl TestBroker {
 
     /// Drops all memory and connections. Unsynced writes can be lost only with `power_loss`.
     pub fn kill(&mut self, power_loss: bool) {
-        self.shards.clear();
-        self.bookie = None;
-        self.bookie_inbox.clear();
+        self.node = Node::default();
+        self.stores.bookie = None;
         self.connections.clear();
         self.disk_stalls = false;
         match power_loss {
-            true => self.disk.restart(&mut self.rng),
-            false => self.disk.kill(),
+            true => self.stores.disk.restart(&mut self.stores.rng),
+            false => self.stores.disk.kill(),
         }
     }
 
@@ -223,29 +166,27 @@ impl TestBroker {
             self.handle_session_input(id, SessionInput::Shutdown);
         }
         self.run_until_idle();
-        for state in &mut self.shards {
-            state
-                .inputs
-                .push(ShardInput::Request(ShardRequest::Shutdown));
+        for inputs in &mut self.node.inputs {
+            inputs.push(ShardInput::Request(ShardRequest::Shutdown));
         }
         self.run_until_idle();
     }
 
     /// Tells the shards whether the disk is nearly full.
     pub fn change_disk(&mut self, is_full: bool) {
-        for state in &mut self.shards {
-            state.inputs.push(ShardInput::DiskChanged { is_full });
+        for inputs in &mut self.node.inputs {
+            inputs.push(ShardInput::DiskChanged { is_full });
         }
     }
 
     /// Whether all state is persisted.
     pub fn is_idle(&self) -> bool {
-        self.shards.iter().all(|state| state.shard.is_idle())
+        self.node.is_idle()
     }
 
     /// The last step of a shutdown.
     pub fn close_log(&mut self) {
-        if let Some(bookie) = &mut self.bookie {
+        if let Some(bookie) = &mut self.stores.bookie {
             bookie.close().expect("a disk that works");
         }
     }
@@ -328,22 +269,18 @@ impl TestBroker {
     }
 
     pub fn submit_admin_op(&mut self, request_id: RequestId, topic: TopicName, op: AdminOp) {
-        let shard = self.shard_of(&topic);
         let op = Box::new(op);
-        let message = ToTopic {
+        self.node.send(ToTopic {
             topic,
             session: ADMIN_SESSION,
             command: TopicCommand::Admin { request_id, op },
-        };
-        if let Some(state) = self.shards.get_mut(shard) {
-            state.inputs.push(ShardInput::Command(message));
-        }
+        });
         self.run_until_idle();
     }
 
     /// The earliest deadline of any shard or session.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let shards = self.shards.iter().filter_map(|state| state.next_deadline);
+        let shards = self.node.deadlines.iter().flatten().copied();
         let open = self
             .connections
             .values()
@@ -376,18 +313,17 @@ impl TestBroker {
     }
 
     pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
-        self.shards
-            .get(self.shard_of(name))?
-            .shard
-            .manager()
-            .topic(name)
+        let shard = self.node.shards.get(self.shard_of(name))?;
+        shard.manager().topic(name)
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &Topic> {
+        (self.node.shards.iter()).flat_map(|shard| shard.manager().topics())
     }
 
     /// Non-persistent topics in use.
     fn non_persistent_topics(&self, namespace: &NamespaceName) -> Vec<String> {
-        let shards = self.shards.iter();
-        let topics = shards.flat_map(|state| state.shard.manager().topics());
-        let mut names: Vec<String> = topics
+        let mut names: Vec<String> = (self.topics())
             .filter(|topic| topic.is_live_non_persistent() && topic.name().namespace() == namespace)
             .map(|topic| topic.name().to_string())
             .collect();
@@ -396,11 +332,7 @@ impl TestBroker {
     }
 
     pub fn check(&self) {
-        let topics = self
-            .shards
-            .iter()
-            .flat_map(|state| state.shard.manager().topics());
-        for topic in topics {
+        for topic in self.topics() {
             topic.check();
             assert_eq!(topic.find_stalled(), None, "{} stalls", topic.name());
             let unexplained = topic.find_unexplained(self.now());
@@ -421,7 +353,7 @@ impl TestBroker {
     pub fn corrupt(&self, text: &[u8]) -> bool {
         let found = self.find_on_disk(text);
         found.is_some_and(|(path, at)| {
-            self.disk.flip_bits(&path, at, 1);
+            self.stores.disk.flip_bits(&path, at, 1);
             true
         })
     }
@@ -430,7 +362,7 @@ impl TestBroker {
     pub fn fail_reads(&self, text: &[u8]) -> bool {
         let found = self.find_on_disk(text);
         found.is_some_and(|(bad, _)| {
-            self.disk.inject(Box::new(move |operation| {
+            self.stores.disk.inject(Box::new(move |operation| {
                 let hits = operation.kind == OpKind::Read && operation.path == bad;
                 hits.then(|| std::io::Error::other("bad sector"))
             }));
@@ -440,19 +372,17 @@ impl TestBroker {
 
     /// Removes injected disk faults.
     pub fn heal_disk(&self) {
-        self.disk.clear_faults();
+        self.stores.disk.clear_faults();
     }
 
     fn find_on_disk(&self, text: &[u8]) -> Option<(String, u64)> {
-        let names = self
-            .disk
-            .list("log/segments")
-            .or_else(|_| self.disk.list("log"));
+        let disk = &self.stores.disk;
+        let names = disk.list("log/segments").or_else(|_| disk.list("log"));
         let names = names.expect("the log's directory").into_iter();
         let mut paths =
             names.flat_map(|name| [format!("log/segments/{name}"), format!("log/{name}")]);
         paths.find_map(|path| {
-            let bytes = self.disk.bytes_of(&path).unwrap_or_default();
+            let bytes = disk.bytes_of(&path).unwrap_or_default();
             let at = bytes
                 .windows(text.len())
                 .position(|window| window == text)?;
@@ -463,7 +393,7 @@ impl TestBroker {
     /// Simulates a metadata write by another process.
     pub fn overwrite_metadata(&mut self, path: &str, value: &'static [u8]) {
         let value = Some(Bytes::from_static(value));
-        self.metadata.write_externally(path, value).expect("a path");
+        (self.stores.metadata.write_externally(path, value)).expect("a path");
     }
 
     pub fn now(&self) -> Now {
@@ -475,92 +405,31 @@ impl TestBroker {
 
     /// Steps each component that has work. Returns false if none had.
     fn step(&mut self) -> bool {
-        let mut progressed = false;
-        for number in 0..self.shards.len() {
-            progressed |= self.step_shard(number);
+        let (now, mut progressed) = (self.now(), false);
+        for shard in 0..self.node.shards.len() {
+            if self.node.deadlines[shard].is_some_and(|due| due <= now.instant) {
+                self.node.inputs[shard].push(ShardInput::Timeout);
+            }
+            if !self.node.inputs[shard].is_empty() {
+                progressed = true;
+                self.step_shard(shard, now);
+            }
         }
-        if !self.disk_stalls && !self.bookie_inbox.is_empty() {
-            progressed = true;
-            self.step_bookie();
-        }
-        progressed
+        progressed | (!self.disk_stalls && self.stores.step_bookie(&mut self.node, now))
     }
 
-    fn step_shard(&mut self, number: usize) -> bool {
-        let now = self.now();
-        let Some(state) = self.shards.get_mut(number) else {
-            return false;
-        };
-        if state
-            .next_deadline
-            .is_some_and(|instant| instant <= now.instant)
-        {
-            state.inputs.push(ShardInput::Timeout);
-        }
-        if state.inputs.is_empty() && state.ledger_effects.is_empty() {
-            return false;
-        }
-        let mut outputs = ShardOutputs::default();
-        state.shard.step(now, &mut state.inputs, &mut outputs);
-        state.next_deadline = outputs.next_deadline;
-        for request in outputs.ledger {
-            state
-                .ledgers
-                .handle_request(request, &mut state.ledger_effects);
-        }
-        for effect in state.ledger_effects.drain(..) {
-            match effect {
-                LocalEffect::Bookie(request) => self.bookie_inbox.push((number, request)),
-                LocalEffect::Metadata(request) => outputs.metadata.push(request),
-                LocalEffect::Reply(reply) => state.inputs.push(ShardInput::Ledger(reply)),
-            }
-        }
-        self.metadata.set_time(now.wall);
-        self.metadata.submit(outputs.metadata);
-        for reply in self.metadata.step(&mut self.rng) {
-            match LocalLedgerStore::owns(&reply) {
-                true => state
-                    .ledgers
-                    .handle_metadata(reply, &mut state.ledger_effects),
-                false => state.inputs.push(ShardInput::Metadata(reply)),
-            }
-        }
+    fn step_shard(&mut self, shard: usize, now: Now) {
+        self.node.step(shard, now);
+        self.stores.run_calls(&mut self.node, now);
+        let outputs = std::mem::take(&mut self.node.outputs);
         let reports = outputs.reports.into_iter();
         self.reports.extend(reports.map(|(_, text)| text));
-        for (shard, input) in outputs.cross_shard {
-            if let Some(state) = self.shards.get_mut(shard.index()) {
-                state.inputs.push(input);
-            }
-        }
         for message in outputs.events {
             match message.event {
                 SessionEvent::AdminDone { request_id, result } => {
                     self.responses.push((request_id, result));
                 }
                 other => self.handle_session_input(message.session, SessionInput::Event(other)),
-            }
-        }
-        true
-    }
-
-    fn step_bookie(&mut self) {
-        let Some(bookie) = &mut self.bookie else {
-            return self.bookie_inbox.clear();
-        };
-        // The bookie replies to all appends in order, then to the other requests in order.
-        let (appends, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.bookie_inbox)
-            .into_iter()
-            .partition(|(_, request)| matches!(request, BookieRequest::Append { .. }));
-        let (callers, requests): (Vec<usize>, Vec<BookieRequest>) =
-            appends.into_iter().chain(others).unzip();
-        let replies = bookie.step(requests);
-        bookie.compact_now();
-        assert_eq!(replies.len(), callers.len(), "replies of the bookie");
-        for (caller, reply) in callers.into_iter().zip(replies) {
-            if let Some(state) = self.shards.get_mut(caller) {
-                state
-                    .ledgers
-                    .handle_bookie(reply, &mut state.ledger_effects);
             }
         }
     }
@@ -582,7 +451,7 @@ impl TestBroker {
                         .expect("the broker sends valid commands");
                     self.write(id, frame.command, frame.payload, frame.token);
                 }
-                SessionEffect::Command(message) => self.route_command(message),
+                SessionEffect::Command(message) => self.node.send(message),
                 SessionEffect::ListTopics(request) => self.list_topics(id, request),
                 SessionEffect::CreatePartitionedTopic {
                     request_id,
@@ -661,19 +530,9 @@ impl TestBroker {
         let mut replies = Vec::new();
         loop {
             match operation.advance(replies) {
-                Step::Send(requests) => {
-                    self.metadata.submit(requests);
-                    replies = self.metadata.step(&mut self.rng);
-                }
+                Step::Send(requests) => replies = self.stores.run_metadata(requests),
                 Step::Done(response) => return response.expect("a successful response"),
             }
-        }
-    }
-
-    fn route_command(&mut self, message: ToTopic) {
-        let number = self.shard_of(&message.topic);
-        if let Some(state) = self.shards.get_mut(number) {
-            state.inputs.push(ShardInput::Command(message));
         }
     }
 
