@@ -6,7 +6,8 @@
 //! topic.
 //!
 //! Start with [`state_machine`], then `append`, `list_update` (rollover and trimming), `open`,
-//! `fencing`, `cursor_writer` and `buckets`. [`formats`] defines the stored bytes.
+//! `fencing`, `cursor_writer` and `buckets`. [`formats`] defines the stored bytes. `procedure` runs
+//! the parts that are written as `async fn`.
 
 pub mod state_machine;
 
@@ -41,6 +42,7 @@ mod record;
 mod context;
 pub mod formats;
 mod node_write;
+mod procedure;
 pub mod settings;
 mod store;
 

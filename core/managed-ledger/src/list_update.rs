@@ -142,7 +142,7 @@ impl ManagedLedger {
             && self.cursors.is_empty()
         {
             if self.delete_requested {
-                return self.start_deletion(now, effects);
+                return self.start_deletion(now, None, effects);
             }
             self.phase = Phase::Closed;
             self.reject_late_appends(effects);

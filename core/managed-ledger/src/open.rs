@@ -219,9 +219,8 @@ impl ManagedLedger {
                     self.list.created_ms = stat.created_ms;
                 }
                 match (is_marked_deleted(&self.list), self.delete_requested) {
-                    (true, true) => self.resume_deletion(now, None, effects),
-                    (true, false) => self.resume_deletion(now, Some(create), effects),
-                    (false, true) => self.start_deletion(now, effects),
+                    (_, true) => self.start_deletion(now, None, effects),
+                    (true, false) => self.start_deletion(now, Some(create), effects),
                     (false, false) => match self.restore_compaction() {
                         Ok(()) => self.recover_ledgers(now, effects),
                         Err(error) => {

@@ -87,6 +87,7 @@ pub struct ManagedLedger {
 
 /// The lifecycle of a log.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a log has only one")]
 pub(crate) enum Phase {
     Opening(Opening),
     Open,

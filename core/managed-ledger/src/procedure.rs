@@ -1,0 +1,163 @@
+//! Runs a sequence of storage calls that is written as an `async fn`, without a runtime.
+//!
+//! The function calls the stores through [`Stores`], one call at a time. Its owner resumes the
+//! [`Procedure`] with each reply, and cancels it by dropping it. The function cannot borrow the
+//! log: it takes what it needs as arguments, and the owner applies the result.
+
+use crate::context::{Caller, Context, Effect, PendingCalls, TRIES_MAX};
+use crate::node_write::{NodeWrite, Progress};
+use crate::store::CallId;
+use crate::store::StoreReply::{self, Metadata};
+use bytes::Bytes;
+use hulse_model::Now;
+use hulse_model::metadata::{MetadataError, MetadataReply, MetadataRequest, Stat};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{self, Poll, Waker};
+
+/// A running `async fn` with the result `T`.
+pub(crate) struct Procedure<T> {
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
+    stores: Stores,
+}
+
+impl<T> Procedure<T> {
+    /// Runs the function up to its first call, which it must make.
+    pub(crate) fn begin<F: Future<Output = T> + Send + 'static>(
+        ctx: &mut Context,
+        caller: Caller,
+        function: impl FnOnce(Stores) -> F,
+    ) -> Procedure<T> {
+        let stores = Stores(Arc::new(Mutex::new(Shared {
+            caller,
+            now: ctx.now,
+            calls: PendingCalls::new(0),
+            effects: Vec::new(),
+            reply: None,
+        })));
+        let future = Box::pin(function(stores.clone()));
+        let mut procedure = Procedure { future, stores };
+        let is_pending = procedure.poll(ctx).is_pending();
+        assert!(is_pending, "Invariant: a procedure ends on a reply");
+        procedure
+    }
+
+    /// Resumes the function. The owner drops the procedure once it is ready.
+    pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StoreReply) -> Poll<T> {
+        self.stores.lock().reply = Some(reply);
+        self.poll(ctx)
+    }
+
+    fn poll(&mut self, ctx: &mut Context) -> Poll<T> {
+        self.stores.swap(ctx);
+        let mut task = task::Context::from_waker(Waker::noop());
+        let result = self.future.as_mut().poll(&mut task);
+        self.stores.swap(ctx);
+        result
+    }
+}
+
+impl<T> std::fmt::Debug for Procedure<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Procedure")
+    }
+}
+
+/// A procedure's handle to the stores. The lock is never contended; it keeps the log `Send`.
+#[derive(Clone)]
+pub(crate) struct Stores(Arc<Mutex<Shared>>);
+
+struct Shared {
+    caller: Caller,
+    now: Now,
+    /// `calls` and `effects` are the owner's while it polls.
+    calls: PendingCalls,
+    effects: Vec<Effect>,
+    reply: Option<StoreReply>,
+}
+
+impl Stores {
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().expect("a panic ends the process")
+    }
+
+    fn swap(&self, ctx: &mut Context) {
+        let mut shared = self.lock();
+        shared.now = ctx.now;
+        std::mem::swap(&mut shared.calls, ctx.calls);
+        std::mem::swap(&mut shared.effects, ctx.effects);
+    }
+
+    /// Uses the context of the input that the owner is handling.
+    pub(crate) fn with<R>(&self, action: impl FnOnce(&mut Context) -> R) -> R {
+        let shared = &mut *self.lock();
+        action(&mut Context {
+            now: shared.now,
+            calls: &mut shared.calls,
+            effects: &mut shared.effects,
+        })
+    }
+
+    async fn next_reply(&self) -> StoreReply {
+        std::future::poll_fn(|_| self.lock().reply.take().map_or(Poll::Pending, Poll::Ready)).await
+    }
+
+    /// Makes a call, and returns what `result_of` finds in its reply. Other replies are ignored.
+    pub(crate) async fn call<R: Into<Effect>, T>(
+        &self,
+        build: impl FnOnce(CallId) -> R,
+        result_of: fn(StoreReply) -> Option<T>,
+    ) -> T {
+        let caller = self.lock().caller.clone();
+        let call_id = self.with(|ctx| ctx.call(&caller, build));
+        loop {
+            let reply = self.next_reply().await;
+            if reply.op_id() == Some(call_id)
+                && let Some(result) = result_of(reply)
+            {
+                return result;
+            }
+        }
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Result<Option<(Bytes, Stat)>, MetadataError> {
+        let path = path.to_owned();
+        let request = |op_id| MetadataRequest::Get { op_id, path };
+        let call = self.call(request, |reply| match reply {
+            Metadata(MetadataReply::Got { result, .. }) => Some(result),
+            _ => None,
+        });
+        call.await
+    }
+
+    /// Runs a compare-and-set write, which resolves unknown outcomes. Returns the new version, or
+    /// `Ok(Err(_))` if another writer changed the node.
+    pub(crate) async fn write(
+        &self,
+        write: NodeWrite,
+    ) -> Result<Result<i64, String>, MetadataError> {
+        let mut write = self.with(|ctx| write.begin(ctx));
+        loop {
+            let reply = self.next_reply().await;
+            match self.with(|ctx| write.handle_reply(ctx, reply)) {
+                Progress::Pending => {}
+                Progress::Done(version) => return Ok(Ok(version)),
+                Progress::Conflict(text) => return Ok(Err(text)),
+                Progress::Stalled(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Repeats `attempt` until it succeeds, or `TRIES_MAX` attempts in a row have failed.
+    pub(crate) async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, E> {
+        for _ in 1..TRIES_MAX {
+            if let Ok(value) = attempt().await {
+                return Ok(value);
+            }
+        }
+        attempt().await
+    }
+}
