@@ -11,11 +11,12 @@ mod index_recovery;
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
-use crate::cursor_recovery::CursorRecovery;
+use crate::cursor_recovery::Recovery;
 use crate::deletion::is_marked_deleted;
 use crate::dropped_ledgers::DroppedLedgers;
 use crate::formats::ledger_list::LedgerList;
 use crate::node_write::{NodeWrite, Progress};
+use crate::procedure::Procedure;
 use crate::properties::is_reserved;
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger, Metadata};
@@ -30,6 +31,7 @@ use hulse_model::metadata::{
 use hulse_model::{Now, paths};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::task::Poll;
 
 /// Maximum restarts caused by concurrent writes to the node.
 const RESTARTS_MAX: u32 = 10;
@@ -66,6 +68,9 @@ enum OpeningStep {
     /// Reading the last block of each bucket.
     Buckets(BTreeMap<CallId, (i64, u32)>),
 }
+
+/// The path of a cursor's node, and its recovery.
+type CursorRecovery = (String, Procedure<Result<Recovery, LogError>>);
 
 impl Opening {
     pub(crate) fn begin(ctx: &mut Context, path: String, create: bool) -> Opening {
@@ -148,10 +153,10 @@ impl ManagedLedger {
             }
             (OpeningStep::Cursors(recoveries), reply) => {
                 if let Caller::Cursor(name) = caller
-                    && let Some(recovery) = recoveries.get_mut(name)
+                    && let Some((_, recovery)) = recoveries.get_mut(name)
+                    && let Poll::Ready(result) = recovery.handle_reply(&mut ctx, reply)
                 {
-                    let restored = recovery.handle_reply(&mut ctx, reply);
-                    self.on_cursor_progress(now, name, restored, effects);
+                    self.on_cursor_recovered(now, name, result, effects);
                 }
             }
             (OpeningStep::Buckets(pending), Ledger(LedgerReply::Read { first, result, .. })) => {

@@ -34,6 +34,7 @@ impl<T> Procedure<T> {
             calls: PendingCalls::new(0),
             effects: Vec::new(),
             reply: None,
+            failures: 0,
         })));
         let future = Box::pin(function(stores.clone()));
         let mut procedure = Procedure { future, stores };
@@ -74,6 +75,8 @@ struct Shared {
     calls: PendingCalls,
     effects: Vec<Effect>,
     reply: Option<StoreReply>,
+    /// Consecutive failed attempts.
+    failures: u32,
 }
 
 impl Stores {
@@ -151,13 +154,33 @@ impl Stores {
     /// Repeats `attempt` until it succeeds, or `TRIES_MAX` attempts in a row have failed.
     pub(crate) async fn retry<T, E, F: Future<Output = Result<T, E>>>(
         &self,
+        attempt: impl FnMut() -> F,
+    ) -> Result<T, E> {
+        self.retry_if(|_| true, attempt).await
+    }
+
+    /// Like `retry`, but returns an error that is not transient at once, without counting it.
+    pub(crate) async fn retry_if<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        is_transient: fn(&E) -> bool,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
-        for _ in 1..TRIES_MAX {
-            if let Ok(value) = attempt().await {
-                return Ok(value);
+        loop {
+            match attempt().await {
+                Err(error) if is_transient(&error) && self.may_retry() => {}
+                Err(error) => return Err(error),
+                Ok(value) => {
+                    self.lock().failures = 0;
+                    return Ok(value);
+                }
             }
         }
-        attempt().await
+    }
+
+    /// Counts a failed attempt.
+    pub(crate) fn may_retry(&self) -> bool {
+        let mut shared = self.lock();
+        shared.failures += 1;
+        shared.failures < TRIES_MAX
     }
 }

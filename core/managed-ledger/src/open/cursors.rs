@@ -2,8 +2,9 @@
 
 use super::OpeningStep;
 use crate::context::{Caller, Context, Effect};
-use crate::cursor_recovery::{CursorRecovery, RecoveredCursor, RecoveryProgress};
+use crate::cursor_recovery::{RecoveredCursor, Recovery, recover};
 use crate::cursor_writer::CursorWriter;
+use crate::procedure::Procedure;
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreError;
 use hulse_events::LogError;
@@ -60,17 +61,18 @@ impl ManagedLedger {
                 calls: &mut self.calls,
                 effects,
             };
-            let recovery = CursorRecovery::begin(&mut ctx, Caller::Cursor(name.clone()), path);
-            recoveries.insert(name, recovery);
+            let caller = Caller::Cursor(name.clone());
+            let recovery = Procedure::begin(&mut ctx, caller, |it| recover(it, path.clone()));
+            recoveries.insert(name, (path, recovery));
         }
         self.set_opening_step(OpeningStep::Cursors(recoveries));
     }
 
-    pub(super) fn on_cursor_progress(
+    pub(super) fn on_cursor_recovered(
         &mut self,
         now: Now,
         name: &Arc<str>,
-        progress: RecoveryProgress,
+        result: Result<Recovery, LogError>,
         effects: &mut Vec<Effect>,
     ) {
         let Phase::Opening(opening) = &mut self.phase else {
@@ -79,50 +81,36 @@ impl ManagedLedger {
         let OpeningStep::Cursors(recoveries) = &mut opening.step else {
             return;
         };
-        match progress {
-            RecoveryProgress::Pending => return,
-            RecoveryProgress::Failed(error) => return self.fail_to_open(error, effects),
-            RecoveryProgress::Absent => drop(recoveries.remove(name)),
-            RecoveryProgress::Removed { version, ledgers } => {
-                let path = recoveries.remove(name).map(CursorRecovery::into_path);
-                let writer = CursorWriter::new(
-                    name.clone(),
-                    path.unwrap_or_default(),
-                    self.topic.clone(),
-                    self.settings.clone(),
-                );
+        let Some((path, _)) = recoveries.remove(name) else {
+            return;
+        };
+        let (topic, settings) = (self.topic.clone(), self.settings.clone());
+        let writer = CursorWriter::new(name.clone(), path, topic, settings);
+        match result {
+            Err(error) => return self.fail_to_open(error, effects),
+            Ok(Recovery::Absent) => {}
+            Ok(Recovery::Removed { version, ledgers }) => {
                 let writer = Box::new(writer.removed(version, ledgers));
                 self.cursors.insert(name.clone(), writer);
             }
-            RecoveryProgress::Found(RecoveredCursor {
+            Ok(Recovery::Found(RecoveredCursor {
                 state,
                 version,
                 ledger,
                 previous,
                 lost,
-            }) => {
+            })) => {
                 let mut ctx = Context {
                     now,
                     calls: &mut self.calls,
                     effects,
                 };
-
-                let path = recoveries
-                    .remove(name)
-                    .map(CursorRecovery::into_path)
-                    .unwrap_or_default();
                 opening.cursors.push(SavedCursor {
                     name: name.to_string(),
                     snapshot: state.snapshot.clone(),
                     deltas: state.deltas.clone(),
                     lost: lost.clone(),
                 });
-                let writer = CursorWriter::new(
-                    name.clone(),
-                    path,
-                    self.topic.clone(),
-                    self.settings.clone(),
-                );
                 let mut writer = match (lost, ledger) {
                     (Some(_), Some(ledger)) => writer.restored_unreadable(version, ledger),
                     _ => writer.restored(state, version, ledger),
