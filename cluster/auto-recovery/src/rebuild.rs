@@ -10,6 +10,7 @@ use hulse_bookkeeper_wire::Status;
 use hulse_bookkeeper_wire::recovery_keys::restore_path;
 use hulse_metadata_store::Expect;
 use hulse_model::paths::ledgers::writable_bookies;
+use tokio::time::Instant;
 
 use crate::bookies::{self, State};
 use crate::copy::Extent;
@@ -92,8 +93,10 @@ impl Rebuild {
             if ledgers.is_empty() && self.store.delete(&path, Expect::Anything).await.is_ok() {
                 return tracing::info!("the rebuild is complete");
             }
+            let failed_at = Instant::now();
             self.changes.wait(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            // Only time that has passed counts, or a burst of changes would put the next try far off.
+            backoff = BACKOFF_MAX.min(backoff + failed_at.elapsed());
         }
     }
 }

@@ -1,8 +1,11 @@
-use hulse_bookkeeper_wire::metadata;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use hulse_bookkeeper_wire::{Status, metadata};
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers::ledger_path;
 
-use super::fixture::Cluster;
+use super::fixture::{Cluster, wait_until};
 use crate::bookies::Bookies;
 use crate::decommission::{self, Progress};
 use crate::{Error, rebuild};
@@ -88,4 +91,30 @@ async fn impossible_requests_are_refused_and_change_nothing() {
     let error = decommission(&cluster, "b0").await.unwrap_err().to_string();
     assert!(error.contains("b0 is still writable"), "{error}");
     assert_eq!(Bookies::read(&cluster.store).await, before);
+}
+
+#[tokio::test]
+async fn a_burst_of_changes_does_not_put_a_rebuild_off() {
+    let cluster = Cluster::start(2).await;
+    cluster.write_closed(1, &[(&[0, 1], 5)]);
+    cluster.bookie(0).model.retain_ledgers(|_| false);
+    let refusals = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&refusals);
+    cluster.bookie(1).hook = Some(Box::new(move |_| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        Some(Status::READ_ONLY)
+    }));
+    let (store, settings) = (&cluster.store, &cluster.settings);
+    let rebuild = rebuild::Rebuild::new(store, settings, "b0", &Arc::default()).await;
+    tokio::spawn(rebuild.unwrap().run(vec![1], |_| {}));
+    // Each change ends a wait. Doubled each time, the next one would take minutes.
+    for _ in 0..30 {
+        refusals.store(0, Ordering::Relaxed);
+        cluster.register(0, "available");
+        wait_until(async || refusals.load(Ordering::Relaxed) > 0).await;
+    }
+    refusals.store(0, Ordering::Relaxed);
+    wait_until(async || refusals.load(Ordering::Relaxed) > 20).await;
+    cluster.bookie(1).hook = None;
+    wait_until(async || cluster.entries(0, 1).len() == 5).await;
 }
