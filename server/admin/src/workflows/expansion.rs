@@ -66,17 +66,16 @@ impl LeasedTopic {
         let snapshot = self.broker.stats(first).await?;
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
-            if !stats.is_durable
-                || stats.remote().is_some()
-                || stats.name == COMPACTION_SUBSCRIPTION
-            {
-                continue;
-            }
-            let op = AdminOp::Subscribe {
-                subscription: stats.name.clone(),
-                start: SeekTarget::Id(Position::EARLIEST, None),
-                properties: details.properties,
-                is_replicated: details.is_replicated,
+            let op = match stats.name.as_str() {
+                _ if !stats.is_durable || stats.remote().is_some() => continue,
+                // Only a compaction creates it. Without it, a new partition would lose its keys.
+                COMPACTION_SUBSCRIPTION => AdminOp::Compact,
+                name => AdminOp::Subscribe {
+                    subscription: name.to_owned(),
+                    start: SeekTarget::Id(Position::EARLIEST, None),
+                    properties: details.properties,
+                    is_replicated: details.is_replicated,
+                },
             };
             let subscribe = |partition| {
                 self.broker

@@ -624,8 +624,9 @@ fn a_compacted_topic_gets_more_partitions() {
         true,
     );
     admin(&broker, "POST", &format!("{TOPICS}/t/partitions"), 2);
-    assert_eq!(
-        stats(&broker, "t-partition-1")["subscriptions"],
-        serde_json::json!({})
+    // Without it, the new partition's keys would be deleted before the next compaction.
+    wait_for(
+        || stats(&broker, "t-partition-1")["subscriptions"]["__compaction"].is_object(),
+        true,
     );
 }
