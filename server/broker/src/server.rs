@@ -201,7 +201,7 @@ impl Broker {
             let address = cluster::own_address(&settings, port, binary, web_urls.clone());
             cluster = Some(cluster::start(
                 &settings,
-                (address, storage.instance),
+                address,
                 Arc::clone(&storage.metadata),
                 (Arc::clone(&shard_client), inboxes.clone()),
                 services.clone(),

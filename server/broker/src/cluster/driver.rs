@@ -8,8 +8,10 @@ use crate::context::{Services, read_clock, to_std_instant};
 use crate::shard_client::ShardClient;
 use crate::start_error::StartError;
 use crate::threads::shard_inbox::ShardInbox;
+use hulse_io::Rng;
 use hulse_metadata_store::{MetadataReply, MetadataStore, SessionState, Watcher};
 use hulse_model::Bundle;
+use hulse_os_io::OsRng;
 use hulse_ownership::{BrokerAddress, ClusterError, Effect, Input, Ownership, Request, Response};
 use hulse_shard::{ShardInput, ShardRequest};
 use std::collections::BTreeMap;
@@ -79,7 +81,7 @@ struct Driver {
 /// Starts to join the cluster.
 pub(crate) fn start(
     settings: &BrokerSettings,
-    (address, instance): (BrokerAddress, u64),
+    address: BrokerAddress,
     metadata: Arc<dyn MetadataStore>,
     (shard_client, inboxes): (Arc<ShardClient>, Vec<Arc<ShardInbox>>),
     services: Services,
@@ -106,6 +108,9 @@ pub(crate) fn start(
         shard_client,
         inboxes,
     }));
+    // Not the number of this start, which another broker gets again after a restore of the store. Any
+    // reader of JSON takes 53 bits.
+    let instance = OsRng::new().map_err(StartError::Rng)?.next_u64() >> 11;
     let (name, now) = (settings.cluster.clone(), read_clock(&services.clock));
     let driver = Driver {
         ownership: Ownership::new(cluster.ownership.clone(), name, address, instance, now),

@@ -44,8 +44,12 @@ impl SharedStores {
     }
 
     pub fn paths(&self) -> Vec<String> {
-        let state = self.0.lock().unwrap();
-        (state.tree.iter().map(|(path, ..)| path.to_owned())).collect()
+        self.with_keys(|tree| tree.iter().map(|(path, ..)| path.to_owned()).collect())
+    }
+
+    /// Reads or changes the keys without telling any watcher.
+    pub fn with_keys<T>(&self, access: impl FnOnce(&mut Tree) -> T) -> T {
+        access(&mut self.0.lock().unwrap().tree)
     }
 
     fn end_session(&self, session: u64) {

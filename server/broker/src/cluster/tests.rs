@@ -7,6 +7,7 @@ use crate::{
     AdvertisedListener, Broker, BrokerSettings, NewCluster, ShutdownOutcome, initialize_cluster,
 };
 use bytes::BytesMut;
+use hulse_metadata_store::Expect;
 use hulse_model::{Bundle, NamespaceName, TopicName};
 use hulse_ownership::{Assign, BrokerAddress, Route, Target};
 use hulse_pulsar_wire::entry::encode_entry;
@@ -460,4 +461,18 @@ async fn send_dead_letter(settings: BrokerSettings) {
 
     let copy = tokio::time::timeout(Duration::from_secs(20), at_b.next_message()).await;
     assert_ne!(copy.unwrap().ledger_id, original.ledger_id);
+}
+
+#[tokio::test]
+async fn brokers_that_get_one_number_after_a_restore_stay_distinct() {
+    let stores = initialized().await;
+    let first = Member::start(&stores).await;
+    let counter = hulse_model::paths::cluster::PRODUCER_NAME_COUNTER;
+    for path in stores.paths().iter().filter(|it| it.starts_with(counter)) {
+        stores.with_keys(|tree| tree.delete(path, Expect::Anything).unwrap());
+    }
+    stores.with_keys(|tree| tree.restore_next_number(counter.to_owned(), 0));
+    let second = Member::start(&stores).await;
+    first.acquire().await;
+    assert!(first.cluster.is_leader() && !second.cluster.is_leader());
 }
