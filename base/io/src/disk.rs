@@ -75,6 +75,12 @@ pub trait Disk: Send + Sync {
     fn size_bytes(&self) -> Option<u64> {
         None
     }
+
+    /// A number that stays the same for the life of a file and differs in a copy of it, unless that
+    /// is a snapshot of the whole file system.
+    fn file_identity(&self, _path: &str) -> io::Result<u64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// An open file. I/O is positional, so threads can share it.

@@ -7,15 +7,25 @@ use hulse_io::Clock;
 /// CPU time used by the calling thread.
 #[must_use]
 pub fn thread_cpu_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    Duration::try_from(time).unwrap_or_default()
+    cpu_time(libc::CLOCK_THREAD_CPUTIME_ID)
 }
 
 /// CPU time used by all threads of this process.
 #[must_use]
 pub fn process_cpu_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    Duration::try_from(time).unwrap_or_default()
+    cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID)
+}
+
+/// Asks the C library, whose clocks the simulator replaces.
+fn cpu_time(clock: libc::clockid_t) -> Duration {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: the call only writes `time`, and leaves it zero if it fails.
+    #[allow(unsafe_code)]
+    let _ = unsafe { libc::clock_gettime(clock, &raw mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// The monotonic and wall clocks. Monotonic time counts from construction.

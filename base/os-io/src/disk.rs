@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use crate::file_removal;
 use bytes::Bytes;
@@ -224,6 +224,13 @@ impl Disk for OsDisk {
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         sync_directory(&self.resolve(dir)?)
+    }
+
+    fn file_identity(&self, path: &str) -> io::Result<u64> {
+        let file = fs::metadata(self.root.join(path))?;
+        let birth = (file.created().ok()).and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        let birth = birth.map(|it| it.as_nanos() as u64).filter(|it| *it > 0);
+        Ok(birth.unwrap_or_else(|| std::os::unix::fs::MetadataExt::ino(&file)))
     }
 
     fn size_bytes(&self) -> Option<u64> {

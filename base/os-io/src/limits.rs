@@ -3,10 +3,18 @@
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::io;
 
-/// The open file limit, or `None` if unlimited.
+/// The open file limit, or `None` if unlimited. Asks the C library, so that the simulator can answer.
 #[must_use]
 pub fn open_files() -> Option<u64> {
-    getrlimit(Resource::Nofile).current
+    let mut limit = libc::rlimit {
+        rlim_cur: libc::RLIM_INFINITY,
+        rlim_max: libc::RLIM_INFINITY,
+    };
+    // SAFETY: the call only writes `limit`.
+    #[allow(unsafe_code)]
+    let _ = unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) };
+    #[allow(clippy::useless_conversion, reason = "it has 32 bits on some systems")]
+    (limit.rlim_cur != libc::RLIM_INFINITY).then(|| limit.rlim_cur.into())
 }
 
 /// Raises the open file limit to the hard limit. Each connection uses a descriptor, so clients can

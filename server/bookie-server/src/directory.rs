@@ -22,9 +22,9 @@ const OWN_FILES: [&str; 4] = ["LOCK", LOG_DIRECTORY, RESERVE_FILE, "lost+found"]
 
 /// A data directory that this process has locked.
 pub struct DataDirectory {
-    pub(crate) disk: Arc<OsDisk>,
+    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) limbo: BTreeSet<i64>,
-    _lock: DirectoryLock,
+    _lock: Option<DirectoryLock>,
 }
 
 impl DataDirectory {
@@ -43,14 +43,24 @@ impl DataDirectory {
         Ok(DataDirectory {
             disk: Arc::new(disk),
             limbo: BTreeSet::new(),
-            _lock: DirectoryLock::acquire(path).map_err(StartError::Directory)?,
+            _lock: Some(DirectoryLock::acquire(path).map_err(StartError::Directory)?),
         })
+    }
+
+    /// A directory on a disk that no other process can use.
+    #[must_use]
+    pub fn on_disk(disk: Arc<dyn Disk>) -> DataDirectory {
+        DataDirectory {
+            disk,
+            limbo: BTreeSet::new(),
+            _lock: None,
+        }
     }
 
     /// Whether an entry log exists, even a damaged one.
     #[must_use]
     pub fn has_log(&self) -> bool {
-        !matches!(load_manifest(&self.disk), Ok(None))
+        !matches!(load_manifest(&*self.disk), Ok(None))
     }
 
     /// Creates an empty entry log, unless one exists.
@@ -67,7 +77,7 @@ impl DataDirectory {
     /// The directory's files.
     #[must_use]
     pub fn disk(&self) -> Arc<dyn Disk> {
-        Arc::clone(&self.disk) as _
+        Arc::clone(&self.disk)
     }
 
     /// Names the ledgers whose records an earlier disk may have held. Until
@@ -78,7 +88,7 @@ impl DataDirectory {
     }
 }
 
-fn load_manifest(disk: &OsDisk) -> Result<Option<Manifest>, hulse_disk_log::LogError> {
+fn load_manifest(disk: &dyn Disk) -> Result<Option<Manifest>, hulse_disk_log::LogError> {
     Manifest::load(disk, &LogSettings::new(LOG_DIRECTORY, [0; 16]))
 }
 

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use hulse_disk_log::SparePool;
 use hulse_io::Disk;
-use hulse_os_io::OsDisk;
 use hulse_reserve::{Reserve, ReserveSizes};
 
 use crate::mode::Mode;
@@ -43,7 +42,7 @@ pub(crate) fn reserve_sizes(segment_bytes: u64) -> ReserveSizes {
 }
 
 pub(crate) struct DiskMonitor {
-    disk: Arc<OsDisk>,
+    disk: Arc<dyn Disk>,
     reserve: Arc<Reserve>,
     spares: SparePool,
     settings: Settings,
@@ -56,7 +55,7 @@ pub(crate) struct DiskMonitor {
 
 impl DiskMonitor {
     pub(crate) fn new(
-        disk: Arc<OsDisk>,
+        disk: Arc<dyn Disk>,
         reserve: Arc<Reserve>,
         spares: SparePool,
         settings: &Settings,
@@ -110,7 +109,7 @@ impl DiskMonitor {
 
     fn refill_and_measure(&self) -> Option<DiskSpace> {
         self.reserve.refill(self.disk.free_bytes().ok()??);
-        let total_bytes = self.disk.total_bytes().ok()?;
+        let total_bytes = self.disk.size_bytes()?;
         let spares = self.spares.allocated() as u64 * u64::from(self.settings.segment_bytes);
         let free_bytes = (self.disk.free_bytes().ok()?? + spares).min(total_bytes);
         Some(DiskSpace {

@@ -98,11 +98,26 @@ impl Node {
         listener: TcpListener,
         http_listener: Option<TcpListener>,
     ) -> Result<Node, Error> {
+        let directory = DataDirectory::lock(&settings.server).map_err(failed)?;
+        Node::start_on(directory, store, settings, listener, http_listener).await
+    }
+
+    /// Like [`Node::start`], on this directory instead of that of the settings.
+    ///
+    /// # Errors
+    /// As for [`Node::start`].
+    pub async fn start_on(
+        directory: DataDirectory,
+        store: &Store,
+        settings: NodeSettings,
+        listener: TcpListener,
+        http_listener: Option<TcpListener>,
+    ) -> Result<Node, Error> {
         // A client fails over at once if it is refused, but would wait in the listener's backlog.
         let refuse = async { while listener.accept().await.is_ok() {} };
         let mut node = tokio::select! {
             biased;
-            node = Node::join(store, settings, http_listener) => node?,
+            node = Node::join(directory, store, settings, http_listener) => node?,
             never = async { refuse.await; std::future::pending().await } => never,
         };
         node.server.serve(listener);
@@ -110,13 +125,12 @@ impl Node {
     }
 
     async fn join(
+        mut directory: DataDirectory,
         store: &Store,
         settings: NodeSettings,
         http_listener: Option<TcpListener>,
     ) -> Result<Node, Error> {
-        let failed = |error: crate::StartError| Error::Failed(error.to_string());
         let id = settings.id.as_str();
-        let mut directory = DataDirectory::lock(&settings.server).map_err(failed)?;
         hulse_auto_recovery::check_layout(store).await?;
         let rebuilding_path = bookies::rebuilding_path(store, id);
         let is_rebuilding = store.get(&rebuilding_path).await?.is_some();
@@ -222,6 +236,10 @@ impl Node {
         let _directory = self.server.close().await;
         let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, self.witness.end(&handle)).await;
     }
+}
+
+fn failed(error: crate::StartError) -> Error {
+    Error::Failed(error.to_string())
 }
 
 /// Runs work that waits for the disk.

@@ -48,7 +48,7 @@ const LOG_DIRECTORY: &str = "log";
 /// A data directory that this process has locked.
 pub struct DataDirectory {
     disk: Arc<dyn Disk>,
-    lock: DirectoryLock,
+    lock: Option<DirectoryLock>,
 }
 
 impl DataDirectory {
@@ -62,8 +62,13 @@ impl DataDirectory {
         }
         Ok(DataDirectory {
             disk: Arc::new(disk),
-            lock: DirectoryLock::acquire(path).map_err(StartError::Directory)?,
+            lock: Some(DirectoryLock::acquire(path).map_err(StartError::Directory)?),
         })
+    }
+
+    /// A directory on a disk that no other process can use.
+    pub fn on_disk(disk: Arc<dyn Disk>) -> DataDirectory {
+        DataDirectory { disk, lock: None }
     }
 
     /// Adapts the settings to a small disk.

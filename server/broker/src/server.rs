@@ -97,6 +97,18 @@ impl Broker {
         Broker::start_on(settings, open, start_http).await
     }
 
+    /// Like [`Broker::start`], with `disk` as the data directory. No other process may use it.
+    pub async fn start_on_disk<F: Future<Output = ()>>(
+        settings: BrokerSettings,
+        disk: Arc<dyn hulse_io::Disk>,
+        start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
+    ) -> Result<Broker, StartError> {
+        let directory = DataDirectory::on_disk(disk);
+        let open =
+            |settings: &_, services: &_, inboxes: &_| directory.open(settings, services, inboxes);
+        Broker::start_on(settings, open, start_http).await
+    }
+
     /// Joins the cluster on these stores, whose metadata must have been initialized. Uses no local
     /// disk. `start_http` is as for [`Broker::start`].
     pub async fn start_in_cluster<F: Future<Output = ()>>(

@@ -84,6 +84,14 @@ impl SimDisk {
         SimDisk { state }
     }
 
+    /// Like [`SimDisk::snapshot`], but each file has a new [`Disk::file_identity`].
+    #[must_use]
+    pub fn copy_of_files(&self) -> SimDisk {
+        let copy = self.snapshot();
+        copy.state().copies += 1;
+        copy
+    }
+
     /// Number of mutating operations so far, across restarts.
     pub fn operations(&self) -> u64 {
         self.state().operations
@@ -357,6 +365,17 @@ impl Disk for SimDisk {
         state.check_power()?;
         let free = |bytes_max: u64| bytes_max.saturating_sub(state.used_bytes());
         Ok(state.bytes_max.map(free))
+    }
+
+    fn size_bytes(&self) -> Option<u64> {
+        self.state().bytes_max
+    }
+
+    fn file_identity(&self, path: &str) -> io::Result<u64> {
+        let state = self.state();
+        let inode = state.file_at(path);
+        let inode = inode.ok_or_else(|| path_error(io::ErrorKind::NotFound, path))?;
+        Ok(state.copies << 32 | (inode as u64 + 1))
     }
 }
 

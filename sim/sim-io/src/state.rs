@@ -23,6 +23,8 @@ pub type Fault = Box<dyn FnMut(&DiskOp) -> Option<io::Error> + Send>;
 pub(crate) struct State {
     pub(crate) inodes: BTreeMap<usize, Inode>,
     next_inode: usize,
+    /// How often the files were copied on their way to this disk.
+    pub(crate) copies: u64,
     pub(crate) names: DirTree,
     /// Bytes of removed files.
     pub(crate) freed_contents: Vec<Vec<u8>>,
@@ -61,6 +63,7 @@ impl State {
         State {
             inodes: self.inodes.clone(),
             next_inode: self.next_inode,
+            copies: self.copies,
             names: self.names.clone(),
             ..State::default()
         }

@@ -5,7 +5,7 @@
 //! store must have it, or have given out its id.
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
@@ -52,16 +52,13 @@ impl Witness {
         directory: &DataDirectory,
     ) -> Result<Witness, Error> {
         let generation = Generation::load(&*directory.disk).map_err(disk_error)?;
-        let file = std::fs::metadata(directory.disk.root().join(GENERATION_FILE));
-        let file = file.map_err(disk_error)?;
-        let birth = (file.created().ok()).and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-        let birth = birth.map(|it| it.as_nanos() as u64).filter(|it| *it > 0);
+        let origin = directory.disk.file_identity(GENERATION_FILE);
         Ok(Witness {
             store: store.clone(),
             id: id.to_owned(),
             cookie: Arc::clone(cookie),
             disk: directory.disk(),
-            origin: birth.unwrap_or_else(|| std::os::unix::fs::MetadataExt::ino(&file)),
+            origin: origin.map_err(disk_error)?,
             generation: Mutex::new(generation),
         })
     }
