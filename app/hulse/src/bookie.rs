@@ -6,11 +6,13 @@ use crate::config::bookie::{self as config, BookieConfig};
 use crate::escape::escape;
 use crate::server::{Signals, announce};
 use crate::stores::MetadataStores;
-use crate::{exit, server, startup};
+use crate::{exit, server};
 use addresses::Addresses;
 use clap::Args;
 use hulse_auto_recovery::Store;
 use hulse_bookie_server::node::{Ending, Node, NodeSettings};
+use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster::startup;
 use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -138,7 +140,7 @@ async fn start(
         Some(address) => Some(listen(address, "httpServerPort or prometheusStatsHttpPort").await?),
         None => None,
     };
-    let stores = startup::connect(&config.stores).await?;
+    let stores = MetadataStores::wait_for(&config.stores).await?;
     let store = Store::new(stores.bookkeeper(), &config.stores.bookkeeper.ledgers_root);
     startup::wait_while(|| startup::obstacle_to_bookie(&store)).await?;
     let settings = NodeSettings {

@@ -1,11 +1,5 @@
 //! `hulse cluster`: operations on a cluster's metadata store. They need no running broker.
 
-mod check;
-mod reconcile;
-mod references;
-mod restore;
-mod status;
-
 use crate::config::bookie::{self as config, BookieConfig};
 use crate::config::{ConfigErrors, Origin, StoreSettings};
 use crate::stores::MetadataStores;
@@ -14,6 +8,8 @@ use clap::{Args, Subcommand};
 use hulse_auto_recovery::decommission::{self, Progress};
 use hulse_auto_recovery::{Store, marks, rebuild, switches};
 use hulse_broker::initialize_bookkeeper;
+use hulse_cluster::broker::MetadataSessions;
+use hulse_cluster::{Report, check, restore, status};
 use hulse_metadata_store::Expect;
 use std::error::Error;
 use std::path::PathBuf;
@@ -73,7 +69,7 @@ enum ClusterCommand {
     /// Suspend the cluster after its metadata store was restored from a backup
     BeginRestore,
     /// Say what a restore from a backup has lost, give that up and resume the cluster
-    AcceptRestore(restore::Arguments),
+    AcceptRestore(RestoreArguments),
     /// Move all ledgers off a running or lost bookie, and remove it from the cluster
     Decommission {
         /// The bookie's id
@@ -101,6 +97,20 @@ enum ClusterCommand {
     },
 }
 
+/// Arguments of `hulse cluster accept-restore`.
+#[derive(Args)]
+struct RestoreArguments {
+    /// Only report. Losses in ledgers that were open at the backup are not found
+    #[arg(long)]
+    dry_run: bool,
+    /// Go on even if bookies do not answer
+    #[arg(long)]
+    force: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
 enum Output {
     Lines(Vec<String>),
     Json(serde_json::Value),
@@ -108,30 +118,16 @@ enum Output {
     Failure(Box<Output>),
 }
 
-/// The result of a command that has `--json`.
-struct Report {
-    lines: Vec<String>,
-    json: serde_json::Value,
-    is_success: bool,
-}
-
-impl Report {
-    fn into_output(self, is_json: bool) -> Output {
+impl Output {
+    fn of(report: Report, is_json: bool) -> Output {
         let output = match is_json {
-            true => Output::Json(self.json),
-            false => Output::Lines(self.lines),
+            true => Output::Json(report.json),
+            false => Output::Lines(report.lines),
         };
-        match self.is_success {
+        match report.is_success {
             true => output,
             false => Output::Failure(Box::new(output)),
         }
-    }
-}
-
-fn ledger_name(ledger: i64, label: &str) -> String {
-    match label {
-        "" => format!("ledger {ledger}"),
-        label => format!("ledger {ledger} ({label})"),
     }
 }
 
@@ -222,8 +218,16 @@ async fn execute(
                 bytes_per_second: rate.unwrap_or(config.recovery.bytes_per_second),
                 ..config.recovery.clone()
             };
-            let report = check::run([store, brokers], &settings, *repair).await?;
-            return Ok(report.into_output(*json));
+            let mut printed_at = Instant::now();
+            let mut print = |progress| {
+                if printed_at.elapsed() >= PROGRESS_INTERVAL {
+                    printed_at = Instant::now();
+                    log::print_line(Level::INFO, &check::describe_progress(progress));
+                }
+            };
+            let report = check::run([store, brokers], &settings, *repair, &mut print).await?;
+            log::flush();
+            return Ok(Output::of(report, *json));
         }
         ClusterCommand::InstanceId { .. } => instance,
         ClusterCommand::BeginRestore => {
@@ -231,9 +235,14 @@ async fn execute(
             "the cluster is suspended. Start all bookies, then run 'hulse cluster accept-restore'"
                 .to_owned()
         }
-        ClusterCommand::AcceptRestore(arguments) => {
-            let report = restore::run([store, brokers], &config.recovery, arguments).await?;
-            return Ok(report.into_output(arguments.json));
+        &ClusterCommand::AcceptRestore(RestoreArguments {
+            dry_run,
+            force,
+            json,
+        }) => {
+            let options = restore::Options { dry_run, force };
+            let report = restore::run([store, brokers], &config.recovery, options).await?;
+            return Ok(Output::of(report, json));
         }
         ClusterCommand::Decommission {
             bookie,

@@ -17,7 +17,6 @@ mod metadata;
 mod pulsar_flags;
 mod server;
 mod standalone;
-mod startup;
 mod stores;
 mod wipe;
 

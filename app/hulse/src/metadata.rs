@@ -7,6 +7,7 @@ use crate::{exit, server};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use hulse_auto_recovery::Store;
+use hulse_cluster::broker::MetadataSessions;
 use hulse_metadata_store::Expect;
 use hulse_model::paths::ledgers::ROOT;
 use std::error::Error;

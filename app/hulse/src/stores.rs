@@ -1,6 +1,7 @@
 //! The connections to a cluster's metadata stores.
 
 use crate::config::{StoreSettings, store_file};
+use hulse_cluster::broker::MetadataSessions;
 use hulse_metadata_store::MetadataStore;
 use hulse_model::paths::LOCAL_POLICIES;
 use hulse_model::paths::ledgers::RACKS;
@@ -30,6 +31,17 @@ impl MetadataStores {
         Ok(MetadataStores { pulsar, bookkeeper })
     }
 
+    /// Connects to the stores, however long they are unreachable.
+    pub async fn wait_for(settings: &StoreSettings) -> Result<MetadataStores, ConnectError> {
+        loop {
+            // Each attempt lasts for the operation timeout, and logs what it waits for.
+            match MetadataStores::connect(settings).await {
+                Err(ConnectError::Unreachable(_)) => {}
+                result => return result,
+            }
+        }
+    }
+
     /// Checks the URLs and files of every store, without connecting.
     pub fn check(settings: &StoreSettings) -> Result<(), ConnectError> {
         let url = &settings.metadata_url;
@@ -39,29 +51,26 @@ impl MetadataStores {
         let own = settings.bookkeeper_url.as_ref();
         own.map_or(Ok(()), |own| check(own, url, &with_racks))
     }
+}
 
-    /// The store of topics, policies and ownership.
-    pub fn pulsar(&self) -> Arc<dyn MetadataStore> {
+impl MetadataSessions for MetadataStores {
+    fn pulsar(&self) -> Arc<dyn MetadataStore> {
         Arc::clone(&self.pulsar) as _
     }
 
-    /// The store of ledgers and bookies, with the racks of Pulsar's store.
-    pub fn bookkeeper(&self) -> Arc<dyn MetadataStore> {
+    fn bookkeeper(&self) -> Arc<dyn MetadataStore> {
         Arc::clone(self.bookkeeper.as_ref().unwrap_or(&self.pulsar)) as _
     }
 
-    /// The session timeout that Pulsar's store granted.
-    pub fn session_timeout(&self) -> Duration {
+    fn session_timeout(&self) -> Duration {
         self.pulsar.session_timeout()
     }
 
-    /// Replaces the session of Pulsar's store, as if it had expired.
-    pub fn restart_session(&self) {
+    fn restart_session(&self) {
         self.pulsar.restart_session();
     }
 
-    /// Ends the sessions, which deletes their ephemeral keys.
-    pub async fn close(&self) {
+    async fn close(&self) {
         self.pulsar.close().await;
         if let Some(store) = &self.bookkeeper {
             store.close().await;

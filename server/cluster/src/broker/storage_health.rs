@@ -1,6 +1,6 @@
 //! What a broker knows about the state of the cluster's stores.
 
-use crate::stores::MetadataStores;
+use super::MetadataSessions;
 use hulse_auto_recovery::bookies::Bookies;
 use hulse_auto_recovery::problems::{self, Problem};
 use hulse_auto_recovery::{Changes, Error, Settings, Store, restore};
@@ -57,7 +57,7 @@ impl StorageHealth for Health {
 /// Gives up all bundles and caches when the cluster is suspended after a restore, because they are
 /// newer than the store, and again when it resumes, because ledger lists have changed.
 pub async fn follow_restores(
-    stores: Arc<MetadataStores>,
+    stores: Arc<impl MetadataSessions>,
     (store, changes): (Store, Arc<Changes>),
     mut was_pending: bool,
 ) {

@@ -1,14 +1,11 @@
 //! `hulse cluster check`: compares the topics with the ledgers, and the ledgers with the bookies.
 
 use super::references::References;
-use super::{PROGRESS_INTERVAL, Report, ledger_name};
-use crate::log;
+use super::{Report, ledger_name};
 use hulse_auto_recovery::check::{self, Damage, Progress};
 use hulse_auto_recovery::ledger::StoredLedger;
 use hulse_auto_recovery::{Error, Settings, Store};
 use serde_json::{Value, json};
-use std::time::Instant;
-use tracing::Level;
 
 /// The orphaned ledgers of each kind that the text shows; the JSON has all.
 const ORPHANS_SHOWN_MAX: usize = 20;
@@ -18,16 +15,9 @@ pub async fn run(
     [store, pulsar]: [&Store; 2],
     settings: &Settings,
     repairs: bool,
+    on_progress: &mut (dyn FnMut(Progress) + Send),
 ) -> Result<Report, Error> {
-    let mut printed_at = Instant::now();
-    let mut print = |progress: Progress| {
-        if printed_at.elapsed() >= PROGRESS_INTERVAL {
-            printed_at = Instant::now();
-            log::print_line(Level::INFO, &describe_progress(progress));
-        }
-    };
-    let found = check::run(store, settings, repairs, &mut print).await?;
-    log::flush();
+    let found = check::run(store, settings, repairs, on_progress).await?;
     let references = References::read(pulsar).await?;
     let missing = references.missing([store, pulsar], &found.ledgers).await?;
     let (referenced, mut unreferenced) = (references.ledgers(), Vec::new());
@@ -87,7 +77,8 @@ pub async fn run(
     })
 }
 
-fn describe_progress(progress: Progress) -> String {
+/// How far a check has come, as text.
+pub fn describe_progress(progress: Progress) -> String {
     let Progress {
         ledgers,
         total,

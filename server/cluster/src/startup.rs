@@ -1,26 +1,13 @@
 //! What a broker or bookie waits for when it starts, so that the order of starts does not matter.
 //! Nothing here changes the metadata store.
 
-use crate::config::StoreSettings;
-use crate::stores::MetadataStores;
 use hulse_auto_recovery::{Error, Store};
 use hulse_metadata_store::{Expect, MetadataError};
-use hulse_remote_metadata::{ConnectError, FULL};
+use hulse_remote_metadata::FULL;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Connects to the stores, however long they are unreachable.
-pub async fn connect(settings: &StoreSettings) -> Result<MetadataStores, ConnectError> {
-    loop {
-        // Each attempt lasts for the operation timeout, and logs what it waits for.
-        match MetadataStores::connect(settings).await {
-            Err(ConnectError::Unreachable(_)) => {}
-            result => return result,
-        }
-    }
-}
 
 /// Repeats a check for as long as it returns a reason to wait.
 pub async fn wait_while<E, F>(mut check: impl FnMut() -> F) -> Result<(), E>

@@ -3,42 +3,36 @@
 use super::reconcile;
 use super::references::References;
 use super::{Report, ledger_name};
-use clap::Args;
 use hulse_auto_recovery::restore::{self, Loss, Lost};
 use hulse_auto_recovery::{Error, Settings, Store, ledger};
 use serde_json::json;
 
-/// Arguments of `hulse cluster accept-restore`.
-#[derive(Args)]
-pub struct Arguments {
-    /// Only report. Losses in ledgers that were open at the backup are not found
-    #[arg(long)]
-    dry_run: bool,
-    /// Go on even if bookies do not answer
-    #[arg(long)]
-    force: bool,
-    /// Print JSON
-    #[arg(long)]
-    pub json: bool,
+/// How to accept a restore.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// Only report.
+    pub dry_run: bool,
+    /// Go on even if bookies do not answer.
+    pub force: bool,
 }
 
 /// Runs the command. `pulsar` is the store of the topics.
 pub async fn run(
     [store, pulsar]: [&Store; 2],
     settings: &Settings,
-    arguments: &Arguments,
+    options: Options,
 ) -> Result<Report, Error> {
     let evidence = restore::evidence(store).await?;
-    if evidence.is_none() && !arguments.dry_run {
+    if evidence.is_none() && !options.dry_run {
         let text = "the cluster is not suspended. If a backup was restored, run \
                     'hulse cluster begin-restore' first";
         return Err(Error::Failed(text.to_owned()));
     }
     let may_close = |failures: &[String]| {
-        if arguments.dry_run {
+        if options.dry_run {
             return Ok(false);
         }
-        if !failures.is_empty() && !arguments.force {
+        if !failures.is_empty() && !options.force {
             return Err(Error::Failed(format!(
                 "not all bookies answer ({}). Start them. If they are lost, or were \
                  decommissioned after the backup, use --force",
@@ -49,7 +43,7 @@ pub async fn run(
     };
     let mut survey = restore::survey(store, settings, reconcile::SCHEMA_LABEL, may_close).await?;
     let (listed, references) = (ledger::ids(store).await?, References::read(pulsar).await?);
-    let (stores, is_dry_run) = ([store, pulsar], arguments.dry_run);
+    let (stores, is_dry_run) = ([store, pulsar], options.dry_run);
     let kept =
         reconcile::keep_newer_schemas(stores, &survey, &references, &listed, is_dry_run).await?;
     survey.lost.retain(|it| !kept.contains(&it.ledger));
@@ -64,7 +58,7 @@ pub async fn run(
             entries: None,
         }));
     let mut next_ledger = None;
-    if !arguments.dry_run {
+    if !options.dry_run {
         reconcile::remove_lost(pulsar, &survey, &references).await?;
         next_ledger = Some(restore::accept(store, &survey).await?);
     }
