@@ -20,9 +20,11 @@ use std::time::{Duration, Instant};
 pub use table::{Mutant, all};
 
 /// Simulator seeds for a mutant that no test detects.
-const SEEDS: &str = "60";
+const SEEDS: &str = "1000";
 /// A longer run counts as a hang, which also detects the mutant.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// The simulator has a limit of its own for each seed.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Checks that every mutant's pattern matches its source file.
 pub fn check_patterns(workspace: &Workspace) -> Result<()> {
@@ -64,7 +66,7 @@ pub fn run(
         });
         let detection = match tests.transpose()? {
             Some(test) => Some(test),
-            None => first_violation(&programs.simulator, &mutant.name)?,
+            None => first_violation(&programs.simulator, mutant)?,
         };
         println!(
             "{:<40} {}",
@@ -109,6 +111,10 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
     std::fs::copy(workspace.target.join("debug/hulse-simulator"), &simulator)
         .context("cannot copy the simulator binary")?;
     let packages: BTreeSet<&String> = chosen.iter().flat_map(|mutant| &mutant.tests).collect();
+    if packages.is_empty() {
+        let tests = Vec::new();
+        return Ok(Programs { tests, simulator });
+    }
     let mut command = cargo();
     command.args(["test", "--no-run"]);
     for package in packages {
@@ -118,7 +124,7 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
     Ok(Programs { tests, simulator })
 }
 
-/// Checks that everything passes without a mutant. Otherwise a failing or hanging test would count
+/// Checks that the tests pass without a mutant. Otherwise a failing or hanging test would count
 /// as a detection.
 fn check_baseline(programs: &Programs) -> Result<()> {
     for program in &programs.tests {
@@ -126,41 +132,49 @@ fn check_baseline(programs: &Programs) -> Result<()> {
             bail!("{} fails without a mutant: {detected}", program.package);
         }
     }
-    match first_violation(&programs.simulator, "")? {
-        Some(detected) => bail!("the simulator fails without a mutant: {detected}"),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// The first test that fails.
 fn first_failure(program: &TestProgram, mutant: &str) -> Result<Option<String>> {
     let mut command = program.command();
-    run_until(command.arg("--color=never"), mutant, |line| {
+    run_until(command.arg("--color=never"), mutant, TEST_TIMEOUT, |line| {
         let name = line.strip_prefix("test ")?.strip_suffix(" ... FAILED")?;
         Some(format!("`{name}`"))
     })
 }
 
-/// The first invariant violation that the simulator reports, with one broker or else in a cluster.
-fn first_violation(simulator: &Path, mutant: &str) -> Result<Option<String>> {
-    let simulate = |(mode, label)| {
+/// The first invariant violation that the simulator reports with the mutant and its switches, in a
+/// seed that passes without it.
+fn first_violation(simulator: &Path, mutant: &Mutant) -> Result<Option<String>> {
+    let simulate = |name, seeds: [&str; 2]| {
         let mut command = Command::new(simulator);
-        command.args([mode, "--seeds", SEEDS]);
-        let found = run_until(&mut command, mutant, |line| {
+        command
+            .args(["run", "--keep-going"])
+            .args(seeds)
+            .arg("--only")
+            .args(&mutant.switches);
+        run_until(&mut command, name, SEARCH_TIMEOUT, |line| {
             let (seed, violation) = line.split_once(": INVARIANT VIOLATED: ")?;
             let check = violation.split(": ").next()?;
-            Some(format!("{label}: {check} ({seed})"))
-        });
-        found.transpose()
+            Some(format!("simulator: {check} ({seed})"))
+        })
     };
-    let modes = [("run", "simulator"), ("cluster", "cluster simulator")];
-    modes.into_iter().find_map(simulate).transpose()
+    let Some(found) = simulate(&mutant.name, ["--seeds", SEEDS])? else {
+        return Ok(None);
+    };
+    let seed = found.rsplit_once("(seed ").context(found.clone())?.1;
+    match simulate("", ["--seed", seed.trim_end_matches(')')])? {
+        Some(detected) => bail!("the simulator fails without a mutant: {detected}"),
+        None => Ok(Some(found)),
+    }
 }
 
 /// Runs a command until an output line matches or the command exits.
 fn run_until(
     command: &mut Command,
     mutant: &str,
+    timeout: Duration,
     matcher: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<String>> {
     let started = Instant::now();
@@ -172,7 +186,7 @@ fn run_until(
         .spawn()?;
     let lines = lines_of(child.stdout.take());
     let found = loop {
-        let left = TEST_TIMEOUT.saturating_sub(started.elapsed());
+        let left = timeout.saturating_sub(started.elapsed());
         match lines.recv_timeout(left) {
             Ok(line) => {
                 if let Some(found) = matcher(&line) {

@@ -22,7 +22,7 @@ pub enum Stage {
         #[arg(long)]
         count: Option<u64>,
     },
-    /// The simulator in each mode. `cargo xtask sim` selects modes and seeds.
+    /// The simulator. `cargo xtask sim` selects seeds and switches.
     Sim,
     /// Enables one injected bug at a time and shows what detects it.
     Mutants {
@@ -94,10 +94,10 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         for stage in &stages {
             match stage {
                 Stage::Cuts { count } => {
-                    let count = count.unwrap_or(if long { 20_000 } else { 2000 });
+                    let count = count.unwrap_or(if long { 20_000 } else { 400 });
                     simulator::power_cuts(workspace, count, long, report);
                 }
-                Stage::Sim => simulator::each_mode(workspace, long, report),
+                Stage::Sim => simulator::search(workspace, long, report),
                 _ => {}
             }
         }

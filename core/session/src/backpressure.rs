@@ -57,18 +57,6 @@ impl Backpressure {
         }
     }
 
-    /// The name, level and limit of each gauge.
-    pub fn levels(&self) -> [(&'static str, u64, u64); 5] {
-        let level = |name, gauge: &Gauge| (name, gauge.level, gauge.max);
-        [
-            level("publishes", &self.publishes),
-            level("publish bytes", &self.publish_bytes),
-            level("requests", &self.requests),
-            level("large requests", &self.large_requests),
-            level("response bytes", &self.response_bytes),
-        ]
-    }
-
     pub fn paused(&self) -> bool {
         self.paused
     }

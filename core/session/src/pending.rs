@@ -157,10 +157,6 @@ impl PendingRequests {
         }
     }
 
-    pub fn len(&self) -> usize {
-        self.open.len()
-    }
-
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }

@@ -150,18 +150,6 @@ impl Session {
         self.finish_input(ctx);
     }
 
-    /// The name, level and limit of each backpressure gauge.
-    #[must_use]
-    pub fn backpressure_levels(&self) -> [(&'static str, u64, u64); 5] {
-        self.backpressure.levels()
-    }
-
-    /// The number of pending requests. 0 when the connection is idle.
-    #[must_use]
-    pub fn pending_requests(&self) -> usize {
-        self.pending.len() + self.schema_checks.len()
-    }
-
     /// When the next `Timeout` is due.
     pub fn next_deadline(&self) -> Instant {
         let tick = self.keepalive.next_tick();

@@ -77,6 +77,7 @@ impl ShardClient {
             | ShardResponse::Topic { id, .. }
             | ShardResponse::NonPersistentTopics { id, .. }
             | ShardResponse::BundleLoad { id, .. }
+            | ShardResponse::LeftoverState { id, .. }
             | ShardResponse::Unacked { id, .. } => *id,
         };
         if let Some(sender) = self.lock().senders.remove(&id) {

@@ -1,8 +1,8 @@
 //! A shard: connects a topic manager with its topic logs, schema registry and dead-letter producer.
 //!
 //! It takes [`ShardInput`]s and produces [`ShardOutputs`] without blocking, threads or file I/O.
-//! The broker and the simulator both drive it through [`Shard::step`], and pass its requests to
-//! their ledger store and metadata store.
+//! The broker drives it through [`Shard::step`], and passes its requests to
+//! its ledger store and metadata store.
 //!
 //! ```text
 //!   commands ──▶ topic manager ──▶ topic log ──▶ ledger requests

@@ -51,6 +51,8 @@ pub enum ShardRequest {
     ReleaseBundle { id: u64, bundle: Bundle, save: bool },
     /// The load of each owned bundle. Response: `BundleLoad`.
     BundleLoad { id: u64 },
+    /// [`Shard::leftover_state`]. Response: `LeftoverState`.
+    LeftoverState { id: u64 },
     /// Disconnects clients and persists all state. No response; poll [`Shard::is_idle`].
     Shutdown,
 }
@@ -88,6 +90,11 @@ pub enum ShardResponse {
     NonPersistentTopics { id: u64, topics: Vec<String> },
     /// Response to `Unacked`.
     Unacked { id: u64, messages: u64 },
+    /// Response to `LeftoverState`.
+    LeftoverState {
+        id: u64,
+        state: Option<(&'static str, usize)>,
+    },
     /// Response to `BundleLoad`.
     BundleLoad { id: u64, bundles: Vec<BundleLoad> },
 }
@@ -119,6 +126,10 @@ impl Shard {
     ) {
         match request {
             ShardRequest::Ping { id } => outputs.responses.push(ShardResponse::Pong { id }),
+            ShardRequest::LeftoverState { id } => {
+                let state = self.leftover_state();
+                (outputs.responses).push(ShardResponse::LeftoverState { id, state });
+            }
             ShardRequest::Stats { id, last } => {
                 let (topics, is_last) = take_page(self.manager.stats(now, last.as_ref()));
                 let logs = is_last.then(|| self.logs.stats());

@@ -1,364 +1,215 @@
-//! A simulated client: Hulse's own client plus an application that sends, receives, acks, requests
-//! redelivery, closes and reopens.
+//! The applications. They speak the binary protocol and HTTP over the simulated network, as Pulsar's
+//! clients do, and tell the model what they see.
 
+pub mod admin;
+mod connection;
 mod consumer;
-mod consumer_actions;
+mod entries;
 mod producer;
-mod unacked;
+mod reader;
+mod receiver;
+mod transaction;
 
-use crate::counts::Counts;
-use crate::history::History;
-use crate::plan::{ClientPlan, Plan};
-use crate::trace::Trace;
-use crate::violation::Violation;
-use bytes::{Bytes, BytesMut};
-use consumer::SimConsumer;
-use hulse_client_core::{
-    Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest, ClientSettings,
-};
-use hulse_io::Rng;
-use hulse_model::{Instant, Now};
-use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
-use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{BaseCommand, CommandFlow};
-use producer::SimProducer;
-use std::fmt;
-use std::time::Duration;
+pub use connection::Client;
+pub use entries::MARKER;
+pub use producer::publish;
+pub use reader::read_all;
+pub use transaction::Transaction;
 
-/// An action for the simulation to perform.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SimClientEffect {
-    /// Send these bytes.
-    Send(Bytes),
-    /// Call `handle_timeout` at this instant.
-    WakeAt(Instant),
-    /// Close the connection.
-    Close(String),
-    /// Open a connection after this delay.
-    Connect(Duration),
-}
+use crate::dice;
+use crate::model::{Log, Subscription, SubscriptionKind, TOPICS};
+use crate::switches::Switch;
+use crate::world::{Phase, World};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use tokio::task::{JoinHandle, spawn_local};
 
-/// The simulation state available to a client's handlers.
-pub struct Context<'a> {
-    /// The current time.
-    pub now: Now,
-    /// The random number generator.
-    pub rng: &'a mut dyn Rng,
-    /// The history of all clients.
-    pub history: &'a mut History,
-    /// Event counts.
-    pub counts: &'a mut Counts,
-    /// Whether the run is draining: no faults are injected and all messages get acked.
-    pub draining: bool,
-    /// The client's index.
-    pub number: usize,
-    /// The trace.
-    pub trace: &'a mut Trace,
-}
+/// Where every site's dead letters go.
+pub const DEAD_LETTER_TOPIC: &str = "public/default/dead-letters";
+pub const DEAD_LETTER_SUBSCRIPTION: &str = "collector";
 
-impl Context<'_> {
-    /// Adds a line to the trace.
-    pub fn log(&mut self, message: fmt::Arguments<'_>) {
-        let number = self.number;
-        self.trace
-            .log(self.now, format_args!("client {number}: {message}"));
+/// Chooses the subscriptions. The first topic gets every type that is switched on.
+pub fn add_subscriptions(world: &World) {
+    use SubscriptionKind::*;
+    let types = [
+        (Switch::Exclusive, Exclusive),
+        (Switch::Failover, Failover),
+        (Switch::Shared, Shared),
+        (Switch::KeyShared, KeyShared),
+    ];
+    let mut kinds = Vec::from_iter(types.iter().filter(|it| world.has(it.0)).map(|it| it.1));
+    let needs_shared = [Switch::DeadLetters, Switch::Backoff, Switch::Delays];
+    if world.plan.has_any(&needs_shared) && kinds.iter().all(|it| it.is_ordered()) {
+        kinds.push(dice::pick(&[Shared, KeyShared]));
     }
-}
-
-/// One client.
-pub struct SimClient {
-    client: Client,
-    inbound: BytesMut,
-    producers: Vec<SimProducer>,
-    consumers: Vec<SimConsumer>,
-    outputs: Vec<SimClientEffect>,
-    /// Reusable buffer for client effects.
-    effects: Vec<ClientEffect>,
-    /// Reusable buffer for application events.
-    events: Vec<ClientEvent>,
-    /// The broker generation in which the connection was opened.
-    generation: u32,
-}
-
-impl SimClient {
-    /// Creates a disconnected client from its plan.
-    #[must_use]
-    pub fn new(plan: &Plan, client_plan: &ClientPlan, number: usize) -> SimClient {
-        SimClient::with_settings(plan, client_plan, SimClient::settings(number))
-    }
-
-    /// The usual settings of the client with this index.
-    #[must_use]
-    pub fn settings(number: usize) -> ClientSettings {
-        ClientSettings {
-            // The broker sends the end-of-topic notification only to some client versions.
-            client_version: "Pulsar-Java-simulator".to_owned(),
-            // Varies by client, to stagger reconnects.
-            backoff_initial: Duration::from_millis(10 + 7 * number as u64),
-            backoff_max: Duration::from_millis(800),
-            operation_timeout: Duration::from_secs(5),
-            ..ClientSettings::default()
-        }
-    }
-
-    /// Creates a disconnected client with other settings.
-    #[must_use]
-    pub fn with_settings(
-        plan: &Plan,
-        client_plan: &ClientPlan,
-        settings: ClientSettings,
-    ) -> SimClient {
-        let topic_name = |topic: usize| {
-            plan.topics
-                .get(topic)
-                .map_or_else(String::new, ToString::to_string)
+    if kinds.is_empty() || world.has(Switch::CumulativeAcks) && !kinds[0].is_ordered() {
+        let choices = if world.has(Switch::CumulativeAcks) {
+            2
+        } else {
+            4
         };
-        let producers = client_plan
-            .producers
-            .iter()
-            .map(|plan| SimProducer::new(plan.clone(), topic_name(plan.topic)));
-        let consumers = client_plan
-            .consumers
-            .iter()
-            .map(|plan| SimConsumer::new(plan.clone(), topic_name(plan.subscription.topic)));
-        SimClient {
-            client: Client::new(settings),
-            inbound: BytesMut::new(),
-            producers: producers.collect(),
-            consumers: consumers.collect(),
-            outputs: Vec::new(),
-            effects: Vec::new(),
-            events: Vec::new(),
-            generation: 0,
-        }
+        kinds.push(types[dice::below(choices)].1);
     }
-
-    /// Returns the effects produced since the last call.
-    pub fn take_effects(&mut self) -> Vec<SimClientEffect> {
-        std::mem::take(&mut self.outputs)
-    }
-
-    /// Starts the application. Its producers and consumers open once the client is connected.
-    ///
-    /// # Errors
-    /// An invariant is violated.
-    pub fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        for producer in 0..self.producers.len() {
-            let request = self.producers[producer].create();
-            self.request(request, ctx)?;
-        }
-        for consumer in 0..self.consumers.len() {
-            let request = self.consumers[consumer].subscribe();
-            self.request(request, ctx)?;
-        }
-        Ok(())
-    }
-
-    /// Handles a new connection to the given broker generation.
-    ///
-    /// # Errors
-    /// An invariant is violated.
-    pub fn handle_connect(
-        &mut self,
-        generation: u32,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), Violation> {
-        self.generation = generation;
-        self.inbound.clear();
-        self.handle(ClientInput::Connected, ctx)
-    }
-
-    /// In a cluster, the generation counts the owners of the topic that the client consumes.
-    pub fn set_generation(&mut self, generation: u32) {
-        self.generation = generation;
-    }
-
-    /// The `host:port` that a lookup has named for the next connection.
-    #[must_use]
-    pub fn target_broker(&self) -> Option<&str> {
-        self.client.target_broker()
-    }
-
-    /// Handles a lost connection or a failed connection attempt.
-    ///
-    /// # Errors
-    /// An invariant is violated.
-    pub fn handle_disconnect(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        self.consumers
-            .iter_mut()
-            .for_each(|consumer| consumer.is_open = false);
-        self.handle(ClientInput::Disconnected, ctx)
-    }
-
-    /// Handles bytes from the broker.
-    ///
-    /// # Errors
-    /// An invariant is violated.
-    pub fn handle_bytes(&mut self, bytes: &[u8], ctx: &mut Context<'_>) -> Result<(), Violation> {
-        self.inbound.extend_from_slice(bytes);
-        loop {
-            match decode_frame(&mut self.inbound, self.client.max_frame_size()) {
-                Ok(Some(frame)) => self.handle(ClientInput::Frame(frame), ctx)?,
-                Ok(None) => return Ok(()),
-                Err(error) => {
-                    return Err(Violation::new(
-                        "protocol",
-                        format!("the broker sent an invalid frame: {error}"),
-                    ));
-                }
-            }
-        }
-    }
-
-    /// Handles the client's timer.
-    ///
-    /// # Errors
-    /// An invariant is violated.
-    pub fn handle_timeout(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        self.handle(ClientInput::Timeout, ctx)
-    }
-
-    /// Runs one step of the application.
-    ///
-    /// # Errors
-    /// An invariant is violated.
-    pub fn step(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        self.step_producers(ctx)?;
-        self.step_consumers(ctx)
-    }
-
-    /// Injects a fault: a consumer returns permits that it never used. Returns false if no consumer
-    /// is open.
-    pub fn send_excess_permits(&mut self, permits: u32) -> bool {
-        let mut consumers = self.consumers.iter();
-        let Some(consumer) = consumers.find(|consumer| consumer.is_open) else {
-            return false;
+    for (site, topic) in
+        (0..world.sites.len()).flat_map(|site| (0..TOPICS).map(move |it| (site, it)))
+    {
+        let mut own = match (site, topic) {
+            (0, 0) => kinds.clone(),
+            _ => vec![dice::pick(&kinds)],
         };
-        let consumer_id = Some(consumer.id);
-        self.send_raw(Cmd::Flow(CommandFlow {
-            consumer_id,
-            message_permits: Some(permits),
-        }));
-        true
-    }
-
-    /// Sends a command that the real client does not support or would not send.
-    fn send_raw(&mut self, command: Cmd) {
-        let mut outbound = BytesMut::new();
-        encode_command(&BaseCommand::new(command), &mut outbound);
-        self.send(&mut outbound);
-    }
-
-    /// Whether its producers have nothing unconfirmed and its consumers nothing unacknowledged.
-    #[must_use]
-    pub fn is_done(&self) -> bool {
-        self.producers.iter().all(SimProducer::is_done)
-            && self.consumers.iter().all(SimConsumer::is_done)
-    }
-
-    /// Call at the end of a run, for a terminated topic.
-    ///
-    /// # Errors
-    /// A producer or consumer was not notified of the termination.
-    pub fn check_termination_seen(&self, topic: usize) -> Result<(), Violation> {
-        let mut producers = self
-            .producers
-            .iter()
-            .filter(|item| item.missed_termination(topic));
-        let mut consumers = self
-            .consumers
-            .iter()
-            .filter(|item| item.missed_termination(topic));
-        let producer = producers.next().map(ToString::to_string);
-        match producer.or_else(|| consumers.next().map(ToString::to_string)) {
-            None => Ok(()),
-            Some(client) => {
-                let text = format!(
-                    "topic {topic} is terminated, but this client was not notified: {client}"
-                );
-                Err(Violation::new("missing termination notice", text))
-            }
-        }
-    }
-
-    /// Describes outstanding work, for a failure report.
-    #[must_use]
-    pub fn describe_pending(&self) -> String {
-        let producers = self.producers.iter().map(ToString::to_string);
-        let consumers = self.consumers.iter().map(ToString::to_string);
-        producers.chain(consumers).collect::<Vec<_>>().join("; ")
-    }
-
-    fn request(&mut self, request: ClientRequest, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        self.handle(ClientInput::Request(request), ctx)
-    }
-
-    fn handle(&mut self, input: ClientInput, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        let mut effects = std::mem::take(&mut self.effects);
-        self.client.handle(ctx.now, input, &mut effects);
-        let mut outbound = BytesMut::new();
-        let mut events = std::mem::take(&mut self.events);
-        for effect in effects.drain(..) {
-            match effect {
-                ClientEffect::SendFrame(frame) => encode(&frame, &mut outbound),
-                ClientEffect::AuthChallenge => unreachable!("the client has no credentials"),
-                ClientEffect::Event(event) => events.push(event),
-                ClientEffect::WakeAt(instant) => {
-                    self.outputs.push(SimClientEffect::WakeAt(instant))
-                }
-                ClientEffect::Close { reason } => {
-                    self.send(&mut outbound);
-                    self.outputs.push(SimClientEffect::Close(reason));
-                }
-                ClientEffect::Reconnect { after } => {
-                    self.outputs.push(SimClientEffect::Connect(after))
-                }
-            }
-        }
-        self.effects = effects;
-        self.send(&mut outbound);
-        let mut all = events.drain(..);
-        let result = all.try_for_each(|event| self.handle_event(event, ctx));
-        drop(all);
-        self.events = events;
-        result
-    }
-
-    fn send(&mut self, outbound: &mut BytesMut) {
-        if !outbound.is_empty() {
-            self.outputs
-                .push(SimClientEffect::Send(outbound.split().freeze()));
-        }
-    }
-
-    fn handle_event(&mut self, event: ClientEvent, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        match event {
-            ClientEvent::Ready { .. } => Ok(()),
-            ClientEvent::Disconnected => {
-                self.consumers
-                    .iter_mut()
-                    .for_each(|consumer| consumer.is_open = false);
-                Ok(())
-            }
-            ClientEvent::ProducerCreated { .. }
-            | ClientEvent::ProducerReopened { .. }
-            | ClientEvent::ProducerBlocked { .. }
-            | ClientEvent::ProducerRetrying { .. }
-            | ClientEvent::ProducerFailed { .. }
-            | ClientEvent::ProducerClosed { .. }
-            | ClientEvent::Sent { .. }
-            | ClientEvent::SendFailed { .. } => self.handle_producer_event(event, ctx),
-            other => self.handle_consumer_event(other, ctx),
+        own.extend(world.has(Switch::Readers).then_some(Reader));
+        own.extend(world.has(Switch::Compaction).then_some(Table));
+        own.extend((world.has(Switch::EdgeLink) && (site, topic) == (0, 1)).then_some(Edge));
+        for (number, kind) in own.into_iter().enumerate() {
+            let has = |switch| world.has(switch) && kind.has_consumers() && !dice::one_in(3);
+            let subscription = Subscription {
+                site,
+                topic,
+                name: match kind {
+                    Table => "__compaction".to_owned(),
+                    Edge => crate::deployment::EDGE_NAME.to_owned(),
+                    _ => format!("{kind:?}-{site}-{topic}").to_lowercase(),
+                },
+                kind,
+                has_filter: has(Switch::Filters),
+                has_dead_letters: has(Switch::DeadLetters) && !kind.is_ordered(),
+                has_backoff: has(Switch::Backoff) && !kind.is_ordered(),
+                is_replicated: world.has(Switch::ReplicatedSubscriptions)
+                    && (site, number) == (0, 0),
+            };
+            trace!("{subscription:?}");
+            world.model(|it| it.add_subscription(subscription));
         }
     }
 }
 
-fn encode(frame: &ClientFrame, into: &mut BytesMut) {
-    match &frame.payload {
-        None => encode_command(&frame.command, into),
-        Some(payload) => {
-            encode_payload_header(&frame.command, payload.len(), into);
-            into.extend_from_slice(payload);
+/// The subscription properties that give a subscription its features.
+pub fn properties(subscription: &Subscription) -> BTreeMap<&'static str, String> {
+    let all = [
+        (
+            subscription.has_filter,
+            "hulse.filter",
+            "properties.passes == 'true'",
+        ),
+        (
+            subscription.has_dead_letters,
+            "hulse.dead-letter.max-deliveries",
+            "2",
+        ),
+        (
+            subscription.has_dead_letters,
+            "hulse.dead-letter.topic",
+            DEAD_LETTER_TOPIC,
+        ),
+        (
+            subscription.has_backoff,
+            "hulse.redelivery.backoff-ms",
+            "50",
+        ),
+        (
+            subscription.has_backoff,
+            "hulse.redelivery.backoff-max-ms",
+            "800",
+        ),
+    ];
+    BTreeMap::from_iter(
+        all.into_iter()
+            .filter(|it| it.0)
+            .map(|it| (it.1, it.2.to_owned())),
+    )
+}
+
+/// Sends one more message, after the faults.
+pub fn send_one(client: &Rc<Client>, log: Log) {
+    let number = 2 + dice::below(1 << 20);
+    spawn_local(producer::run(Rc::clone(client), Rc::default(), log, number));
+}
+
+/// Starts all applications.
+pub fn start(world: &'static World) {
+    for site in 0..world.sites.len() {
+        let transactions = Rc::new(transaction::Pool::default());
+        if world.has(Switch::Transactions) {
+            spawn_local(Rc::clone(&transactions).run(Client::new(world), site));
+        }
+        if world.has(Switch::DeadLetters) {
+            spawn_local(reader::collect_dead_letters(Client::new(world), site));
+        }
+        // Producers and consumers of several topics share each client's connections.
+        let clients = [(); 2].map(|()| Client::new(world));
+        for topic in 0..TOPICS {
+            spawn_local(follow_partitions(
+                clients.clone(),
+                Rc::clone(&transactions),
+                site,
+                topic,
+            ));
+        }
+    }
+}
+
+/// Keeps producers and consumers on each partition of a topic. As in Pulsar's clients, they stay
+/// when the topic's partitions become fewer.
+async fn follow_partitions(
+    clients: [Rc<Client>; 2],
+    transactions: Rc<transaction::Pool>,
+    site: usize,
+    topic: usize,
+) {
+    let world = clients[0].world;
+    let subscriptions = world.model(|it| it.subscriptions()).into_iter().enumerate();
+    let subscriptions = subscriptions.filter(|(_, it)| (it.site, it.topic) == (site, topic));
+    let mut users = vec![(None, 0), (None, 1)];
+    for (number, subscription) in subscriptions {
+        let count = match subscription.kind {
+            SubscriptionKind::Table | SubscriptionKind::Edge => 0,
+            SubscriptionKind::Reader => 1,
+            _ if subscription.is_replicated => 1,
+            _ if world.has(Switch::ManyConsumers) && number == 0 => {
+                24 / world.partitions[0].get().max(1) as usize
+            }
+            _ => 1 + dice::below(3),
+        };
+        users.extend((0..count).map(|it| (Some((number, subscription.clone())), it)));
+    }
+    let mut tasks = BTreeMap::<(Log, usize), JoinHandle<()>>::new();
+    let mut orders = world.orders();
+    while world.phase() != Phase::Closed {
+        let whole = Log {
+            site,
+            topic,
+            partition: None,
+        };
+        let may_use = orders.borrow_and_update().may_use(whole);
+        let logs = if may_use {
+            clients[0].logs(site, topic, true).await.ok()
+        } else {
+            None
+        };
+        for (log, at) in logs
+            .into_iter()
+            .flatten()
+            .flat_map(|log| (0..users.len()).map(move |it| (log, it)))
+        {
+            if tasks.get(&(log, at)).is_some_and(|it| !it.is_finished()) {
+                continue;
+            }
+            let (client, pool) = (Rc::clone(&clients[at % 2]), Rc::clone(&transactions));
+            let task = match users[at].clone() {
+                (None, _) if world.phase() != Phase::Faults => continue,
+                (None, number) => spawn_local(producer::run(client, pool, log, number)),
+                (Some((number, it)), _) if it.kind == SubscriptionKind::Reader => {
+                    spawn_local(reader::run(client, number, it, log))
+                }
+                (Some((number, it)), _) => {
+                    spawn_local(consumer::run(client, pool, number, it, log))
+                }
+            };
+            tasks.insert((log, at), task);
+        }
+        tokio::select! {
+            () = dice::pause(2500) => {}
+            _ = orders.changed() => {}
         }
     }
 }

@@ -1,40 +1,29 @@
-//! Deterministic simulator: a broker and many clients in one thread, driven by one seed, with a
-//! simulated network, fault injection, power cuts and invariant checks.
+//! The deterministic simulator. `docs/internals/simulator.md` describes it.
 //!
-//! It composes the same components as the real server and contains no broker logic of its own. A
-//! run reports its trace, event counts and any violated invariant.
-//!
-//! Start with [`plan`] and [`simulation`], then [`broker`], [`client`] and [`checks`]. [`commands`]
-//! implements the command line. [`cluster`] runs several brokers with the same clients and checks.
-//! [`regions`] runs brokers that replicate to each other.
+//! A seed makes a `plan`. A `run` starts the production servers of that plan (`deployment`) on a
+//! simulated kernel, and lets `client`s, an `operator` and `faults` act on them. What clients and the
+//! operator see goes to the `model`, and `audit` has the remaining checks. `commands` runs many seeds,
+//! each as a process of its own. Start with `run`.
 
-pub mod plan;
+#![cfg(target_os = "linux")]
 
-pub mod event_queue;
-pub mod link;
-pub mod power_cuts;
-pub mod simulation;
+#[macro_use]
+mod trace;
 
-pub mod bootstrap;
-pub mod broker;
+mod audit;
+mod client;
+mod commands;
+mod deployment;
+mod dice;
+mod exceptions;
+mod faults;
+mod model;
+mod operator;
+mod outcome;
+mod plan;
+mod power_cuts;
+mod run;
+mod switches;
+mod world;
 
-pub mod cluster;
-pub mod regions;
-
-pub mod client;
-pub mod exclusive_producers;
-pub mod table_client;
-pub mod transfers;
-
-pub mod checks;
-pub mod history;
-pub mod violation;
-
-pub mod counts;
-pub mod trace;
-
-pub mod commands;
-
-pub use plan::Plan;
-pub use simulation::Simulation;
-pub use violation::Violation;
+pub use commands::main;

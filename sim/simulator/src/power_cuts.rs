@@ -1,9 +1,13 @@
-//! Classifies disk operations by name and chooses the one at which the power is cut.
+//! Chooses the disk operation at which the power is cut, and cuts it again and again.
 
+use crate::deployment::Machine;
+use crate::switches::Switch;
+use crate::world::World;
+use crate::{dice, outcome};
 use hulse_io::Rng;
 use hulse_sim_io::{DiskOp, OpKind, SimDisk, SyncInfo, SyncKind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// Kinds of operations that a cut is aimed at, so that the rare ones are hit as often as the common ones.
 const KINDS: [&str; 26] = [
@@ -37,6 +41,78 @@ const KINDS: [&str; 26] = [
 
 /// The startup sync that persists segment renames made by the previous process.
 const STARTUP_DIR_SYNC: &str = "sync_dir log/segments while opening";
+
+/// Whether a run of power cuts skips a kind of sync.
+#[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+pub enum Syncs {
+    All,
+    Without(String),
+}
+
+/// The power cuts of one run.
+const CUTS: u64 = 10;
+
+/// How long a cut waits for its operation.
+const PATIENCE: Duration = Duration::from_millis(1500);
+
+/// The syncs that were skipped so far.
+static SKIPS: AtomicU64 = AtomicU64::new(0);
+
+/// Lists the syncs of a standalone broker in the outcome, and skips those that `syncs` names.
+pub fn watch_syncs(machine: &Machine, syncs: &Syncs) {
+    let (syncs, is_ready) = (syncs.clone(), machine.ready_flag());
+    machine.disk().disable_sync(Box::new(move |sync| {
+        let name = name_of_sync(sync, !is_ready.load(Ordering::Relaxed));
+        let is_skipped =
+            matches!(&syncs, Syncs::Without(skipped) if name.as_ref() == Some(skipped));
+        SKIPS.fetch_add(is_skipped.into(), Ordering::Relaxed);
+        outcome::current().syncs.extend(name);
+        is_skipped
+    }));
+}
+
+/// Cuts the power of a standalone broker, often just after a restart, which finds unsynced data.
+pub async fn run(world: &World, syncs: &Syncs) {
+    let (machine, rng) = (&world.sites[0].machines[0], &mut dice::fork());
+    let (_held, disk) = (machine.hold().await, machine.disk());
+    let skipped = match syncs {
+        Syncs::All => None,
+        Syncs::Without(name) => Some(name),
+    };
+    for _ in 0..CUTS {
+        world.start(machine);
+        dice::pause(dice::pick(&[0, 2500, 2500])).await;
+        if dice::below(3) <= usize::from(skipped.is_some()) {
+            let before = skipped
+                .filter(|_| dice::one_in(2))
+                .map(|it| Cut::before(it, rng));
+            before.unwrap_or_else(|| Cut::random(rng)).arm(&disk);
+            match dice::one_in(4) {
+                true => machine.stop().await,
+                false => _ = machine.wait_for_end(PATIENCE).await,
+            }
+            machine.kill();
+            disk.kill();
+            world.start(machine);
+        }
+        let after_skip = skipped
+            .filter(|_| !dice::one_in(4))
+            .map(|it| Cut::after_skip(it, rng));
+        for cut in [
+            after_skip.unwrap_or_else(|| Cut::random(rng)),
+            Cut::soon(rng),
+        ] {
+            trace!("the power will be cut: {cut:?}");
+            cut.arm(&disk);
+            if machine.wait_for_end(PATIENCE).await {
+                break;
+            }
+        }
+        machine.cut_power();
+        outcome::count("power cuts");
+        outcome::exercised(Switch::PowerCuts);
+    }
+}
 
 /// The disk operation at which the power is cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,11 +165,10 @@ impl Cut {
         Cut::AfterSkip(rng.below(max))
     }
 
-    /// Arms the disk to cut at this operation. `skips` counts the skipped syncs.
-    pub fn arm(&self, disk: &SimDisk, skips: &Arc<AtomicU64>) {
-        let skips = Arc::clone(skips);
-        let skipped_before = skips.load(Ordering::Relaxed);
-        let seen = Arc::new(AtomicU64::new(0));
+    /// Arms the disk to cut at this operation.
+    pub fn arm(&self, disk: &SimDisk) {
+        let skipped_before = SKIPS.load(Ordering::Relaxed);
+        let seen = AtomicU64::new(0);
         let cut = self.clone();
         let count = move |matches: bool, after: u64| {
             matches && seen.fetch_add(1, Ordering::Relaxed) >= after
@@ -101,7 +176,7 @@ impl Cut {
         disk.cut_when(Box::new(move |operation| match cut {
             Cut::After(after) => count(true, after),
             Cut::AfterOfKind(after, kind) => count(name_of(operation) == kind, after),
-            Cut::AfterSkip(after) => count(skips.load(Ordering::Relaxed) > skipped_before, after),
+            Cut::AfterSkip(after) => count(SKIPS.load(Ordering::Relaxed) > skipped_before, after),
         }));
     }
 }

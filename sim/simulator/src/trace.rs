@@ -1,100 +1,70 @@
-//! The trace of a run: its last lines, a hash of all lines and an optional sink. Tracing costs more
-//! than the simulation itself, so most seeds run without it and are rerun if they fail.
+//! `--trace`: the servers' logs and what clients, operators and faults do, on standard error.
+//! Tracing does not change a run.
 
-use foldhash::fast::FixedState;
-use hulse_model::Now;
-use std::collections::VecDeque;
-use std::fmt;
-use std::hash::{BuildHasher, Hasher};
+use std::fmt::{Arguments, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tracing::field::Field;
+use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Lines kept for a report.
-const LAST_LINES: usize = 60;
+static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 
-/// Receives each trace line.
-pub type LineSink = Box<dyn FnMut(&str) + Send>;
-
-/// How much is recorded.
-pub enum TraceMode {
-    /// Nothing.
-    Off,
-    /// The last lines and a hash of all lines.
-    Summary,
-    /// Like `Summary`, and each line is also passed to the sink.
-    Sink(LineSink),
+macro_rules! trace {
+    ($($argument:tt)*) => {
+        if $crate::trace::is_enabled() {
+            $crate::trace::print(format_args!($($argument)*))
+        }
+    };
 }
 
-/// The trace of a run.
-pub struct Trace {
-    last: VecDeque<String>,
-    lines: u64,
-    hash: u64,
-    mode: TraceMode,
+pub fn enable() {
+    IS_ENABLED.store(true, Ordering::Relaxed);
+    // It fails only if it is called twice.
+    let _ = tracing::subscriber::set_global_default(Logs);
 }
 
-impl fmt::Debug for Trace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Trace({} lines)", self.lines)
+pub fn is_enabled() -> bool {
+    IS_ENABLED.load(Ordering::Relaxed)
+}
+
+pub fn print(text: Arguments<'_>) {
+    let line = format!("{:10.6} {text}\n", hulse_sim_os::elapsed().as_secs_f64());
+    if std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).is_err() {
+        // Its reader, such as `head`, has seen enough.
+        std::process::exit(0);
     }
 }
 
-impl Trace {
-    /// Creates an empty trace.
-    #[must_use]
-    pub fn new(mode: TraceMode) -> Trace {
-        Trace {
-            last: VecDeque::new(),
-            lines: 0,
-            hash: 0,
-            mode,
-        }
+/// Unlike the usual subscribers, it uses no random numbers.
+struct Logs;
+
+impl Subscriber for Logs {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event()
+            && metadata.target().starts_with("hulse")
+            && *metadata.level() <= Level::DEBUG
     }
 
-    /// Whether lines are recorded.
-    #[must_use]
-    pub fn is_enabled(&self) -> bool {
-        !matches!(self.mode, TraceMode::Off)
+    fn event(&self, event: &Event<'_>) {
+        let mut text = String::new();
+        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
+            let _ = match field.name() {
+                "message" => write!(text, " {value:?}"),
+                name => write!(text, " {name}={value:?}"),
+            };
+        });
+        let host = hulse_sim_os::Process::current().host();
+        print(format_args!("[{host}] {}{text}", event.metadata().level()));
     }
 
-    /// Records a line.
-    pub fn log(&mut self, now: Now, message: fmt::Arguments<'_>) {
-        if !self.is_enabled() {
-            return;
-        }
-        let nanos = now.instant.0;
-        let line = format!(
-            "{:>7}.{:06} ms  {message}",
-            nanos / 1_000_000,
-            nanos % 1_000_000
-        );
-        self.lines += 1;
-        let mut hasher = FixedState::with_seed(self.hash).build_hasher();
-        hasher.write(line.as_bytes());
-        self.hash = hasher.finish();
-        if let TraceMode::Sink(sink) = &mut self.mode {
-            sink(&line);
-        }
-        if self.last.len() == LAST_LINES {
-            self.last.pop_front();
-        }
-        self.last.push_back(line);
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
     }
 
-    /// Hash of all lines.
-    #[must_use]
-    pub fn hash(&self) -> u64 {
-        self.hash
-    }
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
 
-    /// Number of lines recorded.
-    #[must_use]
-    pub fn lines(&self) -> u64 {
-        self.lines
-    }
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
 
-    /// The last lines, joined by newlines.
-    #[must_use]
-    pub fn tail(&self) -> String {
-        let lines: Vec<&str> = self.last.iter().map(String::as_str).collect();
-        lines.join("\n")
-    }
+    fn enter(&self, _: &span::Id) {}
+
+    fn exit(&self, _: &span::Id) {}
 }

@@ -136,12 +136,6 @@ impl LocalLedgerStore {
         }
     }
 
-    /// Number of operations awaiting a reply. Zero when idle.
-    #[must_use]
-    pub fn pending_count(&self) -> usize {
-        self.pending.len()
-    }
-
     /// Starts garbage collection of deleted ledgers' entries. Call at startup.
     pub fn start(&mut self, effects: &mut Vec<LocalEffect>) {
         self.start_gc(effects);

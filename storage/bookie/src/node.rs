@@ -1,5 +1,5 @@
 //! A bookie of a BookKeeper cluster: master keys, fences and last-add-confirmed (LAC) values on top
-//! of a [`Bookie`]'s entries. It has no sockets, threads or clock, so the simulator runs it.
+//! of a [`Bookie`]'s entries. It has no sockets, threads or clock.
 //!
 //! [`Node::write`] handles changes on the journal thread, a [`NodeReader`] handles reads on any
 //! thread, and a [`Session`] orders one connection's requests. The [`Gate`] checks requests against

@@ -1,8 +1,7 @@
 //! Bookie requests and replies, and batch processing.
 //!
 //! In production one thread owns the [`Bookie`]. It passes all queued requests to [`Bookie::step`],
-//! so that they share one sync. `Read`s go to other threads, each with a [`BookieReader`]. The
-//! simulator passes every request to `step`.
+//! so that they share one sync. `Read`s go to other threads, each with a [`BookieReader`].
 
 use bytes::Bytes;
 use hulse_ledger_store::{Entry, LedgerError, OpId};

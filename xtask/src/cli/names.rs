@@ -6,7 +6,7 @@ pub const STAGES: [(&str, &str); 29] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
-    ("sim", "The simulator with one broker, a cluster and regions"),
+    ("sim", "The simulator, with random deployments, features and faults"),
     ("strace", "Each receipt is sent after the fsync that covers it"),
     ("guests", "Real Pulsar clients in five languages"),
     ("check-client", "`hulse lens check-client` finds the recorded faults of real clients"),

@@ -1,387 +1,519 @@
-//! A simulated consumer: it subscribes, holds messages until it acks them, closes and resubscribes.
+//! A consumer of one log, with the habits that are switched on.
 
-use super::unacked::{Chunk, UnackedMessages, location};
-use super::{Context, SimClient};
-use crate::broker::DELAY_TICK;
-use crate::checks::order::OrderScope;
-use crate::checks::{MessageLocation, MessageName, SubscriptionName};
-use crate::history::Observation;
-use crate::plan::{ConsumerPlan, DeadLetterPolicy, KeySharedPolicy};
-use crate::violation::Violation;
-use hulse_client_core::{
-    ClientEvent, ClientRequest, IntRange, KeySharedMeta, KeySharedMode, Received, SubType,
-    Subscribe,
+use super::connection::{Client, Failure, Result};
+use super::entries::property;
+use super::receiver::{Received, Receiver, message_id};
+use super::transaction::{Part, Pool, Transaction};
+use crate::model::{Answer, Effect, Log, Position, Scope, Session, Subscription, SubscriptionKind};
+use crate::switches::Switch;
+use crate::world::{Activity, Phase, World};
+use crate::{dice, outcome};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_ack::AckType;
+use hulse_pulsar_wire::proto::command_subscribe::SubType;
+use hulse_pulsar_wire::proto::{
+    CommandAck, CommandAckResponse, CommandRedeliverUnacknowledgedMessages, CommandSeek,
+    CommandSubscribe, CommandUnsubscribe, MessageIdData, ServerError,
 };
-use hulse_events::{InitialPosition, SubscriptionType};
-use hulse_model::{ConsumerId, Now};
 use std::collections::BTreeMap;
-use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
 
-/// One consumer.
-pub(super) struct SimConsumer {
-    pub plan: ConsumerPlan,
-    topic: String,
-    pub id: ConsumerId,
-    pub state: State,
-    /// Whether it is subscribed, as far as the client knows.
-    pub is_open: bool,
-    /// Whether it received the end-of-topic notification.
-    reached_end: bool,
-    pub unacked: UnackedMessages,
-    /// Acks awaiting a receipt, by token.
-    pub pending_acks: BTreeMap<u64, PendingAck>,
-    pub next_token: u64,
+/// With a dead-letter policy, the application never accepts a message whose id this divides.
+const POISON: usize = 11;
+
+/// After this long without a delivery, no further chunk is expected.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// An ack that awaits its receipt.
+struct SentAck {
+    messages: Vec<Received>,
+    sent_at: Duration,
+    part: Option<Part>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
-    /// Opening or open.
-    Open,
-    /// It has sent UNSUBSCRIBE.
-    Unsubscribing,
-    Closing,
-    Closed,
+struct Consumer<'a> {
+    world: &'static World,
+    number: usize,
+    subscription: &'a Subscription,
+    log: Log,
+    transactions: &'a Pool,
+    receiver: Receiver,
+    is_cumulative: bool,
+    /// What the application has not handled yet.
+    queue: Vec<Received>,
+    /// By request id.
+    acks: BTreeMap<u64, SentAck>,
+    last_request: u64,
+    /// What it has acknowledged in transactions that it has not seen committed.
+    uncommitted: Vec<(Rc<Transaction>, Vec<Received>)>,
 }
 
-/// An ack awaiting its receipt.
-#[derive(Clone, Debug)]
-pub(super) struct PendingAck {
-    pub locations: Vec<MessageLocation>,
-    pub is_cumulative: bool,
-    /// The broker generation in which the ack was sent.
-    pub generation: u32,
-}
-
-impl SimConsumer {
-    pub fn new(plan: ConsumerPlan, topic: String) -> SimConsumer {
-        SimConsumer {
-            id: plan.number as ConsumerId,
-            plan,
-            topic,
-            state: State::Closed,
-            is_open: false,
-            reached_end: false,
-            unacked: UnackedMessages::default(),
-            pending_acks: BTreeMap::new(),
-            next_token: 0,
-        }
-    }
-
-    pub fn subscribe(&mut self) -> ClientRequest {
-        self.state = State::Open;
-        let own = self.plan.filter.property(true).into_iter();
-        let policies = self.plan.dead_letters.iter();
-        let subscription_properties = own.chain(policies.flat_map(DeadLetterPolicy::properties));
-        ClientRequest::Subscribe(Subscribe {
-            consumer_id: self.id,
-            topic: self.topic.clone(),
-            subscription: self.plan.subscription.name.to_string(),
-            subscription_type: match self.plan.kind {
-                SubscriptionType::Exclusive => SubType::Exclusive,
-                SubscriptionType::Shared => SubType::Shared,
-                SubscriptionType::Failover => SubType::Failover,
-                SubscriptionType::KeyShared => SubType::KeyShared,
-            },
-            initial_position: match self.plan.initial_position {
-                InitialPosition::Latest => hulse_client_core::InitialPosition::Latest,
-                InitialPosition::Earliest => hulse_client_core::InitialPosition::Earliest,
-            },
-            queue_size: self.plan.permits,
-            name: format!("consumer-{}", self.plan.number),
-            priority_level: self.plan.priority_level,
-            key_shared_meta: (self.plan.kind == SubscriptionType::KeyShared)
-                .then(|| key_shared_meta(self.plan.keys)),
-            properties: self.plan.filter.property(false).into_iter().collect(),
-            subscription_properties: subscription_properties.collect(),
-            ..Subscribe::default()
-        })
-    }
-
-    pub fn is_done(&self) -> bool {
-        self.state == State::Open
-            && self.unacked.is_empty()
-            && self.unacked.has_no_partial()
-            && self.pending_acks.is_empty()
-    }
-
-    /// Whether it consumes this topic and has not received the end-of-topic notification.
-    pub fn missed_termination(&self, topic: usize) -> bool {
-        self.plan.subscription.topic == topic && self.is_open && !self.reached_end
-    }
-
-    pub fn is_single_active(&self) -> bool {
-        matches!(
-            self.plan.kind,
-            SubscriptionType::Exclusive | SubscriptionType::Failover
-        )
-    }
-
-    /// The scope in which a message's order is guaranteed. With Key_Shared, delayed messages are
-    /// unordered.
-    fn order_scope(&self, received: &Received, generation: u32) -> Option<OrderScope> {
-        let is_delayed = received.metadata.deliver_at_time.is_some();
-        // A message dead-lettered after one lost delivery stops blocking its key, and a crash may
-        // bring it back.
-        let policy = self.plan.dead_letters.as_ref();
-        let may_skip_order =
-            generation > 1 && policy.is_some_and(|policy| policy.deliveries_max <= 1);
-        match self.plan.kind {
-            SubscriptionType::Exclusive | SubscriptionType::Failover => Some(OrderScope::Producer),
-            SubscriptionType::KeyShared
-                if !is_delayed
-                    && !may_skip_order
-                    && self.plan.keys != KeySharedPolicy::OutOfOrder =>
-            {
-                let key = received.metadata.partition_key.as_deref()?;
-                key.parse().ok().map(OrderScope::Key)
-            }
-            _ => None,
-        }
-    }
-
-    /// How early a delayed message arrived. Exclusive and Failover subscriptions ignore delays.
-    fn early_ms(&self, received: &Received, now: Now) -> u64 {
-        let due_ms = received.metadata.deliver_at_time.unwrap_or(0) as u64;
-        match self.is_single_active() {
-            true => 0,
-            false => due_ms.saturating_sub(now.wall.0 + DELAY_TICK.as_millis() as u64),
-        }
-    }
-
-    fn subscription(&self) -> &SubscriptionName {
-        &self.plan.subscription
-    }
-}
-
-fn chunk_of(received: &Received, message: MessageName) -> Option<Chunk<'_>> {
-    let metadata = &received.metadata;
-    Some(Chunk {
-        uuid: metadata.uuid.as_deref()?,
-        index: metadata.chunk_id?,
-        count: metadata.num_chunks_from_msg?,
-        message,
-    })
-}
-
-fn key_shared_meta(policy: KeySharedPolicy) -> KeySharedMeta {
-    let mode = |mode: KeySharedMode| KeySharedMeta {
-        key_shared_mode: Some(mode as i32),
+pub async fn run(
+    client: Rc<Client>,
+    transactions: Rc<Pool>,
+    number: usize,
+    subscription: Subscription,
+    mut log: Log,
+) {
+    let (world, mut orders) = (client.world, client.world.orders());
+    let (kind, switch) = match subscription.kind {
+        SubscriptionKind::Exclusive => (SubType::Exclusive, Switch::Exclusive),
+        SubscriptionKind::Failover => (SubType::Failover, Switch::Failover),
+        SubscriptionKind::Shared => (SubType::Shared, Switch::Shared),
+        _ => (SubType::KeyShared, Switch::KeyShared),
+    };
+    let properties = super::properties(&subscription).into_iter();
+    let command = CommandSubscribe {
+        subscription: Some(subscription.name.clone()),
+        sub_type: Some(kind as i32),
+        replicate_subscription_state: Some(subscription.is_replicated),
+        subscription_properties: properties
+            .map(|(key, value)| property(key, value))
+            .collect(),
         ..Default::default()
     };
-    match policy {
-        KeySharedPolicy::InOrder => mode(KeySharedMode::AutoSplit),
-        KeySharedPolicy::OutOfOrder => KeySharedMeta {
-            allow_out_of_order_delivery: Some(true),
-            ..mode(KeySharedMode::AutoSplit)
-        },
-        KeySharedPolicy::Sticky((first, last)) => KeySharedMeta {
-            hash_ranges: vec![IntRange {
-                start: Some(first),
-                end: Some(last),
-            }],
-            ..mode(KeySharedMode::Sticky)
-        },
-    }
-}
-
-impl fmt::Display for SimConsumer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "consumer {} of {} {:?}: holds {}, awaits {} receipts",
-            self.plan.number,
-            self.subscription(),
-            self.state,
-            self.unacked.len(),
-            self.pending_acks.len()
+    let is_cumulative =
+        subscription.kind.is_ordered() && world.has(Switch::CumulativeAcks) && !dice::one_in(4);
+    loop {
+        let _ = orders.wait_for(|it| it.may_use(log)).await.map(drop);
+        let pause = match Receiver::attach(
+            &client,
+            (log.site, &log.name()),
+            Some((number, log)),
+            command.clone(),
         )
+        .await
+        {
+            Ok(receiver) => {
+                let mut consumer = Consumer {
+                    world,
+                    number,
+                    subscription: &subscription,
+                    log,
+                    transactions: &transactions,
+                    receiver,
+                    is_cumulative,
+                    queue: Vec::new(),
+                    acks: BTreeMap::new(),
+                    last_request: 1 << 40,
+                    uncommitted: Vec::new(),
+                };
+                consumer.receiver.is_leaving = consumer.consume(switch).await.is_ok();
+                if consumer.receiver.is_leaving {
+                    1500
+                } else {
+                    300
+                }
+            }
+            Err(error) if error.is(ServerError::TopicNotFound) => return,
+            Err(error) if error.is(ServerError::ConsumerBusy) => 3000,
+            Err(_) => 600,
+        };
+        dice::pause(pause).await;
+        if subscription.is_replicated {
+            log.site = dice::below(world.plan.regions());
+        }
     }
 }
 
-impl SimClient {
-    pub(super) fn handle_consumer_event(
-        &mut self,
-        event: ClientEvent,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), Violation> {
-        match event {
-            ClientEvent::Subscribed {
-                consumer_id,
-                incarnation,
-            } => {
-                ctx.counts.add(if incarnation == 1 {
-                    "consumers subscribed"
-                } else {
-                    "consumers reopened"
-                });
-                if let Some(consumer) = self.consumer(consumer_id) {
-                    // Its unacked messages will be redelivered, possibly to other consumers.
-                    consumer.unacked.clear();
-                    consumer.is_open = true;
-                    consumer.reached_end = false;
-                    let filter = consumer.plan.filter;
-                    if !consumer.plan.is_recreated {
-                        let confirmed = &mut ctx.history.confirmed;
-                        confirmed.on_subscribed(consumer.subscription(), filter);
+impl Consumer<'_> {
+    /// Returns `Ok` when the application leaves.
+    async fn consume(&mut self, switch: Switch) -> Result<()> {
+        let (world, mut orders) = (self.world, self.world.orders());
+        let capacity = dice::pick(&[1, 4, 20, 200]);
+        let is_slow = world.acts(Switch::SlowConsumers, 2);
+        let (mut due, mut habits_due) = (None, Instant::now() + dice::millis(2000));
+        let mut busy_at = Instant::now();
+        while orders.borrow_and_update().may_use(self.log) {
+            let phase = world.phase();
+            self.receiver
+                .flow(capacity - self.queue.len().min(capacity));
+            let has_work = !self.queue.is_empty() || !self.receiver.orphans.is_empty();
+            let pause = if is_slow && phase == Phase::Faults {
+                2500
+            } else {
+                60
+            };
+            let work_due =
+                has_work.then(|| *due.get_or_insert_with(|| Instant::now() + dice::millis(pause)));
+            let has_chores = phase == Phase::Faults
+                || !self.receiver.incomplete.is_empty()
+                || !self.uncommitted.is_empty();
+            tokio::select! {
+                frame = self.receiver.route.next() => match frame.ok_or(Failure::NoAnswer)? {
+                    (Cmd::Message(command), entry) => {
+                        outcome::exercised(switch);
+                        busy_at = Instant::now();
+                        let received = self.receiver.receive(&command, &entry).await;
+                        self.enqueue(received);
                     }
-                    ctx.log(format_args!(
-                        "consumer {consumer_id} subscribed to {}",
-                        consumer.subscription()
-                    ));
+                    (Cmd::AckResponse(response), _) => self.handle_receipt(&response),
+                    (Cmd::ReachedEndOfTopic(_), _) => {
+                        world.model(|it| it.see_end(self.session()));
+                        world.ended.borrow_mut().insert((self.number, self.log));
+                    }
+                    _ => return Err(Failure::NoAnswer),
+                },
+                _ = orders.changed() => (due, busy_at) = (None, Instant::now()),
+                () = sleep_until(work_due.unwrap_or(habits_due)), if has_work && phase != Phase::Settling => {
+                    due = None;
+                    self.work(is_slow && phase == Phase::Faults).await;
                 }
-                Ok(())
-            }
-            ClientEvent::SubscribeFailed { consumer_id, error } => {
-                ctx.counts.add("consumers rejected");
-                ctx.log(format_args!("consumer {consumer_id} was rejected: {error}"));
-                self.on_consumer_closed(consumer_id);
-                Ok(())
-            }
-            ClientEvent::ConsumerClosed { consumer_id } => {
-                ctx.log(format_args!("consumer {consumer_id} closed"));
-                self.on_consumer_closed(consumer_id);
-                Ok(())
-            }
-            ClientEvent::Message(received) => self.handle_message(&received, ctx),
-            ClientEvent::Unreadable {
-                consumer_id,
-                position,
-                problem,
-            } => Err(Violation::new(
-                "entry integrity",
-                format!("consumer {consumer_id} cannot read the entry at {position}: {problem}"),
-            )),
-            ClientEvent::AckConfirmed {
-                consumer_id,
-                token,
-                error,
-            } => {
-                match &error {
-                    None => ctx.counts.add("acks with receipts confirmed"),
-                    Some(error) => {
-                        ctx.counts.add("acks with receipts rejected or interrupted");
-                        ctx.log(format_args!(
-                            "consumer {consumer_id}: ack {token} is not confirmed: {error}"
-                        ));
+                () = sleep_until(habits_due), if has_chores && phase != Phase::Settling => {
+                    habits_due = Instant::now() + dice::millis(2000);
+                    self.do_chores(phase == Phase::Draining && busy_at.elapsed() > PATIENCE);
+                    let moves = self.subscription.is_replicated && world.acts(Switch::ReplicatedSubscriptions, 3);
+                    if moves || world.acts(Switch::ConsumerChurn, 3) {
+                        outcome::exercised(if moves { Switch::ReplicatedSubscriptions } else { Switch::ConsumerChurn });
+                        break;
                     }
                 }
-                self.handle_ack_receipt(consumer_id, token, error.is_none(), ctx);
-                Ok(())
             }
-            ClientEvent::ReachedEndOfTopic { consumer_id } => {
-                ctx.log(format_args!(
-                    "consumer {consumer_id} reached the end of the topic"
-                ));
-                if let Some(consumer) = self.consumer(consumer_id) {
-                    consumer.reached_end = true;
-                }
-                Ok(())
-            }
-            ClientEvent::ActiveConsumerChanged {
-                consumer_id,
-                is_active,
-            } => {
-                ctx.counts.add("active consumer changes");
-                ctx.log(format_args!("consumer {consumer_id} active: {is_active}"));
-                Ok(())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) fn consumer(&mut self, id: ConsumerId) -> Option<&mut SimConsumer> {
-        self.consumers.iter_mut().find(|consumer| consumer.id == id)
-    }
-
-    fn on_consumer_closed(&mut self, id: ConsumerId) {
-        if let Some(consumer) = self.consumer(id) {
-            consumer.state = State::Closed;
-            consumer.is_open = false;
-            consumer.unacked.clear();
-        }
-    }
-
-    fn handle_message(
-        &mut self,
-        received: &Received,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), Violation> {
-        let generation = self.generation;
-        let Some(consumer) = self.consumer(received.consumer_id) else {
-            return Ok(());
-        };
-        let Some(message) = MessageName::from_payload(&received.payload) else {
-            let text = format!("unrecognized payload at {}", received.id.position);
-            return Err(Violation::new("entry integrity", text));
-        };
-        let observation = Observation {
-            subscription: &consumer.plan.subscription,
-            starts_at_latest: consumer.plan.initial_position == InitialPosition::Latest,
-            order_scope: consumer.order_scope(received, generation),
-            message,
-            location: location(received.id),
-            generation,
-            early_ms: consumer.early_ms(received, ctx.now),
-            is_recreated: consumer.plan.is_recreated,
-        };
-        ctx.log(format_args!(
-            "consumer {} gets {message} at {} (redelivery {})",
-            received.consumer_id, observation.location, received.redelivery_count
-        ));
-        let is_open = consumer.state == State::Open;
-        let history = &mut *ctx.history;
-        if let Some(origin) = &consumer.plan.reads_dead_letters_of {
-            // The message was published to another topic. The shard checker validates its
-            // dead-lettering.
-            history.on_entry(&observation)?;
-            history.confirmed.on_dead_letter(origin, message)?;
-        } else if let Some(chunk) = chunk_of(received, message) {
-            history.on_entry(&observation)?;
-            ctx.counts.add("chunks received");
-            if consumer.unacked.add_chunk(received.id, &chunk) {
-                ctx.counts.add("chunked messages reassembled");
-                if observation.is_recreated {
-                    history.reassembled.insert(message);
-                }
-                // The first chunks of an abandoned message may have been acked before the last one
-                // arrived.
-                let is_abandoned = history.confirmed.is_abandoned(message);
-                let order_scope = observation.order_scope.filter(|_| !is_abandoned);
-                history.on_message(&Observation {
-                    order_scope,
-                    ..observation
-                })?;
-            }
-            return Ok(());
-        } else {
-            history.on_message(&observation)?;
-        }
-        if is_open {
-            consumer.unacked.add(received.id);
         }
         Ok(())
     }
 
-    fn handle_ack_receipt(
-        &mut self,
-        id: ConsumerId,
-        token: u64,
-        confirmed: bool,
-        ctx: &mut Context<'_>,
-    ) {
-        let Some(consumer) = self.consumer(id) else {
-            return;
-        };
-        let Some(pending) = consumer.pending_acks.remove(&token).filter(|_| confirmed) else {
-            return;
-        };
-        let receipts = &mut ctx.history.receipts;
-        for location in pending.locations {
-            if pending.is_cumulative {
-                receipts.confirm_cumulative(consumer.subscription(), location, pending.generation);
+    fn enqueue(&mut self, received: Vec<Received>) {
+        for message in received {
+            let place = message.delivery.place;
+            // After an abort, a single consumer gets everything again.
+            let is_ordered = self.subscription.kind.is_ordered();
+            (self.queue).retain(|it| {
+                it.delivery.place != place && !(is_ordered && it.delivery.place > place)
+            });
+            self.queue.push(message);
+        }
+        let features = [
+            (self.subscription.has_filter, Switch::Filters),
+            (self.log.partition.is_some(), Switch::Partitions),
+            (
+                self.number == 0 && self.world.has(Switch::ManyConsumers),
+                Switch::ManyConsumers,
+            ),
+        ];
+        (features.into_iter().filter(|it| it.0)).for_each(|it| outcome::exercised(it.1));
+    }
+
+    /// Acknowledges or rejects some of the queue.
+    async fn work(&mut self, is_slow: bool) {
+        let orphans = std::mem::take(&mut self.receiver.orphans);
+        if !orphans.is_empty() {
+            self.send_ack(
+                orphans.into_iter().map(message_id).collect(),
+                AckType::Individual,
+                None,
+                None,
+            );
+        }
+        let mut count = self.queue.len();
+        if is_slow {
+            outcome::exercised(Switch::SlowConsumers);
+            count = dice::below(count + 1);
+        }
+        let mut accepted = Vec::new();
+        let mut rejected = Vec::new();
+        for _ in 0..count {
+            let at = if is_slow && !self.is_cumulative {
+                dice::below(self.queue.len())
             } else {
-                receipts.confirm_individual(consumer.subscription(), location, pending.generation);
+                0
+            };
+            let message = self.queue.remove(at);
+            if self.subscription.has_dead_letters && message.delivery.id.is_multiple_of(POISON) {
+                rejected.push(message);
+            } else if self.world.acts(Switch::NegativeAcks, 12)
+                || self.subscription.has_backoff && self.world.acts(Switch::Backoff, 12)
+            {
+                outcome::exercised(if self.subscription.has_backoff {
+                    Switch::Backoff
+                } else {
+                    Switch::NegativeAcks
+                });
+                rejected.push(message);
+                if self.subscription.kind.is_ordered() {
+                    break;
+                }
+            } else {
+                accepted.push(message);
             }
         }
+        if !accepted.is_empty() {
+            let name = Some(self.subscription.name.as_str());
+            let part = self.transactions.join(self.log, name).await;
+            if part.is_some() && !self.is_cumulative && dice::one_in(10) {
+                // Two transactions compete for the messages.
+                let rival = self.transactions.join(self.log, name).await;
+                rival
+                    .into_iter()
+                    .for_each(|it| self.acknowledge(accepted.clone(), Some(it)));
+            }
+            self.acknowledge(accepted, part);
+        }
+        if !rejected.is_empty() {
+            self.reject(&rejected);
+        }
     }
+
+    fn acknowledge(&mut self, mut messages: Vec<Received>, part: Option<Part>) {
+        let (world, transaction) = (
+            self.world,
+            part.as_ref().map(|it| Rc::clone(&it.transaction)),
+        );
+        let (ids, kind) = match messages.last().cloned().filter(|_| self.is_cumulative) {
+            None => (individual_ids(&messages), AckType::Individual),
+            Some(last) => {
+                outcome::exercised(Switch::CumulativeAcks);
+                let (position, index) = last.delivery.place;
+                let earlier = self.uncommitted.iter().flat_map(|it| &it.1);
+                messages.splice(
+                    ..0,
+                    earlier
+                        .filter(|it| it.delivery.place < (position, index))
+                        .cloned()
+                        .collect::<Vec<_>>(),
+                );
+                world.model(|it| it.cover(self.session(), position));
+                (
+                    vec![batch_id(position, last.batch_size, |it| it <= index)],
+                    AckType::Cumulative,
+                )
+            }
+        };
+        let deliveries = Vec::from_iter(messages.iter().map(|it| it.delivery));
+        let number = transaction.as_ref().map(|it| it.number);
+        let sent_at = world
+            .model(|it| it.acknowledge(self.session(), &deliveries, number, self.is_cumulative));
+        trace!(
+            "{} acks {:?} ({kind:?}, {number:?})",
+            self.receiver.name(),
+            Vec::from_iter(deliveries.iter().map(|it| it.id))
+        );
+        let has_receipt = part.is_some() || !world.acts(Switch::AcksWithoutReceipt, 2);
+        self.last_request += 1;
+        self.send_ack(
+            ids,
+            kind,
+            transaction.as_ref().map(|it| it.id),
+            has_receipt.then_some(self.last_request),
+        );
+        self.uncommitted
+            .extend(transaction.map(|it| (it, messages.clone())));
+        match has_receipt {
+            true => {
+                _ = self.acks.insert(
+                    self.last_request,
+                    SentAck {
+                        messages,
+                        sent_at,
+                        part,
+                    },
+                )
+            }
+            false => outcome::exercised(Switch::AcksWithoutReceipt),
+        }
+    }
+
+    fn send_ack(
+        &self,
+        ids: Vec<MessageIdData>,
+        kind: AckType,
+        transaction: Option<(u64, u64)>,
+        request: Option<u64>,
+    ) {
+        let route = &self.receiver.route;
+        route.connection.send(Cmd::Ack(CommandAck {
+            consumer_id: Some(route.id),
+            ack_type: Some(kind as i32),
+            message_id: ids,
+            txnid_most_bits: transaction.map(|it| it.0),
+            txnid_least_bits: transaction.map(|it| it.1),
+            request_id: request.map(|it| it + (route.id << 20)),
+            ..Default::default()
+        }));
+    }
+
+    fn handle_receipt(&mut self, response: &CommandAckResponse) {
+        let Some(ack) = self
+            .acks
+            .remove(&(response.request_id() - (self.receiver.route.id << 20)))
+        else {
+            return;
+        };
+        let ids = Vec::from_iter(ack.messages.iter().map(|it| it.delivery.id));
+        trace!(
+            "{} has the receipt for {ids:?}: {:?}",
+            self.receiver.name(),
+            response.message
+        );
+        match (response.error, ack.part) {
+            (None, part) => {
+                self.world
+                    .model(|it| it.confirm_ack(self.session(), &ids, ack.sent_at));
+                part.into_iter().for_each(Part::succeed);
+            }
+            (Some(_), None) if !self.is_cumulative => self.queue.extend(ack.messages),
+            (Some(_), _) => self.reject(&ack.messages),
+        }
+    }
+
+    /// Asks for the messages again, which for a single consumer means everything.
+    fn reject(&mut self, messages: &[Received]) {
+        let positions = Vec::from_iter(messages.iter().flat_map(|it| it.positions.clone()));
+        let is_ordered = self.subscription.kind.is_ordered();
+        trace!("{} rejects {positions:?}", self.receiver.name());
+        (messages.iter()).for_each(|message| {
+            self.world
+                .model(|it| it.reject(self.session(), message.delivery.place.0))
+        });
+        self.queue
+            .retain(|it| !is_ordered && !positions.contains(&it.delivery.place.0));
+        if let Some((_, session)) = self.receiver.session.as_mut().filter(|_| is_ordered) {
+            session.restart();
+            self.receiver.epoch += 1;
+            self.receiver.incomplete.clear();
+            self.receiver.orphans.clear();
+            self.uncommitted.clear();
+        }
+        let route = &self.receiver.route;
+        route.connection.send(Cmd::RedeliverUnacknowledgedMessages(
+            CommandRedeliverUnacknowledgedMessages {
+                consumer_id: Some(route.id),
+                message_ids: positions
+                    .into_iter()
+                    .filter(|_| !is_ordered)
+                    .map(message_id)
+                    .collect(),
+                consumer_epoch: is_ordered.then_some(self.receiver.epoch),
+            },
+        ));
+    }
+
+    /// What an application does now and then.
+    fn do_chores(&mut self, has_waited: bool) {
+        let (world, log) = (self.world, self.log);
+        // Clients give up a message whose chunks do not come, and acknowledge those that they have.
+        let Some((_, session)) = &self.receiver.session else {
+            return;
+        };
+        let is_given_up = |id| world.model(|it| it.may_stay_incomplete(session, id, has_waited));
+        let given_up = self
+            .receiver
+            .incomplete
+            .extract_if(.., |_, it| is_given_up(it.id));
+        self.receiver
+            .orphans
+            .extend(given_up.flat_map(|it| it.1.positions));
+        let has_abort = self
+            .uncommitted
+            .iter()
+            .any(|it| it.0.is_committed() == Some(false));
+        self.uncommitted.retain(|it| it.0.is_committed().is_none());
+        if has_abort && self.is_cumulative {
+            self.reject(&[]);
+        }
+        let consumer_id = Some(self.receiver.route.id);
+        if world.acts(Switch::Seek, 12)
+            && let Some(target) = world.model(|it| it.some_position(log, dice::below))
+        {
+            self.change(Switch::Seek, Effect::Seek(target), |id| {
+                let message_id = Some(message_id(target));
+                Cmd::Seek(CommandSeek {
+                    consumer_id,
+                    request_id: Some(id),
+                    message_id,
+                    message_publish_time: None,
+                })
+            });
+        } else if world.acts(Switch::SubscriptionDeletion, 40) {
+            let is_forced = world.acts(Switch::Force, 2);
+            // It does not count as a user of what it deletes.
+            world.model(|it| it.detach(self.session(), true));
+            self.change(
+                Switch::SubscriptionDeletion,
+                Effect::Deletion { is_forced },
+                |id| {
+                    Cmd::Unsubscribe(CommandUnsubscribe {
+                        consumer_id,
+                        request_id: Some(id),
+                        force: Some(is_forced),
+                    })
+                },
+            );
+        }
+    }
+
+    fn change(&self, switch: Switch, effect: Effect, command: impl FnOnce(u64) -> Cmd) {
+        let (world, route) = (self.world, &self.receiver.route);
+        trace!("{} asks for {effect:?}", self.receiver.name());
+        let change =
+            world.model(|it| it.begin_change(Scope::log(self.log).of(self.number), effect));
+        let (busy, mut request) = (
+            world.busy(Activity::Disturbance, switch),
+            route.connection.route(),
+        );
+        route.connection.send(command(request.id));
+        let consumer = route.id;
+        tokio::task::spawn_local(async move {
+            let response = request.response().await;
+            trace!("{effect:?} gets {response:?}");
+            let answer = match &response {
+                Ok(_) => Answer::Done,
+                Err(error) if error.is(ServerError::ConsumerBusy) => Answer::Refused,
+                Err(_) => Answer::Unknown,
+            };
+            if answer == Answer::Done {
+                outcome::exercised(switch);
+            }
+            if switch == Switch::SubscriptionDeletion && answer != Answer::Refused {
+                request.connection.end_route(consumer);
+            }
+            world
+                .end_change(change, answer, answer == Answer::Unknown)
+                .await;
+            drop(busy);
+        });
+    }
+
+    fn session(&self) -> &Session {
+        &self
+            .receiver
+            .session
+            .as_ref()
+            .expect("the model knows the topic")
+            .1
+    }
+}
+
+/// One id for each entry.
+fn individual_ids(messages: &[Received]) -> Vec<MessageIdData> {
+    let mut entries = BTreeMap::<Position, (Option<u32>, Vec<u32>)>::new();
+    for message in messages {
+        for position in &message.positions {
+            let entry = entries
+                .entry(*position)
+                .or_insert((message.batch_size, Vec::new()));
+            entry.1.push(message.delivery.place.1);
+        }
+    }
+    let id = |(position, (size, indexes)): (_, (_, Vec<u32>))| {
+        batch_id(position, size, |it| indexes.contains(&it))
+    };
+    entries.into_iter().map(id).collect()
+}
+
+/// The id of an entry, with a bit for each message of a batch that this does not acknowledge.
+fn batch_id(
+    position: Position,
+    batch_size: Option<u32>,
+    is_acked: impl Fn(u32) -> bool,
+) -> MessageIdData {
+    let mut id = message_id(position);
+    for index in (0..batch_size.unwrap_or(0)).filter(|it| !is_acked(*it)) {
+        id.ack_set.resize(index as usize / 64 + 1, 0);
+        id.ack_set[index as usize / 64] |= 1 << (index % 64);
+        id.batch_size = batch_size.map(u32::cast_signed);
+    }
+    id
 }

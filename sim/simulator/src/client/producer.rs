@@ -1,338 +1,398 @@
-//! A simulated producer: it sends numbered messages, some of them batched or chunked.
+//! A producer on one log. As Java's does, it resends every entry that has no receipt.
 
-use super::{Context, SimClient};
-use crate::checks::MessageName;
-use crate::plan::{ProducerPlan, color_of};
-use crate::violation::Violation;
-use hulse_client_core::{ChunkInfo, ClientEvent, ClientRequest, CreateProducer, OutMessage};
-use hulse_io::Rng;
-use hulse_model::{Now, ProducerId, WallTime};
-use hulse_pulsar_wire::proto::ServerError;
-use std::collections::BTreeMap;
-use std::fmt;
+use super::connection::{Client, Failure, Result, Route};
+use super::entries::{self, CHUNK_BYTES};
+use super::transaction::{Part, Pool};
+use crate::model::{Content, Log, MessageId, Receipt};
+use crate::switches::Switch;
+use crate::world::{Activity, Phase, World};
+use crate::{dice, outcome};
+use bytes::Bytes;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::*;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+use tokio::time::{Instant, sleep_until};
 
-/// Maximum delivery delay.
-const DELAY_MAX_MS: u64 = 600;
+const KEYS: usize = 8;
 
-/// One producer.
-pub(super) struct SimProducer {
-    plan: ProducerPlan,
-    topic: String,
-    id: ProducerId,
-    state: State,
-    next_message: u64,
-    next_token: u64,
-    /// Pending sends, by token.
-    pending: BTreeMap<u64, PendingSend>,
+/// An entry without a receipt.
+struct Pending {
+    command: CommandSend,
+    entry: Bytes,
+    ids: Vec<MessageId>,
+    /// It is not a chunk, or is the last one.
+    is_complete: bool,
+    part: Option<Part>,
 }
 
-#[derive(Debug)]
-struct PendingSend {
-    /// The messages that its receipt confirms.
-    names: Vec<MessageName>,
-    sent_at: WallTime,
+struct Producer {
+    world: &'static World,
+    client: Rc<Client>,
+    transactions: Rc<Pool>,
+    log: Log,
+    name: String,
+    access: ProducerAccessMode,
+    epoch: Option<u64>,
+    schema: Option<usize>,
+    schema_version: Option<Bytes>,
+    pending: VecDeque<Pending>,
+    previous: Option<MessageId>,
+    /// It is to send one message, although the faults have ended.
+    is_late: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Open,
-    Closing,
-    Closed,
-    /// Its topic is terminated.
-    Terminated,
-}
-
-impl SimProducer {
-    pub fn new(plan: ProducerPlan, topic: String) -> SimProducer {
-        let id = plan.number as ProducerId;
-        let state = State::Closed;
-        SimProducer {
-            plan,
-            topic,
-            id,
-            state,
-            next_message: 0,
-            next_token: 0,
-            pending: BTreeMap::new(),
+/// Ends after the faults, once every message is confirmed, or when it can send no more. One that
+/// starts later sends one message.
+pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: usize) {
+    use ProducerAccessMode::*;
+    let world = client.world;
+    let name = format!("producer-{}-{}-{number}", log.site, log.topic);
+    let _busy = world.busy(Activity::Work, format!("{name} on {log}"));
+    // A connected replicator keeps an exclusive producer out.
+    let is_late = world.phase() == Phase::Draining;
+    let is_exclusive = world.has(Switch::ExclusiveProducers) && log.topic == 1 && !is_late;
+    let modes = match world.plan.has_inflow(log.site, log.topic) {
+        true => &[Exclusive, ExclusiveWithFencing][..],
+        false => &[Exclusive, ExclusiveWithFencing, WaitForExclusive],
+    };
+    let mut producer = Producer {
+        world,
+        client,
+        transactions,
+        log,
+        name,
+        access: if is_exclusive {
+            dice::pick(modes)
+        } else {
+            Shared
+        },
+        epoch: None,
+        schema: world.has(Switch::Schemas).then(|| dice::below(4)),
+        schema_version: None,
+        pending: VecDeque::new(),
+        previous: None,
+        is_late,
+    };
+    let mut orders = world.orders();
+    while world.phase() == Phase::Faults || producer.is_late || !producer.pending.is_empty() {
+        let _ = orders.wait_for(|it| it.may_use(log)).await.map(drop);
+        let result = producer.attach_and_send().await;
+        trace!("{} on {log} is detached: {result:?}", producer.name);
+        let is_final = |it: &Failure| {
+            use ServerError::*;
+            [TopicNotFound, TopicTerminatedError, ProducerFenced]
+                .into_iter()
+                .any(|code| it.is(code))
+        };
+        if result.as_ref().map_or_else(is_final, |leaves| *leaves) {
+            break;
         }
+        dice::pause(400).await;
     }
+    producer.abandon(|_| true);
+}
 
-    pub fn create(&mut self) -> ClientRequest {
-        self.state = State::Open;
-        ClientRequest::CreateProducer(CreateProducer {
-            producer_id: self.id,
-            topic: self.topic.clone(),
-            name: self
-                .plan
-                .has_name
-                .then(|| format!("producer-{}", self.plan.number)),
+impl Producer {
+    /// Returns whether the application has ended.
+    async fn attach_and_send(&mut self) -> Result<bool> {
+        let connection = self.client.look_up(self.log.site, &self.log.name()).await?;
+        let (mut route, mut request) = (connection.route(), connection.route());
+        connection.send(Cmd::Producer(CommandProducer {
+            topic: Some(format!("persistent://{}", self.log.name())),
+            producer_id: Some(route.id),
+            request_id: Some(request.id),
+            producer_name: Some(self.name.clone()),
+            schema: self.schema.map(entries::schema),
+            producer_access_mode: Some(self.access as i32),
+            topic_epoch: self.epoch,
+            txn_enabled: Some(self.world.has(Switch::Transactions)),
             ..Default::default()
-        })
-    }
-
-    pub fn is_done(&self) -> bool {
-        self.pending.is_empty()
-    }
-
-    /// Whether it publishes to this topic and has not seen the termination.
-    pub fn missed_termination(&self, topic: usize) -> bool {
-        self.plan.topic == topic && self.state != State::Terminated
-    }
-
-    /// Returns the next messages and the requests that send them.
-    fn next_sends(
-        &mut self,
-        now: Now,
-        rng: &mut dyn Rng,
-    ) -> (Vec<MessageName>, Vec<ClientRequest>) {
-        // All messages of a batch must share a key, or the entry has none.
-        let key = match self.plan.keys {
-            0 => None,
-            keys => Some(rng.below(keys).to_string()),
-        };
-        if rng.chance(self.plan.chunked_percent, 100) {
-            return self.next_chunked(key, now, rng);
-        }
-        let names = self.next_names(1 + rng.below(self.plan.batch_max));
-        let is_delayed = rng.chance(self.plan.delayed_percent, 100);
-        let deliver_at_ms = is_delayed.then(|| (now.wall.0 + rng.below(DELAY_MAX_MS)) as i64);
-        let messages = names.iter().map(|name| OutMessage {
-            key: key.clone(),
-            deliver_at_ms,
-            ..self.message(*name)
-        });
-        let messages = messages.collect();
-        let request = self.send(names.clone(), messages, now);
-        (names, vec![request])
-    }
-
-    /// Builds one chunked message. Sometimes omits the last chunk, to simulate an application
-    /// crash.
-    fn next_chunked(
-        &mut self,
-        key: Option<String>,
-        now: Now,
-        rng: &mut dyn Rng,
-    ) -> (Vec<MessageName>, Vec<ClientRequest>) {
-        let names = self.next_names(1);
-        let count = 2 + rng.below(3) as i32;
-        let sent = if rng.chance(1, 10) { count - 1 } else { count };
-        let mut requests = Vec::new();
-        for (name, index) in names
-            .iter()
-            .flat_map(|name| (0..sent).map(|at| (*name, at)))
-        {
-            let message = self.message(name);
-            let chunk = ChunkInfo {
-                uuid: name.to_string(),
-                index,
-                count,
-                bytes: count * message.payload.len() as i32,
+        }));
+        let result = async {
+            let success = loop {
+                match request.response().await {
+                    Ok(Cmd::ProducerSuccess(it)) if it.producer_ready() => break it,
+                    Ok(_) => {}
+                    Err(error) => {
+                        use ServerError::*;
+                        if error.is(ProducerBlockedQuotaExceededError)
+                            || error.is(ProducerBlockedQuotaExceededException)
+                        {
+                            outcome::exercised(Switch::Quotas);
+                        }
+                        return Err(error);
+                    }
+                }
             };
-            let message = OutMessage {
-                key: key.clone(),
-                chunk: Some(chunk),
-                ..message
-            };
-            // The receipt for the last chunk confirms the message.
-            let confirms = if index + 1 == count {
-                names.clone()
-            } else {
-                Vec::new()
-            };
-            requests.push(self.send(confirms, vec![message], now));
-        }
-        (names, requests)
-    }
-
-    fn next_names(&mut self, count: u64) -> Vec<MessageName> {
-        let numbers = self.next_message..self.next_message + count;
-        self.next_message += count;
-        let producer = self.plan.number;
-        let names = numbers.map(|number| MessageName { producer, number });
-        names.collect()
-    }
-
-    fn message(&self, name: MessageName) -> OutMessage {
-        let color = self.plan.has_colors.then(|| color_of(name).to_string());
-        let properties = color.map(|color| ("c".to_owned(), color));
-        OutMessage {
-            payload: name.payload(self.plan.message_bytes).into(),
-            properties: properties.into_iter().collect(),
-            ..OutMessage::default()
-        }
-    }
-
-    fn send(
-        &mut self,
-        names: Vec<MessageName>,
-        messages: Vec<OutMessage>,
-        now: Now,
-    ) -> ClientRequest {
-        self.next_token += 1;
-        let pending = PendingSend {
-            names,
-            sent_at: now.wall,
-        };
-        self.pending.insert(self.next_token, pending);
-        let is_chunk = messages.iter().any(|message| message.chunk.is_some());
-        ClientRequest::Send {
-            producer_id: self.id,
-            token: self.next_token,
-            messages,
-            batch: self.plan.batch_max > 1 && !is_chunk,
-        }
-    }
-}
-
-impl fmt::Display for SimProducer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "producer {} {:?}: {} sends pending",
-            self.plan.number,
-            self.state,
-            self.pending.len()
-        )
-    }
-}
-
-impl SimClient {
-    pub(super) fn step_producers(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
-        for at in 0..self.producers.len() {
-            let producer = &mut self.producers[at];
-            if producer.state == State::Closed {
-                let request = producer.create();
-                self.request(request, ctx)?;
-                continue;
-            }
-            if ctx.draining
-                || matches!(producer.state, State::Closing | State::Terminated)
-                || producer.pending.len() >= producer.plan.pending_max
+            self.schema_version = success.schema_version.filter(|_| self.schema.is_some());
+            if let Some(epoch) = success
+                .topic_epoch
+                .filter(|_| self.access != ProducerAccessMode::Shared)
+                && self.epoch.replace(epoch).is_none()
             {
-                continue;
+                outcome::exercised(Switch::ExclusiveProducers);
+                self.world.model(|it| it.grant_epoch(self.log, epoch));
             }
-            if ctx.rng.chance(1, 100) {
-                producer.state = State::Closing;
-                ctx.counts.add("producers closed");
-                let request = ClientRequest::CloseProducer(producer.id);
-                self.request(request, ctx)?;
-                continue;
-            }
-            let (names, requests) = producer.next_sends(ctx.now, ctx.rng);
-            let topic = producer.plan.topic;
-            let is_complete = producer
-                .pending
-                .last_key_value()
-                .is_some_and(|(_, last)| !last.names.is_empty());
-            for name in &names {
-                ctx.history.confirmed.on_send(topic, *name);
-                if !is_complete {
-                    ctx.history.confirmed.on_abandoned(*name);
-                    ctx.counts.add("chunked messages left incomplete");
-                }
-            }
-            ctx.counts.add_many("messages sent", names.len() as u64);
-            let last = names.last().map_or(0, |name| name.number);
-            let (id, token) = (producer.id, producer.next_token);
-            ctx.log(format_args!(
-                "producer {id} sends up to #{last} (send {token})"
-            ));
-            for request in requests {
-                self.request(request, ctx)?;
-            }
+            self.send_until_detached(&mut route).await
         }
-        Ok(())
+        .await;
+        drop(connection.request(|id| close_command(route.id, id)));
+        result
     }
 
-    pub(super) fn handle_producer_event(
-        &mut self,
-        event: ClientEvent,
-        ctx: &mut Context<'_>,
-    ) -> Result<(), Violation> {
-        match event {
-            ClientEvent::ProducerCreated { .. } => ctx.counts.add("producers created"),
-            ClientEvent::ProducerReopened { producer_id } => {
-                ctx.counts.add("producers reopened");
-                ctx.log(format_args!(
-                    "producer {producer_id} reopened and resent its pending messages"
-                ));
+    async fn send_until_detached(&mut self, route: &mut Route) -> Result<bool> {
+        let (world, mut orders) = (self.world, self.world.orders());
+        for pending in &self.pending {
+            send(route, pending);
+            let ids = pending.ids.iter().filter(|_| pending.is_complete);
+            ids.for_each(|id| world.model(|it| it.resend(*id)));
+        }
+        let interval =
+            300 * world.partitions[self.log.topic].get().max(1) as usize * world.sites.len();
+        let (window, mut burst, mut due) = (1 + dice::below(12), 0, Instant::now());
+        let mut is_leaving = false;
+        loop {
+            let is_sending = world.phase() == Phase::Faults && !is_leaving || self.is_late;
+            if !orders.borrow_and_update().may_use(self.log) {
+                return Ok(false);
+            } else if !is_sending && self.pending.is_empty() {
+                return Ok(true);
             }
-            ClientEvent::ProducerClosed { producer_id } => {
-                self.on_producer_closed(producer_id, ctx);
-            }
-            ClientEvent::ProducerBlocked { .. } => ctx.counts.add("producers blocked"),
-            ClientEvent::ProducerFailed { producer_id, error } => {
-                ctx.counts.add("producers rejected");
-                ctx.log(format_args!("producer {producer_id} was rejected: {error}"));
-                self.on_producer_closed(producer_id, ctx);
-                if error.code == Some(ServerError::TopicTerminatedError)
-                    && let Some(producer) = self.producer(producer_id)
-                {
-                    ctx.counts.add("producers rejected by terminated topics");
-                    producer.state = State::Terminated;
+            tokio::select! {
+                frame = route.next() => self.handle(frame.ok_or(Failure::NoAnswer)?.0)?,
+                _ = orders.changed() => {}
+                () = sleep_until(due), if is_sending && self.pending.len() < window => {
+                    let first = self.pending.len();
+                    self.add_entries().await;
+                    self.is_late = false;
+                    // A producer that crashes may have sent only some chunks.
+                    let crashes = world.acts(Switch::ProducerChurn, 12);
+                    let count = if crashes { dice::below(self.pending.len() - first + 1) } else { usize::MAX };
+                    for pending in self.pending.iter().skip(first).take(count) {
+                        send(route, pending);
+                        if !pending.is_complete && dice::one_in(3) {
+                            // Another producer's entries come in between.
+                            dice::pause(interval / 2).await;
+                        }
+                    }
+                    if crashes {
+                        outcome::exercised(Switch::ProducerChurn);
+                        // Or it has only lost its connection.
+                        return Ok(dice::one_in(2));
+                    }
+                    if burst == 0 && world.acts(Switch::Bursts, 15) {
+                        outcome::exercised(Switch::Bursts);
+                        burst = dice::below(40);
+                    }
+                    due = Instant::now() + dice::millis(if burst > 0 { 0 } else { interval });
+                    burst = burst.saturating_sub(1);
+                    is_leaving = self.access != ProducerAccessMode::Shared && dice::one_in(10);
                 }
             }
-            ClientEvent::Sent {
-                producer_id,
-                token,
-                position,
-                ..
-            } => {
-                let producer = self.producer(producer_id);
-                let pending = producer.and_then(|producer| {
-                    let pending = producer.pending.remove(&token)?;
-                    Some((producer.plan.topic, pending))
+        }
+    }
+
+    fn handle(&mut self, command: Cmd) -> Result<()> {
+        match command {
+            Cmd::SendReceipt(receipt) => self.confirm(&receipt),
+            Cmd::SendError(error) => {
+                trace!("{} on {}: {error:?}", self.name, self.log);
+                if error.error() != ServerError::NotAllowedError {
+                    return Err(Failure::Refused(error.error(), error.message().to_owned()));
+                }
+                self.abandon(|it| {
+                    it.command.highest_sequence_id.or(it.command.sequence_id) == error.sequence_id
                 });
-                ctx.log(format_args!(
-                    "producer {producer_id}: send {token} is at {position}"
-                ));
-                let Some((topic, pending)) = pending else {
-                    return Ok(());
-                };
-                let confirmed = &mut ctx.history.confirmed;
-                let new = pending.names.iter();
-                let new = new.filter(|name| confirmed.on_receipt(**name)).count();
-                if new > 0 {
-                    ctx.counts.add_many("messages confirmed", new as u64);
-                }
-                if let Some(expiry) = &mut ctx.history.expiry {
-                    expiry.on_stored(topic, position, pending.sent_at, pending.names);
-                }
             }
-            ClientEvent::SendFailed {
-                producer_id,
-                token,
-                error,
-            } => {
-                ctx.counts.add("sends failed");
-                ctx.log(format_args!(
-                    "producer {producer_id}: send {token} failed: {error}"
-                ));
-                let producer = self.producer(producer_id);
-                let pending = producer.and_then(|producer| producer.pending.remove(&token));
-                for name in pending.into_iter().flat_map(|pending| pending.names) {
-                    ctx.history.confirmed.on_abandoned(name);
-                }
-            }
-            _ => {}
+            _ => return Err(Failure::NoAnswer),
         }
         Ok(())
     }
 
-    /// The outcome of sends that are still pending is unknown.
-    fn on_producer_closed(&mut self, id: ProducerId, ctx: &mut Context<'_>) {
-        let Some(producer) = self.producer(id) else {
+    fn confirm(&mut self, receipt: &CommandSendReceipt) {
+        let id = receipt.message_id.clone().unwrap_or_default();
+        let position = (id.ledger_id(), id.entry_id());
+        trace!(
+            "{} on {}: {} is stored at {position:?}",
+            self.name,
+            self.log,
+            receipt.sequence_id()
+        );
+        // An older one is for a chunk of a message that was given up.
+        let Some(pending) =
+            (self.pending).pop_front_if(|it| it.command.sequence_id <= receipt.sequence_id)
+        else {
             return;
         };
-        producer.state = State::Closed;
-        let pending = std::mem::take(&mut producer.pending).into_values();
-        for name in pending.flat_map(|pending| pending.names) {
-            ctx.history.confirmed.on_abandoned(name);
+        if pending.command.sequence_id != receipt.sequence_id {
+            let text = format!(
+                "{} on {} awaits {:?}: {receipt:?}",
+                self.name, self.log, pending.ids
+            );
+            outcome::fail("receipt out of order", text);
         }
+        let is_duplicate = position.1 == u64::MAX;
+        if self.world.has(Switch::Deduplication) {
+            outcome::exercised(Switch::Deduplication);
+        }
+        for (index, id) in (0..).zip(pending.ids).filter(|_| pending.is_complete) {
+            let receipt = Receipt {
+                place: (!is_duplicate).then_some((position, index)),
+                epoch: self.epoch,
+            };
+            outcome::count("receipts");
+            self.world.model(|it| it.confirm(id, receipt));
+        }
+        pending.part.into_iter().for_each(Part::succeed);
     }
 
-    fn producer(&mut self, id: ProducerId) -> Option<&mut SimProducer> {
-        self.producers.iter_mut().find(|producer| producer.id == id)
+    fn abandon(&mut self, is_given_up: impl Fn(&Pending) -> bool) {
+        let ids = self
+            .pending
+            .iter()
+            .filter(|it| is_given_up(it))
+            .flat_map(|it| &it.ids);
+        ids.for_each(|id| self.world.model(|it| it.abandon(*id)));
+        self.pending.retain(|it| !is_given_up(it));
+    }
+
+    /// Makes a message or a batch.
+    async fn add_entries(&mut self) {
+        let world = self.world;
+        let mut part = self.transactions.join(self.log, None).await;
+        let is_batch = world.acts(Switch::Batches, 2);
+        let chunks = if !is_batch && world.acts(Switch::Chunks, 3) {
+            2 + dice::below(3)
+        } else {
+            1
+        };
+        let count = if is_batch {
+            1 + dice::below(dice::pick(&[3, 3, 8, 8, 80]))
+        } else {
+            1
+        };
+        let delay = world.acts(Switch::Delays, 3).then(|| dice::millis(3000));
+        // Key_Shared needs batches of one key.
+        let is_by_key = world.model(|it| it.has_key_shared());
+        let mut key = dice::below(KEYS);
+        let mut messages = Vec::new();
+        for _ in 0..count {
+            let content = Content {
+                key: key as u8,
+                bytes: match chunks {
+                    1 if world.acts(Switch::Compaction, 10) => 0,
+                    1 => 15 + dice::below(dice::pick(&[10, 1200 / count])),
+                    _ => chunks * CHUNK_BYTES - dice::below(CHUNK_BYTES),
+                },
+                chunks,
+                passes_filter: !dice::one_in(3),
+                delay,
+                transaction: part.as_ref().map(|it| it.transaction.number),
+                schema: self.schema,
+            };
+            let id = world.model(|it| it.send(self.log, content, self.previous));
+            trace!("{} on {} sends {id}: {content:?}", self.name, self.log);
+            messages.push((id, content));
+            self.previous = Some(id);
+            key = if is_by_key { key } else { dice::below(KEYS) };
+        }
+        let (first, highest) = (
+            messages[0].0 as u64,
+            self.previous.map(|it| it as u64).filter(|_| is_batch),
+        );
+        let transaction = part.as_ref().map(|it| it.transaction.id);
+        // The Go client leaves the id out of the metadata.
+        let tag = transaction.filter(|_| !dice::one_in(4));
+        let metadata = MessageMetadata {
+            producer_name: Some(self.name.clone()),
+            sequence_id: Some(first),
+            highest_sequence_id: highest,
+            publish_time: Some(wall_millis(Duration::ZERO)),
+            deliver_at_time: delay.map(|it| wall_millis(it).cast_signed()),
+            schema_version: self.schema_version.clone(),
+            txnid_most_bits: tag.map(|it| it.0),
+            txnid_least_bits: tag.map(|it| it.1),
+            ..Default::default()
+        };
+        for (chunk, entry) in entries::encode(metadata, &messages, is_batch)
+            .into_iter()
+            .enumerate()
+        {
+            let is_complete = chunk + 1 == chunks;
+            self.pending.push_back(Pending {
+                command: CommandSend {
+                    sequence_id: Some(first),
+                    highest_sequence_id: highest,
+                    num_messages: Some(count as i32),
+                    is_chunk: Some(chunks > 1),
+                    txnid_most_bits: transaction.map(|it| it.0),
+                    txnid_least_bits: transaction.map(|it| it.1),
+                    ..Default::default()
+                },
+                entry,
+                ids: messages.iter().map(|it| it.0).collect(),
+                is_complete,
+                part: part.take_if(|_| is_complete),
+            });
+        }
+    }
+}
+
+fn send(route: &Route, pending: &Pending) {
+    let command = CommandSend {
+        producer_id: Some(route.id),
+        ..pending.command.clone()
+    };
+    route.connection.send_entry(command, &pending.entry);
+}
+
+fn close_command(producer: u64, request: u64) -> Cmd {
+    Cmd::CloseProducer(CommandCloseProducer {
+        producer_id: Some(producer),
+        request_id: Some(request),
+        ..Default::default()
+    })
+}
+
+fn wall_millis(from_now: Duration) -> u64 {
+    (SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default() + from_now).as_millis() as u64
+}
+
+/// Stores one message in a topic that the model does not know.
+pub async fn publish(client: &Client, site: usize, topic: &str) -> Result<()> {
+    let connection = client.look_up(site, topic).await?;
+    let mut route = connection.route();
+    let attached = connection.request(|id| {
+        Cmd::Producer(CommandProducer {
+            topic: Some(format!("persistent://{topic}")),
+            producer_id: Some(route.id),
+            request_id: Some(id),
+            ..Default::default()
+        })
+    });
+    attached.await?;
+    let metadata = MessageMetadata {
+        producer_name: Some("single".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(wall_millis(Duration::ZERO)),
+        ..Default::default()
+    };
+    let command = CommandSend {
+        producer_id: Some(route.id),
+        sequence_id: Some(0),
+        ..Default::default()
+    };
+    connection.send_entry(command, &encode_entry(&metadata, b"single"));
+    let response = route.response().await;
+    drop(connection.request(|id| close_command(route.id, id)));
+    match response? {
+        Cmd::SendReceipt(_) => Ok(()),
+        other => Err(Failure::Refused(
+            ServerError::UnknownError,
+            format!("{other:?}"),
+        )),
     }
 }

@@ -340,7 +340,7 @@ impl TestBroker {
         }
     }
 
-    /// The same assignment as in the real broker and the simulator.
+    /// The same assignment as in the real broker.
     pub fn shard_of(&self, topic: &TopicName) -> usize {
         ShardId::for_topic(topic, self.shard_count).index()
     }

@@ -1,0 +1,108 @@
+//! The checks that are not about a single delivery, in the order of a run.
+
+mod brokers;
+mod health;
+mod storage;
+mod topics;
+
+pub use brokers::watch_brokers;
+pub use health::check_health;
+pub use storage::{check_leaks, check_trimming};
+pub use topics::{check_drain, check_statistics, check_topics};
+
+use crate::client::admin;
+use crate::exceptions::Known;
+use crate::model::{Log, TOPICS, topic_name};
+use crate::outcome;
+use crate::switches::Switch;
+use crate::world::{Activity, World};
+
+/// Fails with what is still under way.
+pub fn is_done(world: &World, activity: Activity) -> Result<(), String> {
+    let names = world.activities(activity);
+    names
+        .is_empty()
+        .then_some(())
+        .ok_or_else(|| format!("{} does not end", names.join(", ")))
+}
+
+/// Ends a run in which something never happens, with what `hulse why` says.
+pub async fn stuck(world: &World, check: &str, mut text: String) -> ! {
+    for (site, topic) in all_topics(world) {
+        let why = admin::get(
+            world,
+            site,
+            &format!("/hulse/why/persistent/{}", topic_name(topic)),
+        )
+        .await;
+        for reason in why
+            .as_ref()
+            .ok()
+            .and_then(|it| it.as_array())
+            .into_iter()
+            .flatten()
+        {
+            let field = |name| reason[name].as_str().unwrap_or_default();
+            if field("reason") != "caught-up"
+                && !field("about").contains("'reader-")
+                && !field("about").contains("__compaction")
+            {
+                let topic = field("topic").rsplit('/').next().unwrap_or_default();
+                text += &format!(
+                    "; {topic}@{site}, {} {}: {}",
+                    field("about"),
+                    field("message"),
+                    field("text")
+                );
+            }
+        }
+        text += &why
+            .err()
+            .map_or(String::new(), |error| format!("; {error}"));
+    }
+    outcome::stuck(check, text.clone(), explain(world, &text))
+}
+
+/// The known fault that leaves a run stuck in this way.
+fn explain(world: &World, text: &str) -> Option<Known> {
+    let is_restored = world.model(|it| it.was_restored(0));
+    let is_orphan = |(site, topic)| {
+        world.model(|it| {
+            it.may_be_orphan(Log {
+                site,
+                topic,
+                partition: None,
+            })
+        })
+    };
+    if is_restored && text.contains("the object store does not have") {
+        Some(Known::OffloadAfterRestore)
+    } else if is_restored && world.has(Switch::Transactions) && text.contains("transaction") {
+        Some(Known::CoordinatorsAfterRestore)
+    } else if is_restored && text.contains("no bookie supplied entry") {
+        Some(Known::DeletedLedgerAfterRestore)
+    } else if world.plan.sites() > 1
+        && text.contains("refused the producer: Cannot create producer on topic with backlog quota")
+    {
+        Some(Known::QuotasBlockEachOther)
+    } else if world.has(Switch::Chunks)
+        && text.contains("producers are rejected until")
+        && text.contains("has not acknowledged it")
+    {
+        Some(Known::QuotaBlocksHalfMessage)
+    } else if text.contains("the remote refused the producer: Topic was already terminated")
+        && (text.contains("producers are rejected until") || text.contains("entries to replay"))
+    {
+        Some(Known::TerminatedDestination)
+    } else if all_topics(world).any(is_orphan)
+        && (text.contains("its creation gets 409") || text.contains("on an orphan"))
+    {
+        Some(Known::OrphanPartition)
+    } else {
+        None
+    }
+}
+
+fn all_topics(world: &World) -> impl Iterator<Item = (usize, usize)> + use<> {
+    (0..world.sites.len()).flat_map(|site| (0..TOPICS).map(move |topic| (site, topic)))
+}

@@ -1,0 +1,174 @@
+//! After the faults, everything that retention allows is deleted, and nothing leaks. These checks
+//! read the stores, because a request would load a topic and so do a broker's work for it.
+
+use super::stuck;
+use crate::client::admin::call;
+use crate::deployment::Site;
+use crate::exceptions::Known;
+use crate::operator::{self, IDLE_NAMESPACE, NAMESPACE};
+use crate::switches::Switch;
+use crate::world::{World, eventually};
+use crate::{dice, faults, outcome};
+use hulse_bookkeeper_wire::metadata;
+use hulse_managed_ledger::formats::ledger_list::LedgerList;
+use hulse_model::paths::MANAGED_LEDGERS;
+use hulse_model::paths::ledgers::{PathKind, path_kind};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+const SECONDS: u64 = 150;
+
+/// No topic keeps entries that are acknowledged and older than its retention.
+pub async fn check_trimming(world: &'static World) {
+    let Some(retention) = world.plan.retention() else {
+        return;
+    };
+    sleep(retention).await;
+    let are_trimmed = async || {
+        world
+            .sites
+            .iter()
+            .try_for_each(|site| find_untrimmed(world, site))
+    };
+    // Full disks must not keep topics from freeing them.
+    let is_full = world.has(Switch::FullDisks) && dice::one_in(2);
+    let full = if is_full {
+        faults::with_disks(&world.sites[0])
+    } else {
+        Vec::new()
+    };
+    if let Err(text) = faults::fill_disks(&full, 0, eventually(SECONDS, are_trimmed)).await {
+        let is_examined =
+            text.contains("/sim/idle/") && world.has(Switch::Cluster) && world.plan.is_disturbed();
+        let known = is_examined.then_some(Known::UntrimmedAfterStall);
+        outcome::violated("not trimmed", text, known);
+    }
+    [Switch::Retention, Switch::IdleTopics]
+        .into_iter()
+        .filter(|it| world.has(*it))
+        .for_each(outcome::exercised);
+}
+
+fn find_untrimmed(world: &World, site: &Site) -> Result<(), String> {
+    for (path, value) in site.metadata_keys() {
+        let Some(name) = path.strip_prefix(&format!("{MANAGED_LEDGERS}/sim/")) else {
+            continue;
+        };
+        let [namespace, _, topic] = name.split('/').collect::<Vec<_>>()[..] else {
+            continue;
+        };
+        let number = topic[1..2].parse().unwrap_or(0);
+        let may_keep =
+            world.has(Switch::Compaction) || world.model(|it| it.may_keep_backlog(number));
+        let list = LedgerList::decode(&value).map_err(|error| format!("{path}: {error}"))?;
+        // A ledger that is open is listed without entries.
+        let mut kept = Vec::from_iter(list.ledgers.iter().filter(|it| it.entries > 0));
+        if let Some(last) = kept
+            .pop_if(|it| list.terminated.is_some_and(|end| end.ledger == it.ledger) && !may_keep)
+        {
+            outcome::violated(
+                "not trimmed",
+                format!("{path} keeps {}", last.ledger),
+                Some(Known::TerminatedKeepsLedger),
+            );
+        }
+        if !kept.is_empty()
+            && world.has(Switch::ReplicatedSubscriptions)
+            && site.number < world.plan.regions()
+            && NAMESPACE.ends_with(namespace)
+        {
+            outcome::violated("not trimmed", path, Some(Known::MarkersKeepLedger));
+            continue;
+        }
+        let has_entries = !kept.is_empty();
+        let is_idle = IDLE_NAMESPACE.ends_with(namespace);
+        if is_idle && list.highest_removed.is_none() || has_entries && (is_idle || !may_keep) {
+            let ledgers = Vec::from_iter(list.ledgers.iter().map(|it| (it.ledger, it.entries)));
+            return Err(format!("{path} in site {} keeps {ledgers:?}", site.number));
+        }
+    }
+    Ok(())
+}
+
+/// Every copy of every ledger is intact, and deleting the namespace leaves no key, ledger or object.
+pub async fn check_leaks(world: &'static World) {
+    for site in world.sites.iter().filter(|it| it.metadata.is_some()) {
+        // The manual asks for a repair after a restore. Apache's bookies run no auto-recovery here.
+        let repairs = world
+            .plan
+            .has_any(&[Switch::Restore, Switch::ApacheBookies]);
+        let is_intact = async || {
+            operator::replace_damaged_disks(site).await?;
+            operator::check_ledgers(world, site, repairs).await
+        };
+        if let Err(error) = eventually(SECONDS, is_intact).await {
+            stuck(world, "copies are missing", error).await;
+        }
+    }
+    // The edge broker is the last site, and would use the topics of the first again.
+    for site in world.sites.iter().rev() {
+        let request = format!("POST namespaces/{NAMESPACE}/replication");
+        let stop = async || {
+            call(world, site.number, &request, json!([site.name()]))
+                .await
+                .accept(&[])
+        };
+        if let Err(error) = eventually(30, stop).await {
+            stuck(world, "cannot delete", error).await;
+        }
+    }
+    for site in world.sites.iter().rev() {
+        let request = format!("DELETE namespaces/{NAMESPACE}?force=true");
+        let delete = async || {
+            call(world, site.number, &request, Value::Null)
+                .await
+                .accept(&[404])
+        };
+        if let Err(error) = eventually(30, delete).await {
+            stuck(world, "cannot delete", error).await;
+        }
+    }
+    for site in &world.sites {
+        if let Err((text, known)) = eventually(60, async || find_leak(world, site).await).await {
+            outcome::violated("leak", format!("site {} has {text}", site.number), known);
+        }
+    }
+}
+
+async fn find_leak(world: &World, site: &Site) -> Result<(), (String, Option<Known>)> {
+    let mut ledger = None;
+    for (path, value) in site.metadata_keys() {
+        if path.contains(NAMESPACE) {
+            return Err((format!("the key {path}"), None));
+        }
+        let label = metadata::decode(&value)
+            .map(|it| metadata::label(&it))
+            .unwrap_or_default();
+        if matches!(path_kind(&path), PathKind::Ledger(_)) && label.contains(NAMESPACE) {
+            ledger = Some(format!("the ledger {path} ({label})"));
+        }
+    }
+    let mut objects = world.bucket.iter().flat_map(|it| it.objects());
+    if let Some(object) =
+        objects.find(|(key, log)| key.contains(&site.name()) && log.contains(NAMESPACE))
+    {
+        let known = world
+            .model(|it| it.was_restored(site.number))
+            .then_some(Known::ObjectAfterRestore);
+        return Err((format!("the object {object:?}"), known));
+    }
+    if site.metadata.is_some() {
+        let report = operator::check_ledgers(world, site, false)
+            .await
+            .map_err(|error| (error, None))?;
+        if let Some(orphan) = report["orphanedOnBookies"].get(0) {
+            return Err((format!("the entries of {orphan}"), None));
+        }
+    }
+    ledger.map_or(Ok(()), |text| {
+        Err((
+            text,
+            world.plan.is_disturbed().then_some(Known::OrphanLedger),
+        ))
+    })
+}

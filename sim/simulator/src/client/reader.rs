@@ -1,0 +1,132 @@
+//! Applications that only read: readers, table views, and the consumer of the dead letters.
+
+use super::connection::{Client, Failure, Result};
+use super::receiver::{Received, Receiver, message_id};
+use super::{DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC};
+use crate::model::{Delivery, Log, Position, Subscription};
+use crate::switches::Switch;
+use crate::world::Phase;
+use crate::{dice, outcome};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandSubscribe, command_subscribe::SubType};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const QUEUE: usize = 50;
+
+/// A reader has reached the end when nothing has come for this long.
+const SILENCE: Duration = Duration::from_secs(2);
+
+/// A reader that goes on after its last message when it has lost its connection.
+pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, log: Log) {
+    let (world, mut orders) = (client.world, client.world.orders());
+    let mut next = None;
+    while world.phase() != Phase::Closed {
+        let reading = async {
+            let command = subscribe(&subscription.name, next, false);
+            let mut receiver = Receiver::attach(
+                &client,
+                (log.site, &log.name()),
+                Some((number, log)),
+                command,
+            )
+            .await?;
+            receiver.is_leaving = true;
+            while !world.acts(Switch::ConsumerChurn, 40) {
+                for message in receive(&mut receiver).await? {
+                    outcome::exercised(Switch::Readers);
+                    let incomplete = receiver.incomplete.values().flat_map(|it| &it.positions);
+                    next = incomplete.copied().chain([message.delivery.place.0]).min();
+                    if let Some((_, session)) = &receiver.session {
+                        world.model(|it| it.acknowledge(session, &[message.delivery], None, true));
+                    }
+                }
+            }
+            Ok::<_, Failure>(())
+        };
+        tokio::select! {
+            biased;
+            _ = orders.wait_for(|it| !it.may_use(log)) => {}
+            result = reading => trace!("the reader of {log} has got {result:?}"),
+        }
+        dice::pause(600).await;
+    }
+}
+
+/// Reads a log, or its compacted view, from the start.
+pub async fn read_all(
+    client: &Client,
+    number: usize,
+    log: Log,
+    is_compacted: bool,
+) -> Result<Vec<Delivery>> {
+    let command = subscribe("audit", None, is_compacted);
+    let mut receiver = Receiver::attach(
+        client,
+        (log.site, &log.name()),
+        Some((number, log)),
+        command,
+    )
+    .await?;
+    receiver.is_leaving = true;
+    let mut all = Vec::new();
+    while let Ok(received) = timeout(SILENCE, receive(&mut receiver)).await {
+        all.extend(received?.iter().map(|it| it.delivery));
+    }
+    Ok(all)
+}
+
+/// Tells the model of each dead letter of a site. A subscription retains them for this reader.
+pub async fn collect_dead_letters(client: Rc<Client>, site: usize) {
+    let (world, mut seen) = (client.world, BTreeSet::new());
+    let subscriptions = world.model(|it| it.subscriptions());
+    while world.phase() != Phase::Closed {
+        let command = subscribe(DEAD_LETTER_SUBSCRIPTION, None, false);
+        if let Ok(mut receiver) =
+            Receiver::attach(&client, (site, DEAD_LETTER_TOPIC), None, command).await
+        {
+            while let Ok(received) = receive(&mut receiver).await {
+                for message in received
+                    .into_iter()
+                    .filter(|it| seen.insert((it.delivery.place, it.delivery.id)))
+                {
+                    let origin = subscriptions
+                        .iter()
+                        .position(|it| Some(&it.name) == message.origin.as_ref());
+                    let origin = origin.unwrap_or_else(|| {
+                        outcome::fail("damaged message", format!("{message:?}"))
+                    });
+                    outcome::exercised(Switch::DeadLetters);
+                    world.model(|it| it.see_dead_letter(origin, message.delivery.id));
+                }
+            }
+        }
+        dice::pause(600).await;
+    }
+}
+
+/// Starts at `first` or just before it.
+fn subscribe(name: &str, first: Option<Position>, is_compacted: bool) -> CommandSubscribe {
+    let start = first.map_or((u64::MAX, u64::MAX), |(ledger, entry)| {
+        (ledger, entry.wrapping_sub(1))
+    });
+    CommandSubscribe {
+        subscription: Some(format!("{name}-{}", dice::below(1 << 30))),
+        sub_type: Some(SubType::Exclusive as i32),
+        durable: Some(false),
+        start_message_id: Some(message_id(start)),
+        read_compacted: Some(is_compacted),
+        ..Default::default()
+    }
+}
+
+async fn receive(receiver: &mut Receiver) -> Result<Vec<Received>> {
+    receiver.flow(QUEUE);
+    match receiver.route.next().await {
+        Some((Cmd::Message(command), entry)) => Ok(receiver.receive(&command, &entry).await),
+        Some((Cmd::ReachedEndOfTopic(_), _)) => Ok(Vec::new()),
+        _ => Err(Failure::NoAnswer),
+    }
+}

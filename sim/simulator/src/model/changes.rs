@@ -1,0 +1,255 @@
+//! Requests that take messages or acknowledgements away. Each acts at some time between its start
+//! and its end.
+
+use super::{Log, MessageId, Model, Position};
+use crate::exceptions::Known;
+use crate::switches::Switch;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Of a subscription, a topic or all topics.
+    Deletion {
+        is_forced: bool,
+    },
+    Skip,
+    Seek(Position),
+    Termination,
+    /// The metadata store returns to its state at this time. It ends with the acceptance.
+    Restore {
+        backup: Duration,
+    },
+    /// Brokers may lose their leases without noticing.
+    LeaseLoss,
+}
+
+/// What a change applies to. `None` is all.
+#[derive(Clone, Copy, Debug)]
+pub struct Scope {
+    pub site: usize,
+    pub topic: Option<usize>,
+    pub log: Option<Log>,
+    pub subscription: Option<usize>,
+}
+
+impl Scope {
+    pub fn site(site: usize) -> Scope {
+        Scope {
+            site,
+            topic: None,
+            log: None,
+            subscription: None,
+        }
+    }
+
+    pub fn topic(site: usize, topic: usize) -> Scope {
+        Scope {
+            topic: Some(topic),
+            ..Scope::site(site)
+        }
+    }
+
+    pub fn log(log: Log) -> Scope {
+        Scope {
+            log: Some(log),
+            ..Scope::topic(log.site, log.topic)
+        }
+    }
+
+    pub fn of(self, subscription: usize) -> Scope {
+        Scope {
+            subscription: Some(subscription),
+            ..self
+        }
+    }
+
+    /// Whether it applies to all or a part of `other`. A change of one subscription does not apply
+    /// to its topic.
+    fn touches(&self, other: &Scope) -> bool {
+        fn overlap<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
+            a.is_none() || b.is_none() || a == b
+        }
+        self.site == other.site
+            && overlap(self.topic, other.topic)
+            && overlap(self.log, other.log)
+            && (self.subscription.is_none() || self.subscription == other.subscription)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Done,
+    Refused,
+    Unknown,
+}
+
+pub(super) struct Change {
+    pub scope: Scope,
+    pub effect: Effect,
+    pub started: Duration,
+    /// [`Duration::MAX`] while it is under way.
+    pub ended: Duration,
+    pub answer: Answer,
+}
+
+impl Change {
+    pub fn is_deletion(&self) -> bool {
+        matches!(self.effect, Effect::Deletion { .. })
+    }
+
+    /// Whether it may undo what had happened by `time`.
+    pub fn undoes(&self, time: Duration) -> bool {
+        matches!(self.effect, Effect::Restore { backup } if backup < time)
+    }
+
+    pub fn is_restore(&self) -> bool {
+        self.undoes(Duration::MAX)
+    }
+}
+
+impl Model {
+    /// Returns the number for [`Model::end_change`].
+    pub fn begin_change(&mut self, scope: Scope, effect: Effect) -> usize {
+        self.changes.push(Change {
+            scope,
+            effect,
+            started: self.now,
+            ended: Duration::MAX,
+            answer: Answer::Unknown,
+        });
+        self.changes.len() - 1
+    }
+
+    /// No request of the change is under way any more.
+    pub fn end_change(&mut self, number: usize, answer: Answer) {
+        let change = &mut self.changes[number];
+        (change.ended, change.answer) = (self.now, answer);
+        let (scope, started) = (change.scope, change.started);
+        match (change.effect, answer) {
+            (Effect::Seek(position), Answer::Done) => self.rewind(scope, position, started),
+            (Effect::Deletion { is_forced }, Answer::Done) => {
+                self.rewind(scope, (0, 0), started);
+                if !is_forced {
+                    self.check_unused(number);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The changes that may have taken effect on a scope.
+    pub(super) fn changes_of(&self, scope: Scope) -> impl Iterator<Item = &Change> {
+        let all = self.changes.iter();
+        all.filter(move |it| it.answer != Answer::Refused && it.scope.touches(&scope))
+    }
+
+    /// Whether a deletion that was refused has ended after `time`.
+    pub(super) fn has_refused_deletion(&self, scope: Scope, time: Duration) -> bool {
+        let mut all = self.changes.iter().filter(|it| it.scope.touches(&scope));
+        self.plan.has(Switch::Partitions)
+            && all.any(|it| it.answer == Answer::Refused && it.is_deletion() && it.ended > time)
+    }
+
+    /// Whether a deletion or a restore is under way.
+    pub fn is_changing(&self, scope: Scope) -> bool {
+        (self.changes_of(scope))
+            .any(|it| it.ended > self.now && (it.is_deletion() || it.is_restore()))
+    }
+
+    pub fn was_restored(&self, site: usize) -> bool {
+        self.changes_of(Scope::site(site)).any(Change::is_restore)
+    }
+
+    /// Whether a topic has been deleted in any site.
+    pub fn was_deleted(&self, topic: usize) -> bool {
+        let mut sites = 0..self.plan.sites();
+        sites.any(|site| {
+            self.changes_of(Scope::topic(site, topic))
+                .any(Change::is_deletion)
+        })
+    }
+
+    pub fn is_restore_pending(&self, site: usize) -> bool {
+        (self.changes_of(Scope::site(site))).any(|it| it.is_restore() && it.ended > self.now)
+    }
+
+    /// Whether a log's counters may have started again.
+    pub(super) fn was_reset(&self, log: Log) -> bool {
+        (self.changes_of(Scope::log(log))).any(|it| it.is_deletion() || it.is_restore())
+            || self.has_refused_deletion(Scope::log(log), Duration::ZERO)
+    }
+
+    /// Whether a log was terminated before `time`, and still is.
+    pub fn is_terminated(&self, log: Log, time: Duration) -> bool {
+        let changes = || self.changes_of(Scope::log(log));
+        let terminations = changes().filter(|it| it.effect == Effect::Termination);
+        let mut done = terminations.filter(|it| it.answer == Answer::Done && it.ended < time);
+        done.any(|it| {
+            let ends_it = |other: &Change| {
+                other.ended > it.started && (other.is_deletion() || other.undoes(it.ended))
+            };
+            !changes().any(ends_it) && !self.has_refused_deletion(Scope::log(log), it.started)
+        })
+    }
+
+    /// Whether a topic may refuse messages for good.
+    pub fn may_be_terminated(&self, site: usize, topic: usize) -> bool {
+        (self.changes_of(Scope::topic(site, topic))).any(|it| it.effect == Effect::Termination)
+    }
+
+    /// Whether deduplication may have lost its memory of a message on its way to `log`.
+    pub(super) fn may_have_forgotten(&self, id: MessageId, log: Log) -> bool {
+        let message = &self.messages[id];
+        let mut sites = self.route(message.log.site, log.site);
+        sites.any(|site| {
+            let scope = Scope::topic(site, log.topic);
+            let mut changes = self
+                .changes_of(scope)
+                .filter(|it| it.ended > message.sent_at);
+            changes.any(|it| it.is_deletion() || it.is_restore())
+                || self.has_refused_deletion(scope, message.sent_at)
+        })
+    }
+
+    /// Why a confirmed message need not be in its topic at `site`, if there is a reason. The reason
+    /// is `None` where that is as intended.
+    pub(super) fn may_be_gone(&self, id: MessageId, site: usize) -> Option<Option<Known>> {
+        let message = &self.messages[id];
+        let (origin, topic) = (message.log.site, message.log.topic);
+        let mut known = None;
+        for passed in self.route(origin, site) {
+            // Clients do not see when it reaches another site.
+            let stored_at = message.confirmed_at.filter(|_| passed == origin);
+            let removes = |change: &Change| match change.effect {
+                Effect::Termination => passed != origin,
+                _ if change.ended < message.sent_at => false,
+                _ => change.is_deletion() || change.undoes(stored_at.unwrap_or(Duration::MAX)),
+            };
+            let scope = Scope::topic(passed, topic);
+            if self.changes_of(scope).any(removes) {
+                return Some(None);
+            }
+            if self.has_refused_deletion(scope, message.sent_at) {
+                known = Some(Known::RefusedDeletion);
+            }
+        }
+        let expiry = self.plan.ttl().map(|ttl| message.sent_at + ttl);
+        if origin != site && expiry.is_some_and(|at| at <= self.now + self.plan.clock_skew()) {
+            return Some(None);
+        }
+        if origin != site && self.evicts() {
+            known = Some(Known::Eviction);
+        }
+        known.map(Some)
+    }
+
+    pub(super) fn evicts(&self) -> bool {
+        self.plan.quota_policy() == Some("consumer_backlog_eviction")
+    }
+
+    /// The sites that a message passes. The edge broker is linked to the first region.
+    fn route(&self, from: usize, to: usize) -> impl Iterator<Item = usize> + use<> {
+        let is_indirect = from != to && [Some(from), Some(to)].contains(&self.plan.edge());
+        [from, to].into_iter().chain(is_indirect.then_some(0))
+    }
+}

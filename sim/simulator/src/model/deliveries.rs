@@ -1,0 +1,377 @@
+//! Whether a delivery is allowed.
+
+use super::changes::Change;
+use super::subscriptions::{Ack, Attachment, Progress};
+use super::{Answer, Effect, Log, MessageId, Model, Place, Scope, SubscriptionKind};
+use crate::exceptions::Known;
+use crate::switches::Switch;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// How early a delayed message may come.
+pub const DELAY_TICK: Duration = Duration::from_millis(50);
+
+/// One consumer on one connection.
+pub struct Session {
+    pub(super) subscription: usize,
+    pub(super) log: Log,
+    pub(super) broker: Ipv4Addr,
+    /// When it asked to subscribe. This also identifies it.
+    pub(super) started: Duration,
+    seen: BTreeSet<MessageId>,
+    /// How far the order is checked, for each key or for all.
+    checked: BTreeMap<Option<u8>, Place>,
+}
+
+impl Session {
+    /// Everything that is unacknowledged comes again.
+    pub fn restart(&mut self) {
+        self.seen.clear();
+        self.checked.clear();
+    }
+}
+
+/// A whole message that a consumer has received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delivery {
+    pub id: MessageId,
+    pub place: Place,
+}
+
+impl Model {
+    /// A subscribe request of `started` has succeeded.
+    pub fn attach(
+        &mut self,
+        subscription: usize,
+        log: Log,
+        broker: Ipv4Addr,
+        started: Duration,
+    ) -> Session {
+        let sessions = &mut self.subscriptions[subscription].sessions;
+        sessions.insert(
+            started,
+            Attachment {
+                log,
+                attached: self.now,
+                detached: Duration::MAX,
+            },
+        );
+        Session {
+            subscription,
+            log,
+            broker,
+            started,
+            seen: BTreeSet::new(),
+            checked: BTreeMap::new(),
+        }
+    }
+
+    /// A consumer leaves, or is told to.
+    pub fn detach(&mut self, session: &Session, is_voluntary: bool) {
+        let sessions = &mut self.subscriptions[session.subscription].sessions;
+        if is_voluntary {
+            sessions.remove(&session.started);
+        } else if let Some(attachment) = sessions.get_mut(&session.started) {
+            attachment.detached = self.now;
+        }
+    }
+
+    pub fn deliver(&mut self, session: &mut Session, delivery: Delivery) {
+        let Delivery { id, place } = delivery;
+        self.check_origin(session, id);
+        self.locate(id, session.log, place);
+        let content = self.messages[id].content;
+        if let Some(transaction) = content.transaction {
+            let evidence = format!("message {id} is delivered");
+            self.settle(
+                transaction,
+                true,
+                "uncommitted message delivered",
+                &evidence,
+            );
+        }
+        let settings = &self.subscriptions[session.subscription].settings;
+        let (kind, is_filtered) = (settings.kind, settings.has_filter && !content.passes_filter);
+        let due = content.delay.map(|delay| self.messages[id].sent_at + delay);
+        let latest = self.now + self.plan.clock_skew() + DELAY_TICK + Duration::from_millis(2);
+        if !kind.is_ordered() && due.is_some_and(|due| due > latest) {
+            let text = self.describe(session.subscription, id);
+            self.find("delayed message came early", text, None);
+        }
+        if is_filtered {
+            let entry = self.logs[&session.log]
+                .copies
+                .range((place.0, 0)..=(place.0, u32::MAX));
+            let progress =
+                entry.filter_map(|it| self.subscriptions[session.subscription].messages.get(it.1));
+            let is_held = progress
+                .flat_map(|it| &it.acks)
+                .any(|it| it.transaction.is_some());
+            let known = self
+                .was_restored(session.log.site)
+                .then_some(Known::PropertiesAfterRestore);
+            let known = is_held.then_some(Known::FilterSkipsHeldBatch).or(known);
+            let text = self.describe(session.subscription, id);
+            self.find("filtered message delivered", text, known);
+        }
+        self.check_open_transactions(session.log, delivery);
+        self.check_acks(session, delivery);
+        match kind {
+            SubscriptionKind::Shared | SubscriptionKind::Table => {}
+            SubscriptionKind::KeyShared => self.check_order(session, delivery, Some(content.key)),
+            _ => self.check_order(session, delivery, None),
+        }
+        session.seen.insert(id);
+    }
+
+    /// A consumer has got a later chunk of a message without those before it.
+    pub fn deliver_part(&mut self, session: &Session, id: MessageId) {
+        let (subscription, log) = (session.subscription, session.log);
+        let has_consumers = self.subscriptions[subscription]
+            .settings
+            .kind
+            .has_consumers();
+        let is_cut = self.is_passed(subscription, id) || self.plan.ttl().is_some() || self.evicts();
+        let (is_delayed, was_reset) = (
+            self.messages[id].content.delay.is_some(),
+            self.was_reset(log),
+        );
+        let is_ordered = self.subscriptions[subscription].settings.kind.is_ordered();
+        let progress = self.progress(subscription, id);
+        progress.is_broken = has_consumers;
+        if is_delayed && !is_ordered {
+            progress
+                .threat
+                .get_or_insert(Known::DelayedChunksOutOfOrder);
+        }
+        // Any other cause shows as a loss.
+        if is_cut
+            && progress.acks.is_empty()
+            && !progress.is_rejected
+            && has_consumers
+            && !was_reset
+        {
+            let text = self.describe(subscription, id);
+            self.find(
+                "half a message delivered",
+                text,
+                Some(Known::CursorCutsMessage),
+            );
+        }
+    }
+
+    /// Whether the remaining chunks of a message may never come. Unless its producer has given it up,
+    /// that is assumed only of a consumer that `has_waited`.
+    pub fn may_stay_incomplete(&self, session: &Session, id: MessageId, has_waited: bool) -> bool {
+        let (message, state) = (
+            &self.messages[id],
+            &self.subscriptions[session.subscription],
+        );
+        let is_handled = |it: &Progress| it.is_broken || it.dead_letters > 0 || !it.acks.is_empty();
+        let is_gone =
+            message.confirmed_at.is_some() && self.may_be_gone(id, session.log.site).is_some();
+        message.is_abandoned
+            || has_waited && (is_gone || state.messages.get(&id).is_some_and(is_handled))
+    }
+
+    /// A consumer is told that it has reached the end of a terminated topic.
+    pub fn see_end(&mut self, session: &Session) {
+        let (subscription, log) = (session.subscription, session.log);
+        let state = &self.subscriptions[subscription];
+        let is_open = |id: &&MessageId| {
+            state
+                .messages
+                .get(id)
+                .is_none_or(|it| it.acks.is_empty() && !it.is_rejected)
+                && self.owes(subscription, **id) == Some(None)
+        };
+        let open = self
+            .logs
+            .get(&log)
+            .and_then(|it| it.copies.values().find(is_open));
+        if open.is_some() || !self.may_be_terminated(log.site, log.topic) {
+            let text = format!("{log} for {}, before {open:?}", state.settings.name);
+            self.find("early end of topic", text, None);
+        }
+    }
+
+    /// An unload that was asked for at `asked_at` has ended. It has stored the acks that had arrived.
+    pub fn see_unload(&mut self, site: usize, topic: usize, asked_at: Duration) {
+        let mut others = self.plan.clone();
+        others.switches.remove(&Switch::Unloads);
+        let travel = Duration::from_millis(if self.plan.has(Switch::Latency) {
+            200
+        } else {
+            5
+        });
+        for state in self
+            .subscriptions
+            .iter_mut()
+            .filter(|_| !others.is_disturbed())
+        {
+            for ack in state.messages.values_mut().flat_map(|it| &mut it.acks) {
+                let is_attached = state
+                    .sessions
+                    .get(&ack.session)
+                    .is_some_and(|it| it.detached > asked_at);
+                let has_arrived =
+                    is_attached && ack.sent_at + travel < asked_at && ack.transaction.is_none();
+                if has_arrived && (ack.copy.0.site, ack.copy.0.topic) == (site, topic) {
+                    ack.confirmed_at.get_or_insert(self.now);
+                }
+            }
+        }
+    }
+
+    /// The schema version that a message names is not the schema of its producer. That is as
+    /// intended if the schemas have been deleted since.
+    pub fn see_wrong_schema(&mut self, id: MessageId, log: Log, text: String) {
+        if !self.may_have_forgotten(id, log) {
+            let known = self
+                .was_deleted(log.topic)
+                .then_some(Known::SchemaOfDeletedTopic);
+            self.find("wrong schema", text, known);
+        }
+    }
+
+    /// Nothing without force deletes what a consumer uses.
+    pub(super) fn check_unused(&mut self, number: usize) {
+        let Change { scope, started, .. } = self.changes[number];
+        for (subscription, state) in self.subscriptions.iter().enumerate() {
+            let applies = scope.subscription.is_none_or(|it| it == subscription);
+            let was_in_use = |Attachment {
+                                  log,
+                                  attached,
+                                  detached,
+                              }: &Attachment| {
+                // Another change may have disconnected it.
+                let others = self.changes_of(Scope::log(*log).of(subscription));
+                let is_only = others.filter(|it| it.ended > *attached).count() == 1;
+                let is_covered =
+                    log.site == scope.site && scope.topic.is_none_or(|it| it == log.topic);
+                is_covered
+                    && is_only
+                    && *attached < started
+                    && *detached > started
+                    && !self.was_reset_before(*log, started)
+            };
+            if applies && !self.plan.is_disturbed() && state.sessions.values().any(was_in_use) {
+                let text = format!(
+                    "{scope:?} was deleted under a consumer of {}",
+                    state.settings.name
+                );
+                return self.find("deleted while in use", text, None);
+            }
+        }
+    }
+
+    /// Whether a consumer may be on a partition that its topic no longer has.
+    fn was_reset_before(&self, log: Log, time: Duration) -> bool {
+        (self.changes_of(Scope::log(log))).any(|it| it.is_deletion() && it.started < time)
+    }
+
+    fn check_origin(&mut self, session: &Session, id: MessageId) {
+        let (message, log) = (&self.messages[id], session.log);
+        let is_foreign = match message.log.site == log.site {
+            true => message.log != log,
+            false => message.log.topic != log.topic,
+        };
+        let confirmed_at = message.confirmed_at.filter(|_| message.log == log);
+        let has_deleted_it = |it: &Change| {
+            it.is_deletion()
+                && it.answer == Answer::Done
+                && confirmed_at.is_some_and(|at| at < it.started)
+                && it.ended < session.started
+        };
+        let is_deleted = self.changes_of(Scope::log(log)).any(has_deleted_it);
+        let text = || format!("{log} delivers {}", self.describe(session.subscription, id));
+        if is_foreign {
+            self.find("foreign message", text(), None);
+        } else if is_deleted && !self.was_restored(log.site) {
+            let known = self.may_be_orphan(log).then_some(Known::OrphanPartition);
+            self.find("deleted message delivered", text(), known);
+        }
+    }
+
+    /// Nothing is delivered from the first entry of an open transaction on.
+    fn check_open_transactions(&mut self, log: Log, delivery: Delivery) {
+        let mut transactions = self.logs[&log].transactions.iter();
+        let holds = |it: &(&usize, &_)| *it.1 < delivery.place.0 && self.is_open(*it.0);
+        let may_remove = self.plan.ttl().is_some() || self.evicts() || self.was_reset(log);
+        if let Some((&number, first)) = transactions.find(holds).filter(|_| !may_remove) {
+            let text =
+                format!("{log} delivers {delivery:?} after {first:?} of transaction {number}");
+            let known = self.former_owner(log, self.now);
+            self.find("open transaction overtaken", text, known);
+        }
+    }
+
+    /// A message is not delivered after the receipt for its ack.
+    fn check_acks(&mut self, session: &Session, delivery: Delivery) {
+        let (subscription, id) = (session.subscription, delivery.id);
+        let forbids = |ack: &&Ack| {
+            let is_earlier = |at| at < session.started || ack.session == session.started;
+            ack.copy == (session.log, delivery.place)
+                && ack.confirmed_at.is_some_and(is_earlier)
+                && (ack.transaction)
+                    .is_none_or(|it| self.is_committed(it) || self.cannot_have_aborted(it))
+                && self.ack_holds(subscription, id, ack)
+        };
+        let progress = self.subscriptions[subscription].messages.get(&id);
+        if let Some(ack) = progress.and_then(|it| it.acks.iter().find(forbids)) {
+            let known = self.former_owner(session.log, session.started);
+            let known = known.filter(|_| ack.broker != session.broker);
+            let text = format!(
+                "{}, after an ack of {:?} (transaction {:?})",
+                self.describe(subscription, id),
+                ack.sent_at,
+                ack.transaction
+            );
+            self.find("acknowledged message delivered", text, known);
+        }
+    }
+
+    /// Every earlier message that is owed, and has the key if there is one, is acknowledged or has
+    /// come to this consumer. So it is not with another, and a producer's messages keep their order.
+    fn check_order(&mut self, session: &mut Session, delivery: Delivery, key: Option<u8>) {
+        let (subscription, message) = (session.subscription, &self.messages[delivery.id]);
+        if key.is_some() && message.content.delay.is_some() {
+            return;
+        }
+        let from = session.checked.entry(key).or_default();
+        let from = std::mem::replace(from, delivery.place.max(*from)).min(delivery.place);
+        let copies = self.logs[&session.log].copies.range(from..delivery.place);
+        let previous = message.previous.filter(|it| {
+            let edge = self.plan.edge();
+            let is_direct = edge != Some(message.log.site) && edge != Some(session.log.site);
+            message.log == session.log
+                || is_direct
+                || self.messages[*it]
+                    .places
+                    .iter()
+                    .any(|it| it.0 == session.log)
+        });
+        let state = &self.subscriptions[subscription];
+        let is_missing = |id: &MessageId| {
+            let (content, progress) = (self.messages[*id].content, state.messages.get(id));
+            let may_be_moved = state.settings.has_dead_letters;
+            key.is_none_or(|key| content.key == key && content.delay.is_none())
+                && *id != delivery.id
+                && !session.seen.contains(id)
+                && progress.is_none_or(|it| it.acks.is_empty() && !(may_be_moved && it.is_rejected))
+        };
+        let mut earlier = copies.map(|(_, id)| *id).chain(previous).filter(is_missing);
+        let owed = |id| Some((id, self.owes(subscription, id)?));
+        if let Some((id, known)) = earlier.by_ref().filter_map(owed).min_by_key(|it| it.1) {
+            let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
+            self.find("message overtaken or lost", text, known);
+        }
+    }
+
+    fn former_owner(&self, log: Log, since: Duration) -> Option<Known> {
+        let mut changes = self.changes_of(Scope::log(log));
+        let found = changes.any(|it| it.effect == Effect::LeaseLoss && it.ended > since);
+        found.then_some(Known::FormerOwner)
+    }
+}

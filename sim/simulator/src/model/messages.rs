@@ -1,0 +1,273 @@
+//! What producers have sent, and where it is stored.
+
+use super::Model;
+use crate::exceptions::Known;
+use crate::switches::Switch;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The number of topics in each site.
+pub const TOPICS: usize = 2;
+
+/// Numbers the messages of a run, in the order in which they were first sent.
+pub type MessageId = usize;
+/// A ledger and an entry.
+pub type Position = (u64, u64);
+/// A position and a batch index. A chunked message has that of its last chunk.
+pub type Place = (Position, u32);
+
+/// A partition, or a topic without partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Log {
+    pub site: usize,
+    pub topic: usize,
+    pub partition: Option<u32>,
+}
+
+/// A topic's name after `persistent://`.
+pub fn topic_name(topic: usize) -> String {
+    format!("sim/ns/t{topic}")
+}
+
+impl Log {
+    /// Its name after `persistent://`.
+    pub fn name(&self) -> String {
+        let suffix = self.partition.map(|index| format!("-partition-{index}"));
+        topic_name(self.topic) + &suffix.unwrap_or_default()
+    }
+}
+
+impl std::fmt::Display for Log {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}@{}", self.name(), self.site)
+    }
+}
+
+/// What a producer puts into a message.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Content {
+    pub key: u8,
+    /// An empty payload deletes the key from a table.
+    pub bytes: usize,
+    pub chunks: usize,
+    pub passes_filter: bool,
+    pub delay: Option<Duration>,
+    pub transaction: Option<usize>,
+    pub schema: Option<usize>,
+}
+
+pub(super) struct Message {
+    pub log: Log,
+    pub content: Content,
+    /// The same producer's message before it.
+    pub previous: Option<MessageId>,
+    pub sent_at: Duration,
+    pub sends: usize,
+    pub confirmed_at: Option<Duration>,
+    pub is_abandoned: bool,
+    pub places: Vec<(Log, Place)>,
+}
+
+#[derive(Default)]
+pub(super) struct LogState {
+    /// The copies of messages that receipts and deliveries have shown.
+    pub copies: BTreeMap<Place, MessageId>,
+    /// The indexes of entry metadata.
+    indexes: BTreeMap<Position, u64>,
+    /// The epochs of the exclusive producers that have written.
+    epochs: BTreeMap<Position, u64>,
+    /// When each epoch was granted.
+    granted: BTreeMap<u64, Duration>,
+    /// The chunks other than the last, by message and number.
+    pub chunks: BTreeMap<(MessageId, usize), Position>,
+    /// The first known position of each transaction.
+    pub transactions: BTreeMap<usize, Position>,
+}
+
+/// A receipt for a whole message.
+pub struct Receipt {
+    /// A duplicate has none.
+    pub place: Option<Place>,
+    /// The producer's, if it is exclusive.
+    pub epoch: Option<u64>,
+}
+
+impl Model {
+    /// A message is sent for the first time.
+    pub fn send(&mut self, log: Log, content: Content, previous: Option<MessageId>) -> MessageId {
+        self.messages.push(Message {
+            log,
+            content,
+            previous,
+            sent_at: self.now,
+            sends: 1,
+            confirmed_at: None,
+            is_abandoned: false,
+            places: Vec::new(),
+        });
+        self.messages.len() - 1
+    }
+
+    /// All or some of its entries are sent again.
+    pub fn resend(&mut self, id: MessageId) {
+        self.messages[id].sends += 1;
+    }
+
+    /// Its producer has given it up.
+    pub fn abandon(&mut self, id: MessageId) {
+        self.messages[id].is_abandoned = true;
+    }
+
+    pub fn content(&self, id: MessageId) -> Option<Content> {
+        Some(self.messages.get(id)?.content)
+    }
+
+    /// Whether a message was both sent and confirmed within a period.
+    pub fn has_stored(&self, site: usize, period: std::ops::Range<Duration>) -> bool {
+        let mut all = self
+            .messages
+            .iter()
+            .filter(|it| it.log.site == site && !it.places.is_empty());
+        all.any(|it| {
+            period.contains(&it.sent_at) && it.confirmed_at.is_some_and(|at| period.contains(&at))
+        })
+    }
+
+    /// The position of the last message that is known to be stored.
+    pub fn last_position(&self, log: Log) -> Option<Position> {
+        Some(self.logs.get(&log)?.copies.last_key_value()?.0.0)
+    }
+
+    pub fn confirm(&mut self, id: MessageId, receipt: Receipt) {
+        let message = &mut self.messages[id];
+        message.confirmed_at = Some(self.now);
+        let (log, sent_at, is_resent) = (message.log, message.sent_at, message.sends > 1);
+        if self.is_terminated(log, sent_at) && receipt.place.is_some() {
+            let text = format!("{log} has confirmed message {id}");
+            self.find("publish after termination", text, None);
+        }
+        let Some(place) = receipt.place else {
+            let is_dropped = self.messages[id].content.transaction.is_some();
+            if !is_resent && !is_dropped {
+                let text = format!("message {id} was sent once, and {log} calls it a duplicate");
+                self.find("false duplicate", text, None);
+            }
+            return;
+        };
+        self.locate(id, log, place);
+        if let Some(epoch) = receipt.epoch.filter(|_| !self.was_reset(log)) {
+            let epochs = &mut self.logs.entry(log).or_default().epochs;
+            if !insert_in_order(epochs, place.0, epoch, |a, b| a <= b) {
+                let text = format!("{log} has stored message {id} of epoch {epoch} out of turn");
+                self.find("fenced producer stores", text, None);
+            }
+        }
+    }
+
+    /// A producer that had no epoch has got exclusive access.
+    pub fn grant_epoch(&mut self, log: Log, epoch: u64) {
+        let granted = &mut self.logs.entry(log).or_default().granted;
+        if let Some(at) = granted
+            .insert(epoch, self.now)
+            .filter(|_| !self.was_reset(log))
+        {
+            let text = format!("{log} has granted epoch {epoch} at {at:?} too");
+            self.find("epoch reused", text, None);
+        }
+    }
+
+    /// A delivery has shown an entry's index.
+    pub fn index_entry(&mut self, log: Log, position: Position, index: u64) {
+        let indexes = &mut self.logs.entry(log).or_default().indexes;
+        if !insert_in_order(indexes, position, index, |a, b| a < b) && !self.was_reset(log) {
+            let text = format!("{log} has the index {index} at {position:?}");
+            self.find("index out of order", text, None);
+        }
+    }
+
+    /// A delivery has shown a chunk other than the last.
+    pub fn locate_chunk(&mut self, id: MessageId, chunk: usize, log: Log, position: Position) {
+        let chunks = &mut self.logs.entry(log).or_default().chunks;
+        let other = chunks.insert((id, chunk), position);
+        if let Some(other) = other.filter(|it| *it != position && self.is_stored_once(id, log)) {
+            let text = format!("{log} has chunk {chunk} of {id} at {other:?} and {position:?}");
+            self.find("stored twice", text, Some(Known::ChunkStoredTwice));
+        }
+    }
+
+    /// The first position of a random stored message.
+    pub fn some_position(&self, log: Log, choose: impl FnOnce(usize) -> usize) -> Option<Position> {
+        let copies = &self.logs.get(&log)?.copies;
+        let ((position, _), id) = copies.iter().nth(choose(copies.len()))?;
+        Some(self.first_position(*id, log).unwrap_or(*position))
+    }
+
+    /// Where a message begins, as far as that is known.
+    pub(super) fn first_position(&self, id: MessageId, log: Log) -> Option<Position> {
+        let message = &self.messages[id];
+        if message.content.chunks > 1 {
+            return self.logs.get(&log)?.chunks.get(&(id, 0)).copied();
+        }
+        let places = message.places.iter().filter(|(of, _)| *of == log);
+        places.map(|(_, place)| place.0).min()
+    }
+
+    /// Notes a copy, and checks it against the others.
+    pub(super) fn locate(&mut self, id: MessageId, log: Log, place: Place) {
+        let state = self.logs.entry(log).or_default();
+        match state.copies.insert(place, id) {
+            Some(other) if other == id => return,
+            Some(other) if !self.is_restore_pending(log.site) => {
+                let text = format!("{log} has the messages {other} and {id} at {place:?}");
+                return self.find("message id reused", text, None);
+            }
+            _ => {}
+        }
+        let message = &self.messages[id];
+        if let (Some(transaction), true) = (message.content.transaction, log == message.log) {
+            let transactions = &mut self.logs.entry(log).or_default().transactions;
+            let first = transactions.entry(transaction).or_insert(place.0);
+            *first = place.0.min(*first);
+        }
+        let place_of = |id: MessageId| {
+            let found = self.messages[id].places.iter().find(|(of, _)| *of == log);
+            found
+                .map(|it| it.1)
+                .filter(|_| self.is_stored_once(id, log))
+        };
+        if let Some(other) = place_of(id) {
+            let text = format!("{log} has message {id} at {other:?} and {place:?}");
+            self.find("stored twice", text, None);
+        } else if let Some(other) = message.previous.and_then(place_of).filter(|it| *it > place) {
+            let text = format!("{log} has message {id} at {place:?}, its predecessor at {other:?}");
+            self.find("stored out of order", text, None);
+        }
+        self.messages[id].places.push((log, place));
+    }
+
+    /// Whether a message cannot have been repeated on its way to a log.
+    pub(super) fn is_stored_once(&self, id: MessageId, log: Log) -> bool {
+        let message = &self.messages[id];
+        match self.plan.has(Switch::Deduplication) {
+            true => !self.may_have_forgotten(id, log),
+            false => message.sends == 1 && message.log == log,
+        }
+    }
+}
+
+/// Returns whether the value agrees with an earlier one, and is in order with its neighbours.
+fn insert_in_order(
+    map: &mut BTreeMap<Position, u64>,
+    position: Position,
+    value: u64,
+    precedes: fn(u64, u64) -> bool,
+) -> bool {
+    if let Some(known) = map.insert(position, value) {
+        return known == value;
+    }
+    let (before, after) = (
+        map.range(..position).next_back(),
+        map.range(position..).nth(1),
+    );
+    before.is_none_or(|it| precedes(*it.1, value)) && after.is_none_or(|it| precedes(value, *it.1))
+}

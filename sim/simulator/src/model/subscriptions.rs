@@ -1,0 +1,471 @@
+//! What subscriptions have acknowledged, and what they are still owed.
+
+use super::changes::Change;
+use super::{Answer, Delivery, Effect, Log, MessageId, Model, Place, Position, Scope, Session};
+use crate::exceptions::Known;
+use crate::switches::Switch;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubscriptionKind {
+    Exclusive,
+    Failover,
+    Shared,
+    KeyShared,
+    /// It is not durable, and has acknowledged what it has read.
+    Reader,
+    /// `__compaction`, which keeps what the table needs.
+    Table,
+    /// The edge broker's, from which it pulls.
+    Edge,
+}
+
+impl SubscriptionKind {
+    /// Whether one consumer gets everything, in order.
+    pub fn is_ordered(self) -> bool {
+        !matches!(self, SubscriptionKind::Shared | SubscriptionKind::KeyShared)
+    }
+
+    pub fn has_consumers(self) -> bool {
+        use SubscriptionKind::{Edge, Reader, Table};
+        !matches!(self, Reader | Table | Edge)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Subscription {
+    pub site: usize,
+    pub topic: usize,
+    pub name: String,
+    pub kind: SubscriptionKind,
+    pub has_filter: bool,
+    pub has_dead_letters: bool,
+    pub has_backoff: bool,
+    /// Its consumers move between the regions.
+    pub is_replicated: bool,
+}
+
+pub(super) struct SubscriptionState {
+    pub settings: Subscription,
+    /// When requests that created or found it on all partitions were sent and answered.
+    existed: Vec<(Duration, Duration)>,
+    pub messages: BTreeMap<MessageId, Progress>,
+    /// The sessions that have not left of their own accord.
+    pub sessions: BTreeMap<Duration, Attachment>,
+}
+
+pub(super) struct Attachment {
+    pub log: Log,
+    pub attached: Duration,
+    /// [`Duration::MAX`] while it lasts.
+    pub detached: Duration,
+}
+
+/// What a subscription has done with a message.
+#[derive(Default)]
+pub(super) struct Progress {
+    pub acks: Vec<Ack>,
+    pub is_rejected: bool,
+    /// A consumer has got a chunk out of turn, and has given it up.
+    pub is_broken: bool,
+    pub dead_letters: usize,
+    /// The known fault that has probably lost it.
+    pub threat: Option<Known>,
+}
+
+pub(super) struct Ack {
+    pub copy: (Log, Place),
+    pub session: Duration,
+    pub broker: std::net::Ipv4Addr,
+    pub transaction: Option<usize>,
+    pub is_cumulative: bool,
+    pub sent_at: Duration,
+    pub confirmed_at: Option<Duration>,
+}
+
+impl Model {
+    pub fn add_subscription(&mut self, settings: Subscription) -> usize {
+        self.subscriptions.push(SubscriptionState {
+            settings,
+            existed: Vec::new(),
+            messages: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+        });
+        self.subscriptions.len() - 1
+    }
+
+    pub fn subscriptions(&self) -> Vec<Subscription> {
+        Vec::from_iter(self.subscriptions.iter().map(|it| it.settings.clone()))
+    }
+
+    pub fn has_key_shared(&self) -> bool {
+        (self.subscriptions.iter()).any(|it| it.settings.kind == SubscriptionKind::KeyShared)
+    }
+
+    /// Requests that began at `asked_at` have found the subscription on all partitions.
+    pub fn see_subscription(&mut self, subscription: usize, asked_at: Duration) {
+        let existed = &mut self.subscriptions[subscription].existed;
+        existed.push((asked_at, self.now));
+    }
+
+    /// Since when it has certainly existed.
+    pub fn exists_since(&self, subscription: usize) -> Option<Duration> {
+        let state = &self.subscriptions[subscription];
+        let still_holds = |(asked_at, answered_at): &&(Duration, Duration)| {
+            let ends_it =
+                |it: &Change| it.ended > *asked_at && (it.is_deletion() || it.undoes(*answered_at));
+            !self.changes_of_subscription(subscription).any(ends_it)
+        };
+        state.existed.iter().find(still_holds).map(|it| it.1)
+    }
+
+    /// An ack is sent. Returns the time, for [`Model::confirm_ack`].
+    pub fn acknowledge(
+        &mut self,
+        session: &Session,
+        deliveries: &[Delivery],
+        transaction: Option<usize>,
+        is_cumulative: bool,
+    ) -> Duration {
+        for delivery in deliveries {
+            let ack = Ack {
+                copy: (session.log, delivery.place),
+                session: session.started,
+                broker: session.broker,
+                transaction,
+                is_cumulative,
+                sent_at: self.now,
+                confirmed_at: None,
+            };
+            self.progress(session.subscription, delivery.id)
+                .acks
+                .push(ack);
+            // An abort counts as a negative ack.
+            if transaction.is_some() {
+                self.reject(session, delivery.place.0);
+            }
+        }
+        self.now
+    }
+
+    /// A cumulative ack of `position` is sent. Notes what it covers that was not meant.
+    pub fn cover(&mut self, session: &Session, position: Position) {
+        let is_cut = |id: &MessageId| {
+            let is_whole = |it: &(Log, Place)| it.0 == session.log && it.1.0 <= position;
+            self.first_position(*id, session.log)
+                .is_some_and(|first| first < position)
+                && !self.messages[*id].places.iter().any(is_whole)
+        };
+        let chunked = self.logs[&session.log].chunks.keys().map(|it| it.0);
+        for id in Vec::from_iter(chunked.filter(is_cut)) {
+            self.progress(session.subscription, id).threat = Some(Known::CumulativeAckCutsMessage);
+        }
+        for progress in self.subscriptions[session.subscription]
+            .messages
+            .values_mut()
+        {
+            let is_held = |it: &Ack| {
+                it.transaction.is_some() && it.copy.0 == session.log && it.copy.1.0 <= position
+            };
+            if progress.acks.iter().any(is_held) {
+                progress
+                    .threat
+                    .get_or_insert(Known::CumulativeAckCoversTransaction);
+            }
+        }
+    }
+
+    pub fn confirm_ack(&mut self, session: &Session, ids: &[MessageId], sent_at: Duration) {
+        let now = self.now;
+        for id in ids {
+            let acks = self.progress(session.subscription, *id).acks.iter_mut();
+            (acks.filter(|it| it.sent_at == sent_at)).for_each(|it| it.confirmed_at = Some(now));
+        }
+    }
+
+    /// A negative ack is sent for the entry that holds a message.
+    pub fn reject(&mut self, session: &Session, position: Position) {
+        let copies = &self.logs[&session.log].copies;
+        let ids = copies.range((position, 0)..=(position, u32::MAX));
+        for id in Vec::from_iter(ids.map(|(_, id)| *id)) {
+            self.progress(session.subscription, id).is_rejected = true;
+        }
+    }
+
+    /// The dead-letter topic has delivered a copy that it had not delivered before.
+    pub fn see_dead_letter(&mut self, subscription: usize, id: MessageId) {
+        let settings = self.subscriptions[subscription].settings.clone();
+        let message = &self.messages[id];
+        let is_single = (message.places.iter()).all(|(log, _)| self.is_stored_once(id, *log));
+        let mut changes = self.changes_of_subscription(subscription);
+        let may_repeat = self.plan.is_disturbed() || !is_single || changes.next().is_some();
+        drop(changes);
+        let progress = self.progress(subscription, id);
+        progress.dead_letters += 1;
+        let text = format!("message {id} of {}", settings.name);
+        if !progress.is_rejected {
+            self.find("dead letter without a cause", text, None);
+        } else if progress.dead_letters > 1 && !may_repeat && !settings.is_replicated {
+            self.find("dead letter stored twice", text, None);
+        }
+    }
+
+    /// The least and the most messages that a subscription's backlog on a log can hold, unless
+    /// something has changed since `asked_at`.
+    pub fn backlog(
+        &self,
+        subscription: usize,
+        log: Log,
+        asked_at: Duration,
+    ) -> RangeInclusive<usize> {
+        let state = &self.subscriptions[subscription];
+        let (mut least, mut most) = (0, 0);
+        for (id, message) in self
+            .messages
+            .iter()
+            .enumerate()
+            .filter(|it| it.1.log == log)
+        {
+            let progress = state.messages.get(&id);
+            let is_untouched = progress.is_none_or(|it| {
+                it.acks.is_empty() && !(it.is_rejected && state.settings.has_dead_letters)
+            });
+            let is_stored = message.confirmed_at.is_some_and(|at| at < asked_at);
+            let is_certain = is_stored && is_untouched && !state.settings.is_replicated;
+            least += usize::from(is_certain && self.owes(subscription, id) == Some(None));
+            let acks = progress.iter().flat_map(|it| &it.acks);
+            let mut acks = acks.filter(|it| it.confirmed_at.is_some_and(|at| at < asked_at));
+            let is_gone = self.is_stored_once(id, log)
+                && message.content.chunks == 1
+                && acks.any(|it| it.transaction.is_none() && self.ack_holds(subscription, id, it));
+            most += usize::from(!is_gone) * message.sends * message.content.chunks;
+        }
+        match self.plan.has_inflow(log.site, log.topic) || self.plan.regions() > 1 {
+            true => least..=usize::MAX,
+            false => least..=most,
+        }
+    }
+
+    /// Whether [`Model::check_losses`] would find something that no known fault explains.
+    pub fn has_outstanding(&self) -> bool {
+        self.outstanding()
+            .iter()
+            .any(|(_, _, known)| known.is_none())
+    }
+
+    /// To be called when no backlog is left.
+    pub fn check_losses(&mut self) {
+        for (subscription, id, known) in self.outstanding() {
+            let text = self.describe(subscription, id);
+            self.find("message lost", text, known);
+        }
+        for subscription in 0..self.subscriptions.len() {
+            self.check_exactly_once(subscription);
+        }
+    }
+
+    fn outstanding(&self) -> Vec<(usize, MessageId, Option<Known>)> {
+        let mut found = Vec::new();
+        for (subscription, state) in self.subscriptions.iter().enumerate() {
+            let is_done = |id: &MessageId| {
+                let progress = state.messages.get(id);
+                let counts = |it: &Ack| it.transaction.is_none_or(|it| self.may_commit(it));
+                progress.is_some_and(|it| it.dead_letters > 0 || it.acks.iter().any(counts))
+            };
+            if !matches!(
+                state.settings.kind,
+                SubscriptionKind::Table | SubscriptionKind::Edge
+            ) {
+                let open = (0..self.messages.len()).filter(|id| !is_done(id));
+                found.extend(
+                    open.filter_map(|id| Some((subscription, id, self.owes(subscription, id)?))),
+                );
+            }
+        }
+        found
+    }
+
+    fn check_exactly_once(&mut self, subscription: usize) {
+        let mut found = Vec::new();
+        for (id, progress) in &self.subscriptions[subscription].messages {
+            let is_committed = |it: &&Ack| {
+                it.transaction.is_some_and(|it| self.is_committed(it))
+                    && !it.is_cumulative
+                    && self.ack_holds(subscription, *id, it)
+            };
+            let acks = Vec::from_iter(progress.acks.iter().filter(is_committed));
+            let differ =
+                |it: &&[&Ack]| it[0].copy == it[1].copy && it[0].transaction != it[1].transaction;
+            let pair = acks.windows(2).find(differ);
+            found.extend(pair.map(|it| (*id, it[0].transaction, it[1].transaction)));
+        }
+        for (id, first, second) in found {
+            let text = format!(
+                "{}: by {first:?} and {second:?}",
+                self.describe(subscription, id)
+            );
+            self.find("acknowledged in two transactions", text, None);
+        }
+    }
+
+    /// Whether a subscription must get a message. If so, also the known fault that may have lost it.
+    pub(super) fn owes(&self, subscription: usize, id: MessageId) -> Option<Option<Known>> {
+        let (state, message) = (&self.subscriptions[subscription], &self.messages[id]);
+        let (settings, content, origin) = (&state.settings, message.content, message.log);
+        // A subscription starts at the earliest message.
+        let is_retained = self.plan.retention().is_none() && !settings.is_replicated;
+        let applies = origin.topic == settings.topic
+            && message.confirmed_at.is_some()
+            && (content.passes_filter || !settings.has_filter)
+            && content.transaction.is_none_or(|it| self.is_committed(it))
+            && self.plan.flows(origin.topic, origin.site, settings.site)
+            && (self.exists_since(subscription)? < message.sent_at || is_retained);
+        if !applies || self.is_passed(subscription, id) {
+            return None;
+        }
+        let mut known = None;
+        for site in self.sites_of(subscription) {
+            known = self
+                .may_be_gone(id, site)
+                .map_or(Some(known), |it| it.map(Some))?;
+        }
+        if origin.site != settings.site && self.plan.edge() == Some(settings.site) {
+            let mut all = self.subscriptions.iter();
+            let pulling = all.position(|it| it.settings.kind == SubscriptionKind::Edge)?;
+            known = known.or(self.owes(pulling, id)?);
+        }
+        let is_table = settings.kind == SubscriptionKind::Table;
+        let expiry = self.plan.ttl().map(|ttl| message.sent_at + ttl);
+        // Brokers count whole milliseconds.
+        let latest = self.now + self.plan.clock_skew() + Duration::from_millis(1);
+        if !is_table && expiry.is_some_and(|at| at <= latest) {
+            return None;
+        }
+        let scope = Scope::topic(settings.site, settings.topic).of(subscription);
+        let is_restored = |site| {
+            (self.changes_of(Scope::site(site)))
+                .any(|it| it.is_restore() && it.ended > message.sent_at)
+        };
+        let is_restored = is_restored(origin.site) || is_restored(settings.site);
+        let possible = [
+            (!is_table && self.evicts(), Known::Eviction),
+            (
+                self.has_refused_deletion(scope, message.sent_at),
+                Known::RefusedDeletion,
+            ),
+            (is_restored && is_table, Known::CompactionAfterRestore),
+            (
+                is_restored && self.plan.has(Switch::Offload),
+                Known::OffloadAfterRestore,
+            ),
+        ];
+        Some(
+            (state.messages.get(&id).and_then(|it| it.threat))
+                .or(known)
+                .or(self
+                    .orphans
+                    .contains(&origin)
+                    .then_some(Known::OrphanPartition))
+                .or(content.transaction.and_then(|it| self.restore_fault(it)))
+                .or(possible.into_iter().find(|it| it.0).map(|it| it.1)),
+        )
+    }
+
+    /// Whether a skip or a seek may have moved the cursor past a message.
+    pub(super) fn is_passed(&self, subscription: usize, id: MessageId) -> bool {
+        let message = &self.messages[id];
+        let is_replicated = self.subscriptions[subscription].settings.is_replicated;
+        let mut changes = self.changes_of_subscription(subscription);
+        changes.any(|it| match (it.effect, it.scope.log) {
+            _ if it.ended < message.sent_at => false,
+            (_, Some(log)) if log.site == message.log.site && log != message.log => false,
+            (Effect::Seek(target), Some(log)) => {
+                is_replicated
+                    || self
+                        .first_position(id, log)
+                        .is_none_or(|first| first < target)
+            }
+            (effect, _) => effect == Effect::Skip,
+        })
+    }
+
+    /// Whether nothing can have taken a confirmed ack back.
+    pub(super) fn ack_holds(&self, subscription: usize, id: MessageId, ack: &Ack) -> bool {
+        let scope = Scope::log(ack.copy.0).of(subscription);
+        let takes_back = |it: &Change| match it.effect {
+            Effect::Seek(target) => it.ended > ack.sent_at && target <= ack.copy.1.0,
+            _ => it.ended > ack.sent_at && (it.is_deletion() || it.is_restore()),
+        };
+        // A plain ack has no effect on what a transaction holds.
+        let acks = &self.subscriptions[subscription].messages[&id].acks;
+        let may_be_held = acks.iter().any(|it| {
+            it.transaction.is_some() && it.sent_at < ack.confirmed_at.unwrap_or_default()
+        });
+        ack.confirmed_at.is_some()
+            && (ack.transaction.is_some() || !may_be_held)
+            && !self.changes_of(scope).any(takes_back)
+            && !self.has_refused_deletion(scope, ack.sent_at)
+    }
+
+    /// After a seek, or the deletion of a subscription, retained messages are owed again.
+    pub(super) fn rewind(&mut self, scope: Scope, target: Position, started: Duration) {
+        let Some(subscription) = scope.subscription else {
+            return;
+        };
+        let overlaps = |it: &&Change| it.ended > started && it.answer != Answer::Refused;
+        let is_alone = self
+            .changes_of_subscription(subscription)
+            .filter(overlaps)
+            .count()
+            == 1;
+        let state = &mut self.subscriptions[subscription];
+        if self.plan.retention().is_none() && is_alone && !state.settings.is_replicated {
+            let is_undone = |it: &Ack| {
+                scope.log.is_none_or(|log| log == it.copy.0)
+                    && it.copy.1.0 >= target
+                    && it.sent_at < started
+                    && it.transaction.is_none()
+            };
+            (state.messages.values_mut()).for_each(|it| it.acks.retain(|ack| !is_undone(ack)));
+        }
+    }
+
+    pub(super) fn progress(&mut self, subscription: usize, id: MessageId) -> &mut Progress {
+        let messages = &mut self.subscriptions[subscription].messages;
+        messages.entry(id).or_default()
+    }
+
+    pub(super) fn describe(&self, subscription: usize, id: MessageId) -> String {
+        let (settings, message) = (
+            &self.subscriptions[subscription].settings,
+            &self.messages[id],
+        );
+        let places = Vec::from_iter(
+            message
+                .places
+                .iter()
+                .map(|(log, it)| format!("{log} {it:?}")),
+        );
+        format!(
+            "message {id} (sent to {} at {:?}, stored at {places:?}) for {}",
+            message.log, message.sent_at, settings.name
+        )
+    }
+
+    fn changes_of_subscription(&self, subscription: usize) -> impl Iterator<Item = &Change> {
+        let topic = self.subscriptions[subscription].settings.topic;
+        let sites = self.sites_of(subscription);
+        sites.flat_map(move |site| self.changes_of(Scope::topic(site, topic).of(subscription)))
+    }
+
+    /// The sites that have a copy of it.
+    pub fn sites_of(&self, subscription: usize) -> std::ops::Range<usize> {
+        let settings = &self.subscriptions[subscription].settings;
+        match settings.is_replicated {
+            true => 0..self.plan.regions(),
+            false => settings.site..settings.site + 1,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! What a new consumer of a topic's name finds at the end: the partitions, and the compacted view.
+
+use super::{Delivery, Log, MessageId, Model, Place, Subscription, SubscriptionKind};
+use crate::exceptions::Known;
+use crate::switches::Switch;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Model {
+    /// A topic's name leads to these logs. Every receipt must be from one of them.
+    pub fn see_partitions(&mut self, site: usize, topic: usize, logs: &[Log]) {
+        let is_hidden = |id: &MessageId| {
+            let message = &self.messages[*id];
+            (message.log.site, message.log.topic) == (site, topic)
+                && message.confirmed_at.is_some()
+                && !logs.contains(&message.log)
+                && self.may_be_gone(*id, site).is_none()
+        };
+        for id in Vec::from_iter((0..self.messages.len()).filter(is_hidden)) {
+            let log = self.messages[id].log;
+            if self.orphans.insert(log) {
+                let text =
+                    format!("{log} has confirmed message {id}, but its name leads to {logs:?}");
+                let known = self.may_be_orphan(log).then_some(Known::OrphanPartition);
+                self.find("receipt from a hidden topic", text, known);
+            }
+        }
+    }
+
+    /// Whether clients may have created a log that its topic does not have.
+    pub fn may_be_orphan(&self, log: Log) -> bool {
+        let is_reset = |site| self.was_reset(Log { site, ..log });
+        self.plan.has(Switch::Partitions) && (0..self.plan.sites()).any(is_reset)
+    }
+
+    /// Adds a reader that starts now. With unlimited retention it is owed all that its topic has had.
+    pub fn add_late_reader(&mut self, log: Log) -> usize {
+        let number = self.add_subscription(Subscription {
+            site: log.site,
+            topic: log.topic,
+            name: "a new reader".to_owned(),
+            kind: SubscriptionKind::Reader,
+            has_filter: false,
+            has_dead_letters: false,
+            has_backoff: false,
+            is_replicated: false,
+        });
+        self.see_subscription(number, self.now);
+        number
+    }
+
+    /// That reader has got `read`.
+    pub fn check_retained(&mut self, reader: usize, log: Log, read: &[Delivery]) {
+        let read = BTreeSet::from_iter(read.iter().map(|it| it.id));
+        let is_stored = |id: &MessageId| {
+            let message = &self.messages[*id];
+            message.log == log || message.places.iter().any(|it| it.0 == log)
+        };
+        let unread = (0..self.messages.len())
+            .filter(|id| !read.contains(id))
+            .filter(is_stored);
+        for (id, known) in
+            Vec::from_iter(unread.filter_map(|id| Some((id, self.owes(reader, id)?))))
+        {
+            let text = self.describe(reader, id);
+            self.find("retained message lost", text, known);
+        }
+    }
+
+    /// Whether a topic may have a backlog that nobody drains.
+    pub fn may_keep_backlog(&self, topic: usize) -> bool {
+        let is_blocked = |site| self.plan.sites() > 1 && self.may_be_terminated(site, topic);
+        (0..self.plan.sites()).any(is_blocked)
+            || self.may_be_orphan(Log {
+                site: 0,
+                topic,
+                partition: None,
+            })
+    }
+
+    /// A reader of the compacted view has got `read`, in this order. The last value of each key must
+    /// be that of the model's table, unless a later message is stored without a receipt.
+    pub fn check_table(&mut self, table: usize, log: Log, read: &[Delivery]) {
+        let key = |id: MessageId| self.messages[id].content.key;
+        let found = BTreeMap::from_iter(read.iter().map(|it| (key(it.id), it.place)));
+        let copies = self.logs.get(&log).into_iter().flat_map(|it| &it.copies);
+        let owed = copies
+            .filter_map(|(place, id)| Some((key(*id), (*place, *id, self.owes(table, *id)?))));
+        let latest: BTreeMap<u8, (Place, MessageId, Option<Known>)> = owed.collect();
+        for (key, (place, id, known)) in latest {
+            // A tombstone whose place is unknown may be the latest.
+            let may_delete = |other: usize| {
+                let message = &self.messages[other];
+                let is_earlier = message.places.iter().any(|it| it.0 == log && it.1 < place);
+                (
+                    message.log.topic,
+                    message.content.key,
+                    message.content.bytes,
+                ) == (log.topic, key, 0)
+                    && (message.log == log || message.log.site != log.site)
+                    && message
+                        .content
+                        .transaction
+                        .is_none_or(|it| self.may_commit(it))
+                    && !(is_earlier && self.is_stored_once(other, log))
+            };
+            let is_right = match found.get(&key) {
+                Some(found) => *found >= place,
+                None => (0..self.messages.len()).any(may_delete),
+            };
+            if !is_right {
+                let text = format!(
+                    "key {key} is at {:?}, not {}",
+                    found.get(&key),
+                    self.describe(table, id)
+                );
+                self.find("wrong table", text, known);
+            }
+        }
+    }
+}

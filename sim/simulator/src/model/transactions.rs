@@ -1,0 +1,107 @@
+//! The outcome of each transaction. Replies and deliveries must agree on it, and a request or the
+//! timeout must have caused it.
+
+use super::{Model, Scope};
+use crate::exceptions::Known;
+use std::time::Duration;
+
+pub(super) struct Transaction {
+    site: usize,
+    id: (u64, u64),
+    begun_at: Duration,
+    /// It cannot time out before this.
+    expires_at: Duration,
+    asks_commit: bool,
+    asks_abort: bool,
+    /// Whether it is committed, and since when that is known.
+    outcome: Option<(bool, Duration)>,
+}
+
+impl Model {
+    /// A coordinator has answered a request of `asked_at`. Returns the transaction's number.
+    pub fn begin_transaction(
+        &mut self,
+        site: usize,
+        id: (u64, u64),
+        asked_at: Duration,
+        timeout: Duration,
+    ) -> usize {
+        if (self.transactions.iter()).any(|it| (it.site, it.id) == (site, id)) {
+            self.find("transaction id reused", format!("{id:?}"), None);
+        }
+        // Coordinators count whole milliseconds.
+        let slack = self.plan.clock_skew() + Duration::from_millis(1);
+        self.transactions.push(Transaction {
+            site,
+            id,
+            begun_at: asked_at,
+            expires_at: (asked_at + timeout).saturating_sub(slack),
+            asks_commit: false,
+            asks_abort: false,
+            outcome: None,
+        });
+        self.transactions.len() - 1
+    }
+
+    /// Its client asks for an outcome, or will never ask for a commit.
+    pub fn ask_to_end(&mut self, number: usize, commits: bool) {
+        let transaction = &mut self.transactions[number];
+        transaction.asks_commit |= commits;
+        transaction.asks_abort |= !commits;
+    }
+
+    /// A reply has shown the outcome.
+    pub fn see_outcome(&mut self, number: usize, is_committed: bool, evidence: &str) {
+        self.settle(number, is_committed, "wrong transaction outcome", evidence);
+    }
+
+    pub(super) fn settle(
+        &mut self,
+        number: usize,
+        is_committed: bool,
+        check: &'static str,
+        evidence: &str,
+    ) {
+        let is_possible = match is_committed {
+            true => self.may_commit(number),
+            false => !self.is_committed(number) && !self.cannot_have_aborted(number),
+        };
+        let transaction = &mut self.transactions[number];
+        if is_possible {
+            transaction.outcome.get_or_insert((is_committed, self.now));
+            return;
+        }
+        let Transaction { id, outcome, .. } = *transaction;
+        let text = format!("{evidence}, but transaction {number} {id:?} has {outcome:?}");
+        self.find(check, text, self.restore_fault(number));
+    }
+
+    pub(super) fn is_committed(&self, number: usize) -> bool {
+        matches!(self.transactions[number].outcome, Some((true, _)))
+    }
+
+    pub(super) fn may_commit(&self, number: usize) -> bool {
+        let transaction = &self.transactions[number];
+        transaction.asks_commit && !matches!(transaction.outcome, Some((false, _)))
+    }
+
+    pub(super) fn is_open(&self, number: usize) -> bool {
+        !self.transactions[number].asks_commit && self.cannot_have_aborted(number)
+    }
+
+    pub(super) fn cannot_have_aborted(&self, number: usize) -> bool {
+        let transaction = &self.transactions[number];
+        !transaction.asks_abort && self.now < transaction.expires_at
+    }
+
+    /// The known fault by which a restore breaks a transaction.
+    pub(super) fn restore_fault(&self, number: usize) -> Option<Known> {
+        let transaction = &self.transactions[number];
+        let mut changes = self.changes_of(Scope::site(transaction.site));
+        let restore = changes.find(|it| it.is_restore() && it.ended > transaction.begun_at)?;
+        Some(match transaction.outcome {
+            Some((false, at)) if !restore.undoes(at) => Known::AbortedAfterRestore,
+            _ => Known::TransactionsAfterRestore,
+        })
+    }
+}

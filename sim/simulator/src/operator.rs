@@ -1,0 +1,73 @@
+//! The operator, who uses the admin API and the commands of `hulse cluster`.
+
+mod provisioning;
+mod restore;
+mod servers;
+mod topics;
+
+pub use provisioning::{IDLE_NAMESPACE, NAMESPACE, provision, set_up};
+pub use servers::{check_ledgers, flip_bit, replace_damaged_disks};
+
+use crate::switches::{Kind, Switch};
+use crate::world::{Activity, Phase, World};
+use crate::{dice, outcome};
+use tokio::task::spawn_local;
+
+/// The features that need an operator's requests.
+const REQUESTED: [Switch; 9] = [
+    Switch::PartitionGrowth,
+    Switch::RateLimits,
+    Switch::Compaction,
+    Switch::Seek,
+    Switch::Skip,
+    Switch::Termination,
+    Switch::SubscriptionDeletion,
+    Switch::TopicDeletion,
+    Switch::NamespaceDeletion,
+];
+
+/// Starts a task for each kind of action.
+pub fn start(world: &'static World) {
+    let all = world.plan.switches.iter().copied();
+    for action in all.filter(|it| it.kind() == Kind::Operation || REQUESTED.contains(it)) {
+        let interval = match action {
+            Switch::Unloads | Switch::BundleMoves | Switch::Compaction | Switch::Restore => {
+                world.plan.fault_millis() / 3
+            }
+            _ => world.plan.fault_millis() * 9 / 10,
+        };
+        spawn_local(async move {
+            dice::pause(interval).await;
+            while world.phase() == Phase::Faults {
+                let busy = world.busy(Activity::Disturbance, action);
+                let site = if dice::one_in(2) {
+                    0
+                } else {
+                    dice::below(world.sites.len())
+                };
+                let site = &world.sites[if action.needs() == Some(Switch::Cluster) {
+                    0
+                } else {
+                    site
+                }];
+                trace!("action {action} in site {}", site.number);
+                let done = match action {
+                    Switch::Restore => restore::run(world, site).await,
+                    _ if action.kind() == Kind::Operation => {
+                        servers::act(world, site, action).await
+                    }
+                    _ => topics::act(world, site.number, action).await,
+                };
+                trace!(
+                    "action {action} in site {} has ended: {done:?}",
+                    site.number
+                );
+                if done.is_some() {
+                    outcome::exercised(action);
+                }
+                drop(busy);
+                dice::pause(2 * interval).await;
+            }
+        });
+    }
+}

@@ -1,0 +1,307 @@
+//! Creates the namespace, the topics and the subscriptions, and again whenever they are missing.
+
+use crate::client::admin::{self, call};
+use crate::client::{self, Client, DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC};
+use crate::exceptions::Known;
+use crate::model::{Log, Scope, Subscription, SubscriptionKind, TOPICS, topic_name};
+use crate::switches::Switch;
+use crate::world::{Phase, World, eventually};
+use crate::{dice, outcome};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The namespace of the model's topics.
+pub const NAMESPACE: &str = "sim/ns";
+/// The namespace of topics that get one message and are never used again.
+pub const IDLE_NAMESPACE: &str = "sim/idle";
+
+const IDLE_TOPICS: usize = 6;
+
+/// Creates everything, and starts the tasks that keep it.
+pub async fn set_up(world: &'static World) {
+    let sites = 0..world.sites.len();
+    let all = async || {
+        for site in sites.clone() {
+            create_namespace(world, site).await?;
+        }
+        for (site, topic) in sites
+            .clone()
+            .flat_map(|site| (0..TOPICS).map(move |it| (site, it)))
+        {
+            provision(world, site, topic).await?;
+        }
+        Ok::<_, String>(())
+    };
+    if let Err(error) = eventually(60, all).await {
+        outcome::fail("cannot set up", error);
+    }
+    if world.has(Switch::IdleTopics) {
+        let created = call(
+            world,
+            0,
+            &format!("PUT namespaces/{IDLE_NAMESPACE}"),
+            Value::Null,
+        )
+        .await;
+        let client = Client::new(world);
+        for topic in 0..IDLE_TOPICS {
+            if let Err(error) =
+                client::publish(&client, 0, &format!("{IDLE_NAMESPACE}/t{topic}")).await
+            {
+                outcome::fail("cannot set up", format!("{created:?}, {error:?}"));
+            }
+        }
+    }
+    for (site, topic) in sites.flat_map(|site| (0..TOPICS).map(move |it| (site, it))) {
+        tokio::task::spawn_local(keep(world, site, topic));
+    }
+}
+
+async fn keep(world: &'static World, site: usize, topic: usize) {
+    let mut partitions = Some(world.partitions[topic].get());
+    while world.phase() != Phase::Closed {
+        dice::pause(700).await;
+        let wanted = world.partitions[topic].get();
+        if world.model(|it| it.is_changing(Scope::topic(site, topic))) {
+            partitions = None;
+        } else if partitions != Some(wanted) || !missing(world, site, topic).is_empty() {
+            crate::faults::provoke(world, site);
+            partitions = provision(world, site, topic).await.ok().map(|()| wanted);
+        }
+    }
+}
+
+fn missing(world: &World, site: usize, topic: usize) -> Vec<(usize, Subscription)> {
+    let mut all = Vec::from_iter(world.model(|it| it.subscriptions()).into_iter().enumerate());
+    all.retain(|(number, it)| {
+        // Only retention keeps messages for a reader.
+        let is_kept = it.kind != SubscriptionKind::Reader || world.plan.retention().is_none();
+        (it.site, it.topic) == (site, topic)
+            && is_kept
+            && world.model(|it| it.exists_since(*number).is_none())
+    });
+    all
+}
+
+async fn create_namespace(world: &World, site: usize) -> Result<(), String> {
+    let regions = if world.plan.edge() == Some(site) {
+        site..site + 1
+    } else {
+        0..world.plan.regions()
+    };
+    let regions = &world.sites[regions];
+    let clusters = Vec::from_iter(regions.iter().map(|it| it.name()));
+    if world.phase() == Phase::Setup {
+        for other in regions.iter().filter(|it| it.number != site) {
+            call(
+                world,
+                site,
+                &format!("PUT clusters/{}", other.name()),
+                other.urls(),
+            )
+            .await
+            .accept(&[409])?;
+        }
+        call(
+            world,
+            site,
+            "PUT tenants/sim",
+            json!({"allowedClusters": clusters}),
+        )
+        .await
+        .accept(&[409])?;
+    }
+    if world.phase() == Phase::Setup && world.has(Switch::DeadLetters) {
+        let request =
+            format!("PUT persistent/{DEAD_LETTER_TOPIC}/subscription/{DEAD_LETTER_SUBSCRIPTION}");
+        call(world, site, &request, Value::Null)
+            .await
+            .accept(&[409])?;
+    }
+    let plan = &world.plan;
+    let is_partitioned = plan.has(Switch::Partitions)
+        && (plan.regions() > 1 || plan.choose("auto-created type", &[true, false]));
+    let quota = plan.quota_policy().map(|policy| {
+        let limit = plan.choose("quota bytes", &[3000, 10_000]);
+        json!({"destination_storage": {"limitSize": limit, "limitTime": -1, "policy": policy}})
+    });
+    let policies = json!({
+        "replication_clusters": clusters,
+        "bundles": {"numBundles": plan.choose("bundles", &[1, 2, 4])},
+        "deduplicationEnabled": plan.has(Switch::Deduplication),
+        "message_ttl_in_seconds": plan.ttl().map(|it| it.as_secs()),
+        "backlog_quota_map": quota.unwrap_or(json!({})),
+        "compaction_threshold": plan.has(Switch::Compaction).then(|| plan.choose("compaction threshold", &[0, 1500])),
+        "autoTopicCreationOverride": {
+            "allowAutoTopicCreation": plan.has(Switch::AutoCreation),
+            "topicType": if is_partitioned { "partitioned" } else { "non-partitioned" },
+            "defaultNumPartitions": is_partitioned.then_some(1),
+        },
+    });
+    call(
+        world,
+        site,
+        &format!("PUT namespaces/{NAMESPACE}"),
+        policies,
+    )
+    .await
+    .accept(&[409])
+    .map(drop)
+}
+
+/// Creates what is missing of a topic.
+pub async fn provision(world: &World, site: usize, topic: usize) -> Result<(), String> {
+    let asked_at = world.now();
+    create_namespace(world, site).await?;
+    create_topic(world, site, topic).await?;
+    for (number, subscription) in missing(world, site, topic) {
+        for site in world.model(|it| it.sites_of(number)) {
+            for log in logs(world, site, topic).await? {
+                create_subscription(world, log, &subscription).await?;
+            }
+        }
+        world.model(|it| it.see_subscription(number, asked_at));
+    }
+    let subscriptions = world.model(|it| it.subscriptions()).into_iter();
+    let is_restored = world.model(|it| it.was_restored(site));
+    for subscription in subscriptions
+        .filter(|it| it.topic == topic && (it.is_replicated || it.site == site && is_restored))
+    {
+        let known = if subscription.is_replicated {
+            Known::PropertiesNotReplicated
+        } else {
+            Known::PropertiesAfterRestore
+        };
+        if world.plan.edge() != Some(site) || !subscription.is_replicated {
+            restore_properties(world, site, &subscription, known).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn restore_properties(
+    world: &World,
+    site: usize,
+    subscription: &Subscription,
+    known: Known,
+) -> Result<(), String> {
+    let wanted = json!(client::properties(subscription));
+    for log in logs(world, site, subscription.topic)
+        .await?
+        .into_iter()
+        .filter(|_| wanted != json!({}))
+    {
+        let path = format!(
+            "persistent/{}/subscription/{}/properties",
+            log.name(),
+            subscription.name
+        );
+        let found = call(world, site, &format!("GET {path}"), Value::Null).await;
+        if found.status != 404 && found.accept(&[])? != wanted {
+            outcome::violated(
+                "subscription properties lost",
+                format!("{path} in site {site}"),
+                Some(known),
+            );
+            call(world, site, &format!("PUT {path}"), wanted.clone())
+                .await
+                .accept(&[])?;
+        }
+    }
+    Ok(())
+}
+
+async fn create_topic(world: &World, site: usize, topic: usize) -> Result<(), String> {
+    let (path, wanted) = (
+        format!("persistent/{}", topic_name(topic)),
+        world.partitions[topic].get(),
+    );
+    let created = match wanted {
+        0 => call(world, site, &format!("PUT {path}"), Value::Null).await,
+        _ => {
+            call(
+                world,
+                site,
+                &format!("PUT {path}/partitions"),
+                json!(wanted),
+            )
+            .await
+        }
+    };
+    if created.status == 409
+        && world.has(Switch::AutoCreation)
+        && world.model(|it| it.was_deleted(topic))
+    {
+        outcome::exercised(Switch::AutoCreation);
+    }
+    let status = created.status;
+    created.accept(&[409])?;
+    let found = logs(world, site, topic)
+        .await
+        .map_err(|error| format!("its creation gets {status}, and {error}"))?;
+    if found[0].partition.is_some() && found.len() < wanted as usize {
+        call(
+            world,
+            site,
+            &format!("POST {path}/partitions"),
+            json!(wanted),
+        )
+        .await
+        .accept(&[])?;
+    }
+    Ok(())
+}
+
+/// The logs that a topic's name leads to.
+pub(super) async fn logs(world: &World, site: usize, topic: usize) -> Result<Vec<Log>, String> {
+    let metadata = admin::get(
+        world,
+        site,
+        &format!("persistent/{}/partitions", topic_name(topic)),
+    )
+    .await?;
+    let count = metadata["partitions"].as_u64().unwrap_or(0) as u32;
+    let log = |index| Log {
+        site,
+        topic,
+        partition: (count > 0).then_some(index),
+    };
+    Ok((0..count.max(1)).map(log).collect())
+}
+
+async fn create_subscription(
+    world: &World,
+    log: Log,
+    subscription: &Subscription,
+) -> Result<(), String> {
+    let path = format!("persistent/{}", log.name());
+    let earliest =
+        json!({"ledgerId": -1, "entryId": -1, "properties": client::properties(subscription)});
+    let request = format!(
+        "PUT {path}/subscription/{}?replicated={}",
+        subscription.name, subscription.is_replicated
+    );
+    let response = match subscription.kind {
+        SubscriptionKind::Reader => return Ok(()),
+        SubscriptionKind::Table => {
+            // The answer comes before the subscription is stored.
+            call(
+                world,
+                log.site,
+                &format!("PUT {path}/compaction"),
+                Value::Null,
+            )
+            .await
+            .accept(&[409])?;
+            sleep(Duration::from_millis(30)).await;
+            let stats = admin::get(world, log.site, &format!("{path}/internalStats")).await?;
+            return stats["cursors"]
+                .get(&subscription.name)
+                .map(drop)
+                .ok_or(format!("{log} is not compacted"));
+        }
+        _ => call(world, log.site, &request, earliest).await,
+    };
+    response.accept(&[409]).map(drop)
+}

@@ -1,0 +1,106 @@
+//! Backs the metadata store up, rolls it back later, and follows the manual.
+
+use super::servers::end;
+use crate::deployment::{Role, Site};
+use crate::model::{Answer, Effect, Scope};
+use crate::switches::Switch;
+use crate::world::{World, eventually};
+use crate::{dice, faults, outcome};
+use futures_util::future::join_all;
+use hulse_auto_recovery::restore;
+use hulse_cluster::restore::Options;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long each step may take under faults.
+const STEP_SECONDS: u64 = 90;
+
+/// Does it once in a run.
+pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
+    let server = site
+        .metadata
+        .as_ref()
+        .filter(|_| !world.model(|it| it.was_restored(site.number)))?;
+    server.back_up();
+    let backup = world.now();
+    trace!("the metadata store is backed up");
+    // Within a second, a ledger that was being created could be collected as deleted.
+    sleep(Duration::from_millis(1500) + dice::millis(6000)).await;
+    // Apache's bookies do not notice a restore.
+    let is_stopped = world.has(Switch::ApacheBookies) || dice::one_in(2);
+    let (mut brokers, mut bookies) = (Vec::new(), Vec::new());
+    for machine in site.machines.iter().filter(|_| is_stopped) {
+        let held = if machine.role == Role::Broker {
+            &mut brokers
+        } else {
+            &mut bookies
+        };
+        held.push(machine.hold().await);
+    }
+    join_all(site.machines.iter().filter(|_| is_stopped).map(end)).await;
+    let change =
+        world.model(|it| it.begin_change(Scope::site(site.number), Effect::Restore { backup }));
+    server.roll_back();
+    trace!("the metadata store is rolled back");
+
+    let is_suspended = async || {
+        let evidence = site
+            .command(async |store, _| restore::evidence(store).await)
+            .await;
+        evidence.ok().flatten().ok_or(())
+    };
+    // A bookie needs a second to record a change of its disk.
+    let changes = backup + Duration::from_secs(1)..world.now() - Duration::from_secs(1);
+    let must_notice = !is_stopped && world.model(|it| it.has_stored(site.number, changes));
+    let is_noticed = !is_stopped
+        && eventually(if must_notice { STEP_SECONDS } else { 3 }, is_suspended)
+            .await
+            .is_ok();
+    if must_notice && !is_noticed {
+        outcome::fail(
+            "restore not noticed",
+            "bookies have newer entries".to_owned(),
+        );
+    }
+    if !is_noticed {
+        let begin = async || {
+            site.command(async |store, _| restore::suspend(store, "begin-restore", None).await)
+                .await
+        };
+        (eventually(STEP_SECONDS, begin).await)
+            .unwrap_or_else(|it| outcome::fail("cannot begin a restore", it.to_string()));
+    }
+    drop(bookies);
+    let accept = async || {
+        dice::pause(1000).await;
+        faults::provoke(world, site.number);
+        let others_run = site
+            .all(Role::Bookie)
+            .iter()
+            .all(|it| it.is_ready() || it.is_retired());
+        let has_retired = site.machines.iter().any(|it| it.is_retired());
+        let options = Options {
+            dry_run: false,
+            force: has_retired && others_run,
+        };
+        let accept = async |store: &_, settings: &_| match restore::evidence(store).await? {
+            // An attempt whose answer was lost has succeeded.
+            None => Ok(Vec::new()),
+            Some(_) => Ok(
+                hulse_cluster::restore::run([store, store], settings, options)
+                    .await?
+                    .lines,
+            ),
+        };
+        let report: Result<_, hulse_auto_recovery::Error> = site.command(accept).await;
+        trace!("accept-restore: {report:#?}");
+        report
+    };
+    (eventually(STEP_SECONDS, accept).await)
+        .unwrap_or_else(|it| outcome::fail("cannot accept a restore", it.to_string()));
+    server.delete_backup();
+    drop(brokers);
+    // Brokers that were running learn of it a moment later.
+    world.end_change(change, Answer::Done, !is_stopped).await;
+    Some(())
+}

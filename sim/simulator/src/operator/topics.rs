@@ -1,0 +1,274 @@
+//! An operator's requests about topics, subscriptions and the namespace.
+
+use super::provisioning::{NAMESPACE, logs};
+use crate::client::admin::{self, NOT_SENT, call};
+use crate::model::{Answer, Effect, Scope, TOPICS, topic_name};
+use crate::switches::Switch;
+use crate::world::{World, eventually};
+use crate::{dice, faults, outcome};
+use serde_json::{Value, json};
+
+/// Returns `None` if the action was refused, or found nothing to do.
+pub async fn act(world: &'static World, site: usize, action: Switch) -> Option<()> {
+    let topic = dice::below(TOPICS);
+    let mut subscriptions =
+        Vec::from_iter(world.model(|it| it.subscriptions()).into_iter().enumerate());
+    subscriptions.retain(|(_, it)| (it.site, it.topic) == (site, topic) && it.kind.has_consumers());
+    let (number, subscription) = dice::pick(&subscriptions);
+    let all = logs(world, site, topic).await.ok()?;
+    let (log, whole) = (
+        dice::pick(&all),
+        format!("persistent/{}", topic_name(topic)),
+    );
+    let of_log = format!(
+        "persistent/{}/subscription/{}",
+        log.name(),
+        subscription.name
+    );
+    let is_forced = world.acts(Switch::Force, 1) && !dice::one_in(4);
+    let deletion = Effect::Deletion { is_forced };
+    match action {
+        Switch::PartitionGrowth => {
+            let wanted = &world.partitions[topic];
+            wanted.set((wanted.get() + 1).min(5));
+            let has_grown = async || {
+                logs(world, site, topic)
+                    .await
+                    .ok()
+                    .filter(|it| it.len() > all.len())
+                    .ok_or(())
+            };
+            eventually(5, has_grown).await.ok().map(drop)
+        }
+        Switch::RateLimits => {
+            let rate = json!({"dispatchThrottlingRateInMsg": 20, "dispatchThrottlingRateInByte": -1, "ratePeriodInSecond": 1});
+            let (route, body) = dice::pick(&[
+                ("dispatchRate", rate.clone()),
+                ("subscriptionDispatchRate", rate.clone()),
+                ("replicatorDispatchRate", rate),
+                (
+                    "publishRate",
+                    json!({"publishThrottlingRateInMsg": 5, "publishThrottlingRateInByte": -1}),
+                ),
+            ]);
+            let path = format!(
+                "{}/{route}",
+                dice::pick(&[whole, format!("namespaces/{NAMESPACE}")])
+            );
+            let set = call(world, site, &format!("POST {path}"), body)
+                .await
+                .accept(&[]);
+            dice::pause(4000).await;
+            let remove = async || {
+                call(world, site, &format!("DELETE {path}"), Value::Null)
+                    .await
+                    .accept(&[404])
+            };
+            eventually(60, remove).await.and(set).ok().map(drop)
+        }
+        Switch::Compaction => {
+            faults::provoke(world, site);
+            call(world, site, &format!("PUT {whole}/compaction"), Value::Null).await;
+            // It counts when its result is read.
+            None
+        }
+        Switch::Seek => {
+            let target = world.model(|it| it.some_position(log, dice::below))?;
+            let body = json!({"ledgerId": target.0, "entryId": target.1});
+            change(
+                world,
+                Scope::log(log).of(number),
+                Effect::Seek(target),
+                &format!("POST {of_log}/resetcursor"),
+                body,
+            )
+            .await
+        }
+        Switch::Skip => {
+            let route = dice::pick(&[
+                "skip/1",
+                "skip/3",
+                "skip/10",
+                "skip_all",
+                "expireMessages/1",
+            ]);
+            change(
+                world,
+                Scope::log(log).of(number),
+                Effect::Skip,
+                &format!("POST {of_log}/{route}"),
+                Value::Null,
+            )
+            .await
+        }
+        Switch::Termination => {
+            let route = if log.partition.is_some() {
+                "terminate/partitions"
+            } else {
+                "terminate"
+            };
+            let ended = all.iter().map(|log| {
+                world.model(|it| it.begin_change(Scope::log(*log), Effect::Termination))
+            });
+            let ended = Vec::from_iter(ended);
+            let (answer, is_in_flight) = ask(
+                world,
+                site,
+                &format!("POST {whole}/{route}"),
+                Value::Null,
+                10,
+            )
+            .await;
+            // Partitions that were added meanwhile may be terminated too.
+            let added =
+                world.model(|it| it.begin_change(Scope::topic(site, topic), Effect::Termination));
+            world
+                .end_change(
+                    added,
+                    if answer == Answer::Done {
+                        Answer::Unknown
+                    } else {
+                        answer
+                    },
+                    is_in_flight,
+                )
+                .await;
+            ended
+                .into_iter()
+                .for_each(|change| world.model(|it| it.end_change(change, answer)));
+            (answer == Answer::Done).then_some(())
+        }
+        Switch::SubscriptionDeletion => {
+            let request = format!(
+                "DELETE {whole}/subscription/{}?force={is_forced}",
+                subscription.name
+            );
+            let scope = Scope::topic(site, topic).of(number);
+            without_clients(
+                world,
+                scope,
+                is_forced,
+                change(world, scope, deletion, &request, Value::Null),
+            )
+            .await
+        }
+        Switch::TopicDeletion => delete_topic(world, site, topic, is_forced).await,
+        Switch::NamespaceDeletion => {
+            let (scope, request) = (
+                Scope::site(site),
+                format!("DELETE namespaces/{NAMESPACE}?force={is_forced}"),
+            );
+            let delete = async {
+                for topic in (0..TOPICS).filter(|_| !is_forced) {
+                    delete_topic(world, site, topic, false).await;
+                }
+                change(world, scope, deletion, &request, Value::Null).await
+            };
+            without_clients(world, scope, is_forced, delete).await
+        }
+        _ => unreachable!("{action} is not about a topic"),
+    }
+}
+
+async fn delete_topic(
+    world: &'static World,
+    site: usize,
+    topic: usize,
+    is_forced: bool,
+) -> Option<()> {
+    let path = format!("persistent/{}", topic_name(topic));
+    let metadata = admin::get(world, site, &format!("{path}/partitions"))
+        .await
+        .ok()?;
+    let route = if metadata["partitions"] == 0 {
+        ""
+    } else {
+        "/partitions"
+    };
+    let (scope, request) = (
+        Scope::topic(site, topic),
+        format!("DELETE {path}{route}?force={is_forced}"),
+    );
+    let delete = change(
+        world,
+        scope,
+        Effect::Deletion { is_forced },
+        &request,
+        Value::Null,
+    );
+    without_clients(world, scope, is_forced, delete).await
+}
+
+/// For a deletion without force, mostly sends the clients away first, and sometimes lets them return
+/// too early.
+async fn without_clients(
+    world: &'static World,
+    scope: Scope,
+    is_forced: bool,
+    delete: impl Future<Output = Option<()>>,
+) -> Option<()> {
+    if is_forced || dice::one_in(4) {
+        return delete.await.inspect(|()| {
+            is_forced
+                .then(|| outcome::exercised(Switch::Force))
+                .unwrap_or_default()
+        });
+    }
+    let topics = scope.topic.map_or(0..TOPICS, |it| it..it + 1);
+    topics
+        .clone()
+        .for_each(|it| world.keep_away(scope.site, it, true));
+    dice::pause(500).await;
+    let come_back = async {
+        dice::pause(dice::pick(&[10, 1000])).await;
+        topics.for_each(|it| world.keep_away(scope.site, it, false));
+    };
+    tokio::join!(delete, come_back).0
+}
+
+async fn change(
+    world: &'static World,
+    scope: Scope,
+    effect: Effect,
+    request: &str,
+    body: Value,
+) -> Option<()> {
+    let change = world.model(|it| it.begin_change(scope, effect));
+    // A deletion that has begun goes on without its caller.
+    let seconds = if matches!(effect, Effect::Deletion { .. }) {
+        200
+    } else {
+        0
+    };
+    let (answer, is_in_flight) = ask(world, scope.site, request, body, seconds).await;
+    world.end_change(change, answer, is_in_flight).await;
+    (answer == Answer::Done).then_some(())
+}
+
+/// Repeats a request until it is answered. Also returns whether an attempt may still be under way.
+async fn ask(
+    world: &'static World,
+    site: usize,
+    request: &str,
+    body: Value,
+    seconds: u64,
+) -> (Answer, bool) {
+    faults::provoke(world, site);
+    let mut is_in_flight = false;
+    let attempt = async || {
+        let response = call(world, site, request, body.clone()).await;
+        is_in_flight |= response.status >= 500;
+        match response.status {
+            200..300 => Ok(Answer::Done),
+            // An earlier attempt is still being carried out.
+            409 if is_in_flight => Err(()),
+            NOT_SENT | 500.. => Err(()),
+            _ => Ok(Answer::Refused),
+        }
+    };
+    match eventually(seconds, attempt).await {
+        Ok(Answer::Done) => (Answer::Done, is_in_flight),
+        _ if is_in_flight => (Answer::Unknown, true),
+        _ => (Answer::Refused, false),
+    }
+}

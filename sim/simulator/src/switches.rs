@@ -1,0 +1,80 @@
+//! Everything that a seed switches on or off.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// What a switch stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A deployment, or something that applications use.
+    Feature,
+    /// A way in which clients behave.
+    Habit,
+    /// Something that breaks.
+    Fault,
+    /// Something that an operator does to the servers.
+    Operation,
+}
+
+macro_rules! switches {
+    ($($kind:ident { $($switch:ident $(: $needs:ident)?),* $(,)? })*) => {
+        /// The names are those of `docs/internals/simulator.md`, in kebab case.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum Switch { $($($switch),*),* }
+
+        impl Switch {
+            pub const ALL: &[Switch] = &[$($(Switch::$switch),*),*];
+
+            pub fn kind(self) -> Kind {
+                match self { $($(Switch::$switch => Kind::$kind),*),* }
+            }
+
+            /// The switch without which this one has no meaning.
+            pub fn needs(self) -> Option<Switch> {
+                match self { $($(Switch::$switch => None$(.or(Some(Switch::$needs)))?),*),* }
+            }
+        }
+    };
+}
+
+switches! {
+    Feature {
+        Cluster, ApacheBookies: Cluster, Regions, ReplicatedSubscriptions: Regions, EdgeLink, Shards,
+        SmallLimits, Partitions, PartitionGrowth: Partitions, AutoCreation, Exclusive, Failover, Shared,
+        KeyShared, Readers, ExclusiveProducers, Batches, Chunks, Deduplication, Delays, Filters,
+        DeadLetters, Backoff, Schemas, Ttl, Retention, Quotas, RateLimits, Compaction, Offload,
+        Transactions, EntryMetadata, IdleTopics, Seek, Skip, Termination, SubscriptionDeletion,
+        TopicDeletion, NamespaceDeletion, Force,
+    }
+    Habit {
+        CumulativeAcks, NegativeAcks, AcksWithoutReceipt, SlowConsumers, ConsumerChurn, ManyConsumers,
+        ProducerChurn, Bursts,
+    }
+    Fault {
+        ConnectionResets, HalfOpenConnections, PartialWrites, Latency, NetworkPartitions, ClockJumps,
+        BrokerKills, BrokerPauses, PowerCuts, DiskStalls, FullDisks, BookieKills: Cluster,
+        UnreachableBookies: Cluster, StaleHostNames: Cluster, BitFlips: Cluster,
+        MetadataTimeouts: Cluster, MetadataPartitions: Cluster, MetadataStalls: Cluster,
+        FullMetadataStore: Cluster, ObjectStoreErrors: Offload,
+    }
+    Operation {
+        Unloads, BrokerRestarts, BundleMoves: Cluster, BundleSplits: Cluster, AddressSwaps: Cluster,
+        DiskReplacement: Cluster, Decommissioning: Cluster, Restore: Cluster,
+    }
+}
+
+/// A set of switches.
+pub type Switches = BTreeSet<Switch>;
+
+impl std::fmt::Display for Switch {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let value = clap::ValueEnum::to_possible_value(self);
+        formatter.pad(value.as_ref().map_or("", |it| it.get_name()))
+    }
+}
+
+/// The names, separated by commas.
+pub fn list(switches: &Switches) -> String {
+    Vec::from_iter(switches.iter().map(Switch::to_string)).join(",")
+}
