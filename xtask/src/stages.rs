@@ -18,7 +18,7 @@ pub enum Stage {
     Rust,
     /// Simulated power cuts.
     Cuts {
-        /// Number of power cuts [default: 2000, or 20000 with --long]
+        /// Number of power cuts [default: 400, or 20000 with --long]
         #[arg(long)]
         count: Option<u64>,
     },

@@ -60,6 +60,8 @@ fn stages_use_the_test_build_and_their_aliases_do_not() {
         "kills",
         "bench nats",
         "sim",
+        "sim --seeds 3 --with chunks,ttl",
+        "sim cuts --seed 3 --trace",
         "dist --test",
     ] {
         assert!(!parse(line).unwrap().uses_test_build(), "{line}");
