@@ -15,6 +15,7 @@ macro_rules! replace {
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             #[allow(unused_unsafe)]
+            #[allow(clippy::redundant_closure_call, reason = "the body may use `?`")]
             let simulated: Option<$result> = unsafe { (|| $body)() };
             simulated.unwrap_or_else(|| unsafe { real!($name($($type),*) -> $result)($($argument),*) })
         }
