@@ -4,10 +4,13 @@ mod coverage;
 mod proofs;
 mod runner;
 mod search;
+mod state;
 
+use crate::exceptions::NOT_WITH_APACHE_BOOKIES;
 use crate::plan::Plan;
-use crate::switches::Switch;
-use clap::{Args, Parser};
+use crate::switches::{self, Switch, Switches};
+use clap::{Args, Parser, value_parser};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -37,16 +40,19 @@ enum Command {
     },
 }
 
+/// Keeps the sum of two seeds in range.
+const SEED_MAX: u64 = 1 << 62;
+
 #[derive(Args, Clone)]
 struct Options {
     /// Run only this seed
-    #[arg(long, conflicts_with_all = ["seeds", "from"])]
+    #[arg(long, conflicts_with_all = ["seeds", "from", "state"], value_parser = value_parser!(u64).range(..SEED_MAX))]
     seed: Option<u64>,
     /// The number of seeds
-    #[arg(long, default_value_t = 2000)]
+    #[arg(long, default_value_t = 2000, value_parser = value_parser!(u64).range(1..SEED_MAX))]
     seeds: u64,
     /// The first seed
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(..SEED_MAX))]
     from: u64,
     /// Use these switches instead of the seed's
     #[arg(long, value_delimiter = ',', num_args = 0.., value_name = "SWITCHES", hide_possible_values = true)]
@@ -61,7 +67,7 @@ struct Options {
     #[arg(long)]
     regions: bool,
     /// Print the servers' logs and every event of one seed
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "seed", conflicts_with_all = ["seeds", "from", "state"])]
     trace: bool,
     /// Print the pairs of switches that were exercised together, and list the others
     #[arg(long)]
@@ -73,33 +79,59 @@ struct Options {
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
     /// The seeds that run at once
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u8).range(1..))]
     threads: u8,
 }
 
 impl Options {
-    fn seeds(&self) -> std::ops::Range<u64> {
+    fn seeds(&self) -> Range<u64> {
         let (first, count) = self.seed.map_or((self.from, self.seeds), |it| (it, 1));
-        first..first.saturating_add(count)
+        first..first + count
     }
 
-    fn plan(&self, seed: u64) -> Plan {
-        let chosen = self
-            .only
-            .clone()
-            .unwrap_or_else(|| Vec::from_iter(Plan::random(seed).switches));
+    /// The switches that were named, with those that they need.
+    fn asked(&self) -> Switches {
         let flags = [
-            self.cluster.then_some(&Switch::Cluster),
-            self.regions.then_some(&Switch::Regions),
+            (self.cluster, Switch::Cluster),
+            (self.regions, Switch::Regions),
         ];
-        let asked = self
+        let flags = flags.into_iter().filter(|it| it.0).map(|it| it.1);
+        let named = self
             .only
             .iter()
             .flatten()
             .chain(&self.with)
-            .chain(flags.into_iter().flatten());
-        let asked = asked.flat_map(|it| [Some(*it), it.needs()]).flatten();
-        Plan::with(seed, chosen.into_iter().chain(asked).collect())
+            .copied()
+            .chain(flags);
+        named
+            .flat_map(|it| [Some(it), it.needs()])
+            .flatten()
+            .collect()
+    }
+
+    fn plan(&self, seed: u64) -> Plan {
+        let mut switches = self.asked();
+        let may_be_apache = !NOT_WITH_APACHE_BOOKIES
+            .iter()
+            .any(|it| switches.contains(it));
+        let random = Plan::random(seed)
+            .switches
+            .into_iter()
+            .filter(|_| self.only.is_none());
+        switches.extend(random.filter(|it| may_be_apache || *it != Switch::ApacheBookies));
+        Plan::with(seed, switches)
+    }
+
+    /// Fails if a switch that was asked for would be left out.
+    fn search(&self, plan_of: impl Fn(u64) -> Plan + Sync) -> Result<bool, String> {
+        let left_out = &self.asked() - &plan_of(self.from).switches;
+        match left_out.is_empty() {
+            true => search::search(self, plan_of),
+            false => Err(format!(
+                "{} cannot run with this command or the other switches",
+                switches::list(&left_out)
+            )),
+        }
     }
 }
 
@@ -107,17 +139,16 @@ impl Options {
 #[must_use]
 pub fn main() -> ExitCode {
     let result = match Command::parse() {
-        Command::Run(options) => search::search(&options, |seed| options.plan(seed)),
+        Command::Run(options) => options.search(|seed| options.plan(seed)),
         Command::Pins(options) => Ok(proofs::pins(&options)),
-        Command::Cuts { options, without } => search::search(&options, |seed| {
-            proofs::cuts(&options, seed, without.clone())
-        }),
+        Command::Cuts { options, without } => {
+            options.search(|seed| proofs::cuts(&options, seed, without.clone()))
+        }
         Command::Syncs(options) => Ok(proofs::syncs(&options)),
         Command::Child { plan, trace } => {
             trace.then(crate::trace::enable);
-            serde_json::from_str(&plan)
-                .map(|plan| crate::run::run(plan))
-                .map_err(Into::into)
+            let plan = serde_json::from_str(&plan).map_err(|error| error.to_string());
+            plan.map(|plan| crate::run::run(plan))
         }
     };
     match result {

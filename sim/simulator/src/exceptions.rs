@@ -1,6 +1,6 @@
 //! Every invariant that does not hold, and every combination that is not run, with its cause.
 //!
-//! An *exception* cannot hold. A *pin* is a fault of Hulse that awaits its fix: the `pins` command
+//! Under an *exception*, an invariant cannot hold. A *pin* is a fault of Hulse that awaits its fix: the `pins` command
 //! fails once the search no longer finds it. The check that meets either names it only under the
 //! circumstances given here, and the run goes on unless it is stuck.
 
@@ -44,6 +44,8 @@ known! {
     "The markers that create a replicated subscription in another region have no field for its properties."
     MarkersKeepLedger []
     "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them."
+    SchemaAfterBackup []
+    "A restore loses the schema versions that were added after the backup, while messages that name them can survive."
     TerminatedDestination []
     "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota."
 
@@ -96,7 +98,7 @@ known! {
     UnmarkedMissingCopy [Cluster, BookieKills]
     "With an ack quorum below the write quorum, a bookie can miss entries, and nothing marks their ledger."
     OrphanLedger [Cluster, MetadataTimeouts]
-    "A crash or a metadata timeout between creating a ledger and listing it leaves the ledger for good."
+    "A crash or a metadata timeout between creating a ledger and listing it leaves the ledger for good, also in a standalone."
 }
 
 impl Known {
@@ -107,7 +109,6 @@ impl Known {
 
 impl std::fmt::Display for Known {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let name = serde_json::to_value(self).unwrap_or_default();
-        formatter.pad(name.as_str().unwrap_or_default())
+        formatter.pad(&format!("{self:?}"))
     }
 }

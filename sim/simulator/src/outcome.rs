@@ -64,18 +64,23 @@ pub fn fail(check: &str, text: String) -> ! {
     trace!("VIOLATION: {check}: {text}");
     let check = check.to_owned();
     current().violation = Some(Violation { check, text });
-    finish(0)
+    finish()
 }
 
 /// Ends the run after a violation that leaves nothing more to check.
 pub fn stuck(check: &str, text: String, known: Option<Known>) -> ! {
     violated(check, text, known);
-    finish(hulse_sim_os::digest())
+    finish()
 }
 
-pub fn finish(digest: u64) -> ! {
+pub fn finish() -> ! {
     let mut outcome = current();
-    outcome.digest = digest;
+    // A panic may have left the kernel locked.
+    outcome.digest = if std::thread::panicking() {
+        0
+    } else {
+        hulse_sim_os::digest()
+    };
     // This fails if the search has ended meanwhile.
     let _ = writeln!(std::io::stdout(), "{}", serde_json::json!(*outcome));
     std::process::exit(0)

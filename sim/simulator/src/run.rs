@@ -31,7 +31,7 @@ pub fn run(plan: Plan) -> ! {
     let runtime = runtime.expect("a simulated runtime starts");
     LocalSet::new().block_on(&runtime, async {
         phases(World::new(plan)).await;
-        outcome::finish(hulse_sim_os::digest())
+        outcome::finish()
     })
 }
 

@@ -151,8 +151,11 @@ impl Connection {
         });
         let own = Rc::clone(&connection);
         tokio::task::spawn_local(async move {
-            let result = own.run().await;
-            trace!("a connection to {broker} ends with {result:?}");
+            if let Err(error) = own.run().await
+                && error.kind() != std::io::ErrorKind::ConnectionRefused
+            {
+                trace!("a client's connection to {broker} ends: {error}");
+            }
             own.close();
         });
         connection

@@ -50,7 +50,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
     use ProducerAccessMode::*;
     let world = client.world;
     let name = format!("producer-{}-{}-{number}", log.site, log.topic);
-    let _busy = world.busy(Activity::Work, format!("{name} on {log}"));
+    let mut _busy = world.busy(Activity::Work, format!("{name} on {log}"));
     // A connected replicator keeps an exclusive producer out.
     let is_late = world.phase() == Phase::Draining;
     let is_exclusive = world.has(Switch::ExclusiveProducers) && log.topic == 1 && !is_late;
@@ -80,7 +80,9 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
     while world.phase() == Phase::Faults || producer.is_late || !producer.pending.is_empty() {
         let _ = orders.wait_for(|it| it.may_use(log)).await.map(drop);
         let result = producer.attach_and_send().await;
-        trace!("{} on {log} is detached: {result:?}", producer.name);
+        let name = &producer.name;
+        trace!("{name} on {log} is detached: {result:?}");
+        _busy = world.busy(Activity::Work, format!("{name} on {log} after {result:?}"));
         let is_final = |it: &Failure| {
             use ServerError::*;
             [TopicNotFound, TopicTerminatedError, ProducerFenced]

@@ -1,15 +1,14 @@
 //! Runs a range of seeds, shrinks the first that fails, and sums the outcomes up.
 
 use super::coverage::Coverage;
+use super::state::State;
 use super::{Options, runner};
 use crate::exceptions::Known;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::power_cuts::Syncs;
 use crate::switches::{self, Switch};
-use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Instant;
 
@@ -24,88 +23,76 @@ struct Summary {
     /// The first seed that has met each, and the number of seeds.
     known: BTreeMap<Known, (u64, u64)>,
     coverage: Coverage,
+    syncs: BTreeSet<String>,
 }
 
 /// Returns whether every seed has passed.
-pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> io::Result<bool> {
+pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result<bool, String> {
     let (started, mut summary) = (Instant::now(), Summary::default());
-    let open = |path| {
-        OpenOptions::new()
-            .create(true)
-            .append(true)
-            .read(true)
-            .open(path)
-    };
-    let mut state = options.state.as_ref().map(open).transpose()?;
-    let earlier = state
-        .as_ref()
-        .map(io::read_to_string)
-        .transpose()?
-        .unwrap_or_default();
-    let earlier = earlier
-        .lines()
-        .filter_map(|line| serde_json::from_str::<(Plan, Outcome)>(line).ok());
-    let is_wanted =
-        |plan: &Plan| options.seeds().contains(&plan.seed) && *plan == plan_of(plan.seed);
-    let passed = earlier.filter(|(plan, outcome)| outcome.violation.is_none() && is_wanted(plan));
-    let passed = BTreeMap::from_iter(passed.map(|(plan, outcome)| (plan.seed, outcome)));
-    passed
-        .iter()
-        .for_each(|(seed, outcome)| summary.add(*seed, outcome));
+    let path = options.state.as_deref();
+    let unusable = |error| format!("--state {}: {error}", path.unwrap_or("".as_ref()).display());
+    let (mut state, earlier) = path.map(State::open).transpose().map_err(unusable)?.unzip();
+    let mut passed = BTreeSet::new();
+    for (plan, outcome) in earlier
+        .into_iter()
+        .flatten()
+        .filter(|it| it.1.violation.is_none())
+    {
+        if options.seeds().contains(&plan.seed)
+            && plan == plan_of(plan.seed)
+            && passed.insert(plan.seed)
+        {
+            summary.add(plan.seed, &outcome);
+        }
+    }
+    if !passed.is_empty() {
+        println!("seeds that have passed before: {}", passed.len());
+    }
 
     let mut on_outcome = |plan: Plan, outcome: Outcome| {
         summary.add(plan.seed, &outcome);
-        if let Some(Err(error)) =
-            (state.as_mut()).map(|it| writeln!(it, "{}", serde_json::json!([plan, outcome])))
-        {
-            return ControlFlow::Break(Err(error));
+        if let Some(Err(error)) = state.as_mut().map(|it| it.add(&plan, &outcome)) {
+            return ControlFlow::Break(Err(unusable(error)));
         }
         if options.seed.is_some() {
-            println!(
-                "seed {} (digest {:016x}): {}",
-                plan.seed,
-                outcome.digest,
-                switches::list(&plan.switches)
-            );
-            outcome
-                .known
-                .iter()
-                .for_each(|(known, violation)| println!("  {known}: {violation}"));
-        }
-        match outcome.violation {
-            Some(violation) => {
-                println!("seed {}: INVARIANT VIOLATED: {violation}", plan.seed);
-                if options.keep_going {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(Ok((plan, violation)))
-                }
+            let (seed, switches) = (plan.seed, switches::list(&plan.switches));
+            println!("seed {seed} (digest {:016x}): {switches}", outcome.digest);
+            for (known, violation) in &outcome.known {
+                println!("  {known}: {violation}\n    {}", known.cause());
             }
-            None => ControlFlow::Continue(()),
+        }
+        let Some(violation) = outcome.violation else {
+            return ControlFlow::Continue(());
+        };
+        println!("seed {}: INVARIANT VIOLATED: {violation}", plan.seed);
+        println!("to see it: {}", command_line(&plan));
+        match options.keep_going || options.trace {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(Ok((plan, violation))),
         }
     };
     let mut plans = options
         .seeds()
-        .filter(|it| !passed.contains_key(it))
+        .filter(|it| !passed.contains(it))
         .map(&plan_of);
-    let failure = match plans.next().filter(|_| options.trace) {
-        Some(plan) => on_outcome(plan.clone(), runner::run_one(&plan, true)).break_value(),
-        None => {
-            let plans = options
-                .seeds()
-                .filter(|it| !passed.contains_key(it))
-                .map(&plan_of);
-            runner::run_all(options.threads, plans, on_outcome)
-        }
+    let failure = match options.trace {
+        true => plans
+            .next()
+            .and_then(|it| on_outcome(it.clone(), runner::run_one(&it, true)).break_value()),
+        false => runner::run_all(options.threads, plans, on_outcome),
     };
-    if let Some((plan, violation)) = failure.transpose()?.filter(|_| !options.trace) {
-        println!("to see it: {}", command_line(&plan));
+    if let Some((plan, violation)) = failure.transpose()? {
         let (plan, violation) = shrink(options.threads, plan, violation);
-        println!(
-            "shrunk to {} switches: {violation}\nto see that: {}",
-            plan.switches.len(),
-            command_line(&plan)
-        );
+        println!("shrunk to {} switches: {violation}", plan.switches.len());
+        println!("to see that: {}", command_line(&plan));
+    }
+    if let Some(Syncs::Without(name)) = plan_of(options.from).cuts.filter(|_| summary.failures == 0)
+        && !summary.syncs.contains(&name)
+    {
+        return Err(format!(
+            "no seed has made the sync '{name}', only {:#?}",
+            summary.syncs
+        ));
     }
     summary.print(options.coverage, started);
     Ok(summary.failures == 0)
@@ -170,6 +157,7 @@ fn command_line(plan: &Plan) -> String {
 impl Summary {
     fn add(&mut self, seed: u64, outcome: &Outcome) {
         self.seeds += 1;
+        self.syncs.extend(outcome.syncs.iter().cloned());
         self.failures += u64::from(outcome.violation.is_some());
         for (what, count) in &outcome.counts {
             *self.counts.entry(what.clone()).or_default() += count;

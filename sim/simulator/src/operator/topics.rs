@@ -209,9 +209,9 @@ async fn without_clients(
 ) -> Option<()> {
     if is_forced || dice::one_in(4) {
         return delete.await.inspect(|()| {
-            is_forced
-                .then(|| outcome::exercised(Switch::Force))
-                .unwrap_or_default()
+            if is_forced {
+                outcome::exercised(Switch::Force);
+            }
         });
     }
     let topics = scope.topic.map_or(0..TOPICS, |it| it..it + 1);

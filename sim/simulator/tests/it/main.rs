@@ -51,7 +51,7 @@ fn a_skipped_sync_is_found_and_the_seed_shrinks() {
 #[test]
 fn a_pinned_fault_is_reported_and_a_resumed_search_skips_its_seed() {
     let state = std::env::temp_dir().join(format!("hulse-simulator-{}", std::process::id()));
-    for seeds in [1, 2] {
+    for seeds in 1..=2 {
         let count = seeds.to_string();
         let (is_success, output) = simulate(&[
             "run",
@@ -63,13 +63,35 @@ fn a_pinned_fault_is_reported_and_a_resumed_search_skips_its_seed() {
             state.to_str().unwrap(),
         ]);
         assert!(
-            is_success && output.contains("health-with-full-disk"),
+            is_success && output.contains("HealthWithFullDisk"),
             "{output}"
         );
         assert_eq!(
             std::fs::read_to_string(&state).unwrap().lines().count(),
-            seeds
+            1 + seeds
         );
     }
     std::fs::remove_file(state).unwrap();
+}
+
+#[test]
+fn a_search_that_would_not_run_what_was_asked_is_refused() {
+    let foreign = std::env::temp_dir().join(format!("hulse-notes-{}", std::process::id()));
+    std::fs::write(&foreign, "notes").unwrap();
+    for arguments in [
+        &["run", "--seeds", "0"][..],
+        &["run", "--seeds", "2", "--trace"],
+        &["run", "--seed", "1", "--only", "apache-bookies,bit-flips"],
+        &["cuts", "--seed", "1", "--only", "restore"],
+        &["cuts", "--seed", "1", "--without", "nonsense", "--only"],
+        &["run", "--seeds", "1", "--state", foreign.to_str().unwrap()],
+    ] {
+        let (is_success, output) = simulate(arguments);
+        assert!(
+            !is_success && !output.contains("passed"),
+            "{arguments:?}: {output}"
+        );
+    }
+    assert_eq!(std::fs::read_to_string(&foreign).unwrap(), "notes");
+    std::fs::remove_file(foreign).unwrap();
 }
