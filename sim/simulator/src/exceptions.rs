@@ -44,8 +44,6 @@ known! {
     "The markers that create a replicated subscription in another region have no field for its properties."
     MarkersKeepLedger []
     "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them."
-    SchemaAfterBackup []
-    "A restore loses the schema versions that were added after the backup, while messages that name them can survive."
     TerminatedDestination []
     "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota."
 

@@ -228,10 +228,9 @@ impl Model {
     /// intended if the schemas have been deleted since.
     pub fn see_wrong_schema(&mut self, id: MessageId, log: Log, text: String) {
         if !self.may_have_forgotten(id, log) {
-            let known = match self.was_restored(log.site) {
-                true => Some(Known::SchemaAfterBackup),
-                false => (self.was_deleted(log.topic)).then_some(Known::SchemaOfDeletedTopic),
-            };
+            let known = self
+                .was_deleted(log.topic)
+                .then_some(Known::SchemaOfDeletedTopic);
             self.find("wrong schema", text, known);
         }
     }
