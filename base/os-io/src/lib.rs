@@ -1,9 +1,8 @@
 //! Operating system implementations of the I/O traits (disk, clock, RNG), plus the data directory
 //! lock and resource limits.
 //!
-//! File errors include the path. `unsafe` is confined to system calls in [`clock`], [`host`], [`limits`],
-//! [`memory`],
-//! [`socket`] and `linux`. Start with [`disk`].
+//! File errors include the path. `unsafe` is confined to system calls in [`clock`], [`host`],
+//! [`limits`], [`memory`], [`socket`] and `linux`. Start with [`disk`].
 
 pub mod clock;
 pub mod disk;
