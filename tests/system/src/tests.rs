@@ -2,7 +2,7 @@ use super::*;
 use clap::Subcommand;
 use xtask::cli::names::{BENCHMARKS, STAGES};
 
-/// Every released verb with all its flags.
+/// Every released verb with all its flags, except `sim`, whose flags the simulator parses and tests.
 const RELEASED: &str = "\
     authorization --write --reference u w
     beside --rounds 1 --messages 1 --secure --perf-only --unbatched --hulse h
@@ -44,8 +44,6 @@ const RELEASED: &str = "\
     replication-bench --only cpu,edge --messages 1 --window-kib 1,2 --edge-mib 1 --hulse h
     replication-test --long --reference u w
     security-test --only rust,cluster --hulse h --rust-oauth2
-    sim --cluster --seeds 1 --from 1 --state s --threads 1
-    sim --regions --seed 1
     status
     strace
     test

@@ -95,3 +95,15 @@ fn a_search_that_would_not_run_what_was_asked_is_refused() {
     assert_eq!(std::fs::read_to_string(&foreign).unwrap(), "notes");
     std::fs::remove_file(foreign).unwrap();
 }
+
+#[test]
+fn released_flags_stay_valid() {
+    let state = std::env::temp_dir().join(format!("hulse-released-{}", std::process::id()));
+    let cluster = "run --cluster --seeds 1 --from 1 --threads 1 --only --state";
+    let cluster = [cluster.split(' ').collect(), vec![state.to_str().unwrap()]].concat();
+    assert!(simulate(&cluster).0);
+    std::fs::remove_file(state).unwrap();
+    let (is_success, output) = simulate(&["run", "--regions", "--seed", "1", "--only"]);
+    assert!(is_success && output.contains("): regions\n"), "{output}");
+    assert!(!simulate(&["run", "--seed", "1", "--unknown"]).0);
+}
