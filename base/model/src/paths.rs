@@ -33,6 +33,11 @@ pub fn topic_leases(topic: &TopicName) -> String {
     format!("{TOPIC_LEASES}/{}", topic.persistence_name())
 }
 
+/// The parent of the lease on a namespace's deletion. Hulse only.
+pub fn namespace_leases(namespace: &NamespaceName) -> String {
+    format!("/hulse/namespace-leases/{namespace}")
+}
+
 /// The dynamic configuration of all brokers.
 pub const DYNAMIC_CONFIGURATION: &str = "/admin/configuration";
 

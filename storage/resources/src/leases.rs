@@ -1,4 +1,4 @@
-//! Leases on topic deletions and partition increases. A lease is an ephemeral key whose name is
+//! Leases on deletions and partition increases. A lease is an ephemeral key whose name is
 //! never reused, so a write that is conditioned on it fails once its holder's session has ended.
 
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};

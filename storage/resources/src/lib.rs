@@ -229,8 +229,8 @@ pub enum ResourceRequest {
     DeletePartitioned { topic: TopicName },
     /// Whether a topic exists in the store, partitioned or not.
     TopicExists { topic: TopicName },
-    /// Takes the exclusive lease on a topic's deletion or partition increase. `lease` is a path
-    /// below `paths::topic_leases` that is never reused. Returns `false` if another lease exists.
+    /// Takes the exclusive lease on a deletion or a partition increase. `lease` is a path that is
+    /// never reused. Returns `false` if its parent has another lease.
     AcquireLease { lease: String },
     /// Removes a lease, if it exists.
     ReleaseLease { lease: String },

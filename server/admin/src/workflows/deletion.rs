@@ -81,7 +81,7 @@ impl LeasedTopic {
             .unwrap_or_default();
         let not_found = match self
             .broker
-            .delete_topic(&self.topic, force, &self.lease)
+            .delete_topic(&self.topic, force, self.lease.path())
             .await
         {
             Ok(()) => None,
@@ -93,7 +93,9 @@ impl LeasedTopic {
             // ones.
             return not_found.map_or(Ok(PendingCleanup::Policies(policies)), Err);
         }
-        let was_created = self.metadata(ResourceRequest::DeleteNonPersistent { topic: topic() });
+        let was_created = self
+            .lease
+            .metadata(ResourceRequest::DeleteNonPersistent { topic: topic() });
         match (
             was_created.await.map_err(DeleteError::Incomplete)?,
             not_found,
@@ -124,13 +126,13 @@ impl LeasedTopic {
             topic: topic.clone(),
             deleted,
         };
-        let marked = self.metadata(mark(true)).await;
+        let marked = self.lease.metadata(mark(true)).await;
         let marked: Marked = marked.map_err(DeleteError::NotStarted)?;
         let partitions = topic.partitions(marked.partitions).collect();
         match self.delete_partitions(partitions, force).await {
             Ok(()) => {}
             Err(DeleteError::NotStarted(error)) if !marked.was_marked => {
-                if let Err(failure) = self.update_metadata(mark(false)).await {
+                if let Err(failure) = self.lease.update_metadata(mark(false)).await {
                     tracing::warn!(
                         "cannot clear the deletion marker of {topic}, which is still in use: \
                          {failure}. New clients cannot find the topic until it is deleted and \
@@ -157,7 +159,8 @@ impl LeasedTopic {
         let request = ResourceRequest::DeletePartitioned {
             topic: topic.clone(),
         };
-        self.update_metadata(request)
+        self.lease
+            .update_metadata(request)
             .await
             .map_err(DeleteError::Incomplete)
     }
@@ -175,7 +178,7 @@ impl LeasedTopic {
         for partition in partitions {
             match self
                 .broker
-                .delete_topic(&partition, force, &self.lease)
+                .delete_topic(&partition, force, self.lease.path())
                 .await
             {
                 Ok(()) => any_deleted = true,
@@ -219,10 +222,11 @@ impl LeasedTopic {
     async fn delete_policies(&self, request: ResourceRequest) -> Result<(), String> {
         let topic = self.topic.clone();
         let revoked = self
+            .lease
             .update_metadata(ResourceRequest::DeleteTopicPermissions { topic })
             .await;
         revoked.map_err(|error| self.cleanup_error("permissions", error))?;
-        let result = self.update_metadata(request).await;
+        let result = self.lease.update_metadata(request).await;
         result.map_err(|error| self.cleanup_error("policies", error))
     }
 
@@ -255,7 +259,7 @@ impl LeasedTopic {
     }
 
     async fn delete_schemas(&self, absent: Vec<String>) -> Result<(), String> {
-        let lease = self.lease.clone();
+        let lease = self.lease.path().to_owned();
         let purged = self
             .broker
             .schema(&self.topic, SchemaRequest::Purge { lease, absent });

@@ -27,7 +27,7 @@ impl Workflows {
     pub async fn create_missed_partitions(&self, topic: TopicName) -> ApiResult<()> {
         let leased = LeasedTopic::acquire(&self.broker, &topic).await?;
         let request = ResourceRequest::CreateMissedPartitions { topic };
-        let result = leased.update_metadata(request).await;
+        let result = leased.lease.update_metadata(request).await;
         leased.release().await;
         result
     }
@@ -47,11 +47,11 @@ impl LeasedTopic {
             topic: topic.clone(),
             partitions,
         };
-        self.update_metadata(prepare).await?;
+        self.lease.update_metadata(prepare).await?;
         if topic.domain() == Domain::Persistent {
             self.copy_subscriptions(partitions).await?;
         }
-        self.update_metadata(update).await?;
+        self.lease.update_metadata(update).await?;
         self.clear_intent().await;
         Ok(())
     }
@@ -79,7 +79,7 @@ impl LeasedTopic {
             };
             let subscribe = |partition| {
                 self.broker
-                    .execute_leased(partition, op.clone(), &self.lease)
+                    .execute_leased(partition, op.clone(), self.lease.path())
             };
             self.broker.try_each(others, subscribe).await?;
         }

@@ -85,6 +85,7 @@ impl Workflows {
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;
         let topic = topic.clone();
         if leased
+            .lease
             .metadata(ResourceRequest::RecordInactiveIntent { topic })
             .await?
         {
@@ -103,14 +104,14 @@ impl LeasedTopic {
             topic: self.topic.clone(),
             deleted,
         };
-        let marked: Marked = self.metadata(mark(true)).await?;
+        let marked: Marked = self.lease.metadata(mark(true)).await?;
         for partition in self.topic.partitions(marked.partitions) {
             let opened = self
                 .broker
-                .execute_leased(&partition, AdminOp::Open, &self.lease)
+                .execute_leased(&partition, AdminOp::Open, self.lease.path())
                 .await;
             if !opened.is_err_and(|error| error.is_missing_topic()) {
-                return self.update_metadata(mark(false)).await;
+                return self.lease.update_metadata(mark(false)).await;
             }
         }
         self.delete_partitioned(false)

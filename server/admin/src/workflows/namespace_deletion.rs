@@ -1,6 +1,7 @@
 //! Deletes a namespace, by force with all that it contains.
 
-use super::Workflows;
+use super::lease::Lease;
+use super::{LeasedTopic, Workflows};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
@@ -50,11 +51,20 @@ impl Workflows {
 
     pub async fn delete_namespace(&self, namespace: &NamespaceName, force: bool) -> ApiResult<()> {
         self.check_namespace_deletion(namespace, force).await?;
-        if !force {
-            return self.delete_empty(namespace).await;
-        }
+        let busy = format!("Namespace {namespace} is being deleted; try again");
+        let parent = paths::namespace_leases(namespace);
+        let lease = Lease::acquire(&self.broker, &parent, None, busy).await?;
+        let result = match force {
+            true => self.delete_by_force(namespace, &lease).await,
+            false => self.delete_empty(namespace, &lease).await,
+        };
+        lease.release().await;
+        result
+    }
+
+    async fn delete_by_force(&self, namespace: &NamespaceName, lease: &Lease) -> ApiResult<()> {
         let mark = |deleted: bool| {
-            self.broker.update_metadata(ResourceRequest::SetPolicy {
+            lease.update_metadata(ResourceRequest::SetPolicy {
                 namespace: namespace.clone(),
                 field: "deleted",
                 value: deleted.into(),
@@ -62,7 +72,7 @@ impl Workflows {
         };
         mark(true).await?;
         let mut attempts = 1..ATTEMPTS;
-        while let Err(error) = self.delete_with_contents(namespace).await {
+        while let Err(error) = self.delete_with_contents(namespace, lease).await {
             if !matches!(error.status(), 409 | 503) || attempts.next().is_none() {
                 drop(mark(false).await);
                 return Err(error);
@@ -72,14 +82,15 @@ impl Workflows {
         Ok(())
     }
 
-    async fn delete_with_contents(&self, namespace: &NamespaceName) -> ApiResult<()> {
+    async fn delete_with_contents(
+        &self,
+        namespace: &NamespaceName,
+        lease: &Lease,
+    ) -> ApiResult<()> {
         let broker = &self.broker;
         for persistent in [true, false] {
-            self.delete_all(
-                broker.partitioned_topics(namespace, persistent).await?,
-                true,
-            )
-            .await?;
+            let topics = broker.partitioned_topics(namespace, persistent).await?;
+            self.delete_all(topics, true, lease).await?;
         }
         let mut names = broker.persistent_topics(namespace, true).await?;
         names.extend(broker.non_persistent_topics(namespace).await?);
@@ -97,13 +108,21 @@ impl Workflows {
             .iter()
             .flat_map(|name| TopicName::parse(name))
             .collect();
-        self.delete_all(topics, false).await?;
-        self.delete_empty(namespace).await
+        self.delete_all(topics, false, lease).await?;
+        self.delete_empty(namespace, lease).await
     }
 
-    async fn delete_all(&self, topics: Vec<TopicName>, are_partitioned: bool) -> ApiResult<()> {
+    async fn delete_all(
+        &self,
+        topics: Vec<TopicName>,
+        are_partitioned: bool,
+        lease: &Lease,
+    ) -> ApiResult<()> {
         let delete = |topic| async move {
-            match self.delete_topic(topic, are_partitioned, true).await {
+            let leased = LeasedTopic::acquire_within(&self.broker, topic, Some(lease)).await?;
+            let result = leased.delete(are_partitioned, true).await;
+            leased.release().await;
+            match result {
                 Err(error) if error.is_not_found() => Ok(()),
                 result => result,
             }
@@ -111,7 +130,7 @@ impl Workflows {
         self.broker.try_each(&topics, delete).await.map(drop)
     }
 
-    async fn delete_empty(&self, namespace: &NamespaceName) -> ApiResult<()> {
+    async fn delete_empty(&self, namespace: &NamespaceName, lease: &Lease) -> ApiResult<()> {
         // The metadata store does not know the non-persistent topics that clients created.
         let names = self.broker.non_persistent_topics(namespace).await?;
         for topic in names.iter().flat_map(|name| TopicName::parse(name)) {
@@ -125,6 +144,6 @@ impl Workflows {
         }
         let namespace = namespace.clone();
         let request = ResourceRequest::DeleteNamespace { namespace };
-        self.broker.update_metadata(request).await.map(drop)
+        lease.update_metadata(request).await
     }
 }

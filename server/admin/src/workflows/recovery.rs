@@ -86,6 +86,7 @@ impl LeasedTopic {
         // Read again under the lease: the operation may have completed, and the topic may have been
         // recreated.
         let intent = self
+            .lease
             .metadata(ResourceRequest::Intent {
                 topic: topic.clone(),
             })
@@ -126,7 +127,7 @@ impl LeasedTopic {
             },
             None => match self
                 .broker
-                .execute_leased(topic, AdminOp::Open, &self.lease)
+                .execute_leased(topic, AdminOp::Open, self.lease.path())
                 .await
             {
                 // The log was not yet marked as deleted, so the topic is intact and is kept.
@@ -143,7 +144,9 @@ impl LeasedTopic {
     /// Stores an intent record. Returns true if the topic had none.
     pub(super) async fn record_intent(&self) -> ApiResult<bool> {
         let topic = self.topic.clone();
-        self.metadata(ResourceRequest::RecordIntent { topic }).await
+        self.lease
+            .metadata(ResourceRequest::RecordIntent { topic })
+            .await
     }
 
     /// Clears the record of a completed operation.
@@ -151,7 +154,8 @@ impl LeasedTopic {
         let topic = self.topic.clone();
         // A leftover record only costs one check by the recovery.
         drop(
-            self.update_metadata(ResourceRequest::ClearIntent { topic })
+            self.lease
+                .update_metadata(ResourceRequest::ClearIntent { topic })
                 .await,
         );
     }

@@ -1,5 +1,6 @@
-use super::{Cluster, Node, TOPICS, eventually};
+use super::{Cluster, NAMESPACE, Node, TOPICS, eventually};
 use crate::workflows::LeasedTopic;
+use hulse_broker::BrokerSettings;
 use hulse_events::SchemaRequest;
 use hulse_metadata_store::{Expect, MetadataRequest};
 use hulse_model::{TopicName, paths};
@@ -49,8 +50,8 @@ fn stored_below(cluster: &Cluster, prefix: &str) -> Vec<String> {
     paths
 }
 
-/// Removes the lease as the end of its session does, and waits for the recovery.
-async fn expire(cluster: &Cluster, path: String) {
+/// Removes a lease as the end of its session does.
+fn remove(cluster: &Cluster, path: String) {
     let (op_id, expect) = (0, Expect::Anything);
     let delete = vec![MetadataRequest::Delete {
         op_id,
@@ -62,6 +63,11 @@ async fn expire(cluster: &Cluster, path: String) {
         .open()
         .metadata
         .submit(delete, Box::new(drop));
+}
+
+/// Removes a topic's lease, and waits for the recovery.
+async fn expire(cluster: &Cluster, path: String) {
+    remove(cluster, path);
     let is_empty = |prefix| stored_below(cluster, prefix).is_empty();
     eventually(async || is_empty(paths::DELETIONS) && is_empty(paths::TOPIC_LEASES)).await;
 }
@@ -114,5 +120,42 @@ async fn a_stale_deletion_cannot_touch_the_recreated_topic() {
         .await
         .unwrap();
     assert_intact(other).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_namespace_deletion_that_has_lost_its_lease_deletes_nothing() {
+    let settings = BrokerSettings {
+        allows_forced_namespace_deletion: true,
+        ..BrokerSettings::default()
+    };
+    let cluster = Cluster::start_with([settings.clone(), settings], "").await;
+    let [stale, other] = &cluster.nodes;
+    create(other).await;
+    let topic = TopicName::parse("p").unwrap();
+    let obstacle = LeasedTopic::acquire(&other.api.broker, &topic).await;
+    let (forced, parent) = (
+        format!("{NAMESPACE}?force=true"),
+        paths::namespace_leases(topic.namespace()),
+    );
+    let expire = async {
+        eventually(async || !stored_below(&cluster, &parent).is_empty()).await;
+        remove(&cluster, stored_below(&cluster, &parent).remove(0));
+        eventually(async || stored_below(&cluster, &parent).is_empty()).await;
+        obstacle.unwrap().release().await;
+    };
+    let (reply, ()) = tokio::join!(stale.call("DELETE", &forced, ""), expire);
+    assert_eq!(reply.status, 503, "{reply:?}");
+    assert_intact(other).await;
+
+    // Only one deletion runs at a time.
+    let lease = format!("{parent}/other");
+    let request = ResourceRequest::AcquireLease {
+        lease: lease.clone(),
+    };
+    stale.api.broker.update_metadata(request).await.unwrap();
+    assert_eq!(other.call("DELETE", &forced, "").await.status, 503);
+    remove(&cluster, lease);
+    eventually(async || other.call("DELETE", &forced, "").await.status == 204).await;
     cluster.stop().await;
 }
