@@ -15,9 +15,6 @@ use std::time::Duration;
 /// transactions refuse the topic.
 const VERSION: u8 = 0x41;
 
-/// A snapshot replaces the deltas once they exceed both this and the last snapshot.
-const DELTAS_BYTES_MIN: usize = 16 * 1024;
-
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Paces the snapshots that go to the metadata store while no ledger can be written.
@@ -121,7 +118,7 @@ impl Journal {
         }
         let is_snapshot = !self.is_created
             || self.needs_reset
-            || self.deltas_bytes > self.snapshot_bytes.max(DELTAS_BYTES_MIN);
+            || self.deltas_bytes > self.snapshot_bytes.max(host.settings().deltas_bytes_min);
         let mut out = BytesMut::with_capacity(256);
         out.put_u8(VERSION);
         encode(is_snapshot, &mut out);

@@ -14,6 +14,8 @@ pub struct TransactionSettings {
     /// How long a topic leaves new entries to be replayed:
     /// `transactionBufferSnapshotMinTimeInMillis`.
     pub snapshot_interval: Duration,
+    /// A snapshot replaces the deltas once they exceed both this and the last snapshot.
+    pub deltas_bytes_min: usize,
 }
 
 impl Default for TransactionSettings {
@@ -23,6 +25,7 @@ impl Default for TransactionSettings {
             open_max: 0,
             pending_acks_max: 1_000_000,
             snapshot_interval: Duration::from_secs(5),
+            deltas_bytes_min: 16 * 1024,
         }
     }
 }

@@ -10,7 +10,7 @@ pub use health::check_health;
 pub use storage::{check_leaks, check_trimming};
 pub use topics::{check_drain, check_statistics, check_topics};
 
-use crate::client::admin;
+use crate::client::{Transaction, admin, coordinator_topic};
 use crate::exceptions::Known;
 use crate::model::{Log, TOPICS, topic_name};
 use crate::outcome;
@@ -60,6 +60,13 @@ pub async fn stuck(world: &World, check: &str, mut text: String) -> ! {
             .err()
             .map_or(String::new(), |error| format!("; {error}"));
     }
+    for site in (0..world.sites.len()).filter(|_| world.has(Switch::Transactions)) {
+        for coordinator in 0..Transaction::coordinators(world, site) {
+            let path = format!("persistent/{}/stats", coordinator_topic(coordinator));
+            let error = admin::get(world, site, &path).await.err();
+            text.extend(error.map(|it| format!("; {it}")));
+        }
+    }
     outcome::stuck(check, text.clone(), explain(world, &text))
 }
 
@@ -77,9 +84,9 @@ fn explain(world: &World, text: &str) -> Option<Known> {
     };
     if is_restored && text.contains("the object store does not have") {
         Some(Known::OffloadAfterRestore)
-    } else if is_restored && world.has(Switch::Transactions) && text.contains("transaction") {
+    } else if is_restored && text.contains("records of its transactions are lost") {
         Some(Known::CoordinatorsAfterRestore)
-    } else if is_restored && text.contains("no bookie supplied entry") {
+    } else if names_revived_ledgers(world, text) {
         Some(Known::DeletedLedgerAfterRestore)
     } else if world.plan.sites() > 1
         && text.contains("refused the producer: Cannot create producer on topic with backlog quota")
@@ -101,6 +108,15 @@ fn explain(world: &World, text: &str) -> Option<Known> {
     } else {
         None
     }
+}
+
+/// Whether a text says that ledgers cannot be read, and all of them were deleted after the backup.
+fn names_revived_ledgers(world: &World, text: &str) -> bool {
+    let after = |prefix| text.split(prefix).skip(1);
+    let named = after("no bookie supplied entry ").chain(after(";   ledger "));
+    let ledgers = Vec::from_iter(named.filter_map(|it| it.split([':', ' ']).next()?.parse().ok()));
+    let store = world.sites[0].metadata.as_ref();
+    !ledgers.is_empty() && store.is_some_and(|store| ledgers.iter().all(|it| store.is_revived(*it)))
 }
 
 fn all_topics(world: &World) -> impl Iterator<Item = (usize, usize)> + use<> {

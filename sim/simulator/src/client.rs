@@ -14,7 +14,7 @@ pub use connection::Client;
 pub use entries::MARKER;
 pub use producer::publish;
 pub use reader::read_all;
-pub use transaction::Transaction;
+pub use transaction::{Transaction, coordinator_topic};
 
 use crate::dice;
 use crate::model::{Log, Subscription, SubscriptionKind, TOPICS};

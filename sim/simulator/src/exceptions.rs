@@ -46,11 +46,13 @@ known! {
     "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them."
     TerminatedDestination []
     "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota."
+    UnnoticedRestore []
+    "Bookies that could not write to the metadata store since the backup do not notice its restore."
 
     OrphanPartition [Partitions, AutoCreation, TopicDeletion, Force]
     "After a deletion, clients create partitions without their topic. Sends get receipts, and no new consumer sees them."
-    RefusedDeletion [Partitions, TopicDeletion]
-    "A deletion without force removes some partitions before a client on another makes it fail."
+    RefusedDeletion [Partitions, TopicDeletion, Latency, ConsumerChurn]
+    "A deletion without force removes some partitions before a client on another makes it fail. The rest follow later."
     SchemaOfDeletedTopic [Schemas, TopicDeletion, AutoCreation, Force, Latency]
     "A producer that connects during a deletion keeps a schema version that the new topic does not have."
     ChunkStoredTwice [Chunks, Deduplication, ProducerChurn]
@@ -71,7 +73,7 @@ known! {
     "Each region's replicator has a backlog above the quota, so each refuses the other's for good."
     TerminatedKeepsLedger [Termination]
     "The last ledger of a terminated topic is never deleted."
-    AbortedAfterRestore [Cluster, Restore, Transactions]
+    AbortedAfterRestore [Cluster, Restore, Transactions, SlowConsumers, ConsumerChurn]
     "After a restore, messages of transactions that aborted before the backup are delivered."
     TransactionsAfterRestore [Cluster, Restore, Transactions]
     "After a restore, transactions that had not ended at the backup are not atomic."
@@ -85,6 +87,8 @@ known! {
     "An object that was written after the backup stays in the bucket for good."
     CompactionAfterRestore [Cluster, Restore, Compaction]
     "After a restore, the table lacks the keys of a compacted ledger that was replaced after the backup."
+    SchemaAfterRestore [Cluster, Restore, Schemas, SlowConsumers, ProducerChurn]
+    "After a restore, a schema version that was added after the backup is missing, although messages of it remain."
     PropertiesAfterRestore [Cluster, Restore, Filters, SmallLimits]
     "After a restore, a cursor that was too large for its node has lost its properties, such as a filter."
     UntrimmedAfterStall [Cluster, IdleTopics, Retention, BundleMoves, MetadataStalls]

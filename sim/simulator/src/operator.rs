@@ -31,9 +31,10 @@ pub fn start(world: &'static World) {
     let all = world.plan.switches.iter().copied();
     for action in all.filter(|it| it.kind() == Kind::Operation || REQUESTED.contains(it)) {
         let interval = match action {
-            Switch::Unloads | Switch::BundleMoves | Switch::Compaction | Switch::Restore => {
+            Switch::Unloads | Switch::BundleMoves | Switch::Compaction => {
                 world.plan.fault_millis() / 3
             }
+            Switch::Restore => world.plan.fault_millis() / 2,
             _ => world.plan.fault_millis() * 9 / 10,
         };
         spawn_local(async move {

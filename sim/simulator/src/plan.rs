@@ -90,7 +90,7 @@ impl Plan {
     /// How long clients work under faults. A restore needs time before and after it.
     pub fn fault_millis(&self) -> usize {
         match self.has(Switch::Restore) {
-            true => 12_000,
+            true => 16_000,
             false => self.choose("faults", &[3000, 4000, 6000, 10_000]),
         }
     }

@@ -243,7 +243,7 @@ pub async fn check_topics(world: &'static World) {
     let logs = all_logs(&client).await.unwrap_or_default();
     join_all(logs.into_iter().map(|log| read_again(&client, log))).await;
     for site in (0..world.sites.len()).filter(|_| world.has(Switch::Transactions)) {
-        for coordinator in 0..Transaction::coordinators(&client, site) as u64 {
+        for coordinator in 0..Transaction::coordinators(world, site) {
             let commit = async || {
                 let begun = Transaction::begin(
                     Rc::clone(&client),

@@ -76,6 +76,10 @@ pub async fn run(
     };
     let is_cumulative =
         subscription.kind.is_ordered() && world.has(Switch::CumulativeAcks) && !dice::one_in(4);
+    if world.acts(Switch::SlowConsumers, 2) || world.acts(Switch::ConsumerChurn, 2) {
+        // It comes late, to a backlog.
+        dice::pause(world.plan.fault_millis() * 2 / 3).await;
+    }
     loop {
         let _ = orders.wait_for(|it| it.may_use(log)).await.map(drop);
         let pause = match Receiver::attach(

@@ -2,13 +2,16 @@
 
 use super::connection::{Client, Failure, Result};
 use super::receiver::{Received, Receiver, message_id};
-use super::{DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC};
+use super::{DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC, admin};
 use crate::model::{Delivery, Log, Position, Subscription};
 use crate::switches::Switch;
 use crate::world::Phase;
 use crate::{dice, outcome};
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{CommandSubscribe, command_subscribe::SubType};
+use hulse_pulsar_wire::proto::command_ack::AckType;
+use hulse_pulsar_wire::proto::command_subscribe::SubType;
+use hulse_pulsar_wire::proto::{CommandAck, CommandSubscribe, ServerError};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +22,7 @@ const QUEUE: usize = 50;
 /// A reader has reached the end when nothing has come for this long.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// A reader that goes on after its last message when it has lost its connection.
+/// A reader that mostly goes on after its last message when it has lost its connection.
 pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, log: Log) {
     let (world, mut orders) = (client.world, client.world.orders());
     let mut next = None;
@@ -52,6 +55,8 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             result = reading => trace!("the reader of {log} has got {result:?}"),
         }
         dice::pause(600).await;
+        // The application may be restarted, and read everything again.
+        next = next.filter(|_| !dice::one_in(3));
     }
 }
 
@@ -63,6 +68,7 @@ pub async fn read_all(
     is_compacted: bool,
 ) -> Result<Vec<Delivery>> {
     let command = subscribe("audit", None, is_compacted);
+    let about = format!("subscription '{}'", command.subscription());
     let mut receiver = Receiver::attach(
         client,
         (log.site, &log.name()),
@@ -72,10 +78,32 @@ pub async fn read_all(
     .await?;
     receiver.is_leaving = true;
     let mut all = Vec::new();
-    while let Ok(received) = timeout(SILENCE, receive(&mut receiver)).await {
-        all.extend(received?.iter().map(|it| it.delivery));
+    // A restore can bring a rate limit back, under which a large batch takes four seconds.
+    let is_limited = client.world.has(Switch::RateLimits) && client.world.has(Switch::Restore);
+    let silence = SILENCE * if is_limited { 5 } else { 1 };
+    while let Ok(received) = timeout(silence, receive(&mut receiver)).await {
+        for message in received? {
+            all.push(message.delivery);
+            receiver.route.connection.send(Cmd::Ack(CommandAck {
+                consumer_id: Some(receiver.route.id),
+                ack_type: Some(AckType::Cumulative as i32),
+                message_id: vec![message_id(message.delivery.place.0)],
+                ..Default::default()
+            }));
+        }
     }
-    Ok(all)
+    // The silence may be that of a failing read.
+    let path = format!("/hulse/why/persistent/{}", log.name());
+    let why = admin::get(client.world, log.site, &path).await;
+    let why = why.map_err(|_| Failure::NoAnswer)?;
+    let is_failing = |it: &&Value| it["reason"] == "unreadable" && it["about"] == *about;
+    match why.as_array().into_iter().flatten().find(is_failing) {
+        Some(it) => Err(Failure::Refused(
+            ServerError::PersistenceError,
+            it["text"].to_string(),
+        )),
+        None => Ok(all),
+    }
 }
 
 /// Tells the model of each dead letter of a site. A subscription retains them for this reader.

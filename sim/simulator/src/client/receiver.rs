@@ -47,7 +47,8 @@ pub struct Receiver {
     world: &'static World,
     name: String,
     permits: i64,
-    schemas: BTreeMap<Bytes, Option<Bytes>>,
+    /// The schemas that were found, by version.
+    schemas: BTreeMap<Bytes, Bytes>,
 }
 
 impl Receiver {
@@ -294,11 +295,11 @@ impl Receiver {
                 Err(error) if error.is(ServerError::TopicNotFound) => None,
                 _ => return,
             };
-            self.schemas.insert(version.clone(), found);
+            self.schemas.extend(found.map(|it| (version.clone(), it)));
         }
         outcome::exercised(Switch::Schemas);
-        let found = &self.schemas[&version];
-        if *found != entries::schema(variant).schema_data {
+        let found = self.schemas.get(&version);
+        if found != entries::schema(variant).schema_data.as_ref() {
             let text = format!(
                 "message {id} in {log} has schema {variant}, but its version {version:?} is {found:?}"
             );

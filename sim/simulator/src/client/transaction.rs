@@ -4,7 +4,7 @@
 use super::connection::{Client, Failure, Result};
 use crate::model::Log;
 use crate::switches::Switch;
-use crate::world::{Activity, Phase, eventually};
+use crate::world::{Activity, Phase, World, eventually};
 use crate::{dice, outcome};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
@@ -55,7 +55,13 @@ impl Pool {
     pub async fn run(self: Rc<Self>, client: Rc<Client>, site: usize) {
         while client.world.phase() <= Phase::Faults {
             spawn_local(Rc::clone(&self).run_one(Rc::clone(&client), site));
-            dice::pause(900).await;
+            dice::pause(
+                client
+                    .world
+                    .plan
+                    .choose("transaction interval", &[150, 900, 900]),
+            )
+            .await;
         }
     }
 
@@ -106,7 +112,7 @@ impl Pool {
         let world = client.world;
         let _busy = world.busy(Activity::Work, format!("a transaction in site {site}"));
         let time_limit = Duration::from_millis(dice::pick(&[500, 2000, 6000]));
-        let coordinator = dice::below(Transaction::coordinators(&client, site)) as u64;
+        let coordinator = dice::below(Transaction::coordinators(world, site) as usize) as u64;
         let Ok(transaction) = Transaction::begin(client, site, coordinator, time_limit).await
         else {
             return;
@@ -142,8 +148,8 @@ impl Pool {
 }
 
 impl Transaction {
-    pub fn coordinators(client: &Client, site: usize) -> usize {
-        1 + usize::from(client.world.sites[site].metadata.is_some())
+    pub fn coordinators(world: &World, site: usize) -> u64 {
+        1 + u64::from(world.sites[site].metadata.is_some())
     }
 
     pub async fn begin(
@@ -219,14 +225,20 @@ impl Transaction {
     }
 }
 
+/// Its name after `persistent://`.
+pub fn coordinator_topic(coordinator: u64) -> String {
+    format!("pulsar/system/transaction_coordinator_assign-partition-{coordinator}")
+}
+
 async fn ask(
     client: &Client,
     site: usize,
     coordinator: u64,
     command: impl FnOnce(u64) -> Cmd,
 ) -> Result<Cmd> {
-    let topic = format!("pulsar/system/transaction_coordinator_assign-partition-{coordinator}");
-    let connection = client.look_up(site, &topic).await?;
+    let connection = client
+        .look_up(site, &coordinator_topic(coordinator))
+        .await?;
     let connected = connection.request(|id| {
         Cmd::TcClientConnectRequest(CommandTcClientConnectRequest {
             request_id: Some(id),

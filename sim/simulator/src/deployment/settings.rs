@@ -88,6 +88,8 @@ fn set_topics(plan: &Plan, all: &mut BrokerSettings) {
     topics.transactions.is_enabled = plan.has(Switch::Transactions);
     topics.transactions.snapshot_interval =
         plan.choose("transaction snapshots", &[SECOND, 5 * SECOND]);
+    topics.transactions.deltas_bytes_min =
+        plan.choose("transaction deltas", &[0, 0, 200, 16 * 1024]);
     topics.deduplication.snapshot_entries = plan.choose("deduplication snapshots", &[10, 1000]);
     topics.deduplication.snapshot_interval = 5 * SECOND;
     topics.compaction.check_interval = SECOND;
@@ -112,7 +114,8 @@ fn set_topics(plan: &Plan, all: &mut BrokerSettings) {
 fn set_ledgers(plan: &Plan, all: &mut BrokerSettings) {
     let ledgers = &mut all.ledgers;
     ledgers.ledger_entries_max = plan.choose("ledger entries", &[10, 40, 1000]);
-    (ledgers.rollover_age_min, ledgers.rollover_age_max) = (Duration::ZERO, 8 * SECOND);
+    ledgers.rollover_age_min = Duration::ZERO;
+    ledgers.rollover_age_max = plan.choose("ledger age", &[3, 8]) * SECOND;
     ledgers.cursor_ledger_entries_max = plan.choose("cursor entries", &[10, 100, 10_000]);
     ledgers.node_snapshot_bytes_max = plan.limit("node snapshot", 40, 16 * 1024);
     ledgers.retention_age = plan.retention();
@@ -166,7 +169,7 @@ pub fn bookie(plan: &Plan, machine: &Machine) -> NodeSettings {
             disk_check_interval: SECOND,
             ..Default::default()
         },
-        gc_interval: 4 * SECOND,
+        gc_interval: plan.choose("garbage collection", &[4, 20]) * SECOND,
         over_replicated_wait: 10 * SECOND,
         scrub_interval: 5 * SECOND * u32::from(plan.has(Switch::BitFlips)),
         scrub_bytes_per_second: 1 << 30,

@@ -152,8 +152,12 @@ impl Model {
 
     /// Whether a deletion or a restore is under way.
     pub fn is_changing(&self, scope: Scope) -> bool {
-        (self.changes_of(scope))
-            .any(|it| it.ended > self.now && (it.is_deletion() || it.is_restore()))
+        self.may_have_removed(scope, self.now)
+    }
+
+    /// Whether one has been under way since `time`.
+    pub fn may_have_removed(&self, scope: Scope, time: Duration) -> bool {
+        (self.changes_of(scope)).any(|it| it.ended > time && (it.is_deletion() || it.is_restore()))
     }
 
     pub fn was_restored(&self, site: usize) -> bool {
@@ -175,7 +179,7 @@ impl Model {
 
     /// Whether a log's counters may have started again.
     pub(super) fn was_reset(&self, log: Log) -> bool {
-        (self.changes_of(Scope::log(log))).any(|it| it.is_deletion() || it.is_restore())
+        self.may_have_removed(Scope::log(log), Duration::ZERO)
             || self.has_refused_deletion(Scope::log(log), Duration::ZERO)
     }
 
@@ -203,10 +207,7 @@ impl Model {
         let mut sites = self.route(message.log.site, log.site);
         sites.any(|site| {
             let scope = Scope::topic(site, log.topic);
-            let mut changes = self
-                .changes_of(scope)
-                .filter(|it| it.ended > message.sent_at);
-            changes.any(|it| it.is_deletion() || it.is_restore())
+            self.may_have_removed(scope, message.sent_at)
                 || self.has_refused_deletion(scope, message.sent_at)
         })
     }

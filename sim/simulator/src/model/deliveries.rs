@@ -169,8 +169,10 @@ impl Model {
             &self.subscriptions[session.subscription],
         );
         let is_handled = |it: &Progress| it.is_broken || it.dead_letters > 0 || !it.acks.is_empty();
-        let is_gone =
-            message.confirmed_at.is_some() && self.may_be_gone(id, session.log.site).is_some();
+        // No other site gets what is left on an orphan.
+        let is_stranded = message.log.site != session.log.site && self.may_be_orphan(message.log);
+        let is_gone = message.confirmed_at.is_some()
+            && (is_stranded || self.may_be_gone(id, session.log.site).is_some());
         message.is_abandoned
             || has_waited && (is_gone || state.messages.get(&id).is_some_and(is_handled))
     }
@@ -227,12 +229,16 @@ impl Model {
     /// The schema version that a message names is not the schema of its producer. That is as
     /// intended if the schemas have been deleted since.
     pub fn see_wrong_schema(&mut self, id: MessageId, log: Log, text: String) {
-        if !self.may_have_forgotten(id, log) {
-            let known = self
-                .was_deleted(log.topic)
-                .then_some(Known::SchemaOfDeletedTopic);
-            self.find("wrong schema", text, known);
-        }
+        let known = match (
+            self.was_deleted(log.topic),
+            self.may_have_forgotten(id, log),
+        ) {
+            (true, true) => return,
+            (true, false) => Some(Known::SchemaOfDeletedTopic),
+            (false, true) => Some(Known::SchemaAfterRestore),
+            (false, false) => None,
+        };
+        self.find("wrong schema", text, known);
     }
 
     /// Nothing without force deletes what a consumer uses.

@@ -71,6 +71,8 @@ pub(super) struct Progress {
     /// A consumer has got a chunk out of turn, and has given it up.
     pub is_broken: bool,
     pub dead_letters: usize,
+    /// When a seek or a deletion last took an ack back.
+    rewound_at: Duration,
     /// The known fault that has probably lost it.
     pub threat: Option<Known>,
 }
@@ -373,13 +375,15 @@ impl Model {
         )
     }
 
-    /// Whether a skip or a seek may have moved the cursor past a message.
+    /// Whether a skip, a seek or the restore of a state before a seek may have moved the cursor past a message.
     pub(super) fn is_passed(&self, subscription: usize, id: MessageId) -> bool {
         let message = &self.messages[id];
         let is_replicated = self.subscriptions[subscription].settings.is_replicated;
+        let progress = self.subscriptions[subscription].messages.get(&id);
         let mut changes = self.changes_of_subscription(subscription);
         changes.any(|it| match (it.effect, it.scope.log) {
             _ if it.ended < message.sent_at => false,
+            _ if progress.is_some_and(|progress| it.undoes(progress.rewound_at)) => true,
             (_, Some(log)) if log.site == message.log.site && log != message.log => false,
             (Effect::Seek(target), Some(log)) => {
                 is_replicated
@@ -420,15 +424,31 @@ impl Model {
             .filter(overlaps)
             .count()
             == 1;
-        let state = &mut self.subscriptions[subscription];
-        if self.plan.retention().is_none() && is_alone && !state.settings.is_replicated {
-            let is_undone = |it: &Ack| {
-                scope.log.is_none_or(|log| log == it.copy.0)
-                    && it.copy.1.0 >= target
-                    && it.sent_at < started
-                    && it.transaction.is_none()
-            };
-            (state.messages.values_mut()).for_each(|it| it.acks.retain(|ack| !is_undone(ack)));
+        let state = &self.subscriptions[subscription];
+        if self.plan.retention().is_some() || !is_alone || state.settings.is_replicated {
+            return;
+        }
+        // A later commit acknowledges everything up to its cumulative acks.
+        let acks = state.messages.values().flat_map(|it| &it.acks);
+        let may_follow = |it: &&Ack| {
+            it.is_cumulative
+                && it
+                    .transaction
+                    .is_some_and(|it| !self.has_ended(it, started))
+        };
+        let covering = Vec::from_iter(acks.filter(may_follow).map(|it| it.copy));
+        let is_undone = |it: &mut Ack| {
+            let (log, place) = it.copy;
+            scope.log.is_none_or(|it| it == log)
+                && place.0 >= target
+                && it.sent_at < started
+                && it.transaction.is_none()
+                && !covering.iter().any(|it| it.0 == log && it.1 >= place)
+        };
+        for progress in self.subscriptions[subscription].messages.values_mut() {
+            if progress.acks.extract_if(.., is_undone).count() > 0 {
+                progress.rewound_at = self.now;
+            }
         }
     }
 

@@ -81,7 +81,7 @@ impl Model {
     /// be that of the model's table, unless a later message is stored without a receipt.
     pub fn check_table(&mut self, table: usize, log: Log, read: &[Delivery]) {
         let key = |id: MessageId| self.messages[id].content.key;
-        let found = BTreeMap::from_iter(read.iter().map(|it| (key(it.id), it.place)));
+        let found = BTreeMap::from_iter(read.iter().map(|it| (key(it.id), *it)));
         let copies = self.logs.get(&log).into_iter().flat_map(|it| &it.copies);
         let owed = copies
             .filter_map(|(place, id)| Some((key(*id), (*place, *id, self.owes(table, *id)?))));
@@ -104,7 +104,8 @@ impl Model {
                     && !(is_earlier && self.is_stored_once(other, log))
             };
             let is_right = match found.get(&key) {
-                Some(found) => *found >= place,
+                // A last chunk that was sent again gives a message a second place.
+                Some(found) => found.place >= place || found.id == id,
                 None => (0..self.messages.len()).any(may_delete),
             };
             if !is_right {

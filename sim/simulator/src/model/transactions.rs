@@ -80,6 +80,13 @@ impl Model {
         matches!(self.transactions[number].outcome, Some((true, _)))
     }
 
+    /// Whether its outcome was known before `time`.
+    pub(super) fn has_ended(&self, number: usize, time: Duration) -> bool {
+        self.transactions[number]
+            .outcome
+            .is_some_and(|it| it.1 < time)
+    }
+
     pub(super) fn may_commit(&self, number: usize) -> bool {
         let transaction = &self.transactions[number];
         transaction.asks_commit && !matches!(transaction.outcome, Some((false, _)))

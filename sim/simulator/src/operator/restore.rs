@@ -2,18 +2,29 @@
 
 use super::servers::end;
 use crate::deployment::{Role, Site};
+use crate::exceptions::Known;
 use crate::model::{Answer, Effect, Scope};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
 use futures_util::future::join_all;
 use hulse_auto_recovery::restore;
+use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_cluster::restore::Options;
+use hulse_model::paths::ledgers::ROOT;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// How long each step may take under faults.
 const STEP_SECONDS: u64 = 90;
+
+/// Faults that can keep bookies from writing to the store.
+const STORE_FAULTS: [Switch; 4] = [
+    Switch::MetadataTimeouts,
+    Switch::MetadataPartitions,
+    Switch::MetadataStalls,
+    Switch::FullMetadataStore,
+];
 
 /// Does it once in a run.
 pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
@@ -22,10 +33,14 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
         .as_ref()
         .filter(|_| !world.model(|it| it.was_restored(site.number)))?;
     server.back_up();
-    let backup = world.now();
+    let generations = || {
+        let bookies = site.all(Role::Bookie).into_iter();
+        Vec::from_iter(bookies.map(|it| server.version(&generation_path(ROOT, &it.name))))
+    };
+    let (backup, saved_generations) = (world.now(), generations());
     trace!("the metadata store is backed up");
     // Within a second, a ledger that was being created could be collected as deleted.
-    sleep(Duration::from_millis(1500) + dice::millis(6000)).await;
+    sleep(Duration::from_millis(1500) + dice::millis(7000)).await;
     // Apache's bookies do not notice a restore.
     let is_stopped = world.has(Switch::ApacheBookies) || dice::one_in(2);
     let (mut brokers, mut bookies) = (Vec::new(), Vec::new());
@@ -40,6 +55,7 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
     join_all(site.machines.iter().filter(|_| is_stopped).map(end)).await;
     let change =
         world.model(|it| it.begin_change(Scope::site(site.number), Effect::Restore { backup }));
+    let is_unrecorded = generations() == saved_generations && world.plan.has_any(&STORE_FAULTS);
     server.roll_back();
     trace!("the metadata store is rolled back");
 
@@ -57,10 +73,9 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
             .await
             .is_ok();
     if must_notice && !is_noticed {
-        outcome::fail(
-            "restore not noticed",
-            "bookies have newer entries".to_owned(),
-        );
+        let text = "bookies have newer entries".to_owned();
+        let known = is_unrecorded.then_some(Known::UnnoticedRestore);
+        outcome::violated("restore not noticed", text, known);
     }
     if !is_noticed {
         let begin = async || {

@@ -2,6 +2,7 @@
 
 use super::provisioning::{NAMESPACE, logs};
 use crate::client::admin::{self, NOT_SENT, call};
+use crate::exceptions::Known;
 use crate::model::{Answer, Effect, Scope, TOPICS, topic_name};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
@@ -185,17 +186,26 @@ async fn delete_topic(
     } else {
         "/partitions"
     };
-    let (scope, request) = (
-        Scope::topic(site, topic),
-        format!("DELETE {path}{route}?force={is_forced}"),
-    );
-    let delete = change(
-        world,
-        scope,
-        Effect::Deletion { is_forced },
-        &request,
-        Value::Null,
-    );
+    let scope = Scope::topic(site, topic);
+    let attempt = async |is_forced| {
+        let request = format!("DELETE {path}{route}?force={is_forced}");
+        let effect = Effect::Deletion { is_forced };
+        change(world, scope, effect, &request, Value::Null).await
+    };
+    let delete = async {
+        let asked_at = world.now();
+        let deleted = attempt(is_forced).await;
+        if deleted.is_some() || route.is_empty() {
+            return deleted;
+        }
+        let found = call(world, site, &format!("GET {path}/partitions"), Value::Null).await;
+        if found.status == 404 && !world.model(|it| it.may_have_removed(scope, asked_at)) {
+            let text = format!("{path} in site {site}");
+            outcome::violated("refused deletion acts", text, Some(Known::RefusedDeletion));
+            attempt(true).await;
+        }
+        None
+    };
     without_clients(world, scope, is_forced, delete).await
 }
 
