@@ -300,7 +300,7 @@ impl Dispatcher {
                     self.take_head(source);
                     return true;
                 }
-                if !is_held && self.apply_retry_policy(source, position, &cost, view, ctx) {
+                if self.apply_retry_policy(source, position, &cost, view, ctx) {
                     return true;
                 }
                 if source == Source::Replayed && self.overtakes_earlier_chunk(position, &cost) {

@@ -216,6 +216,7 @@ impl Dispatcher {
         ctx: &mut Context<'_>,
     ) -> bool {
         let is_individual = self.is_individual_ack_mode();
+        let is_held = self.retries.is_some() && self.is_held(position);
         let Some(retries) = self.retries.as_mut().filter(|_| is_individual) else {
             return false;
         };
@@ -236,7 +237,7 @@ impl Dispatcher {
                 consumers.any(|it| it.pending_acks.contains_key(first))
             })
         };
-        if retries.policy.is_exhausted(count) && !is_being_delivered() {
+        if retries.policy.is_exhausted(count) && !is_held && !is_being_delivered() {
             if let Some(entry) = self.take_head(source) {
                 self.send_to_dead_letter_topic(entry, cost.ack_set.clone(), view, ctx);
             }

@@ -13,8 +13,8 @@ use hulse_events::{ErrorCode, LogError, LogRequest, TOO_MANY_TOPICS};
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// Retry delay if the log cannot be opened for maintenance.
-const MAINTENANCE_RETRY_AFTER: Duration = Duration::from_secs(60);
+/// Retry delay if the log is lost, or cannot be opened for maintenance.
+pub(super) const MAINTENANCE_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 impl Lifecycle {
     /// Opens a closed log if requests are queued. During shutdown, rejects them instead.

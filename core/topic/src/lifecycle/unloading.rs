@@ -1,5 +1,6 @@
 //! Closes the log and drops the loaded state: after draining, or because the log was lost.
 
+use super::loading::MAINTENANCE_RETRY_AFTER;
 use super::{Lifecycle, SHUTTING_DOWN_MESSAGE, State};
 use crate::context::Context;
 use hulse_events::{ErrorCode, LogError, LogRequest};
@@ -55,6 +56,8 @@ impl Lifecycle {
             self.loaded()
                 .and_then(|it| it.replication_due(ctx).or(it.coordinator_due(ctx))),
         );
+        // No client may come back, and only an open log is trimmed.
+        self.schedule_maintenance(Some(ctx.now.instant.after(MAINTENANCE_RETRY_AFTER)));
         self.evict_clients(&error.to_string(), ctx);
         self.drop_loaded(&error.to_string(), ctx);
         self.finish_deletion(Err(error.clone()), ctx);

@@ -493,3 +493,19 @@ fn maintenance_is_rescheduled_after_open_failure() {
     fixture.topic.handle(now, failed(gone), &mut effects);
     assert_eq!(effects, [crate::TopicEffect::Unloaded { due: None }]);
 }
+
+/// No client may come back, and its retention must still be applied.
+#[test]
+fn a_topic_that_has_lost_its_log_is_opened_again_later() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, None);
+    let (now, mut effects) = (fixture.now(), Vec::new());
+    let error = LogError::Fenced("t".to_owned());
+    let lost = crate::TopicInput::Log(LogReply::Lost { error });
+    fixture.topic.handle(now, lost, &mut effects);
+    let last = effects.last();
+    assert!(
+        matches!(last, Some(crate::TopicEffect::Unloaded { due: Some(at) }) if *at > now.instant),
+        "{effects:?}"
+    );
+}

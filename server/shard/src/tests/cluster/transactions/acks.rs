@@ -329,3 +329,34 @@ fn a_held_message_that_is_not_due_waits_with_the_delayed_ones() {
     cluster.send(A, flow(2));
     assert_eq!(cluster.topic_stats(A).subscriptions[0].delayed_entries, 1);
 }
+
+#[test]
+fn the_rest_of_a_held_batch_waits_for_the_backoff_of_its_key() {
+    let mut cluster = cluster();
+    let properties = vec![("hulse.redelivery.backoff-ms".to_owned(), "1000".to_owned())];
+    let consumer = AddConsumer {
+        properties,
+        ..AddConsumer::with_defaults(2, "sub", KeyShared)
+    };
+    cluster.attach(A, consumer);
+    let [first, second] = [0, 2].map(|sequence_id| {
+        let batch = message(sequence_id, |metadata| {
+            metadata.partition_key = Some("key".to_owned());
+            metadata.num_messages_in_batch = Some(2);
+        });
+        receipts(&cluster.send(A, batch))[0]
+    });
+    assert_eq!(positions(&cluster.send(A, flow(2))), [first, second]);
+    let id = cluster.open();
+    cluster.ack_with(id, Individual, &[(second, Some(0b10))], BatchSize::Exact(2));
+    for position in [second, first] {
+        let nack = TopicCommand::Redeliver {
+            consumer_id: 2,
+            positions: vec![position],
+            epoch: None,
+        };
+        cluster.send(A, nack);
+        assert_eq!(positions(&cluster.advance(A, 600)), []);
+    }
+    assert_eq!(positions(&cluster.advance(A, 600)), [first, second]);
+}
