@@ -101,6 +101,11 @@ fn explain(world: &World, text: &str) -> Option<Known> {
         && (text.contains("producers are rejected until") || text.contains("entries to replay"))
     {
         Some(Known::TerminatedDestination)
+    } else if (world.plan.edge())
+        .is_some_and(|edge| world.model(|it| it.may_be_terminated(edge, 1)))
+        && text.contains("producers are rejected until subscription 'edge'")
+    {
+        Some(Known::TerminatedDestination)
     } else if all_topics(world).any(is_orphan)
         && (text.contains("its creation gets 409") || text.contains("on an orphan"))
     {

@@ -46,6 +46,10 @@ known! {
     "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them."
     TerminatedDestination []
     "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota."
+    UnsavedAcks []
+    "Acks without a receipt, and those of dead letters and filters, are stored a second later. A fault brings their backlog back."
+    SchemaAfterRestore []
+    "Apache's bookies do not know what a ledger is for, so a restore loses newer schema versions, although messages of them remain."
     UnnoticedRestore []
     "Bookies that could not write to the metadata store since the backup do not notice its restore."
 
@@ -63,6 +67,8 @@ known! {
     "Skipping, seeking, TTL and eviction remove a message's first chunks and deliver the rest."
     DelayedChunksOutOfOrder [Chunks, Delays, Shared, Unloads, SmallLimits]
     "The chunks of a delayed message become due one by one, so the last can come before the others."
+    ExpiryOutOfOrder [Ttl, Regions, SlowConsumers, ConsumerChurn, NetworkPartitions]
+    "TTL removes everything up to an expired message, also newer ones that a resent or replicated message has followed."
     QuotaBlocksHalfMessage [Chunks, Quotas, Bursts, SlowConsumers, Exclusive]
     "A quota refuses a message's last chunks, while its first ones keep the backlog above the quota."
     CumulativeAckCoversTransaction [Transactions, Exclusive, CumulativeAcks, ConsumerChurn]
@@ -87,8 +93,6 @@ known! {
     "An object that was written after the backup stays in the bucket for good."
     CompactionAfterRestore [Cluster, Restore, Compaction]
     "After a restore, the table lacks the keys of a compacted ledger that was replaced after the backup."
-    SchemaAfterRestore [Cluster, Restore, Schemas, SlowConsumers, ProducerChurn]
-    "After a restore, a schema version that was added after the backup is missing, although messages of it remain."
     PropertiesAfterRestore [Cluster, Restore, Filters, SmallLimits]
     "After a restore, a cursor that was too large for its node has lost its properties, such as a filter."
     UntrimmedAfterStall [Cluster, IdleTopics, Retention, BundleMoves, MetadataStalls]

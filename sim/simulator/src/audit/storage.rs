@@ -2,7 +2,7 @@
 //! read the stores, because a request would load a topic and so do a broker's work for it.
 
 use super::stuck;
-use crate::client::admin::call;
+use crate::client::admin::{self, call};
 use crate::deployment::Site;
 use crate::exceptions::Known;
 use crate::operator::{self, IDLE_NAMESPACE, NAMESPACE};
@@ -37,11 +37,22 @@ pub async fn check_trimming(world: &'static World) {
     } else {
         Vec::new()
     };
-    if let Err(text) = faults::fill_disks(&full, 0, eventually(SECONDS, are_trimmed)).await {
-        let is_examined =
-            text.contains("/sim/idle/") && world.has(Switch::Cluster) && world.plan.is_disturbed();
-        let known = is_examined.then_some(Known::UntrimmedAfterStall);
-        outcome::violated("not trimmed", text, known);
+    if let Err((site, topic, text)) =
+        faults::fill_disks(&full, 0, eventually(SECONDS, are_trimmed)).await
+    {
+        let known = match topic.starts_with(IDLE_NAMESPACE) {
+            true => world
+                .has(Switch::Cluster)
+                .then_some(Known::UntrimmedAfterStall),
+            false => has_lost_acks(world, site, &topic)
+                .await
+                .then_some(Known::UnsavedAcks),
+        };
+        outcome::violated(
+            "not trimmed",
+            text,
+            known.filter(|_| world.plan.is_disturbed()),
+        );
     }
     [Switch::Retention, Switch::IdleTopics]
         .into_iter()
@@ -49,7 +60,20 @@ pub async fn check_trimming(world: &'static World) {
         .for_each(outcome::exercised);
 }
 
-fn find_untrimmed(world: &World, site: &Site) -> Result<(), String> {
+/// Whether a backlog has returned that no receipt had ruled out.
+async fn has_lost_acks(world: &World, site: usize, topic: &str) -> bool {
+    let unconfirmed = [
+        Switch::AcksWithoutReceipt,
+        Switch::DeadLetters,
+        Switch::Filters,
+    ];
+    let stats = admin::get(world, site, &format!("persistent/{topic}/stats")).await;
+    let has_backlog = |it: Value| it["backlogSize"].as_u64() > Some(0);
+    world.plan.has_any(&unconfirmed) && stats.is_ok_and(has_backlog)
+}
+
+/// Fails with the site, the topic and what it keeps.
+fn find_untrimmed(world: &World, site: &Site) -> Result<(), (usize, String, String)> {
     for (path, value) in site.metadata_keys() {
         let Some(name) = path.strip_prefix(&format!("{MANAGED_LEDGERS}/sim/")) else {
             continue;
@@ -60,7 +84,8 @@ fn find_untrimmed(world: &World, site: &Site) -> Result<(), String> {
         let number = topic[1..2].parse().unwrap_or(0);
         let may_keep =
             world.has(Switch::Compaction) || world.model(|it| it.may_keep_backlog(number));
-        let list = LedgerList::decode(&value).map_err(|error| format!("{path}: {error}"))?;
+        let list = LedgerList::decode(&value);
+        let list = list.unwrap_or_else(|it| outcome::fail("not trimmed", format!("{path}: {it}")));
         // A ledger that is open is listed without entries.
         let mut kept = Vec::from_iter(list.ledgers.iter().filter(|it| it.entries > 0));
         if let Some(last) = kept
@@ -84,7 +109,8 @@ fn find_untrimmed(world: &World, site: &Site) -> Result<(), String> {
         let is_idle = IDLE_NAMESPACE.ends_with(namespace);
         if is_idle && list.highest_removed.is_none() || has_entries && (is_idle || !may_keep) {
             let ledgers = Vec::from_iter(list.ledgers.iter().map(|it| (it.ledger, it.entries)));
-            return Err(format!("{path} in site {} keeps {ledgers:?}", site.number));
+            let text = format!("{path} in site {} keeps {ledgers:?}", site.number);
+            return Err((site.number, format!("sim/{namespace}/{topic}"), text));
         }
     }
     Ok(())

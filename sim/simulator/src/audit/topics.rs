@@ -37,6 +37,10 @@ pub async fn check_statistics(world: &'static World) {
         {
             return Err(format!("{} does not start", machine.name));
         }
+        // Without auto-recovery, entries that have moved since a backup are unreadable until a repair.
+        if world.has(Switch::ApacheBookies) && world.model(|it| it.was_restored(0)) {
+            let _ = operator::check_ledgers(world, &world.sites[0], true).await;
+        }
         let mut errors = Vec::new();
         for (site, topic) in all_topics(world) {
             errors.extend(operator::provision(world, site, topic).await.err());
@@ -183,7 +187,7 @@ async fn check_backlogs(world: &World, log: Log) -> Result<bool, String> {
         let found = &stats["subscriptions"][&subscription.name];
         let must_drain = match subscription.kind {
             SubscriptionKind::Table | SubscriptionKind::Reader => false,
-            SubscriptionKind::Edge => !is_refused,
+            SubscriptionKind::Edge => !world.plan.edge().is_some_and(is_ended),
             _ if subscription.is_replicated && items(&found["consumers"]).count() == 0 => {
                 // The markers after the last message stay in its backlog.
                 let internal = admin::get(
@@ -229,10 +233,18 @@ async fn check_backlogs(world: &World, log: Log) -> Result<bool, String> {
             outcome::exercised(Switch::Ttl);
         }
     }
-    match items(&stats["replication"])
-        .find(|it| it["replicationBacklog"].as_u64() > Some(0) && !is_refused)
+    let has_backlog = |(remote, replicator): &(&String, &Value)| {
+        // The edge link's remote has no site's name, and is the first site.
+        let site = world.sites.iter().position(|it| it.name() == **remote);
+        replicator["replicationBacklog"].as_u64() > Some(0) && !is_ended(site.unwrap_or(0))
+    };
+    match stats["replication"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .find(has_backlog)
     {
-        Some(replicator) => Err(format!("a replicator of {log} has a backlog: {replicator}")),
+        Some((remote, it)) => Err(format!("{log} has a backlog for {remote}: {it}")),
         None => Ok(is_behind),
     }
 }

@@ -271,12 +271,10 @@ impl Consumer<'_> {
                 outcome::exercised(Switch::CumulativeAcks);
                 let (position, index) = last.delivery.place;
                 let earlier = self.uncommitted.iter().flat_map(|it| &it.1);
+                let earlier = BTreeMap::from_iter(earlier.map(|it| (it.delivery.place, it)));
                 messages.splice(
                     ..0,
-                    earlier
-                        .filter(|it| it.delivery.place < (position, index))
-                        .cloned()
-                        .collect::<Vec<_>>(),
+                    earlier.range(..(position, index)).map(|it| (*it.1).clone()),
                 );
                 world.model(|it| it.cover(self.session(), position));
                 (
@@ -517,7 +515,8 @@ fn batch_id(
     for index in (0..batch_size.unwrap_or(0)).filter(|it| !is_acked(*it)) {
         id.ack_set.resize(index as usize / 64 + 1, 0);
         id.ack_set[index as usize / 64] |= 1 << (index % 64);
-        id.batch_size = batch_size.map(u32::cast_signed);
     }
+    // Without it, an ack of a whole batch would pass for the Go client's ack of the last message.
+    id.batch_size = batch_size.map(u32::cast_signed);
     id
 }

@@ -92,11 +92,13 @@ pub async fn read_all(
             }));
         }
     }
-    // The silence may be that of a failing read.
+    // The silence may be that of a failing read, or of a transaction that does not end.
     let path = format!("/hulse/why/persistent/{}", log.name());
     let why = admin::get(client.world, log.site, &path).await;
     let why = why.map_err(|_| Failure::NoAnswer)?;
-    let is_failing = |it: &&Value| it["reason"] == "unreadable" && it["about"] == *about;
+    let is_failing = |it: &&Value| {
+        it["about"] == *about && (it["reason"] == "unreadable" || it["reason"] == "transaction")
+    };
     match why.as_array().into_iter().flatten().find(is_failing) {
         Some(it) => Err(Failure::Refused(
             ServerError::PersistenceError,

@@ -109,9 +109,10 @@ pub async fn bookie(
     let exit: Exit = async {
         startup::wait_while(|| startup::obstacle_to_bookie(&store)).await?;
         if is_apache {
-            // It serves once it has registered, which waits for its last session to expire.
+            // It serves once it has registered, which waits for its last session to expire. An
+            // error ends it.
             drop(listener);
-            while !register(&store, &settings, true).await {
+            while !register(&store, &settings, true).await? {
                 tokio::time::sleep(APACHE_INTERVAL).await;
             }
             let listener =
@@ -153,7 +154,7 @@ async fn act_as_apache(
     let handle = data.handle();
     loop {
         let is_writable = handle.read_only().borrow().is_none();
-        register(store, settings, is_writable).await;
+        let _ = register(store, settings, is_writable).await;
         let ledgers = if server.has_backup() {
             Vec::new()
         } else {
@@ -168,7 +169,11 @@ async fn act_as_apache(
 }
 
 /// Returns whether it has written the registration.
-async fn register(store: &Store, settings: &NodeSettings, is_writable: bool) -> bool {
+async fn register(
+    store: &Store,
+    settings: &NodeSettings,
+    is_writable: bool,
+) -> Result<bool, Box<dyn Error + Send + Sync>> {
     let mut paths =
         [writable_bookies(ROOT), read_only_bookies(ROOT)].map(|it| format!("{it}/{}", settings.id));
     paths.rotate_left(usize::from(!is_writable));
@@ -179,12 +184,9 @@ async fn register(store: &Store, settings: &NodeSettings, is_writable: bool) -> 
             Expect::Absent,
             KeyKind::Ephemeral,
         )
-        .await;
-    let is_written = matches!(put, Ok(Some(_)));
-    if put.is_ok() {
-        let _ = store.delete(&paths[1], Expect::Anything).await;
-    }
-    is_written
+        .await?;
+    let _ = store.delete(&paths[1], Expect::Anything).await;
+    Ok(put.is_some())
 }
 
 fn is_full(disk: &HostDisk) -> bool {

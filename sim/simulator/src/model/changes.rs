@@ -234,8 +234,7 @@ impl Model {
                 known = Some(Known::RefusedDeletion);
             }
         }
-        let expiry = self.plan.ttl().map(|ttl| message.sent_at + ttl);
-        if origin != site && expiry.is_some_and(|at| at <= self.now + self.plan.clock_skew()) {
+        if origin != site && self.may_have_expired(id) {
             return Some(None);
         }
         if origin != site && self.evicts() {

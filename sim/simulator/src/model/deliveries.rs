@@ -235,8 +235,10 @@ impl Model {
         ) {
             (true, true) => return,
             (true, false) => Some(Known::SchemaOfDeletedTopic),
-            (false, true) => Some(Known::SchemaAfterRestore),
-            (false, false) => None,
+            (false, true) if self.plan.has(Switch::ApacheBookies) => {
+                Some(Known::SchemaAfterRestore)
+            }
+            (false, _) => None,
         };
         self.find("wrong schema", text, known);
     }

@@ -245,6 +245,28 @@ impl Model {
         self.messages[id].places.push((log, place));
     }
 
+    pub(super) fn may_have_expired(&self, id: MessageId) -> bool {
+        // Brokers count whole milliseconds.
+        let latest = self.now + self.plan.clock_skew() + Duration::from_millis(1);
+        (self.plan.ttl()).is_some_and(|ttl| self.messages[id].sent_at + ttl <= latest)
+    }
+
+    /// Whether an older message, which has expired, may follow it in its topic at a site.
+    pub(super) fn precedes_expired(&self, id: MessageId, site: usize) -> bool {
+        let message = &self.messages[id];
+        let own = message.places.iter().find(|it| it.0.site == site);
+        let mut expired = (0..id).take_while(|it| self.may_have_expired(*it));
+        expired.any(|number| {
+            let other = &self.messages[number];
+            let is_before = |(log, place): &(Log, Place)| {
+                let is_apart =
+                    |it: &(Log, Place)| it.0.site == site && (it.0 != *log || it.1 < *place);
+                self.is_stored_once(number, *log) && other.places.iter().any(is_apart)
+            };
+            other.log.topic == message.log.topic && !own.is_some_and(is_before)
+        })
+    }
+
     /// Whether a message cannot have been repeated on its way to a log.
     pub(super) fn is_stored_once(&self, id: MessageId, log: Log) -> bool {
         let message = &self.messages[id];

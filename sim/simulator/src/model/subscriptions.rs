@@ -131,7 +131,19 @@ impl Model {
         transaction: Option<usize>,
         is_cumulative: bool,
     ) -> Duration {
-        for delivery in deliveries {
+        // A consumer that has stayed connected during a seek covers what it has not got again.
+        let last = deliveries.last().filter(|_| is_cumulative);
+        let copies = self.logs.get(&session.log).zip(last);
+        let earlier = copies
+            .into_iter()
+            .flat_map(|(log, last)| log.copies.range(..last.place));
+        let is_rewound = |id| {
+            let progress = self.subscriptions[session.subscription].messages.get(id);
+            progress.is_some_and(|it| it.acks.is_empty() && it.rewound_at > session.started)
+        };
+        let rewound = earlier.filter(|it| is_rewound(it.1));
+        let rewound = Vec::from_iter(rewound.map(|(&place, &id)| Delivery { id, place }));
+        for delivery in rewound.iter().chain(deliveries) {
             let ack = Ack {
                 copy: (session.log, delivery.place),
                 session: session.started,
@@ -339,10 +351,7 @@ impl Model {
             known = known.or(self.owes(pulling, id)?);
         }
         let is_table = settings.kind == SubscriptionKind::Table;
-        let expiry = self.plan.ttl().map(|ttl| message.sent_at + ttl);
-        // Brokers count whole milliseconds.
-        let latest = self.now + self.plan.clock_skew() + Duration::from_millis(1);
-        if !is_table && expiry.is_some_and(|at| at <= latest) {
+        if !is_table && self.may_have_expired(id) {
             return None;
         }
         let scope = Scope::topic(settings.site, settings.topic).of(subscription);
@@ -356,6 +365,10 @@ impl Model {
             (
                 self.has_refused_deletion(scope, message.sent_at),
                 Known::RefusedDeletion,
+            ),
+            (
+                !is_table && self.precedes_expired(id, settings.site),
+                Known::ExpiryOutOfOrder,
             ),
             (is_restored && is_table, Known::CompactionAfterRestore),
             (
@@ -428,13 +441,13 @@ impl Model {
         if self.plan.retention().is_some() || !is_alone || state.settings.is_replicated {
             return;
         }
-        // A later commit acknowledges everything up to its cumulative acks.
+        // A cumulative ack that is sent or committed later covers everything before it again.
         let acks = state.messages.values().flat_map(|it| &it.acks);
         let may_follow = |it: &&Ack| {
-            it.is_cumulative
-                && it
-                    .transaction
-                    .is_some_and(|it| !self.has_ended(it, started))
+            let is_open = it
+                .transaction
+                .is_some_and(|it| !self.has_ended(it, started));
+            it.is_cumulative && (it.sent_at > started || is_open)
         };
         let covering = Vec::from_iter(acks.filter(may_follow).map(|it| it.copy));
         let is_undone = |it: &mut Ack| {

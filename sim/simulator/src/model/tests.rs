@@ -354,3 +354,52 @@ fn exclusive_producers_write_in_the_order_of_their_epochs() {
         .for_each(|epoch| history.next().grant_epoch(LOG, epoch));
     assert_eq!(history.found(), ["epoch reused"]);
 }
+
+#[test]
+fn a_seek_makes_messages_owed_again_unless_something_later_covers_them() {
+    let mut plans = (1..).map(|seed| Plan::with(seed, [Switch::Retention].into()));
+    let unlimited = plans.find(|it| it.retention().is_none());
+    let history = || {
+        let mut history = History::new(SubscriptionKind::Failover, &[]);
+        history.0.plan = unlimited.clone().unwrap();
+        let (messages, session) = ([PLAIN; 2].map(|it| history.store(it)), history.attach());
+        history.acknowledge(&session, messages[0], None);
+        (history, session, messages[1])
+    };
+    let seek = |history: &mut History| {
+        history.change(Scope::log(LOG).of(0), Effect::Seek((1, 0)), Answer::Done);
+    };
+
+    for is_cumulative in [false, true] {
+        let (mut history, session, last) = history();
+        seek(&mut history);
+        history
+            .next()
+            .acknowledge(&session, &[last], None, is_cumulative);
+        assert_eq!(history.losses().is_empty(), is_cumulative);
+    }
+    for commits_first in [false, true] {
+        let (mut history, session, last) = history();
+        let transaction = history.begin(1);
+        history
+            .next()
+            .acknowledge(&session, &[last], Some(transaction), true);
+        commits_first.then(|| history.end(transaction, true));
+        seek(&mut history);
+        history.end(transaction, true);
+        assert_eq!(history.losses().is_empty(), !commits_first);
+    }
+    for is_undone in [false, true] {
+        let (mut history, session, last) = history();
+        let before = history.next().now();
+        seek(&mut history);
+        history.acknowledge(&session, last, None);
+        let backup = if is_undone {
+            before
+        } else {
+            history.next().now()
+        };
+        history.change(Scope::site(0), Effect::Restore { backup }, Answer::Done);
+        assert_eq!(history.losses().is_empty(), is_undone);
+    }
+}
