@@ -73,6 +73,9 @@ pub async fn stuck(world: &World, check: &str, mut text: String) -> ! {
 /// The known fault that leaves a run stuck in this way.
 fn explain(world: &World, text: &str) -> Option<Known> {
     let is_restored = world.model(|it| it.was_restored(0));
+    // The edge broker pulls the second topic.
+    let is_edge_terminated =
+        (world.plan.edge()).is_some_and(|edge| world.model(|it| it.may_be_terminated(edge, 1)));
     let is_orphan = |(site, topic)| {
         world.model(|it| {
             it.may_be_orphan(Log {
@@ -99,11 +102,7 @@ fn explain(world: &World, text: &str) -> Option<Known> {
         Some(Known::QuotaBlocksHalfMessage)
     } else if text.contains("the remote refused the producer: Topic was already terminated")
         && (text.contains("producers are rejected until") || text.contains("entries to replay"))
-    {
-        Some(Known::TerminatedDestination)
-    } else if (world.plan.edge())
-        .is_some_and(|edge| world.model(|it| it.may_be_terminated(edge, 1)))
-        && text.contains("producers are rejected until subscription 'edge'")
+        || is_edge_terminated && text.contains("producers are rejected until subscription 'edge'")
     {
         Some(Known::TerminatedDestination)
     } else if all_topics(world).any(is_orphan)

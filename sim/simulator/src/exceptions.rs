@@ -75,7 +75,7 @@ known! {
     "A cumulative ack covers what another transaction holds, which is lost if that aborts."
     FilterSkipsHeldBatch [Transactions, Filters, Batches, Shared, Seek]
     "A filter does not apply to a batch of which a transaction has acknowledged a part."
-    QuotasBlockEachOther [Regions, Quotas]
+    QuotasBlockEachOther [Regions, Quotas, ReplicatedSubscriptions, Bursts, NetworkPartitions]
     "Each region's replicator has a backlog above the quota, so each refuses the other's for good."
     TerminatedKeepsLedger [Termination]
     "The last ledger of a terminated topic is never deleted."
@@ -87,7 +87,7 @@ known! {
     "After a restore, coordinators and topics whose transaction ledger was replaced do not load."
     OffloadAfterRestore [Cluster, Restore, Offload, SlowConsumers]
     "After a restore, backlog that was offloaded after the backup is skipped, and readers wait for objects that were deleted."
-    DeletedLedgerAfterRestore [Cluster, ApacheBookies, Restore, SlowConsumers, SmallLimits]
+    DeletedLedgerAfterRestore [Cluster, Restore, Decommissioning, Compaction, SlowConsumers]
     "`accept-restore` keeps a deleted ledger if a bookie still has a part of it or is gone, and readers wait for the rest."
     ObjectAfterRestore [Cluster, Restore, Offload]
     "An object that was written after the backup stays in the bucket for good."
