@@ -4,8 +4,11 @@ use crate::deployment::Machine;
 use crate::switches::Switch;
 use crate::world::World;
 use crate::{dice, outcome};
+use hulse_bookie::Bookie;
+use hulse_disk_log::LogSettings;
 use hulse_io::Rng;
 use hulse_sim_io::{DiskOp, OpKind, SimDisk, SyncInfo, SyncKind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -58,8 +61,14 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 /// The syncs that were skipped so far.
 static SKIPS: AtomicU64 = AtomicU64::new(0);
 
-/// Lists the syncs of a standalone broker in the outcome, and skips those that `syncs` names.
+/// Lists the syncs of a standalone broker in the outcome, and skips those that `syncs` names. Often
+/// cuts its first start short.
 pub fn watch_syncs(machine: &Machine, syncs: &Syncs) {
+    match syncs {
+        _ if dice::one_in(2) => {}
+        Syncs::All => Cut::soon(&mut dice::fork()).arm(&machine.disk()),
+        Syncs::Without(_) => Cut::AfterSkip(dice::below(8) as u64).arm(&machine.disk()),
+    }
     let (syncs, is_ready) = (syncs.clone(), machine.ready_flag());
     machine.disk().disable_sync(Box::new(move |sync| {
         let name = name_of_sync(sync, !is_ready.load(Ordering::Relaxed));
@@ -79,6 +88,7 @@ pub async fn run(world: &World, syncs: &Syncs) {
         Syncs::All => None,
         Syncs::Without(name) => Some(name),
     };
+    let mut interrupted = 0;
     for _ in 0..CUTS {
         world.start(machine);
         dice::pause(dice::pick(&[0, 2500, 2500])).await;
@@ -91,6 +101,7 @@ pub async fn run(world: &World, syncs: &Syncs) {
                 true => machine.stop().await,
                 false => _ = machine.wait_for_end(PATIENCE).await,
             }
+            interrupted += u32::from(disk.is_off());
             machine.kill();
             disk.kill();
             world.start(machine);
@@ -109,8 +120,20 @@ pub async fn run(world: &World, syncs: &Syncs) {
             }
         }
         machine.cut_power();
+        check_scan(&disk, interrupted);
         outcome::count("power cuts");
         outcome::exercised(Switch::PowerCuts);
+    }
+}
+
+/// A start scans only the last segment. Each kill at a disk operation may leave one more without a
+/// durable footer.
+fn check_scan(disk: &SimDisk, interrupted: u32) {
+    // The broker's own start reports a log that does not open.
+    let opened = Bookie::open(Arc::new(disk.snapshot()), LogSettings::new("log", [0; 16]));
+    let scanned = opened.map_or(0, |it| it.recovery_report().scanned);
+    if scanned > 1 + interrupted {
+        outcome::fail("startup scan too long", format!("{scanned} segments"));
     }
 }
 

@@ -106,6 +106,8 @@ async fn start_servers(world: &'static World) {
     if eventually(30, are_ready).await.is_err() {
         outcome::fail("servers do not start", String::new());
     }
+    // A power cut that has missed the first start must not hit the set-up.
+    (world.machines()).for_each(|it| it.disk().cut_when(Box::new(|_| false)));
     // These act on everything that follows.
     let settings = [Switch::Cluster, Switch::Shards, Switch::SmallLimits];
     (settings.into_iter().filter(|it| world.has(*it))).for_each(outcome::exercised);
