@@ -95,7 +95,7 @@ known! {
     "After a restore, the table lacks the keys of a compacted ledger that was replaced after the backup."
     PropertiesAfterRestore [Cluster, Restore, Filters, SmallLimits]
     "After a restore, a cursor that was too large for its node has lost its properties, such as a filter."
-    UntrimmedAfterStall [Cluster, IdleTopics, Retention, BundleMoves, MetadataStalls]
+    UntrimmedAfterStall [Cluster, IdleTopics, BundleMoves, MetadataStalls, MetadataPartitions, FullMetadataStore]
     "If a store fails while a broker examines its unloaded topics, they are never trimmed."
     HealthWithUnreachableBookie [Cluster, UnreachableBookies]
     "Health counts registered bookies, so it is `ok` while too few are reachable to store anything."

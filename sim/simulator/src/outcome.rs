@@ -70,6 +70,7 @@ pub fn fail(check: &str, text: String) -> ! {
 /// Ends the run after a violation that leaves nothing more to check.
 pub fn stuck(check: &str, text: String, known: Option<Known>) -> ! {
     violated(check, text, known);
+    count("cut short");
     finish()
 }
 

@@ -67,7 +67,9 @@ pub fn watch_syncs(machine: &Machine, syncs: &Syncs) {
     match syncs {
         _ if dice::one_in(2) => {}
         Syncs::All => Cut::soon(&mut dice::fork()).arm(&machine.disk()),
-        Syncs::Without(_) => Cut::AfterSkip(dice::below(8) as u64).arm(&machine.disk()),
+        Syncs::Without(_) => {
+            Cut::AfterSkip(dice::below(dice::pick(&[8, 40])) as u64).arm(&machine.disk())
+        }
     }
     let (syncs, is_ready) = (syncs.clone(), machine.ready_flag());
     machine.disk().disable_sync(Box::new(move |sync| {
@@ -120,20 +122,22 @@ pub async fn run(world: &World, syncs: &Syncs) {
             }
         }
         machine.cut_power();
-        check_scan(&disk, interrupted);
+        check_recovery(&disk, interrupted);
         outcome::count("power cuts");
         outcome::exercised(Switch::PowerCuts);
     }
 }
 
-/// A start scans only the last segment. Each kill at a disk operation may leave one more without a
-/// durable footer.
-fn check_scan(disk: &SimDisk, interrupted: u32) {
+/// A start finds no damage, and scans only the last segment. Each kill at a disk operation may leave
+/// one more without a durable footer.
+fn check_recovery(disk: &SimDisk, interrupted: u32) {
     // The broker's own start reports a log that does not open.
     let opened = Bookie::open(Arc::new(disk.snapshot()), LogSettings::new("log", [0; 16]));
-    let scanned = opened.map_or(0, |it| it.recovery_report().scanned);
-    if scanned > 1 + interrupted {
-        outcome::fail("startup scan too long", format!("{scanned} segments"));
+    let report = opened.map(|it| it.recovery_report()).unwrap_or_default();
+    if report.damaged + report.damaged_headers > 0 {
+        outcome::fail("damage after a power cut", format!("{report:?}"));
+    } else if report.scanned > 1 + interrupted {
+        outcome::fail("startup scan too long", format!("{report:?}"));
     }
 }
 

@@ -12,7 +12,11 @@ use std::ops::ControlFlow;
 const LISTED_SEEDS: u64 = 30;
 
 /// Syncs whose absence no seed reveals, each with the reason or the test that does.
-const UNPROVEN_SYNCS: [(&str, &str); 3] = [
+const UNPROVEN_SYNCS: [(&str, &str); 4] = [
+    (
+        "sync_dir of the root (create reserve)",
+        "a start creates a missing reserve again",
+    ),
     (
         "sync_all log/segments/*.prep",
         "it only keeps the first commit into a segment from waiting for the whole file",
