@@ -56,7 +56,7 @@ impl Lifecycle {
             self.loaded()
                 .and_then(|it| it.replication_due(ctx).or(it.coordinator_due(ctx))),
         );
-        // No client may come back, and only an open log is trimmed.
+        // Only an open log is trimmed, and its clients might never reopen it.
         self.schedule_maintenance(Some(ctx.now.instant.after(MAINTENANCE_RETRY_AFTER)));
         self.evict_clients(&error.to_string(), ctx);
         self.drop_loaded(&error.to_string(), ctx);

@@ -494,7 +494,7 @@ fn maintenance_is_rescheduled_after_open_failure() {
     assert_eq!(effects, [crate::TopicEffect::Unloaded { due: None }]);
 }
 
-/// No client may come back, and its retention must still be applied.
+/// Retention must apply even if its clients never return.
 #[test]
 fn a_topic_that_has_lost_its_log_is_opened_again_later() {
     let mut fixture = Fixture::new();
