@@ -61,10 +61,10 @@ struct Options {
     #[arg(long, value_delimiter = ',', value_name = "SWITCHES")]
     with: Vec<Switch>,
     /// The same as --with cluster
-    #[arg(long)]
+    #[arg(long, hide = true)]
     cluster: bool,
     /// The same as --with regions
-    #[arg(long)]
+    #[arg(long, hide = true)]
     regions: bool,
     /// Print the servers' logs and every event of one seed
     #[arg(long, requires = "seed", conflicts_with_all = ["seeds", "from", "state"])]

@@ -93,7 +93,7 @@ known! {
     "An object that was written after the backup stays in the bucket for good."
     CompactionAfterRestore [Cluster, Restore, Compaction]
     "After a restore, the table lacks the keys of a compacted ledger that was replaced after the backup."
-    PropertiesAfterRestore [Cluster, Restore, Filters, SmallLimits]
+    PropertiesAfterRestore [Cluster, Restore, Backoff, SmallLimits, Shared, Unloads, BundleMoves]
     "After a restore, a cursor that was too large for its node has lost its properties, such as a filter."
     UntrimmedAfterStall [Cluster, IdleTopics, BundleMoves, MetadataStalls, MetadataPartitions, FullMetadataStore]
     "If a store fails while a broker examines its unloaded topics, they are never trimmed."

@@ -105,6 +105,8 @@ pub enum ResourceRequest {
         default_cluster: String,
         bundles: u32,
     },
+    /// Checks that a namespace has no topics. Changes nothing.
+    CheckNamespaceEmpty { namespace: NamespaceName },
     /// Removes a namespace without topics.
     DeleteNamespace { namespace: NamespaceName },
     /// Adds boundaries inside a bundle. Only for a standalone broker: ownership is not updated.

@@ -126,31 +126,35 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
     for write in &mut cleanup {
         write.only_if = vec![Condition::Key(path.clone(), Expect::Absent)];
     }
-    let topics = [
-        paths::logs_of(namespace),
-        paths::non_persistent_of(namespace),
-    ];
-    let partitioned =
-        [Domain::Persistent, Domain::NonPersistent].map(|domain| partitioned_of(namespace, domain));
-    let mut only_if = Vec::new();
-    for parent in partitioned.into_iter().chain(topics) {
-        if !view.children(&parent)?.is_empty() {
-            return reject(
-                ResourceErrorKind::Conflict,
-                "Cannot delete non empty namespace",
-            );
-        }
-        // A client may create a topic concurrently.
-        only_if.push(Condition::NoChildren(parent));
-    }
     let write = Write {
-        only_if,
+        // A client may create a topic concurrently.
+        only_if: check_empty(view, namespace)?,
         ..Write::delete(path, version)
     };
     Ok(Outcome {
         cleanup,
         ..change(vec![write])?
     })
+}
+
+/// Fails if the namespace has topics. Returns the conditions under which it still has none.
+pub(crate) fn check_empty(
+    view: &mut View,
+    namespace: &NamespaceName,
+) -> Result<Vec<Condition>, Halt> {
+    let parents = [
+        partitioned_of(namespace, Domain::Persistent),
+        partitioned_of(namespace, Domain::NonPersistent),
+        paths::logs_of(namespace),
+        paths::non_persistent_of(namespace),
+    ];
+    for parent in &parents {
+        if !view.children(parent)?.is_empty() {
+            let text = "Cannot delete non empty namespace";
+            return reject(ResourceErrorKind::Conflict, text);
+        }
+    }
+    Ok(parents.map(Condition::NoChildren).into())
 }
 
 /// Fails with `text` if the namespace does not exist.
@@ -162,5 +166,17 @@ pub(crate) fn check_exists(
     match view.node(&paths::policies(namespace))? {
         Some(_) => Ok(()),
         None => reject(ResourceErrorKind::NotFound, text),
+    }
+}
+
+/// Fails if the namespace does not exist, or its forced deletion has begun.
+pub(crate) fn check_accepts_topics(view: &mut View, namespace: &NamespaceName) -> Result<(), Halt> {
+    check_exists(view, namespace, "Namespace not found")?;
+    match policies::stored(view, namespace)?.0.get("deleted") {
+        Some(Value::Bool(true)) => reject(
+            ResourceErrorKind::NotFound,
+            format!("Namespace {namespace} is deleted"),
+        ),
+        _ => Ok(()),
     }
 }

@@ -1,6 +1,6 @@
 //! Runs one resource request against the metadata store.
 
-use crate::view::{Halt, Outcome, ResourceError, ResourceErrorKind, View, Write};
+use crate::view::{Halt, Outcome, ResourceError, ResourceErrorKind, View, Write, respond};
 use crate::{
     ResourceRequest, bundles, clusters, dynamic_configuration, intents, leases, namespaces,
     partitioned, permissions, placement, policies, tenants, topic_policies, topics,
@@ -233,6 +233,9 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             default_cluster,
             *bundles,
         ),
+        ResourceRequest::CheckNamespaceEmpty { namespace } => {
+            namespaces::check_empty(view, namespace).and_then(|_| respond(Value::Null))
+        }
         ResourceRequest::DeleteNamespace { namespace } => namespaces::delete(view, namespace),
         ResourceRequest::SplitBundle { bundle, boundaries } => {
             bundles::split(view, bundle, boundaries)

@@ -545,6 +545,22 @@ fn partitioned_and_non_partitioned_creation_conflict() {
 }
 
 #[test]
+fn no_topic_is_created_during_a_forced_deletion() {
+    let mut fixture = Fixture::new();
+    let mark = ResourceRequest::SetPolicy {
+        namespace: namespace("public/default"),
+        field: "deleted",
+        value: true.into(),
+    };
+    fixture.run(mark).unwrap();
+    let plain = ResourceRequest::CreateTopic { topic: topic("t") };
+    for create in [plain, partitioned("t", 2)] {
+        let refusal = fixture.run(create).unwrap_err();
+        assert_eq!(refusal.to_string(), "Namespace public/default is deleted");
+    }
+}
+
+#[test]
 fn no_topic_outlives_its_namespace() {
     let end = || ResourceRequest::DeleteNamespace {
         namespace: namespace("public/default"),

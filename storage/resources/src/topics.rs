@@ -104,7 +104,7 @@ pub(crate) fn list_partitioned(
 }
 
 pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
+    namespaces::check_accepts_topics(view, topic.namespace())?;
     if let Some((parent, index)) = parent_of(topic).zip(topic.partition()) {
         let (name, parent_name) = (topic.local(), parent.local());
         let refusal = match partitioned(view, &parent)? {
@@ -179,7 +179,7 @@ fn write_partitioned(
     }
     check_partition_count(partitions, limit)?;
     check_partition_names(topic, partitions)?;
-    namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
+    namespaces::check_accepts_topics(view, topic.namespace())?;
     check_absent(view, topic)?;
     check_topic_limit(view, topic, partitions, ResourceErrorKind::Precondition)?;
     let mut record = json!({"partitions": partitions, "deleted": false});

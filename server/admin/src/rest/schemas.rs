@@ -133,6 +133,12 @@ async fn upload(
     Topic(topic): Topic,
     JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
 ) -> ApiResult<Json<PostSchemaResponse>> {
+    let namespace = topic.namespace();
+    let is_deleted: Option<bool> = broker.namespace_policy(namespace, "deleted").await?;
+    if is_deleted == Some(true) {
+        let text = format!("Namespace {namespace} is deleted");
+        return Err(ApiError::new(404, text));
+    }
     let request = SchemaRequest::Check {
         schema: to_schema(payload)?,
         purpose: SchemaPurpose::Register,

@@ -35,6 +35,10 @@ impl Workflows {
             .await
         {
             Err(error) if force => return Err(error),
+            Err(error) if error.is_not_found() => {
+                let text = format!("Namespace {namespace} does not exist.");
+                return Err(ApiError::new(404, text));
+            }
             read => read.unwrap_or_default(),
         };
         let reason = match &clusters[..] {
@@ -71,14 +75,17 @@ impl Workflows {
             })
         };
         mark(true).await?;
+        tracing::info!("deleting the namespace {namespace} with all its topics");
         let mut attempts = 1..ATTEMPTS;
         while let Err(error) = self.delete_with_contents(namespace, lease).await {
             if !matches!(error.status(), 409 | 503) || attempts.next().is_none() {
+                tracing::warn!("the deletion of the namespace {namespace} failed: {error}");
                 drop(mark(false).await);
                 return Err(error);
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
+        tracing::info!("deleted the namespace {namespace}");
         Ok(())
     }
 
@@ -94,16 +101,6 @@ impl Workflows {
         }
         let mut names = broker.persistent_topics(namespace, true).await?;
         names.extend(broker.non_persistent_topics(namespace).await?);
-        // A schema can exist without its topic, and must not pass to the next owner of the name.
-        for (leaf, _) in broker
-            .metadata_children(&paths::schema(namespace.as_str()))
-            .await?
-        {
-            names
-                .extend(url_decode(&leaf).map(|local| format!("persistent://{namespace}/{local}")));
-        }
-        names.sort();
-        names.dedup();
         let topics = names
             .iter()
             .flat_map(|name| TopicName::parse(name))
@@ -142,8 +139,34 @@ impl Workflows {
                 _ => {}
             }
         }
+        self.delete_schemas(namespace, lease).await?;
         let namespace = namespace.clone();
         let request = ResourceRequest::DeleteNamespace { namespace };
         lease.update_metadata(request).await
+    }
+
+    /// A schema can exist without its topic, and must not pass to the next owner of the name. It
+    /// stays if the namespace does, because it has topics.
+    async fn delete_schemas(&self, namespace: &NamespaceName, lease: &Lease) -> ApiResult<()> {
+        let broker = &self.broker;
+        let schemas = paths::schema(namespace.as_str());
+        let leaves = broker.metadata_children(&schemas).await?;
+        let names = leaves.iter().filter_map(|(leaf, _)| url_decode(leaf));
+        let topics: Vec<TopicName> = names
+            .flat_map(|local| TopicName::parse(&format!("persistent://{namespace}/{local}")))
+            .collect();
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let namespace = namespace.clone();
+        let is_empty = ResourceRequest::CheckNamespaceEmpty { namespace };
+        broker.update_metadata(is_empty).await?;
+        let delete = |topic| async move {
+            let leased = LeasedTopic::acquire_within(broker, topic, Some(lease)).await?;
+            let result = leased.delete_policies_and_schemas().await;
+            leased.release().await;
+            result.map_err(|failure| ApiError::new(503, failure))
+        };
+        broker.try_each(&topics, delete).await.map(drop)
     }
 }

@@ -84,6 +84,22 @@ fn forced_deletion_needs_its_settings_and_leaves_nothing_behind() {
 }
 
 #[test]
+fn a_schema_without_a_topic_ends_with_its_namespace_and_not_before() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = &Broker::start(folder.path(), &[]);
+    let schema = "schemas/public/n/only/schema";
+    admin(broker, "PUT", "namespaces/public/n", ());
+    admin(broker, "POST", schema, json!({"type": "STRING"}));
+    admin(broker, "PUT", "persistent/public/n/t", ());
+    assert_eq!(status(broker, "DELETE", "namespaces/public/n"), 409);
+    assert_eq!(status(broker, "GET", schema), 200);
+    admin(broker, "DELETE", "persistent/public/n/t", ());
+    admin(broker, "DELETE", "namespaces/public/n", ());
+    admin(broker, "PUT", "namespaces/public/n", ());
+    assert_eq!(status(broker, "GET", schema), 404);
+}
+
+#[test]
 fn a_partitioned_topic_is_deleted_after_its_last_inactive_partition() {
     let folder = tempfile::tempdir().unwrap();
     let broker = &Broker::start(folder.path(), &[]);
