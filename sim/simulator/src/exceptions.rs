@@ -50,6 +50,8 @@ known! {
     "Acks without a receipt, and those of dead letters and filters, are stored a second later. A fault brings their backlog back."
     SchemaAfterRestore []
     "Apache's bookies do not know what a ledger is for, so a restore loses newer schema versions, although messages of them remain."
+    SchemaDuringRestore []
+    "A broker that keeps running through a rollback lacks the newer schema versions until `accept-restore`."
     UnnoticedRestore []
     "Bookies that could not write to the metadata store since the backup do not notice its restore."
 

@@ -238,6 +238,7 @@ impl Model {
             (false, true) if self.plan.has(Switch::ApacheBookies) => {
                 Some(Known::SchemaAfterRestore)
             }
+            (false, _) if self.is_restore_pending(log.site) => Some(Known::SchemaDuringRestore),
             (false, _) => None,
         };
         self.find("wrong schema", text, known);
