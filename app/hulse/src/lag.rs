@@ -62,6 +62,9 @@ fn totals(all: &[Value], topic: &TopicName) -> Vec<Value> {
             total[field] = json!(values(field).filter_map(Value::as_f64).sum::<f64>());
         }
         total["stalled"] = json!(values("stalled").any(|it| it == true));
+        if values("paused").any(|it| it == true) {
+            total["paused"] = json!(true);
+        }
         total["oldestAgeMillis"] = json!(values("oldestAgeMillis").filter_map(Value::as_u64).max());
         let mut behind = parts.iter().filter(|it| it["messages"] != 0);
         let slowest = behind.try_fold(0.0, |most, it| {
@@ -103,6 +106,9 @@ fn line(lag: &Value, requested: &TopicName) -> String {
     );
     if let Some(age) = number("oldestAgeMillis") {
         line += &format!(", the oldest for {}", format_duration(age / 1000.0));
+    }
+    if lag["paused"] == true {
+        return line + "; paused";
     }
     let rate = number("drainRate").unwrap_or(0.0);
     match number("secondsToDrain") {

@@ -104,7 +104,8 @@ impl<'a> Entry<'a> {
 
 fn content<'a>(headers: &EntryHeaders<'a>, metadata: &MetadataPeek<'a>) -> Content<'a> {
     let key = metadata.partition_key;
-    if metadata.marker_type.is_some() {
+    // A dead letter that has returned must not replace a newer value of its key.
+    if metadata.marker_type.is_some() || metadata.only_for.is_some() {
         return Content::Marker;
     }
     if let (Some(uuid), Some(count @ 2..), Some(id)) = (

@@ -1,5 +1,7 @@
 //! Individual and cumulative acknowledgement. An ack never undoes an earlier ack.
 
+use std::collections::BTreeSet;
+
 use hulse_model::{AckSet, Position};
 
 use crate::cursor::{BATCH_MESSAGES_MAX, Cursor};
@@ -148,6 +150,49 @@ impl Cursor {
             acked.messages = messages;
         }
         Ok(acked)
+    }
+
+    /// Acknowledges the entries after `after` up to `up_to`, except those in `kept`. Returns how many
+    /// were unacknowledged.
+    pub fn ack_except(
+        &mut self,
+        ranges: &EntryRanges,
+        (after, up_to): (Position, Position),
+        kept: &BTreeSet<Position>,
+    ) -> u64 {
+        let holes = self.holes_after(ranges, after);
+        let holes = holes.take_while(|run| Position::new(run.ledger, run.first) <= up_to);
+        let mut count = 0;
+        for Run {
+            ledger,
+            mut first,
+            last,
+        } in Vec::from_iter(holes)
+        {
+            let last = Position::new(ledger, last).min(up_to);
+            let stops = kept.range(Position::new(ledger, first)..=last).copied();
+            for stop in stops.chain([last.after()]) {
+                if first < stop.entry {
+                    let run = Run {
+                        ledger,
+                        first,
+                        last: stop.entry - 1,
+                    };
+                    count += self.individually_acked.insert(run);
+                    if self.is_durable() {
+                        self.changes.acked.insert(run);
+                    }
+                }
+                first = stop.entry + 1;
+            }
+        }
+        if count > 0 {
+            self.partial
+                .retain(|position, _| !self.individually_acked.contains(*position));
+            self.recount_partial_words();
+            self.advance(ranges);
+        }
+        count
     }
 
     /// Acknowledges existing entries without recording them for the next delta, for a caller that

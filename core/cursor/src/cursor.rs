@@ -32,6 +32,8 @@ pub struct Cursor {
     pub(crate) properties: BTreeMap<String, i64>,
     pub(crate) string_properties: BTreeMap<String, String>,
     pub(crate) pending_acks: Option<Box<crate::pending_acks::PendingAcks>>,
+    /// Derived from `properties`.
+    pub(crate) trimmed: Option<Box<crate::trimmed_acks::TrimmedAcks>>,
     pub(crate) changes: Changes,
     pub(crate) save_state: SaveState,
 }
@@ -66,6 +68,7 @@ impl Cursor {
             properties: BTreeMap::new(),
             string_properties: BTreeMap::new(),
             pending_acks: None,
+            trimmed: None,
             changes: Changes::default(),
             save_state: SaveState::default(),
         }

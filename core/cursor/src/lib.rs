@@ -25,6 +25,7 @@ pub mod position_set;
 mod set_ops;
 pub mod snapshot;
 mod spans;
+pub mod trimmed_acks;
 
 pub use ack::{AckError, AckOutcome};
 pub use codec::CursorError;

@@ -22,6 +22,8 @@ use hulse_events::transactions::TxnId;
 use hulse_model::{AckSet, Position};
 use std::collections::BTreeMap;
 
+pub use conflicts::union;
+
 const INDIVIDUAL: u8 = 0;
 const CUMULATIVE: u8 = 1;
 const ENDED: u8 = 2;
@@ -103,6 +105,12 @@ impl PendingAcks {
         cumulative
             .map(|(id, _)| id)
             .or_else(|| Some(self.holds(position).next()?.0))
+    }
+
+    /// The entries up to here that individual acks name.
+    pub fn held_up_to(&self, up_to: Position) -> impl Iterator<Item = Position> + '_ {
+        let held = self.individual.keys().map(|(position, _)| *position);
+        held.take_while(move |position| *position <= up_to)
     }
 
     /// Whether one individual ack holds this entry without naming its messages.

@@ -38,6 +38,7 @@ impl Cursor {
         }
         cursor.save_state.snapshot_bytes = snapshot.len();
         cursor.normalize();
+        cursor.trimmed = crate::trimmed_acks::TrimmedAcks::restore(&cursor.properties);
         Ok(cursor)
     }
 

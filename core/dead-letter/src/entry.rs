@@ -7,10 +7,12 @@
 
 use bytes::Bytes;
 use hulse_events::DeadLetterRequest;
+use hulse_model::hash::java_string_hash;
 use hulse_model::{TopicName, WallTime};
 use hulse_pulsar_wire::batch::{BatchIter, SingleMessage};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry, strip_broker_entry_metadata};
 use hulse_pulsar_wire::lenient;
+use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata};
 
 /// Larger batches are not split. Clients limit batches to the maximum message size, 5 MB.
@@ -76,13 +78,17 @@ pub(crate) fn build_entries(
             uuid: uuid.or_else(|| metadata.uuid.clone()),
             properties: with_origin(metadata.properties.clone(), request, producer, None),
             num_messages_in_batch: metadata.num_messages_in_batch,
+            replicate_to: addressees(request),
             ..republish_metadata(&metadata, producer)
         };
-        return vec![DeadLetterEntry {
+        let entry = || DeadLetterEntry {
             sequence_id: producer.first_sequence_id,
             messages: messages.unsigned_abs(),
             entry: encode_entry(&whole, &payload),
-        }];
+        };
+        return Vec::from_iter(
+            goes_there(&metadata.properties, request, producer.source).then(entry),
+        );
     };
     let is_remaining = |index: &u32| {
         request
@@ -90,7 +96,9 @@ pub(crate) fn build_entries(
             .as_ref()
             .is_none_or(|set| set.contains(*index))
     };
-    let messages = (0..).zip(batch).filter(|(index, _)| is_remaining(index));
+    let messages = (0..).zip(batch).filter(|(index, it)| {
+        is_remaining(index) && goes_there(&it.metadata.properties, request, producer.source)
+    });
     let to_entry = |(index, message): (u32, SingleMessage)| DeadLetterEntry {
         sequence_id: producer.first_sequence_id + u64::from(index),
         messages: 1,
@@ -99,9 +107,83 @@ pub(crate) fn build_entries(
     messages.map(to_entry).collect()
 }
 
+fn property<'a>(properties: &'a [KeyValue], key: &str) -> Option<&'a str> {
+    properties
+        .iter()
+        .find(|pair| pair.key() == key)
+        .map(KeyValue::value)
+}
+
+fn origin_topic(properties: &[KeyValue]) -> Option<TopicName> {
+    TopicName::parse(property(properties, "REAL_TOPIC")?).ok()
+}
+
+/// Whether a message is for the target. A dead letter returns only to the subscription it came from.
+///
+/// Expectation: Python and C++ do not name the subscription. Their default dead-letter topic does, and
+/// they have one for each partition.
+fn goes_there(properties: &[KeyValue], request: &DeadLetterRequest, source: &TopicName) -> bool {
+    let subscription = &request.subscription;
+    let is_from_there = |origin: TopicName| {
+        let is_default = |topic: &TopicName| source.base() == format!("{topic}-{subscription}-DLQ");
+        origin.base() == request.target.base()
+            && match property(properties, "REAL_SUBSCRIPTION") {
+                Some(name) => name == subscription,
+                None => is_default(&origin) || is_default(&request.target),
+            }
+    };
+    !request.is_redrive || origin_topic(properties).is_some_and(is_from_there)
+}
+
+/// False if the entry certainly has no message for the target.
+pub(crate) fn is_wanted(request: &DeadLetterRequest, source: &TopicName) -> bool {
+    let may_go = |it: MessageMetadata| {
+        it.num_messages_in_batch.is_some() || goes_there(&it.properties, request, source)
+    };
+    !request.is_redrive || metadata_of(&request.entry.body).is_some_and(may_go)
+}
+
+/// A returned dead letter is for one subscription, and stays in this cluster.
+fn addressees(request: &DeadLetterRequest) -> Vec<String> {
+    match request.is_redrive {
+        true => vec![
+            "__local__".to_owned(),
+            format!("{ONLY_FOR_PREFIX}{}", request.subscription),
+        ],
+        false => Vec::new(),
+    }
+}
+
+/// The partition for an entry: the one that it returns to, or else the same for all entries of a key.
+pub(crate) fn partition_of(
+    request: &DeadLetterRequest,
+    topic: &TopicName,
+    partitions: u32,
+) -> TopicName {
+    let metadata = metadata_of(&request.entry.body).unwrap_or_default();
+    let origin = origin_topic(&metadata.properties)
+        .filter(|_| request.is_redrive)
+        .and_then(|it| it.partition());
+    let key = metadata.partition_key.or(metadata.uuid);
+    let hash = origin
+        .or(key.map(|key| java_string_hash(&key)))
+        .unwrap_or(request.entry.position.entry as u32);
+    let partition = hash
+        .checked_rem(partitions)
+        .and_then(|index| topic.partition_name(index).ok());
+    partition.unwrap_or_else(|| topic.clone())
+}
+
+/// Bytes used by a transfer, including the entries split from a batch.
+pub(crate) fn memory_estimate(request: &DeadLetterRequest, source: &TopicName) -> usize {
+    let unbatched =
+        metadata_of(&request.entry.body).and_then(|it| unbatched_size(&it, request, source));
+    request.entry.body.len() + unbatched.unwrap_or(0)
+}
+
 /// Estimated size in bytes of a batch after splitting. `None` if the entry is not a batch or will
 /// not be split.
-pub(crate) fn unbatched_size(
+fn unbatched_size(
     metadata: &MessageMetadata,
     request: &DeadLetterRequest,
     source: &TopicName,
@@ -147,6 +229,7 @@ fn unbatched_entry(
         publish_time: Some(producer.now.0),
         schema_version: producer.schema_version.clone(),
         schema_id: batch.schema_id.clone(),
+        replicate_to: addressees(request),
         properties: with_origin(own.properties, request, producer, Some(index)),
         partition_key: own.partition_key,
         partition_key_b64_encoded: own.partition_key_b64_encoded,
@@ -171,7 +254,6 @@ fn republish_metadata(original: &MessageMetadata, producer: &ProducerInfo<'_>) -
         schema_version: producer.schema_version.clone(),
         deliver_at_time: None,
         replicated_from: None,
-        replicate_to: Vec::new(),
         txnid_least_bits: None,
         txnid_most_bits: None,
         ..original.clone()

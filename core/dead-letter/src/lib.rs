@@ -1,4 +1,4 @@
-//! Publishes dead letters from a source topic to its dead-letter topic, inside the broker.
+//! Publishes dead letters from a source topic to its dead-letter topic and back, inside the broker.
 //!
 //! Topics decide which messages to dead-letter. This crate receives their requests, acts as a
 //! producer session on the target topic (on any shard), and always reports the outcome. It needs no
@@ -13,7 +13,7 @@
 mod entry;
 mod producer;
 mod session_id;
-mod transfer;
+mod target;
 
 pub use producer::{BYTES_MAX, DeadLetterEffect, DeadLetterInput, DeadLetterProducer};
 pub use session_id::{session_of, shard_of};

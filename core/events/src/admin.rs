@@ -32,6 +32,13 @@ pub enum AdminOp {
         subscription: String,
         entries: Option<u64>,
     },
+    /// Result: `Done` once durable.
+    Control {
+        subscription: String,
+        control: Control,
+    },
+    /// Starts to return this topic's dead letters. Result: `Done` once that is durable.
+    Redrive(Box<crate::dead_letter::RedriveRequest>),
     /// Acknowledges all entries up to `until`. Result: `Done` once durable, or `NotDone` if there
     /// is nothing to expire.
     Expire { subscription: String, until: Expiry },
@@ -173,4 +180,15 @@ pub struct Explanation {
     pub reason: String,
     /// A human-readable sentence.
     pub text: String,
+}
+
+/// What an operator does to the delivery of a subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Control {
+    /// Pauses it, or with `false` resumes it.
+    Pause(bool),
+    /// Acknowledges an entry or a chunked message, or of a batch the message with this index and size.
+    Skip(Position, Option<(u32, u32)>),
+    /// Makes a delayed or backed-off message due, or all of them.
+    Release(Option<Position>),
 }

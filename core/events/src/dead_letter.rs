@@ -14,6 +14,30 @@ pub const DEAD_LETTER_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscripti
 /// It is outside `hulse.dead-letter.*`, where an unknown property makes the policy invalid.
 pub const DEAD_LETTER_ROLE: &str = "hulse.dead-letter-role";
 
+/// Begins the uuid of a chunked message that a broker copies.
+pub const COPY_UUID_PREFIX: &str = "hulse-copy-";
+
+/// Begins the name of a cursor that returns dead letters.
+pub const REDRIVE_PREFIX: &str = "hulse.redrive.";
+
+/// The cursor on a dead-letter topic that returns its messages to this subscription.
+#[must_use]
+pub fn redrive_cursor(topic: &TopicName, subscription: &str) -> String {
+    let hash = hulse_model::hash::murmur3_32(topic.as_str().as_bytes());
+    format!("{REDRIVE_PREFIX}{subscription}.{hash:08x}")
+}
+
+/// Asks a dead-letter topic to return messages to the subscription that they came from.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct RedriveRequest {
+    /// The subscription's topic, with all its partitions.
+    pub topic: TopicName,
+    /// The subscription.
+    pub subscription: String,
+    /// The role that asks, if it was authenticated.
+    pub role: Option<String>,
+}
+
 /// The dead-letter topic that Pulsar clients use by default. All partitions of a topic share it.
 ///
 /// # Errors
@@ -34,6 +58,8 @@ pub struct DeadLetterRequest {
     pub target: TopicName,
     /// The source subscription.
     pub subscription: String,
+    /// The entry is a dead letter. It goes to `subscription` of `target`, if it came from there.
+    pub is_redrive: bool,
     /// A subscription to create on the target before publishing.
     pub initial_subscription: Option<String>,
     /// The role that set the dead-letter policy, if it was authenticated.
@@ -46,14 +72,17 @@ pub struct DeadLetterRequest {
     pub chunk: Option<DeadLetterChunk>,
 }
 
-/// A chunk's place in one copy of its message.
+/// A chunk's place in one copy of its message. The chunks of a copy are requested in order, and once
+/// one has failed, so do the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetterChunk {
-    /// Unique to this copy, so that clients do not mix it up with an interrupted one.
+    /// Unique to this copy, so that clients do not mix it up with an interrupted one. It begins with
+    /// [`COPY_UUID_PREFIX`].
     pub uuid: String,
-    /// The request for the previous chunk, if it has no response yet. Unless that one succeeds,
-    /// this one gets [`DeadLetterError::Busy`].
-    pub after: Option<u64>,
+    /// It begins the copy.
+    pub is_first: bool,
+    /// It ends the copy.
+    pub is_last: bool,
 }
 
 /// The outcome of a dead-letter request.
@@ -61,15 +90,14 @@ pub struct DeadLetterChunk {
 pub struct DeadLetterResponse {
     /// The request's id.
     pub op_id: u64,
-    /// The topic or partition in which all messages are durable. After an error, some or all may
-    /// still have been stored.
-    pub result: Result<TopicName, DeadLetterError>,
+    /// How many messages were copied. After an error, some or all messages may still have been stored.
+    pub result: Result<u32, DeadLetterError>,
 }
 
 /// Why a dead-letter request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeadLetterError {
-    /// Too many transfers are in flight, or this one was cancelled. Nothing was sent.
+    /// Too many requests are waiting, or this one was cancelled. Nothing was sent.
     Busy,
     /// The target's error message.
     Rejected(String),

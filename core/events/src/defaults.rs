@@ -22,6 +22,7 @@ impl AddProducer {
             metadata: Vec::new(),
             initial_subscription: None,
             carries_dead_letters: false,
+            is_redrive: false,
             uses_source_positions: false,
             is_aggregated_by_name: false,
             client_version: String::new(),

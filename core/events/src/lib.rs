@@ -24,7 +24,9 @@ pub mod topic_list;
 pub mod transaction_reports;
 pub mod transactions;
 
-pub use admin::{AdminOp, AdminResult, BacklogAnalysis, EntrySelector, Expiry, Explanation};
+pub use admin::{
+    AdminOp, AdminResult, BacklogAnalysis, Control, EntrySelector, Expiry, Explanation,
+};
 pub use dead_letter::{
     DEAD_LETTER_TOPIC, DeadLetterChunk, DeadLetterError, DeadLetterRequest, DeadLetterResponse,
 };

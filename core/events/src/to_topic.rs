@@ -71,11 +71,6 @@ pub enum TopicCommand {
         /// The number of dropped messages.
         messages: u64,
     },
-    /// Reports, for statistics, that the preceding `Publish` was a chunk. No response.
-    ChunkPublished {
-        /// The producer's id.
-        producer_id: ProducerId,
-    },
     /// CLOSE_PRODUCER. Response: `ProducerClosed`, after all pending publishes complete.
     CloseProducer {
         /// The id of the request.
@@ -216,6 +211,8 @@ pub struct AddProducer {
     /// Set for the broker's dead-letter producer. Its messages were never consumed, so they are
     /// kept until there is a subscription.
     pub carries_dead_letters: bool,
+    /// They return to the topic, which therefore is no dead-letter topic.
+    pub is_redrive: bool,
     /// The client announced `supports_repl_dedup_by_lid_and_eid`. If the producer is a replicator,
     /// its entries and receipts carry positions in the source cluster.
     #[serde(default)]
@@ -242,6 +239,9 @@ pub struct Publish {
     pub messages: u32,
     /// The earliest delivery time of a delayed message, in milliseconds since the Unix epoch.
     pub deliver_at_ms: Option<u64>,
+    /// Whether the entry is one of several chunks of a message.
+    #[serde(default)]
+    pub is_chunk: bool,
     /// The entry as it is stored and delivered: checksum section, metadata, payload.
     pub entry: Bytes,
     /// The transaction, if any.

@@ -194,6 +194,7 @@ fn measure(kind: SubscriptionType, entries: &[Bytes]) -> f64 {
     let start = cpu_time();
     for (number, entry) in entries.iter().enumerate() {
         let publish = Publish {
+            is_chunk: false,
             producer_id: 1,
             sequence_id: number as u64,
             highest_sequence_id: None,

@@ -14,6 +14,7 @@ use crate::ledgers::Ledgers;
 use crate::lifecycle::lookup::is_dead_letter_or_retry_topic;
 use crate::publish::Publisher;
 use crate::subscription::Subscriptions;
+use hulse_cursor::Cursor;
 use hulse_model::{Instant, Position, TopicName};
 use quota::BacklogCheck;
 use std::sync::Arc;
@@ -118,7 +119,7 @@ impl BacklogView<'_> {
 
     /// The position after which the backlog starts, for the slowest durable subscription or for
     /// retained dead letters.
-    fn backlog_start(&self) -> Option<Position> {
+    pub(crate) fn backlog_start(&self) -> Option<Position> {
         let slowest = self
             .slowest_subscription()
             .map(|(_, mark_delete)| mark_delete);
@@ -126,6 +127,49 @@ impl BacklogView<'_> {
             .into_iter()
             .chain(self.dead_letters_retained_after())
             .min()
+    }
+
+    /// Like [`Self::backlog_start`], past the chunks of incomplete messages. No consumer can
+    /// acknowledge those, so a quota that they fill would keep their producers from finishing.
+    fn quota_start(&self) -> Option<Position> {
+        let Some(index) = self.ledgers.chunks().filter(|index| index.has_incomplete()) else {
+            return self.backlog_start();
+        };
+        let ranges = self.ledgers.entry_ranges();
+        let is_incomplete = |position: &Position| {
+            index
+                .message(*position)
+                .is_some_and(|it| it.end() == Position::LATEST)
+        };
+        let start = |cursor: &Cursor| {
+            let mut unacked = std::iter::successors(Some(cursor.mark_delete()), |after| {
+                cursor.next_unacked(ranges, *after)
+            })
+            .skip(1);
+            unacked
+                .find(|it| !is_incomplete(it))
+                .map_or(ranges.end(), Position::before)
+        };
+        let durable = self
+            .subscriptions
+            .iter()
+            .filter(|it| it.has_durable_backlog() && it.is_ready());
+        durable
+            .map(|it| start(it.cursor()))
+            .chain(
+                self.dead_letters_retained_after()
+                    .map(|after| start(&Cursor::at(after))),
+            )
+            .min()
+    }
+
+    /// The part of the backlog that counts towards the quota.
+    fn quota_bytes(&self) -> u64 {
+        self.quota_start().map_or(0, |start| {
+            self.ledgers
+                .sizes()
+                .bytes_after(start, self.ledgers.entry_ranges())
+        })
     }
 
     /// The backlog size of the slowest durable subscription.

@@ -16,7 +16,7 @@ use crate::subscription::subscribe_limits::SubscribeRateLimiter;
 use crate::{TopicEffect, TopicSettings};
 use hulse_collections::SmallMap;
 use hulse_events::{
-    AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, ToSession,
+    AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry, ToSession,
 };
 use hulse_model::{ConsumerId, Instant, Now, Position, RequestId, SessionId};
 use std::collections::BTreeMap;
@@ -92,6 +92,8 @@ pub(crate) struct SharedState {
     /// The latest delivery time (Unix milliseconds) of any message dispatched since the topic last
     /// had no consumers.
     pub delivered_until: u64,
+    /// Dispatch has stopped at this chunk until the topic's index has it.
+    pub unknown_chunk: Option<Box<StoredEntry>>,
 }
 
 /// The purpose of a log operation in flight.
@@ -207,6 +209,14 @@ impl Context<'_> {
         self.effects.push(TopicEffect::Log(request));
     }
 
+    /// Sends a read whose result goes to this subscription, and returns its id.
+    pub fn read_for(&mut self, name: &Arc<str>, request: impl FnOnce(u64) -> LogRequest) -> u64 {
+        let op_id = self.next_op_id();
+        self.in_flight.reads.insert(op_id, Arc::clone(name));
+        self.send_log_request(request(op_id));
+        op_id
+    }
+
     /// The storage statistics of the current minute.
     pub fn storage_stats(&mut self) -> &mut StorageStats {
         self.shared
@@ -223,6 +233,26 @@ impl Context<'_> {
     /// Logs a message for the operator.
     pub fn report(&mut self, text: String) {
         self.effects.push(TopicEffect::Report { text });
+    }
+}
+
+impl hulse_chunks::Host for Context<'_> {
+    fn time(&self) -> Now {
+        self.now
+    }
+
+    fn timeout(&self) -> std::time::Duration {
+        self.config.settings.chunked_message_timeout
+    }
+
+    fn log(&mut self, request: impl FnOnce(u64) -> LogRequest) -> u64 {
+        let op_id = self.next_op_id();
+        self.send_log_request(request(op_id));
+        op_id
+    }
+
+    fn warn(&mut self, text: String) {
+        self.report(format!("{}: {text}", self.config.name));
     }
 }
 

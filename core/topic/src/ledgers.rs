@@ -4,10 +4,11 @@ pub(crate) mod message_counts;
 mod sizes;
 pub(crate) mod time_search;
 
-use hulse_cursor::EntryRanges;
+use hulse_chunks::ChunkIndex;
+use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::StoredEntry;
 use hulse_events::compaction::CompactedLedger;
-use hulse_model::{Position, WallTime};
+use hulse_model::{Now, Position, WallTime};
 use hulse_transactions::Buffer;
 use message_counts::MessageCounts;
 use sizes::LedgerSizes;
@@ -25,6 +26,8 @@ pub(crate) struct Ledgers {
     compacted: Option<Box<CompactedLedger>>,
     /// Set once a transaction has used the topic.
     buffer: Option<Box<Buffer>>,
+    /// Set once a chunk has been published or read.
+    chunks: Option<Box<ChunkIndex>>,
     /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
     sealed: Vec<(i64, u64)>,
     /// The last entry when the log was opened. Later entries were written since loading.
@@ -47,6 +50,7 @@ impl Ledgers {
             sizes: LedgerSizes::new(bytes),
             compacted: None,
             buffer: None,
+            chunks: None,
             message_counts,
             sealed,
         }
@@ -81,10 +85,40 @@ impl Ledgers {
         self.buffer = Some(Box::new(buffer));
     }
 
-    /// No later entry may be delivered, because a transaction is open.
+    pub fn chunks(&self) -> Option<&ChunkIndex> {
+        self.chunks.as_deref()
+    }
+
+    pub fn chunks_mut(&mut self) -> Option<(&mut ChunkIndex, &EntryRanges)> {
+        Some((self.chunks.as_mut()?, &self.entry_ranges))
+    }
+
+    pub fn chunks_or_create(&mut self, now: Now) -> &mut ChunkIndex {
+        // An older version may have stored chunks before this load.
+        let since = self.sealed_to.map_or(WallTime(0), |_| now.wall);
+        self.chunks
+            .get_or_insert_with(|| Box::new(ChunkIndex::new(self.entry_ranges.end(), since)))
+    }
+
+    pub fn set_chunks(&mut self, index: ChunkIndex) {
+        self.chunks = Some(Box::new(index));
+    }
+
+    /// Takes a cursor that has just been placed back to the start of the messages that it cuts.
+    pub fn leave_whole(&self, cursor: &mut Cursor) {
+        self.chunks()
+            .into_iter()
+            .for_each(|index| index.leave_whole(cursor, &self.entry_ranges));
+    }
+
+    /// No later entry may be delivered, because a transaction or the copy of a dead letter is open.
     pub fn max_read_position(&self) -> Position {
+        let copied = self
+            .chunks()
+            .map_or(Position::LATEST, ChunkIndex::max_read_position);
         self.buffer()
             .map_or(Position::LATEST, Buffer::max_read_position)
+            .min(copied)
     }
 
     /// The last entry that no transaction holds back.
@@ -93,9 +127,14 @@ impl Ledgers {
             .at_or_before(self.entry_ranges.last()?.min(self.max_read_position()))
     }
 
-    /// Transactions need the entries after this one.
+    /// Transactions or the index of chunked messages need the entries after this one.
     pub fn trim_limit(&self) -> Position {
-        self.buffer().map_or(Position::LATEST, Buffer::trim_limit)
+        let chunks = self
+            .chunks()
+            .map_or(Position::LATEST, ChunkIndex::trim_limit);
+        self.buffer()
+            .map_or(Position::LATEST, Buffer::trim_limit)
+            .min(chunks)
     }
 
     pub fn compacted(&self) -> Option<&CompactedLedger> {
@@ -136,6 +175,10 @@ impl Ledgers {
         if let Some((buffer, ranges)) = self.buffer_mut() {
             buffer.on_trimmed(ranges);
         }
+        // The compacted ledger may still have the messages.
+        if let Some(index) = self.chunks.as_mut().filter(|_| self.compacted.is_none()) {
+            index.on_trimmed(self.entry_ranges.start());
+        }
         self.message_counts.on_trimmed(first);
         self.sealed.retain(|(ledger, _)| *ledger >= first.ledger);
     }
@@ -155,6 +198,20 @@ impl Ledgers {
     pub(crate) fn age_search_bound(&self, time_ms: u64) -> Position {
         let newer = self.message_counts().stored_since(time_ms);
         newer.unwrap_or_else(|| self.entry_ranges().end().after())
+    }
+
+    /// All entries up to the result are known to have been stored before `time_ms`.
+    pub(crate) fn stored_before(&self, time_ms: u64) -> Position {
+        let sealed = self
+            .sealed
+            .iter()
+            .filter(|(_, at)| (1..time_ms).contains(at));
+        let sealed = sealed
+            .map(|(ledger, _)| Position::new(*ledger + 1, -1))
+            .max();
+        sealed
+            .max(self.message_counts().stored_before(time_ms))
+            .unwrap_or(Position::EARLIEST)
     }
 
     /// Whether an entry is older than a time.

@@ -7,6 +7,7 @@
 mod admin;
 mod admission;
 mod backlog;
+mod chunks;
 mod compaction;
 mod consumers;
 mod producers;
@@ -47,6 +48,8 @@ pub(crate) struct LoadedTopic {
     properties: TopicProperties,
     termination: Termination,
     last_message_lookup: Option<Box<LastMessageLookup>>,
+    /// Some producer's next publish is a chunk that must wait.
+    has_held_chunks: bool,
     /// Admin clients waiting for the log to close.
     unloading: Vec<Caller>,
 }
@@ -77,6 +80,7 @@ impl LoadedTopic {
             properties: TopicProperties::default(),
             termination: Termination::default(),
             last_message_lookup: None,
+            has_held_chunks: false,
             unloading: Vec::new(),
         }
     }
@@ -183,6 +187,8 @@ impl LoadedTopic {
                 .maintain_delayed_index(&self.ledgers, ctx);
             self.compaction.check_threshold(&self.ledgers, ctx);
             self.pause_replicators_if_inactive(ctx);
+            self.continue_interruptions(ctx);
+            self.drive_chunks(ctx);
         }
         self.write_subscription_updates(ctx);
         self.redirect_caught_up_consumers(ctx);
@@ -200,6 +206,8 @@ impl LoadedTopic {
             self.backlog.expiry_deadline().filter(|_| self.is_open()),
             self.replicator_pause.deadline().filter(|_| self.is_open()),
             self.compaction.next_deadline().filter(|_| self.is_open()),
+            (self.ledgers.chunks().filter(|_| self.is_open()))
+                .and_then(|index| index.next_deadline()),
             self.transactions_deadline().filter(|_| self.is_open()),
             self.subscriptions
                 .bucket_retry_deadline()

@@ -79,6 +79,8 @@ pub struct TopicSettings {
     /// `hulse.deadLettersKeptMinutes`: how long a dead-letter topic without subscriptions retains
     /// messages. `None` means forever, zero no longer than any other topic.
     pub dead_letter_retention: Option<Duration>,
+    /// `hulse.chunkedMessageTimeoutSeconds`: how long a chunked message waits for its next chunk.
+    pub chunked_message_timeout: Duration,
     /// `messageExpiryCheckIntervalInMinutes`: interval of the TTL check.
     pub expiry_check_interval: Duration,
     /// `brokerDeleteInactiveTopicsEnabled`, `...Mode` and `...MaxInactiveDurationSeconds`. Unlike
@@ -296,6 +298,7 @@ impl Default for TopicSettings {
             delayed_delivery_strict: false,
             message_ttl: Duration::ZERO,
             dead_letter_retention: Some(Duration::from_secs(30 * 24 * 3600)),
+            chunked_message_timeout: Duration::from_secs(300),
             expiry_check_interval: Duration::from_secs(300),
             inactive_topics: InactiveTopicPolicy::default(),
             inactive_duration_min: Duration::from_secs(60),

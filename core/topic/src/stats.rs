@@ -17,7 +17,6 @@ use crate::ledgers::Ledgers;
 use crate::publish::Publisher;
 use crate::subscription::Subscriptions;
 use hulse_transactions::Coordinator;
-use std::collections::BTreeSet;
 
 /// Read access to all components of a topic.
 pub(crate) struct Inspector<'a> {
@@ -54,20 +53,5 @@ impl Inspector<'_> {
     pub(crate) fn check(&self, admissions: &AdmissionQueue) {
         self.publisher.check(self.config, admissions);
         self.subscriptions.check();
-    }
-
-    /// Describes an entry that is deliverable but undelivered.
-    pub(crate) fn find_stalled(&self) -> Option<String> {
-        self.subscriptions.find_stalled(self.ledgers, self.config)
-    }
-
-    /// The dispatch paths that any subscription is currently using.
-    pub(crate) fn active_paths(&self) -> BTreeSet<&'static str> {
-        let view = self.subscriptions.view(self.ledgers, self.config);
-        let all = self.subscriptions.iter();
-        let paths = all.flat_map(|subscription| subscription.dispatcher().active_paths(&view));
-        paths
-            .filter_map(|(path, is_active)| is_active.then_some(path))
-            .collect()
     }
 }

@@ -15,6 +15,7 @@ pub(crate) mod last_message_id;
 mod non_durable;
 mod peek;
 pub(crate) mod recount;
+mod redrive;
 pub(crate) mod replicators;
 mod seek;
 pub(crate) mod state;
@@ -27,7 +28,6 @@ use crate::TopicSettings;
 use crate::config::TopicConfig;
 use crate::context::{ClientKey, Context};
 use crate::dispatch::TopicView;
-use crate::dispatch::non_persistent::DispatchOutcome;
 use crate::ledgers::Ledgers;
 use crate::stats::unloaded::SubscriptionCounters;
 use delayed_index::DelayedIndex;
@@ -59,7 +59,12 @@ pub(crate) struct Subscriptions {
     delivery_cutoff: u64,
     /// No more entries will be published.
     is_terminated: bool,
+    /// What waits for consumers to get the rest of their chunked messages.
+    interruptions: Option<Box<Interruptions>>,
 }
+
+/// The subscriptions with a seek, and the event with which all consumers are to be closed.
+type Interruptions = (Vec<Arc<str>>, Option<consumers::CloseEvent>);
 
 impl Subscriptions {
     pub(crate) fn get(&self, name: &str) -> Option<&Subscription> {
@@ -95,21 +100,21 @@ impl Subscriptions {
         self.is_terminated = true;
     }
 
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.is_terminated
+    }
+
     pub(crate) fn view<'a>(
         &'a self,
         ledgers: &'a Ledgers,
         config: &'a TopicConfig,
     ) -> TopicView<'a> {
-        TopicView {
-            topic: &config.name,
-            settings: &config.settings,
-            entry_ranges: ledgers.entry_ranges(),
-            compacted: ledgers.compacted(),
-            delayed_index: self.delayed_index.as_deref(),
-            max_read_position: ledgers.max_read_position(),
-            buffer: ledgers.buffer(),
-            is_terminated: self.is_terminated,
-        }
+        view_of(
+            ledgers,
+            config,
+            self.delayed_index.as_deref(),
+            self.is_terminated,
+        )
     }
 
     /// Runs `action` on a subscription, then drives it and updates its timer.
@@ -121,16 +126,12 @@ impl Subscriptions {
         action: impl FnOnce(&mut Subscription, &TopicView<'_>, &mut Context<'_>) -> R,
     ) -> Option<R> {
         let subscription = self.by_name.get_mut(name)?;
-        let view = TopicView {
-            topic: &ctx.config.name,
-            settings: &ctx.config.settings,
-            entry_ranges: ledgers.entry_ranges(),
-            compacted: ledgers.compacted(),
-            delayed_index: self.delayed_index.as_deref(),
-            max_read_position: ledgers.max_read_position(),
-            buffer: ledgers.buffer(),
-            is_terminated: self.is_terminated,
-        };
+        let view = view_of(
+            ledgers,
+            ctx.config,
+            self.delayed_index.as_deref(),
+            self.is_terminated,
+        );
         let result = action(subscription, &view, ctx);
         subscription.drive(&view, ctx);
         self.timers.update(subscription);
@@ -141,16 +142,12 @@ impl Subscriptions {
     pub(crate) fn drive_subscriptions(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
         // Rotate the order so that they share the topic's dispatch rate fairly.
         let last = ctx.shared.last_dispatched.clone();
-        let view = TopicView {
-            topic: &ctx.config.name,
-            settings: &ctx.config.settings,
-            entry_ranges: ledgers.entry_ranges(),
-            compacted: ledgers.compacted(),
-            delayed_index: self.delayed_index.as_deref(),
-            max_read_position: ledgers.max_read_position(),
-            buffer: ledgers.buffer(),
-            is_terminated: self.is_terminated,
-        };
+        let view = view_of(
+            ledgers,
+            ctx.config,
+            self.delayed_index.as_deref(),
+            self.is_terminated,
+        );
         let mut drive = |subscription: &mut Subscription| {
             subscription.drive(&view, ctx);
             self.timers.update(subscription);
@@ -241,41 +238,35 @@ impl Subscriptions {
             return;
         };
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
-            let is_being_reset = subscription.is_being_reset();
             subscription
                 .dispatcher
-                .on_dead_letter_response(response, is_being_reset, view, ctx);
+                .on_dead_letter_response(response, view, ctx);
         });
     }
 
     /// Dispatches a message of a non-persistent topic to each subscription.
-    pub(crate) fn dispatch_non_persistent(
-        &mut self,
-        ledgers: &Ledgers,
-        publish: &Publish,
-        ctx: &mut Context<'_>,
-    ) {
+    pub(crate) fn dispatch_non_persistent(&mut self, publish: &Publish, ctx: &mut Context<'_>) {
         let messages = u64::from(publish.messages);
-        let names: Vec<_> = self.by_name.keys().cloned().collect();
-        for name in names {
-            let outcome = self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
-                subscription
-                    .dispatcher
-                    .dispatch_non_persistent(&publish.entry, view, ctx)
-            });
-            if outcome == Some(DispatchOutcome::Dropped) {
+        for subscription in self.by_name.values_mut() {
+            if !subscription
+                .dispatcher
+                .dispatch_non_persistent(&publish.entry, messages, ctx)
+            {
                 ctx.shared.totals.messages_dropped += messages;
-                if let Some(subscription) = self.by_name.get_mut(&name) {
-                    subscription.dispatcher.count_dropped(messages);
-                }
             }
         }
     }
 
     /// Moves the cursors past deleted ledgers.
     pub(crate) fn clamp_cursors(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
+        let view = view_of(
+            ledgers,
+            ctx.config,
+            self.delayed_index.as_deref(),
+            self.is_terminated,
+        );
         for subscription in self.by_name.values_mut() {
-            subscription.clamp(ledgers.entry_ranges(), &ctx.config.settings);
+            subscription.clamp(&view);
         }
         self.drive_subscriptions(ledgers, ctx);
     }
@@ -291,6 +282,7 @@ impl Subscriptions {
     pub(crate) fn fail_requests(&mut self, reason: &str, ctx: &mut Context<'_>) {
         for subscription in self.by_name.values_mut() {
             subscription.persistence.fail_all(reason, ctx);
+            subscription.dispatcher.cancel_copy(ctx);
             if let Some(seek) = subscription.seek.take() {
                 seek.reject(reason, ctx);
             }
@@ -319,5 +311,24 @@ impl Subscriptions {
         let all = self.by_name.values();
         all.map(|subscription| subscription.dispatcher.unacked())
             .sum()
+    }
+}
+
+fn view_of<'a>(
+    ledgers: &'a Ledgers,
+    config: &'a TopicConfig,
+    delayed_index: Option<&'a DelayedIndex>,
+    is_terminated: bool,
+) -> TopicView<'a> {
+    TopicView {
+        topic: &config.name,
+        settings: &config.settings,
+        entry_ranges: ledgers.entry_ranges(),
+        compacted: ledgers.compacted(),
+        delayed_index,
+        chunks: ledgers.chunks(),
+        max_read_position: ledgers.max_read_position(),
+        buffer: ledgers.buffer(),
+        is_terminated,
     }
 }

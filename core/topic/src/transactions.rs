@@ -2,13 +2,14 @@
 
 use crate::TopicEffect;
 use crate::context::{Caller, ClientKey, Context};
+use crate::subscription::consumers::reject_ack;
 use crate::subscription::transactions::CursorBarrier;
 use hulse_events::log::OpId;
 use hulse_events::transactions::{
     Outcome, TxnAck, TxnCall, TxnId, TxnReply, TxnRequest, TxnResult,
 };
-use hulse_events::{AdminResult, BrokerError, LogRequest};
-use hulse_model::{Instant, Now, SessionId, TopicName};
+use hulse_events::{AckKind, AdminResult, BrokerError, LogRequest, TopicCommand};
+use hulse_model::{ConsumerId, Instant, Now, RequestId, SessionId, TopicName};
 use hulse_transactions::{Host, Requester, Resolver, TransactionSettings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,11 +18,16 @@ use std::time::Duration;
 /// could be told that the topic ends before messages whose commit was confirmed.
 const RECOVERY_WAIT: Duration = Duration::from_secs(3);
 
+/// The most acks that wait behind others. Further ones fail.
+const BEHIND_MAX: usize = 10_000;
+
 /// The part of a topic in transactions. It is created by the first one.
 #[derive(Debug, Default)]
 pub(crate) struct Participation {
     resolver: Resolver,
     waiting: BTreeMap<TxnId, Waiting>,
+    /// Cumulative acks that would cover the messages of a waiting one, in order.
+    behind: Vec<(SessionId, TopicCommand)>,
     /// Outcomes that wait for an append or a seek to complete.
     deferred: BTreeMap<TxnId, Outcome>,
     /// The pending `StoreCommits` of each coordinator, with the buffer's record that it needs.
@@ -73,7 +79,33 @@ impl Participation {
         self.waiting.remove(&id).unwrap_or_default()
     }
 
+    /// Takes a cumulative ack while an earlier ack of its consumer waits. Returns any other command.
+    pub fn hold_back(
+        &mut self,
+        session: SessionId,
+        command: TopicCommand,
+        ctx: &mut Context<'_>,
+    ) -> Option<TopicCommand> {
+        let waits = |consumer_id| {
+            self.waiting
+                .values()
+                .flat_map(|it| &it.acks)
+                .any(|(of, ack)| (*of, ack.consumer_id) == (session, consumer_id))
+        };
+        match cumulative_ack(&command).filter(|(consumer_id, _)| waits(*consumer_id)) {
+            None => return Some(command),
+            Some(_) if self.behind.len() < BEHIND_MAX => self.behind.push((session, command)),
+            Some((consumer_id, request_id)) => reject_ack(session, consumer_id, request_id, ctx),
+        }
+        None
+    }
+
+    pub fn take_behind(&mut self) -> Vec<(SessionId, TopicCommand)> {
+        std::mem::take(&mut self.behind)
+    }
+
     pub fn on_session_closed(&mut self, session: SessionId) {
+        self.behind.retain(|(of, _)| *of != session);
         for waiting in self.waiting.values_mut() {
             waiting.producers.retain(|(of, _)| *of != session);
             waiting.acks.retain(|(of, _)| *of != session);
@@ -136,10 +168,33 @@ impl Participation {
         for (session, ack) in self.waiting.into_values().flat_map(|waiting| waiting.acks) {
             refuse_ack(session, &ack, error.clone(), ctx);
         }
+        for (session, command) in self.behind {
+            cumulative_ack(&command)
+                .into_iter()
+                .for_each(|(consumer_id, request_id)| {
+                    reject_ack(session, consumer_id, request_id, ctx)
+                });
+        }
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
         Instant::earliest(&[self.resolver.next_deadline(), self.recovering_until])
+    }
+}
+
+/// The consumer and the request of a cumulative ack.
+fn cumulative_ack(command: &TopicCommand) -> Option<(ConsumerId, Option<RequestId>)> {
+    match command {
+        TopicCommand::Ack {
+            consumer_id,
+            request_id,
+            kind: AckKind::Cumulative,
+            ..
+        } => Some((*consumer_id, *request_id)),
+        TopicCommand::TransactionalAck(ack) if ack.kind == AckKind::Cumulative => {
+            Some((ack.consumer_id, Some(ack.request_id)))
+        }
+        _ => None,
     }
 }
 

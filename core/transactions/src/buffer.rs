@@ -14,6 +14,8 @@ mod entries;
 mod replay;
 mod reports;
 
+pub use replay::abort_marker;
+
 use crate::Host;
 use crate::journal::{Journal, RecordNumber};
 use entries::Entries;

@@ -25,6 +25,7 @@ var (
 	client       pulsar.Client
 	producers    = map[string]pulsar.Producer{}
 	paddings     = map[string]string{}
+	hasKeys      = map[string]bool{}
 	consumers    = map[string]pulsar.Consumer{}
 	transactions = map[string]pulsar.Transaction{}
 	// By consumer and message.
@@ -77,6 +78,14 @@ func run(words []string) (result string, err error) {
 		for _, name := range words[3:] {
 			err = errors.Join(err, ack(consumers[words[1]], received[[2]string{words[1], name}], transactions[words[2]]))
 		}
+	case "ack-up-to":
+		err = consumers[words[1]].AckCumulative(received[[2]string{words[1], words[3]}])
+	case "nack":
+		for _, name := range words[2:] {
+			consumers[words[1]].Nack(received[[2]string{words[1], name}])
+		}
+	case "seek":
+		err = consumers[words[1]].Seek(pulsar.NewMessageID(-1, -1, -1, 0))
 	case "receive":
 		select {
 		case delivery := <-consumers[words[1]].Chan():
@@ -107,7 +116,7 @@ func openProducer(name, topic string, flags []string) (err error) {
 	options := pulsar.ProducerOptions{
 		Topic: topic, DisableBatching: !slices.Contains(flags, "batches"), BatchingMaxPublishDelay: time.Minute,
 	}
-	paddings[name] = ""
+	paddings[name], hasKeys[name] = "", slices.Contains(flags, "keys")
 	if slices.Contains(flags, "chunks") {
 		options.EnableChunking, options.ChunkMaxMessageSize = true, chunkBytes
 		paddings[name] = strings.Repeat(" ", 2*chunkBytes)
@@ -123,6 +132,7 @@ func subscribe(name, topic string, flags []string) (err error) {
 	options := pulsar.ConsumerOptions{
 		Topic: topic, SubscriptionName: name, SubscriptionInitialPosition: pulsar.SubscriptionPositionEarliest,
 		EnableBatchIndexAcknowledgment: slices.Contains(flags, "indexes"), AckWithResponse: true,
+		ReadCompacted: slices.Contains(flags, "compacted"), NackRedeliveryDelay: 100 * time.Millisecond,
 	}
 	if slices.Contains(flags, "shared") {
 		options.Type = pulsar.Shared
@@ -135,6 +145,9 @@ func send(ctx context.Context, name string, transaction pulsar.Transaction, mess
 	receipts := make(chan error, len(messages))
 	for _, text := range messages {
 		message := &pulsar.ProducerMessage{Payload: []byte(text + paddings[name]), Transaction: transaction}
+		if hasKeys[name] {
+			message.Key = text
+		}
 		producers[name].SendAsync(ctx, message, func(_ pulsar.MessageID, _ *pulsar.ProducerMessage, err error) {
 			receipts <- err
 		})

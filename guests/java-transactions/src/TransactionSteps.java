@@ -27,6 +27,7 @@ public final class TransactionSteps {
     private final String url;
     private final Map<String, Producer<String>> producers = new HashMap<>();
     private final Map<String, String> paddings = new HashMap<>();
+    private final Map<String, Boolean> hasKeys = new HashMap<>();
     private final Map<String, Consumer<String>> consumers = new HashMap<>();
     private final Map<String, Transaction> transactions = new HashMap<>();
     /** By consumer and message. */
@@ -59,6 +60,7 @@ public final class TransactionSteps {
                 client = connect();
             }
             case "producer" -> {
+                hasKeys.put(name, rest.contains("keys"));
                 paddings.put(name, rest.contains("chunks") ? " ".repeat(2 * CHUNK_BYTES) : "");
                 producers.put(name, client.newProducer(Schema.STRING).topic(words[2])
                         .enableBatching(rest.contains("batches")).batchingMaxPublishDelay(1, TimeUnit.MINUTES)
@@ -68,6 +70,7 @@ public final class TransactionSteps {
                     .subscriptionName(name).subscriptionInitialPosition(SubscriptionInitialPosition.Earliest)
                     .subscriptionType(rest.contains("shared") ? SubscriptionType.Shared : SubscriptionType.Exclusive)
                     .enableBatchIndexAcknowledgment(rest.contains("indexes")).isAckReceiptEnabled(true)
+                    .readCompacted(rest.contains("compacted")).negativeAckRedeliveryDelay(100, TimeUnit.MILLISECONDS)
                     .acknowledgmentGroupTime(0, TimeUnit.SECONDS).subscribe());
             case "close" -> consumers.get(name).close();
             case "begin" -> {
@@ -85,6 +88,12 @@ public final class TransactionSteps {
                     await(consumers.get(name).acknowledgeAsync(id, transactions.get(words[2])));
                 }
             }
+            case "ack-list" -> await(consumers.get(name).acknowledgeAsync(
+                    rest.stream().map(message -> received.get(List.of(name, message)).getMessageId()).toList(),
+                    transactions.get(words[2])));
+            case "nack" -> Arrays.stream(words).skip(2)
+                    .forEach(message -> consumers.get(name).negativeAcknowledge(received.get(List.of(name, message))));
+            case "seek" -> consumers.get(name).seek(MessageId.earliest);
             case "ack-up-to" -> await(consumers.get(name).acknowledgeCumulativeAsync(
                     received.get(List.of(name, words[3])).getMessageId(), transactions.get(words[2])));
             case "receive" -> {
@@ -128,6 +137,9 @@ public final class TransactionSteps {
         List<Future<MessageId>> receipts = new ArrayList<>();
         for (String message : messages) {
             var builder = transaction == null ? producer.newMessage() : producer.newMessage(transaction);
+            if (hasKeys.get(name)) {
+                builder.key(message);
+            }
             receipts.add(builder.value(message + paddings.get(name)).sendAsync());
         }
         producer.flushAsync();

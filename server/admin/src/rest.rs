@@ -16,6 +16,7 @@ mod forwarded;
 mod isolation_policies;
 mod lag;
 mod lookup;
+mod message_id;
 mod message_index;
 pub(crate) mod messages;
 mod metrics;
@@ -34,6 +35,7 @@ mod publish;
 mod resource_quotas;
 mod schemas;
 mod status;
+mod subscription_control;
 mod subscription_cursors;
 mod subscriptions;
 mod tenants;
@@ -86,6 +88,7 @@ pub fn routes() -> Vec<Route> {
         resource_quotas::declare,
         schemas::declare,
         status::declare,
+        subscription_control::declare,
         subscription_cursors::declare,
         subscriptions::declare,
         tenants::declare,

@@ -203,6 +203,33 @@ describe("without authentication", { timeout: 500_000 }, () => {
     consumer.close();
   });
 
+  it("pauses and resumes, skips one message, releases and redrives", async () => {
+    await fillTopic("control", "s", 3);
+    await admin("PUT", `${TOPICS}/control-s-DLQ`);
+    await tab.go("subscription", { topic: "control", subscription: "s" });
+    const { ledgerId, entryId } = await admin("GET", `${TOPICS}/control/lastMessageId`);
+    const change = async (verb, notice, fill) => {
+      await tab.press(`${verb}…`);
+      await fill?.();
+      if (fill) await tab.press("Review");
+      await tab.page.getByRole("dialog").getByRole("button", { name: verb, exact: true }).click();
+      await tab.shows("#notice", notice);
+    };
+    await change("Pause", "Paused s.");
+    await tab.shows("main", "the subscription is paused");
+    await tab.screenshot("paused");
+    await change("Resume", "Resumed s.");
+    await change("Skip", `Skipped message ${ledgerId}:${entryId}`, async () => {
+      await tab.field("What to skip").selectOption("id");
+      await tab.field("Message id").fill(`${ledgerId}:${entryId}`);
+    });
+    assert.equal(await backlog("control"), 2);
+    await change("Release", "Released all", () => tab.field("What to release").selectOption("all"));
+    await change("Redrive", "Returning the dead letters to s.", () => tab.field("Dead-letter topic").fill(""));
+    const { subscriptions } = await admin("GET", `${TOPICS}/control-s-DLQ/stats`);
+    assert.match(Object.keys(subscriptions).join(), /^hulse\.redrive\.s\./);
+  });
+
   it("skips and resets only after a confirmation, by keyboard", async () => {
     await fillTopic("cursor", "s", 12);
     await tab.go("subscription", { topic: "cursor", subscription: "s" });

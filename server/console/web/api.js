@@ -8,7 +8,7 @@ import { pathOf } from "./names.js";
 /** @typedef {{query: URLSearchParams, signal: AbortSignal, identity: Identity}} Visit One visit to a page. */
 /** @typedef {{producerName: string, address: string, clientVersion: string, accessMode: string, connectedSince: string}} ProducerStats */
 /** @typedef {{consumerName: string, address: string, clientVersion: string, availablePermits: number, unackedMessages: number, msgOutCounter: number, blockedConsumerOnUnackedMsgs: boolean, lastAckedTimestamp: number}} ConsumerStats */
-/** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
+/** @typedef {{type: string, msgBacklog: number, msgOutCounter: number, isDurable: boolean, paused?: boolean, activeConsumerName?: string, nonContiguousDeletedMessagesRanges: number, consumers: ConsumerStats[]}} SubscriptionStats */
 /** @typedef {{id: string, firstMessage: string, owner: string | null, ageMillis: number | null, timeoutMillis: number | null}} Transaction */
 /** @typedef {{msgInCounter: number, msgOutCounter: number, storageSize: number, backlogSize: number, ownerBroker?: string, oldestTransaction?: Transaction, publishers: ProducerStats[], subscriptions: Record<string, SubscriptionStats>, partitions?: Record<string, TopicStats>}} TopicStats */
 /** @typedef {{rateIn: number, rateOut: number, throughputIn: number, throughputOut: number, ackRate: number, lag: number, oldestAgeMillis: number | null, storageBytes: number, producers: number, consumers: number, stalled: boolean}} Figures */

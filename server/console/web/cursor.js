@@ -1,4 +1,4 @@
-// Resets a subscription, or skips its messages.
+// Resets or pauses a subscription, skips or releases its messages, and returns its dead letters.
 
 import { post } from "./api.js";
 import { openChange } from "./dialog.js";
@@ -81,14 +81,76 @@ export function openReset(cursor) {
   });
 }
 
+/**
+ * @param {Cursor} cursor
+ * @param {string} action
+ * @param {Record<string, string>} query
+ */
+function control({ topic, subscription }, action, query = {}) {
+  return post(`hulse/control/${subscriptionPath(topic, subscription)}/${action}?${new URLSearchParams(query)}`);
+}
+
+/** @param {Cursor} cursor */
+function idInput({ partitions }) {
+  return h("input", { required: true, placeholder: partitions > 0 ? "LEDGER:ENTRY:PARTITION" : "LEDGER:ENTRY" });
+}
+
+/**
+ * @param {Cursor} cursor
+ * @param {boolean} isPaused Whether it is now.
+ */
+export function openPause(cursor, isPaused) {
+  const [verb, warning] = isPaused
+    ? ["Resume", "Its consumers receive the backlog."]
+    : ["Pause", "Its consumers stay connected and may acknowledge, but receive nothing. The backlog grows."];
+  openChange(`${verb} subscription`, verb, [], () => ({
+    summary: summary(cursor, verb, warning),
+    run: () => control(cursor, verb.toLowerCase()).then(() => `${verb}d ${cursor.subscription}.`),
+  }));
+}
+
+/** @param {Cursor} cursor */
+export function openRelease(cursor) {
+  const id = idInput(cursor);
+  const { chosen, fields } = choice("What to release", [["id", "One message", id, "Message id"], ["all", "All delayed and backed-off messages"]]);
+  openChange("Release messages", "Release", fields, () => {
+    const message = chosen.value === "id" && id.value.trim();
+    const what = message === false ? "all delayed and backed-off messages" : `message ${message}`;
+    return {
+      summary: summary(cursor, `Release ${what}`, "Released messages are delivered now, before their time."),
+      run: () => control(cursor, "release", message === false ? {} : { message }).then(() => `Released ${what} of ${cursor.subscription}.`),
+    };
+  });
+}
+
+/** @param {Cursor} cursor */
+export function openRedrive(cursor) {
+  const input = h("input", { placeholder: "That of the subscription" });
+  openChange("Return dead letters", "Redrive", [field("Dead-letter topic", input)], () => {
+    const from = input.value.trim() && parseTopic(input.value.trim()).name;
+    return {
+      summary: summary(cursor, `Return the dead letters${from && ` from ${from}`}`, "They are published again, for this subscription alone."),
+      run: () => control(cursor, "redrive", from ? { from } : {}).then(() => `Returning the dead letters to ${cursor.subscription}.`),
+    };
+  });
+}
+
 /** @param {Cursor} cursor */
 export function openSkip(cursor) {
+  const id = idInput(cursor);
   const count = h("input", { type: "number", min: 1, max: 1e9, value: 1, required: true });
   /** @type {Parameters<typeof choice>[1]} */
-  const choices = [["all", "The whole backlog"]];
+  const choices = [["all", "The whole backlog"], ["id", "One message, also a delayed one", id, "Message id"]];
   if (cursor.partitions === 0) choices.unshift(["some", "The next entries", count, "Entries (a batch is one entry)"]);
   const { chosen, fields } = choice("What to skip", choices);
   openChange("Skip messages", "Skip", fields, () => {
+    const message = id.value.trim();
+    if (chosen.value === "id") {
+      return {
+        summary: summary(cursor, `Skip message ${message}`, LOST),
+        run: () => control(cursor, "skip", { message }).then(() => `Skipped message ${message} of ${cursor.subscription}.`),
+      };
+    }
     const [what, action] = chosen.value === "all"
       ? ["the whole backlog", "skip_all"]
       : [counted(count.valueAsNumber, "entry", "entries"), `skip/${count.valueAsNumber}`];

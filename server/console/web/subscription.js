@@ -3,13 +3,13 @@
 import { ackHoles } from "./ack-holes.js";
 import { get, own, partitionCount, stats } from "./api.js";
 import { Chart } from "./chart.js";
-import { openReset, openSkip } from "./cursor.js";
+import { openPause, openRedrive, openRelease, openReset, openSkip } from "./cursor.js";
 import { badge, button, definitions, failure, h, heading, note, patch, section, submitting } from "./dom.js";
 import { duration, number } from "./format.js";
 import { lagOf } from "./lag.js";
 import { openDeleteSubscription } from "./manage.js";
 import { messagesSection } from "./messages.js";
-import { localName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
+import { localName, parentName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll, refresh } from "./poll.js";
 import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
@@ -18,7 +18,7 @@ import { transactionsSection } from "./transactions.js";
 /** @typedef {{topic: string, message: string | null, reason: string, text: string}} Reason */
 
 /** The reasons of `hulse why` that need no attention. */
-const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered", "pending-ack", "aborted"];
+const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered", "pending-ack", "aborted", "finishing", "copy-in-progress", "after-redrive"];
 
 /**
  * @param {import("./names.js").Topic} topic
@@ -100,8 +100,11 @@ export async function subscriptionPage({ query, signal, identity }) {
   let lag;
   /** @type {string | undefined} */
   let type;
+  let isPaused = false;
+  const cursor = { topic, partitions, subscription: name };
+  const pause = button("Pause…", () => openPause(cursor, isPaused));
   const showTiles = () => patch(tiles, definitions("tiles", [
-    ["Type", type ?? "–"],
+    ["Type", [type ?? "–", isPaused && badge("paused", "warn")]],
     ["Lag (messages)", lag ? `${lag.guessed > 0 ? "about " : ""}${number(lag.messages)}` : "–"],
     ["In flight", number(lag?.inFlight)],
     ["Oldest", duration(lag?.oldestAgeMillis)],
@@ -118,6 +121,8 @@ export async function subscriptionPage({ query, signal, identity }) {
   poll(signal, errors, async () => {
     const { found, total } = await read();
     type = total.type === "None" ? undefined : total.type;
+    isPaused = total.paused === true;
+    pause.textContent = isPaused ? "Resume…" : "Pause…";
     showTiles();
     rateChart.add([["Published", rates.of("in", found.msgInCounter)], ["Delivered", rates.of("out", total.msgOutCounter)], ["Acknowledged", lag?.drainRate]]);
     const parts = Object.entries(found.partitions ?? { [topic.name]: found })
@@ -142,10 +147,15 @@ export async function subscriptionPage({ query, signal, identity }) {
   }
   lagChart.element.append(lagErrors);
 
-  const cursor = { topic, partitions, subscription: name };
   return [
     heading([...trailOf(topic), topicLink(topic.name)], name,
-      topic.isPersistent && [button("Reset…", () => openReset(cursor)), button("Skip…", () => openSkip(cursor))],
+      topic.isPersistent && [
+        pause,
+        button("Reset…", () => openReset(cursor)),
+        button("Skip…", () => openSkip(cursor)),
+        button("Release…", () => openRelease(cursor)),
+        !parentName(topic.name) && button("Redrive…", () => openRedrive(cursor)),
+      ],
       button("Delete…", () => read().then(({ total }) => openDeleteSubscription(topic, name, total), (error) => patch(errors, failure(error))))),
     errors,
     tiles,

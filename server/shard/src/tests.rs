@@ -107,6 +107,7 @@ impl Fixture {
         self.queue(
             topic,
             TopicCommand::Publish(Publish {
+                is_chunk: false,
                 producer_id: 1,
                 sequence_id,
                 highest_sequence_id: None,

@@ -89,17 +89,22 @@ fn explain(world: &World, text: &str) -> Option<Known> {
         Some(Known::OffloadAfterRestore)
     } else if is_restored && text.contains("records of its transactions are lost") {
         Some(Known::CoordinatorsAfterRestore)
+    } else if is_restored && text.contains("Namespace sim/ns is deleted") {
+        Some(Known::NamespaceStaysDeleted)
     } else if names_revived_ledgers(world, text) {
         Some(Known::DeletedLedgerAfterRestore)
+    } else if is_restored && world.has(Switch::Decommissioning) && text.contains("no such entry") {
+        Some(Known::DecommissionedAfterRestore)
     } else if world.plan.sites() > 1
         && text.contains("refused the producer: Cannot create producer on topic with backlog quota")
     {
         Some(Known::QuotasBlockEachOther)
-    } else if world.has(Switch::Chunks)
-        && text.contains("producers are rejected until")
-        && text.contains("has not acknowledged it")
+    } else if world.plan.sites() > 1
+        && text.contains("whose producer has not sent the rest")
+        && all_topics(world)
+            .any(|(site, topic)| world.model(|it| it.may_be_terminated(site, topic)))
     {
-        Some(Known::QuotaBlocksHalfMessage)
+        Some(Known::RelayedIncomplete)
     } else if text.contains("the remote refused the producer: Topic was already terminated")
         && (text.contains("producers are rejected until") || text.contains("entries to replay"))
         || is_edge_terminated && text.contains("producers are rejected until subscription 'edge'")

@@ -46,12 +46,18 @@ known! {
     "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them."
     TerminatedDestination []
     "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota."
+    RelayedIncomplete []
+    "Only later messages of its source show that a relayed chunked message will not be continued. A terminated topic has none."
     UnsavedAcks []
     "Acks without a receipt, and those of dead letters and filters, are stored a second later. A fault brings their backlog back."
     SchemaAfterRestore []
     "Apache's bookies do not know what a ledger is for, so a restore loses newer schema versions, although messages of them remain."
     SchemaDuringRestore []
     "A broker that keeps running through a rollback lacks the newer schema versions until `accept-restore`."
+    ChunksAfterRestore []
+    "A restore can lose some chunks of a message, or the index that knows them."
+    DecommissionedAfterRestore []
+    "Entries that went to another bookie after the backup are lost if that is decommissioned before they are repaired."
     UnnoticedRestore []
     "Bookies that could not write to the metadata store since the backup do not notice its restore."
 
@@ -61,22 +67,8 @@ known! {
     "A deletion without force removes some partitions before a client on another makes it fail. The rest follow later."
     SchemaOfDeletedTopic [Schemas, TopicDeletion, AutoCreation, Force, Latency]
     "A producer that connects during a deletion keeps a schema version that the new topic does not have."
-    ChunkStoredTwice [Chunks, Deduplication, ProducerChurn]
-    "With deduplication, a resent chunk other than the last is stored twice."
-    CumulativeAckCutsMessage [Chunks, Exclusive, CumulativeAcks, ConsumerChurn]
-    "A cumulative ack covers the first chunks of a later message, which the next consumer never gets."
-    CursorCutsMessage [Chunks, Skip, SlowConsumers]
-    "Skipping, seeking, TTL and eviction remove a message's first chunks and deliver the rest."
-    DelayedChunksOutOfOrder [Chunks, Delays, Shared, Unloads, SmallLimits]
-    "The chunks of a delayed message become due one by one, so the last can come before the others."
-    ExpiryOutOfOrder [Ttl, Regions, SlowConsumers, ConsumerChurn, NetworkPartitions]
-    "TTL removes everything up to an expired message, also newer ones that a resent or replicated message has followed."
-    QuotaBlocksHalfMessage [Chunks, Quotas, Bursts, SlowConsumers, Exclusive]
-    "A quota refuses a message's last chunks, while its first ones keep the backlog above the quota."
-    CumulativeAckCoversTransaction [Transactions, Exclusive, CumulativeAcks, ConsumerChurn]
-    "A cumulative ack covers what another transaction holds, which is lost if that aborts."
-    FilterSkipsHeldBatch [Transactions, Filters, Batches, Shared, Seek]
-    "A filter does not apply to a batch of which a transaction has acknowledged a part."
+    NamespaceStaysDeleted [Cluster, Restore, NamespaceDeletion, Force]
+    "No broker resumes a namespace's forced deletion, so a backup from its midst leaves it closed until that is repeated."
     QuotasBlockEachOther [Regions, Quotas, ReplicatedSubscriptions, Bursts, NetworkPartitions]
     "Each region's replicator has a backlog above the quota, so each refuses the other's for good."
     TerminatedKeepsLedger [Termination]

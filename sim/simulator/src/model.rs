@@ -9,10 +9,12 @@
 //! | `subscriptions` | What was acknowledged, and what is therefore still *owed* |
 //! | `deliveries` | Whether a delivery is allowed |
 //! | `changes` | Deletions, seeks, restores and other requests that take something away |
+//! | `control` | What a pause, a skip, a release and a redrive must do |
 //! | `transactions` | The outcome of each |
 //! | `table` | What a compacted view holds |
 
 mod changes;
+mod control;
 mod deliveries;
 mod messages;
 mod subscriptions;
@@ -21,7 +23,9 @@ mod transactions;
 
 pub use changes::{Answer, Effect, Scope};
 pub use deliveries::{DELAY_TICK, Delivery, Session};
-pub use messages::{Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name};
+pub use messages::{
+    CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
+};
 pub use subscriptions::{Subscription, SubscriptionKind};
 
 use crate::exceptions::Known;
@@ -47,6 +51,7 @@ pub struct Model {
     subscriptions: Vec<subscriptions::SubscriptionState>,
     changes: Vec<changes::Change>,
     transactions: Vec<transactions::Transaction>,
+    has_redriven: bool,
     findings: Vec<Finding>,
 }
 
@@ -61,6 +66,7 @@ impl Model {
             subscriptions: Vec::new(),
             changes: Vec::new(),
             transactions: Vec::new(),
+            has_redriven: false,
             findings: Vec::new(),
         }
     }

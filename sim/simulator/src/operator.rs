@@ -1,10 +1,12 @@
 //! The operator, who uses the admin API and the commands of `hulse cluster`.
 
+mod control;
 mod provisioning;
 mod restore;
 mod servers;
 mod topics;
 
+pub use control::lift_holds;
 pub use provisioning::{IDLE_NAMESPACE, NAMESPACE, provision, set_up};
 pub use servers::{check_ledgers, flip_bit, replace_damaged_disks};
 
@@ -14,12 +16,15 @@ use crate::{dice, outcome};
 use tokio::task::spawn_local;
 
 /// The features that need an operator's requests.
-const REQUESTED: [Switch; 9] = [
+const REQUESTED: [Switch; 12] = [
     Switch::PartitionGrowth,
     Switch::RateLimits,
     Switch::Compaction,
     Switch::Seek,
     Switch::Skip,
+    Switch::Pause,
+    Switch::Release,
+    Switch::Redrive,
     Switch::Termination,
     Switch::SubscriptionDeletion,
     Switch::TopicDeletion,
@@ -31,7 +36,7 @@ pub fn start(world: &'static World) {
     let all = world.plan.switches.iter().copied();
     for action in all.filter(|it| it.kind() == Kind::Operation || REQUESTED.contains(it)) {
         let interval = match action {
-            Switch::Unloads | Switch::BundleMoves | Switch::Compaction => {
+            Switch::Unloads | Switch::BundleMoves | Switch::Compaction | Switch::Release => {
                 world.plan.fault_millis() / 3
             }
             Switch::Restore => world.plan.fault_millis() / 2,

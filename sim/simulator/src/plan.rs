@@ -30,7 +30,13 @@ impl Plan {
             (Switch::Regions | Switch::EdgeLink | Switch::ApacheBookies, _) => 15,
             (Switch::Restore, _) => 25,
             // Few seeds have what these need.
-            (Switch::ReplicatedSubscriptions | Switch::PartitionGrowth | Switch::Force, _) => 50,
+            (
+                Switch::ReplicatedSubscriptions
+                | Switch::PartitionGrowth
+                | Switch::Force
+                | Switch::Redrive,
+                _,
+            ) => 50,
             (_, Kind::Feature | Kind::Habit) => features,
             (_, Kind::Fault | Kind::Operation) => faults * 2 / 3,
         };

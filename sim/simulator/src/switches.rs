@@ -44,7 +44,7 @@ switches! {
         SmallLimits, Partitions, PartitionGrowth: Partitions, AutoCreation, Exclusive, Failover, Shared,
         KeyShared, Readers, ExclusiveProducers, Batches, Chunks, Deduplication, Delays, Filters,
         DeadLetters, Backoff, Schemas, Ttl, Retention, Quotas, RateLimits, Compaction, Offload,
-        Transactions, EntryMetadata, IdleTopics, Seek, Skip, Termination, SubscriptionDeletion,
+        Transactions, EntryMetadata, IdleTopics, Seek, Skip, Pause, Release, Redrive: DeadLetters, Termination, SubscriptionDeletion,
         TopicDeletion, NamespaceDeletion, Force,
     }
     Habit {

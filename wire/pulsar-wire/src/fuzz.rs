@@ -86,6 +86,12 @@ pub fn fuzz_peek(data: &[u8]) {
 pub fn assert_same(peeked: &peek::MetadataPeek<'_>, decoded: &MessageMetadata) {
     let key = peeked.partition_key.map(String::from_utf8_lossy);
     assert_eq!(key.as_deref(), decoded.partition_key.as_deref());
+    let mut addressees = decoded.replicate_to.iter().rev();
+    let only_for = addressees.find_map(|it| it.strip_prefix(peek::ONLY_FOR_PREFIX));
+    assert_eq!(
+        peeked.only_for.map(String::from_utf8_lossy).as_deref(),
+        only_for
+    );
     let expected = peek::MetadataPeek {
         producer_name: decoded.producer_name(),
         sequence_id: decoded.sequence_id(),
@@ -106,6 +112,7 @@ pub fn assert_same(peeked: &peek::MetadataPeek<'_>, decoded: &MessageMetadata) {
         uuid: decoded.uuid.as_deref(),
         num_chunks_from_msg: decoded.num_chunks_from_msg,
         chunk_id: decoded.chunk_id,
+        only_for: peeked.only_for,
         total_chunk_msg_size: decoded.total_chunk_msg_size,
     };
     assert_eq!(*peeked, expected);

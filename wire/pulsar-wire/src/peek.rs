@@ -11,6 +11,10 @@ use crate::proto::CompressionType;
 use crate::scan::{Fields, Malformed};
 use crate::validate::MissingField;
 
+/// In `replicate_to`, this and a subscription's name address a message to that subscription alone. Only
+/// a broker that returns a dead letter may send it.
+pub const ONLY_FOR_PREFIX: &str = "hulse.subscription:";
+
 /// The MessageMetadata fields that the broker acts on. Strings and bytes borrow from the metadata.
 /// A field is an `Option` if its presence matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -55,6 +59,8 @@ pub struct MetadataPeek<'a> {
     pub chunk_id: Option<i32>,
     /// Size of the whole chunked message, in bytes.
     pub total_chunk_msg_size: Option<i32>,
+    /// The only subscription that gets the message: see [`ONLY_FOR_PREFIX`].
+    pub only_for: Option<&'a [u8]>,
 }
 
 /// The reason a MessageMetadata is invalid.
@@ -75,6 +81,11 @@ impl MetadataPeek<'_> {
             .and_then(|count| u32::try_from(count).ok())
             .unwrap_or(1)
             .max(1)
+    }
+
+    /// Whether the entry is one of several chunks of a message.
+    pub fn is_chunk(&self) -> bool {
+        self.num_chunks_from_msg > Some(1) && self.uuid.is_some() && self.chunk_id.is_some()
     }
 
     /// Whether more chunks of its message follow.
@@ -111,7 +122,13 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
                 peek.encrypted = true;
                 keep_first(&mut missing_inside, check_encryption_keys(field.bytes()?)?);
             }
-            5 | 7 | 14 | 15 | 16 | 32 => drop(field.bytes()?),
+            7 => {
+                peek.only_for = field
+                    .bytes()?
+                    .strip_prefix(ONLY_FOR_PREFIX.as_bytes())
+                    .or(peek.only_for)
+            }
+            5 | 14 | 15 | 16 | 32 => drop(field.bytes()?),
             17 => peek.partition_key_b64_encoded = field.bool()?,
             18 => peek.ordering_key = Some(field.bytes()?),
             19 => peek.deliver_at_time_ms = Some(field.varint()? as i64),

@@ -56,6 +56,26 @@ pub fn origin(metadata: &[u8]) -> Origin<'_> {
     origin
 }
 
+/// Whether [`OWN_SEQUENCE_ID_PROPERTY`] names the producer of this encoded metadata.
+pub fn has_own_sequence_id(metadata: &[u8]) -> bool {
+    crate::lenient::message_metadata(metadata).is_ok_and(|metadata| {
+        let mut properties = metadata.properties.iter();
+        properties
+            .any(|it| it.key() == OWN_SEQUENCE_ID_PROPERTY && it.value == metadata.producer_name)
+    })
+}
+
+/// Whether a producer has the name that the edge link forwards with: `EDGE@NUMBER-HASH`.
+#[must_use]
+pub fn is_edge_link(producer_name: &str) -> bool {
+    let parts = producer_name
+        .rsplit_once('@')
+        .and_then(|(_, rest)| rest.split_once('-'));
+    parts.is_some_and(|(number, hash)| {
+        number.parse::<u64>().is_ok() && hash.len() == 8 && u32::from_str_radix(hash, 16).is_ok()
+    })
+}
+
 fn position_in(property: &[u8]) -> Option<(u64, u64)> {
     let part = |number| {
         let mut fields = Fields::new(property).map_while(Result::ok);

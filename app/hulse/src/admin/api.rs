@@ -17,10 +17,10 @@ pub struct Api {
     is_json: bool,
 }
 
-/// The option of the commands that delete data.
+/// The option of the commands that cannot be undone.
 #[derive(Args)]
 pub struct Consent {
-    /// Do not ask before deleting data
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

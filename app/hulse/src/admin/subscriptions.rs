@@ -1,5 +1,7 @@
 //! `hulse subscriptions`.
 
+mod control;
+
 use super::api::{Api, Consent, segment};
 use super::error::unless;
 use super::report::{Report, cell, items, members, rate};
@@ -9,6 +11,7 @@ use super::{AdminError, Result};
 use crate::units::{Start, exact_duration, parse_duration, parse_start};
 use crate::{Position, exit};
 use clap::{Args, Subcommand, value_parser};
+use control::Control;
 use hulse_model::TopicName;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -46,16 +49,39 @@ pub enum Command {
         #[arg(long, value_name = "POSITION", value_parser = parse_start)]
         to: Start,
     },
-    /// Acknowledge the first entries of the backlog, or all
+    /// Acknowledge one message, the first entries of the backlog, or all
     Skip {
         #[command(flatten)]
         change: Change,
         /// How many entries; a batch is one. Of a partitioned topic, name one partition
-        #[arg(short = 'n', long, value_name = "N", required_unless_present = "all", value_parser = value_parser!(i32).range(1..))]
+        #[arg(short = 'n', long, value_name = "N", required_unless_present_any = ["all", "message_id"], value_parser = value_parser!(i32).range(1..))]
         count: Option<i32>,
         /// The whole backlog
         #[arg(long, conflicts_with = "count")]
         all: bool,
+        /// One message, also a delayed one: `LEDGER:ENTRY[:PARTITION[:INDEX]]`
+        #[arg(long, value_name = "ID", conflicts_with_all = ["count", "all"])]
+        message_id: Option<String>,
+    },
+    /// Stop delivery; consumers stay connected and may acknowledge
+    Pause(Names),
+    /// Continue delivery after a pause
+    Resume(Names),
+    /// Make the delayed and backed-off messages due now
+    Release {
+        #[command(flatten)]
+        change: Change,
+        /// Only this message: `LEDGER:ENTRY[:PARTITION]`
+        #[arg(long, value_name = "ID")]
+        message_id: Option<String>,
+    },
+    /// Return the dead letters to this subscription, and to no other
+    Redrive {
+        #[command(flatten)]
+        change: Change,
+        /// The dead-letter topic [default: that of the subscription's policy, or TOPIC-SUBSCRIPTION-DLQ]
+        #[arg(long, value_name = "TOPIC")]
+        from: Option<String>,
     },
     /// Acknowledge the messages that are older than a duration
     Expire {
@@ -170,6 +196,19 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             )
         }
         Command::Reset { change, to } => reset(api, change, to),
+        Command::Pause(names) => Control::find(api, names)?.pause(true),
+        Command::Resume(names) => Control::find(api, names)?.pause(false),
+        Command::Release { change, message_id } => {
+            Control::find(api, change.names)?.release(message_id, &change.consent)
+        }
+        Command::Redrive { change, from } => {
+            Control::find(api, change.names)?.redrive(from, &change.consent)
+        }
+        Command::Skip {
+            change,
+            message_id: Some(id),
+            ..
+        } => Control::find(api, change.names)?.skip(&id, &change.consent),
         Command::Skip { change, count, .. } => {
             let (what, route, scope) = match count {
                 Some(count) => {
@@ -263,7 +302,12 @@ pub fn add_table(report: Report, subscriptions: &Value) -> Report {
     let rows = members(subscriptions).map(|(name, it)| {
         let fields = ["type", "msgBacklog", "unackedMessages"];
         let [kind, backlog, unacked] = fields.map(|field| cell(&it[field]));
-        let kind = kind.replace("None", "-");
+        let kind = kind.replace("None", "-")
+            + if it["paused"] == true {
+                " (paused)"
+            } else {
+                ""
+            };
         let consumers = items(&it["consumers"]).len().to_string();
         [
             name.clone(),

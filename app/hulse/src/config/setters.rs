@@ -317,6 +317,9 @@ const SETTERS: &[(&str, Setter)] = &[
     ("ttlDurationDefaultInSeconds", |s, v| {
         set(&mut s.topics.message_ttl, limit(v).map(Duration::from_secs))
     }),
+    ("hulse.chunkedMessageTimeoutSeconds", |s, v| {
+        set(&mut s.topics.chunked_message_timeout, seconds(v))
+    }),
     ("messageExpiryCheckIntervalInMinutes", |s, v| {
         set(&mut s.topics.expiry_check_interval, minutes(v))
     }),

@@ -41,6 +41,7 @@ mod round_trips;
 mod schemas;
 mod stale_metadata;
 mod start_and_stop;
+mod subscription_control;
 mod suspend;
 mod tls;
 mod top;

@@ -167,7 +167,9 @@ impl PendingAcks {
 }
 
 impl Hold {
-    fn taken(&self) -> AckSet {
+    /// The messages of its batch that it holds. Empty if it holds the whole entry.
+    #[must_use]
+    pub fn taken(&self) -> AckSet {
         difference(&AckSet::full(self.size), &self.remaining)
     }
 }
@@ -181,7 +183,9 @@ fn difference(one: &AckSet, other: &AckSet) -> AckSet {
     combine(one, other, |one, other| one & !other)
 }
 
-fn union(one: &AckSet, other: &AckSet) -> AckSet {
+/// The messages that are in either set.
+#[must_use]
+pub fn union(one: &AckSet, other: &AckSet) -> AckSet {
     combine(one, other, |one, other| one | other)
 }
 

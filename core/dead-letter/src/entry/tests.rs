@@ -31,6 +31,7 @@ fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> 
         op_id: 1,
         target: TopicName::parse("graves").unwrap(),
         subscription: "sub".to_owned(),
+        is_redrive: false,
         initial_subscription: Some("kept".to_owned()),
         role: None,
         entry: StoredEntry {

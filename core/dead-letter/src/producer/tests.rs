@@ -8,13 +8,16 @@ use hulse_events::{
 use hulse_model::{Now, Position, SessionId, ShardId, TopicName};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
-use hulse_pulsar_wire::proto::MessageMetadata;
+use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
 
 struct Fixture {
     producer: DeadLetterProducer,
     /// Emitted commands, with the local name of their topic.
     commands: Vec<(String, TopicCommand)>,
     responses: Vec<(u64, Result<(), DeadLetterError>)>,
+    /// The latest of each.
+    request_id: u64,
+    producer_id: u64,
 }
 
 impl Fixture {
@@ -23,6 +26,8 @@ impl Fixture {
             producer: DeadLetterProducer::new(ShardId(2)),
             commands: Vec::new(),
             responses: Vec::new(),
+            request_id: 0,
+            producer_id: 0,
         }
     }
 
@@ -34,11 +39,17 @@ impl Fixture {
             match effect {
                 DeadLetterEffect::Command(to) => {
                     assert_eq!(to.session, session_of(ShardId(2)));
+                    match &to.command {
+                        TopicCommand::FindTopic { request_id, .. }
+                        | TopicCommand::Schema { request_id, .. } => self.request_id = *request_id,
+                        TopicCommand::AddProducer(add) => self.producer_id = add.producer_id,
+                        _ => {}
+                    }
                     self.commands
                         .push((to.topic.local().to_owned(), to.command));
                 }
                 DeadLetterEffect::Response(topic, response) => {
-                    assert_eq!(topic.local(), "t");
+                    assert!(["t", "orders-sub-DLQ"].contains(&topic.local()));
                     self.responses
                         .push((response.op_id, response.result.map(drop)));
                 }
@@ -55,10 +66,15 @@ impl Fixture {
         self.handle(DeadLetterInput::Request(from, request(op_id, entry)));
     }
 
-    fn request_chunk(&mut self, op_id: u64, uuid: &str, after: Option<u64>) {
-        let uuid = uuid.to_owned();
+    /// `place` is the chunk's id, of three.
+    fn request_chunk(&mut self, op_id: u64, uuid: &str, place: u32) {
+        let chunk = DeadLetterChunk {
+            uuid: uuid.to_owned(),
+            is_first: place == 0,
+            is_last: place == 2,
+        };
         let request = DeadLetterRequest {
-            chunk: Some(DeadLetterChunk { uuid, after }),
+            chunk: Some(chunk),
             ..request(op_id, entry(10, None))
         };
         self.handle(DeadLetterInput::Request(
@@ -67,23 +83,29 @@ impl Fixture {
         ));
     }
 
-    /// The transfers that have started.
-    fn take_lookups(&mut self) -> Vec<u64> {
-        let id = |(_, command)| match command {
-            TopicCommand::FindTopic { request_id, .. } => Some(request_id),
+    /// The uuid and sequence id of each published entry, and `close` for a closed producer.
+    fn take_published(&mut self) -> String {
+        let text = |(_, command)| match command {
+            TopicCommand::Publish(it) => Some(format!(
+                "{}{}",
+                metadata_of(&it.entry)?.uuid(),
+                it.sequence_id
+            )),
+            TopicCommand::CloseProducer { .. } => Some("close".to_owned()),
             _ => None,
         };
-        self.take().into_iter().filter_map(id).collect()
+        Vec::from_iter(self.take().into_iter().filter_map(text)).join(" ")
     }
 
-    fn found(&mut self, request_id: u64, partitions: u32) {
+    fn found(&mut self, partitions: u32) {
         self.send_event(SessionEvent::TopicFound {
-            request_id,
+            request_id: self.request_id,
             partitions,
         });
     }
 
-    fn ready(&mut self, id: u64, last_sequence_id: i64) {
+    fn ready(&mut self, last_sequence_id: i64) {
+        let id = self.producer_id;
         self.send_event(SessionEvent::ProducerReady {
             request_id: id,
             producer_id: id,
@@ -94,9 +116,9 @@ impl Fixture {
         });
     }
 
-    fn stored(&mut self, producer_id: u64) {
+    fn stored(&mut self) {
         self.send_event(SessionEvent::Stored {
-            producer_id,
+            producer_id: self.producer_id,
             sequence_id: 0,
             highest_sequence_id: None,
             position: Position::new(9, 9),
@@ -113,6 +135,7 @@ fn request(op_id: u64, entry: Bytes) -> DeadLetterRequest {
         op_id,
         target: TopicName::parse("graves").unwrap(),
         subscription: "sub".to_owned(),
+        is_redrive: false,
         initial_subscription: Some("kept".to_owned()),
         role: None,
         entry: StoredEntry {
@@ -174,7 +197,7 @@ fn source_gets_response_after_entry_is_stored() {
             }
         )]
     ));
-    fixture.found(1, 3);
+    fixture.found(3);
     let commands = fixture.take();
     let [(to, TopicCommand::AddProducer(add))] = &commands[..] else {
         panic!("{commands:?}");
@@ -186,19 +209,19 @@ fn source_gets_response_after_entry_is_stored() {
         "{name}"
     );
     assert_eq!(add.initial_subscription.as_deref(), Some("kept"));
-    fixture.ready(1, -1);
+    fixture.ready(-1);
     assert!(matches!(
         &fixture.take()[..],
         [(_, TopicCommand::Publish(_))]
     ));
     assert_eq!(fixture.responses, []);
-    fixture.stored(1);
+    fixture.stored();
     assert_eq!(fixture.responses, [(5, Ok(()))]);
     assert!(matches!(
         fixture.take()[..],
         [(_, TopicCommand::CloseProducer { .. })]
     ));
-    fixture.stored(1);
+    fixture.stored();
     assert_eq!(fixture.responses.len(), 1, "only one response");
 }
 
@@ -207,18 +230,18 @@ fn source_gets_response_after_entry_is_stored() {
 fn repeated_dead_letter_is_not_deduplicated() {
     let mut fixture = Fixture::new();
     let mut names = Vec::new();
-    for id in 1..=2 {
+    for _ in 0..2 {
         fixture.request(5, entry(10, None));
-        fixture.found(id, 0);
+        fixture.found(0);
         let commands = fixture.take();
         let Some((_, TopicCommand::AddProducer(add))) = commands.last() else {
             panic!("{commands:?}");
         };
         names.push(add.name.clone());
-        fixture.ready(id, -1);
+        fixture.ready(-1);
         let commands = fixture.take();
         assert!(matches!(&commands[..], [(_, TopicCommand::Publish(_))]));
-        fixture.stored(id);
+        fixture.stored();
         fixture.take();
     }
     assert_ne!(names[0], names[1], "a topic that deduplicates takes both");
@@ -229,9 +252,9 @@ fn repeated_dead_letter_is_not_deduplicated() {
 fn reused_producer_name_continues_sequence_ids() {
     let mut fixture = Fixture::new();
     fixture.request(5, entry(10, None));
-    fixture.found(1, 0);
+    fixture.found(0);
     fixture.take();
-    fixture.ready(1, 7);
+    fixture.ready(7);
     let commands = fixture.take();
     let [(_, TopicCommand::Publish(publish))] = &commands[..] else {
         panic!("{commands:?}");
@@ -254,7 +277,7 @@ fn same_key_or_chunk_uuid_uses_same_partition() {
         change(&mut metadata);
         let mut fixture = Fixture::new();
         fixture.request(entry_id, encode_entry(&metadata, b"x"));
-        fixture.found(1, 1000);
+        fixture.found(1000);
         fixture.take().pop().map(|(to, _)| to)
     };
     let chunk = |metadata: &mut MessageMetadata| metadata.uuid = Some("one".to_owned());
@@ -267,7 +290,7 @@ fn same_key_or_chunk_uuid_uses_same_partition() {
 #[test]
 fn every_failure_produces_a_response() {
     let error = || BrokerError::new(ErrorCode::PersistenceError, "no");
-    let (request_id, producer_id) = (1, 1);
+    let (request_id, producer_id) = ((1 << 20) + 1, (1 << 20) + 2);
     let events = [
         (
             0,
@@ -308,10 +331,10 @@ fn every_failure_produces_a_response() {
         let mut fixture = Fixture::new();
         fixture.request(5, entry(10, None));
         if stage > 0 {
-            fixture.found(1, 0);
+            fixture.found(0);
         }
         if stage > 1 {
-            fixture.ready(1, -1);
+            fixture.ready(-1);
         }
         fixture.send_event(event.clone());
         let [(5, Err(DeadLetterError::Rejected(text)))] = &fixture.responses[..] else {
@@ -329,9 +352,9 @@ fn schema_is_registered_with_target() {
     let published_version = |at_target: Result<Option<VersionedSchema>, BrokerError>| {
         let mut fixture = Fixture::new();
         fixture.request(5, entry(10, Some(vec![0, 0, 0, 0, 0, 0, 0, 7])));
-        fixture.found(1, 0);
+        fixture.found(0);
         fixture.take();
-        fixture.ready(1, -1);
+        fixture.ready(-1);
         let commands = fixture.take();
         let [(home, TopicCommand::Schema { request, .. })] = &commands[..] else {
             panic!("{commands:?}");
@@ -341,7 +364,7 @@ fn schema_is_registered_with_target() {
             ("t", &SchemaRequest::Get { version: Some(7) })
         );
         fixture.send_event(SessionEvent::Schema {
-            request_id: 1,
+            request_id: fixture.request_id,
             result: Ok(Some(schema(7))),
         });
         let commands = fixture.take();
@@ -363,7 +386,7 @@ fn schema_is_registered_with_target() {
         };
         assert_eq!(home, "graves");
         fixture.send_event(SessionEvent::Schema {
-            request_id: 1,
+            request_id: fixture.request_id,
             result: at_target,
         });
         version(&fixture.take())
@@ -390,12 +413,11 @@ fn transfers_are_limited_by_count_and_bytes() {
     assert_eq!(rejected, 7, "64 MB hold 13 of them");
     let busy = |(_, result)| result == Err(DeadLetterError::Busy);
     assert!(fixture.responses.iter().cloned().all(busy));
-    for id in 1..=13 {
-        fixture.send_event(SessionEvent::TopicNeedsCreation {
-            request_id: id,
-            partitions: 1,
-        });
-    }
+    let request_id = fixture.request_id;
+    fixture.send_event(SessionEvent::TopicNeedsCreation {
+        request_id,
+        partitions: 1,
+    });
     fixture.request(99, entry(5_000_000, None));
     assert_eq!(fixture.responses.len(), 20, "capacity is available again");
     for op_id in 100..2000 {
@@ -407,22 +429,19 @@ fn transfers_are_limited_by_count_and_bytes() {
 #[test]
 fn cancel_affects_only_unsent_transfers() {
     let mut fixture = Fixture::new();
-    for op_id in 1..=3 {
-        fixture.request(op_id, entry(1, None));
+    fixture.request(1, entry(1, None));
+    fixture.found(0);
+    fixture.ready(-1);
+    // They wait for their schema.
+    for op_id in 2..=3 {
+        fixture.request(op_id, entry(1, Some(vec![0; 8])));
     }
-    fixture.found(1, 0);
-    fixture.ready(1, -1);
-    fixture.found(2, 0);
     fixture.handle(DeadLetterInput::Cancel(TopicName::parse("other").unwrap()));
     assert_eq!(fixture.responses, []);
     fixture.handle(DeadLetterInput::Cancel(TopicName::parse("t").unwrap()));
     let busy = Err(DeadLetterError::Busy);
     assert_eq!(fixture.responses, [(2, busy.clone()), (3, busy)]);
-    // A late `ProducerReady` for a cancelled transfer is ignored.
-    fixture.commands.clear();
-    fixture.ready(2, -1);
-    assert!(fixture.commands.is_empty(), "{:?}", fixture.commands);
-    fixture.stored(1);
+    fixture.stored();
     assert_eq!(fixture.responses.last(), Some(&(1, Ok(()))));
     assert_eq!(fixture.producer.leftover_state(), 0);
 }
@@ -451,61 +470,157 @@ fn batch_memory_estimate_includes_names() {
 }
 
 #[test]
-fn a_chunk_starts_when_the_one_before_is_stored() {
+fn nothing_is_published_between_the_chunks_of_a_message() {
     let mut fixture = Fixture::new();
-    let chunks = [(1, "a", None), (2, "a", Some(1)), (3, "b", None)];
-    for (id, uuid, after) in chunks {
-        fixture.request_chunk(id, uuid, after);
+    fixture.request_chunk(1, "a", 0);
+    fixture.request_chunk(2, "b", 0);
+    fixture.request(3, entry(10, None));
+    fixture.found(0);
+    fixture.ready(-1);
+    fixture.stored();
+    assert_eq!(fixture.take_published(), "a0");
+    for (op_id, uuid, place) in [(4, "b", 1), (5, "a", 1), (6, "b", 2), (7, "a", 2)] {
+        fixture.request_chunk(op_id, uuid, place);
     }
-    for (id, uuid, _) in chunks {
-        assert_eq!(fixture.take_lookups(), [id]);
-        fixture.found(id, 0);
-        fixture.ready(id, -1);
-        let [_, (_, TopicCommand::Publish(publish))] = &fixture.take()[..] else {
-            panic!("chunk {id} was not sent alone");
-        };
-        assert_eq!(metadata_of(&publish.entry).unwrap().uuid(), uuid);
-        fixture.stored(id);
+    assert_eq!(fixture.take_published(), "a0 a0 b1 b1 b1 2");
+    (0..6).for_each(|_| fixture.stored());
+    assert_eq!(
+        fixture.responses,
+        [1, 5, 7, 2, 4, 6, 3].map(|op_id| (op_id, Ok(())))
+    );
+    assert_eq!(
+        (
+            fixture.take_published().as_str(),
+            fixture.producer.leftover_state()
+        ),
+        ("close", 0)
+    );
+}
+
+/// The topic then abandons the message at once.
+#[test]
+fn a_broken_copy_closes_its_producer_and_holds_up_nothing() {
+    let error = BrokerError::new(ErrorCode::NotAllowedError, "no");
+    for is_refused in [false, true] {
+        let mut fixture = Fixture::new();
+        fixture.request_chunk(1, "a", 0);
+        fixture.found(0);
+        fixture.ready(-1);
+        if is_refused {
+            let (producer_id, error) = (fixture.producer_id, error.clone());
+            fixture.send_event(SessionEvent::NotStored {
+                producer_id,
+                sequence_id: 0,
+                highest_sequence_id: None,
+                error,
+            });
+        } else {
+            fixture.handle(DeadLetterInput::Cancel(TopicName::parse("t").unwrap()));
+            fixture.stored();
+        }
+        fixture.request_chunk(2, "a", 1);
+        assert_eq!(
+            fixture.responses.last(),
+            Some(&(2, Err(DeadLetterError::Busy)))
+        );
+        assert_eq!(
+            (
+                fixture.take_published().as_str(),
+                fixture.producer.leftover_state()
+            ),
+            ("a0 close", 0)
+        );
     }
-    assert_eq!(fixture.producer.leftover_state(), 0);
 }
 
 #[test]
-fn a_failed_chunk_cancels_only_the_rest_of_its_message() {
+fn the_open_copy_goes_on_when_the_queue_is_full() {
     let mut fixture = Fixture::new();
-    fixture.request_chunk(1, "a", None);
-    fixture.request_chunk(2, "a", Some(1));
-    fixture.request_chunk(3, "b", None);
-    fixture.request(4, entry(10, None));
-    assert_eq!(fixture.take_lookups(), [1, 4]);
-    fixture.send_event(SessionEvent::Dropped { producer_id: 1 });
-    fixture.request_chunk(5, "a", Some(2));
-    assert_eq!(fixture.take_lookups(), [3]);
-    let cancelled = [2, 5].map(|id| (id, Err(DeadLetterError::Busy)));
-    assert_eq!(fixture.responses[1..], cancelled);
-    fixture.handle(DeadLetterInput::Cancel(TopicName::parse("t").unwrap()));
-    assert_eq!(fixture.producer.leftover_state(), 0);
+    fixture.request_chunk(1, "a", 0);
+    fixture.found(0);
+    fixture.ready(-1);
+    (10..2000).for_each(|op_id| fixture.request(op_id, entry(1, None)));
+    fixture.request_chunk(2, "a", 1);
+    assert_eq!(fixture.take_published(), "a0 a0");
 }
 
-/// The entry may be stored twice, which makes a chunked message unreadable.
+/// An older broker stores a resent chunk twice, which makes the message unreadable.
 #[test]
 fn a_reopened_producer_fails_only_a_chunk() {
-    let mut fixture = Fixture::new();
-    fixture.request_chunk(1, "a", None);
-    fixture.request(2, entry(10, None));
-    for id in [1, 2] {
-        fixture.found(id, 0);
-        fixture.ready(id, -1);
-        fixture.take();
-        fixture.ready(id, -1);
-        fixture.stored(id);
-        assert!(matches!(
-            fixture.take()[..],
-            [(_, TopicCommand::CloseProducer { .. })]
-        ));
+    for is_chunk in [false, true] {
+        let mut fixture = Fixture::new();
+        match is_chunk {
+            true => fixture.request_chunk(1, "a", 0),
+            false => fixture.request(1, entry(10, None)),
+        }
+        fixture.found(0);
+        fixture.ready(-1);
+        fixture.ready(-1);
+        fixture.stored();
+        assert_eq!(
+            (
+                fixture.responses[0].1.is_err(),
+                fixture.producer.leftover_state()
+            ),
+            (is_chunk, 0)
+        );
     }
-    assert!(matches!(
-        fixture.responses[..],
-        [(1, Err(DeadLetterError::Rejected(_))), (2, Ok(()))]
-    ));
+}
+
+#[test]
+fn a_redrive_takes_the_subscription_s_own_messages_to_their_partition() {
+    let redrive = |source: &str, properties: &[(&str, &str)]| {
+        let pair = |(key, value): &(&str, &str)| KeyValue {
+            key: Some((*key).to_owned()),
+            value: Some((*value).to_owned()),
+        };
+        let metadata = MessageMetadata {
+            properties: properties.iter().map(pair).collect(),
+            ..metadata_of(&entry(1, None)).unwrap()
+        };
+        let request = DeadLetterRequest {
+            is_redrive: true,
+            target: TopicName::parse("orders").unwrap(),
+            ..request(1, encode_entry(&metadata, b"x"))
+        };
+        let mut fixture = Fixture::new();
+        fixture.handle(DeadLetterInput::Request(
+            TopicName::parse(source).unwrap(),
+            request,
+        ));
+        fixture.found(8);
+        fixture.ready(-1);
+        let (to, TopicCommand::Publish(publish)) = fixture.take().pop()? else {
+            panic!("not published")
+        };
+        assert_eq!(
+            metadata_of(&publish.entry).unwrap().replicate_to,
+            ["__local__", "hulse.subscription:sub"]
+        );
+        Some(to)
+    };
+    let origin = (
+        "REAL_TOPIC",
+        "persistent://public/default/orders-partition-5",
+    );
+    let returned = Some("orders-partition-5".to_owned());
+    assert_eq!(
+        redrive("t", &[origin, ("REAL_SUBSCRIPTION", "sub")]),
+        returned
+    );
+    assert_eq!(redrive("orders-sub-DLQ", &[origin]), returned);
+    // As the Python client 3.13 writes it.
+    assert_eq!(redrive("orders-partition-5-sub-DLQ", &[origin]), returned);
+    assert_eq!(redrive("t", &[origin]), None);
+    assert_eq!(
+        redrive("orders-sub-DLQ", &[origin, ("REAL_SUBSCRIPTION", "other")]),
+        None
+    );
+    assert_eq!(
+        redrive(
+            "t",
+            &[("REAL_TOPIC", "bills"), ("REAL_SUBSCRIPTION", "sub")]
+        ),
+        None
+    );
 }

@@ -21,7 +21,8 @@ use hulse_pulsar_wire::proto::{
 /// Bounds the memory used by a producer's metadata. Pulsar has no such limit.
 const METADATA_BYTES_MAX: usize = 64 * 1024;
 
-/// The property that marks the dead-letter producer of another broker in the cluster.
+/// The property that marks the dead-letter producer of another broker in the cluster. It is `false` if
+/// that returns dead letters to their topic.
 pub const DEAD_LETTER_PRODUCER_PROPERTY: &str = "hulse.dead-letters";
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandProducer) {
@@ -167,6 +168,10 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
             .filter(|_| access_mode != AccessMode::Shared),
         encrypted: command.encrypted(),
         is_schema_checked: carries_dead_letters,
+        is_redrive: command
+            .metadata
+            .iter()
+            .any(|it| (it.key(), it.value()) == (DEAD_LETTER_PRODUCER_PROPERTY, "false")),
         name: non_empty(command.producer_name),
         metadata: pairs(command.metadata),
         initial_subscription: non_empty(command.initial_subscription_name),

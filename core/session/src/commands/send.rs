@@ -52,7 +52,7 @@ pub(crate) fn handle(
         }
     }
     match validate(session, &command).and_then(|()| publish(session, &command, &entry)) {
-        Ok(publish) => forward(session, ctx, publish, command.is_chunk()),
+        Ok(publish) => forward(session, ctx, publish),
         Err(error) => {
             let sequence_id = command.sequence_id().max(command.highest_sequence_id());
             let is_corrupt = error.code == ErrorCode::ChecksumError;
@@ -111,6 +111,16 @@ fn publish(
         )
     })?;
     let metadata = peek(headers.metadata).map_err(|error| unreadable(&error))?;
+    // Otherwise a producer could hide messages from the other subscriptions.
+    if let Some(producer) = metadata
+        .only_for
+        .and_then(|_| session.producers.get(command.producer_id()))
+    {
+        let allowed =
+            session.authorize(Action::ForwardDeadLetters, Resource::Topic(&producer.topic));
+        allowed
+            .map_err(|_| not_allowed("Only brokers may address a message to one subscription"))?;
+    }
     let transaction = transaction(session, command, &metadata)?;
     let messages = metadata.message_count();
     if messages > max / BATCHED_MESSAGE_BYTES_MIN {
@@ -128,6 +138,7 @@ fn publish(
         markers::replace_if_forbidden(session, command.producer_id(), &metadata, headers.metadata);
     let entry = replacement.as_ref().unwrap_or(entry);
     Ok(Publish {
+        is_chunk: metadata.is_chunk(),
         producer_id: command.producer_id(),
         sequence_id: command.sequence_id(),
         highest_sequence_id: command
@@ -167,7 +178,7 @@ fn transaction(
     Ok(using.map(Box::new))
 }
 
-fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish, is_chunk: bool) {
+fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish) {
     let bytes = publish.entry.len() as u64;
     let id = publish.producer_id;
     if let Some(response) = non_persistent_drop_receipt(session, &publish) {
@@ -193,10 +204,6 @@ fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish, is_ch
         session.send_to_topic(ctx, &topic, command);
     }
     session.send_to_topic(ctx, &topic, TopicCommand::Publish(publish));
-    if is_chunk {
-        let command = TopicCommand::ChunkPublished { producer_id: id };
-        session.send_to_topic(ctx, &topic, command);
-    }
 }
 
 /// Returns a receipt if the message must be dropped because too many non-persistent publishes are

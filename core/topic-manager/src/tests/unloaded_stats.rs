@@ -32,6 +32,7 @@ impl Fixture {
         fixture.handle(0, add);
         for sequence_id in 0..3 {
             let publish = Publish {
+                is_chunk: false,
                 producer_id: 1,
                 sequence_id,
                 highest_sequence_id: None,

@@ -9,7 +9,7 @@ use super::BacklogManager;
 use crate::context::{Context, PendingOp};
 use crate::ledgers::time_search::{Step, TimeSearch};
 use crate::subscription::state::Subscription;
-use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_events::{LogError, StoredEntry};
 use hulse_model::Position;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -28,8 +28,6 @@ pub(crate) struct AgeSearch {
     reason: AgeLimit,
     /// The cutoff: entries published earlier are too old.
     time_ms: u64,
-    /// Entries from here on are known to be newer.
-    until: Position,
     /// Subscriptions still to be searched. Those with the same mark-delete position share a search.
     by_mark_delete: BTreeMap<Position, Vec<Arc<str>>>,
     /// The search for the first group.
@@ -65,7 +63,6 @@ impl BacklogManager<'_> {
         let search = AgeSearch {
             reason,
             time_ms,
-            until,
             by_mark_delete,
             search: None,
         };
@@ -75,18 +72,16 @@ impl BacklogManager<'_> {
     fn continue_age_search(&mut self, mut age_search: Box<AgeSearch>, ctx: &mut Context<'_>) {
         while let Some(first) = age_search.by_mark_delete.first_entry() {
             let mark_delete = *first.key();
-            let begin = || TimeSearch::between(age_search.time_ms, mark_delete, age_search.until);
-            match age_search
-                .search
-                .get_or_insert_with(begin)
-                .step(self.ledgers.entry_ranges())
-            {
-                Step::Read(positions) => {
+            let begin = || TimeSearch::to_discard(age_search.time_ms, mark_delete, self.ledgers);
+            let search = age_search.search.get_or_insert_with(begin);
+            match search.step(self.ledgers.entry_ranges()) {
+                Step::Read => {
                     let op_id = ctx.next_op_id();
+                    let request = search.request(op_id);
                     ctx.in_flight
                         .pending_ops
                         .insert(op_id, PendingOp::AgeSearch(age_search));
-                    return ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+                    return ctx.send_log_request(request);
                 }
                 Step::Found(up_to) => {
                     let names = first.remove();

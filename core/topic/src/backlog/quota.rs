@@ -7,6 +7,7 @@
 use super::age_search::AgeLimit;
 use super::{BacklogManager, BacklogView};
 use crate::context::{Context, PendingOp};
+use crate::dispatch::Cut;
 use crate::ledgers::time_search::publish_time;
 use hulse_events::{
     BacklogQuota, BacklogQuotaPolicy, ErrorCode, LogError, LogRequest, StoredEntry,
@@ -41,7 +42,7 @@ pub(crate) enum QuotaStatus {
 impl BacklogView<'_> {
     /// The first entry that some durable subscription has not acknowledged.
     fn oldest_unacked(&self) -> Option<Position> {
-        let mark_delete = self.backlog_start()?;
+        let mark_delete = self.quota_start()?;
         self.ledgers.entry_ranges().next_valid(mark_delete)
     }
 
@@ -76,7 +77,7 @@ impl BacklogView<'_> {
         let quota = &self.config.settings.backlog_bytes;
         let limit = quota.limit?;
         let blocks = quota.policy != BacklogQuotaPolicy::ConsumerBacklogEviction;
-        (blocks && self.backlog_bytes() >= limit).then_some(limit)
+        (blocks && self.quota_bytes() >= limit).then_some(limit)
     }
 
     /// `None`: the oldest entry has to be read first.
@@ -165,7 +166,7 @@ impl BacklogManager<'_> {
     #[must_use]
     pub(crate) fn enforce_quota(&mut self, ctx: &mut Context<'_>) -> Option<String> {
         let quota = self.config.settings.backlog_bytes;
-        let bytes = self.view().backlog_bytes();
+        let bytes = self.view().quota_bytes();
         let Some(limit) = quota.limit.filter(|limit| bytes >= *limit) else {
             return self.enforce_age_quota(ctx);
         };
@@ -197,7 +198,7 @@ impl BacklogManager<'_> {
 
     /// Acknowledges the oldest entries until the backlog is at 90% of the quota.
     fn evict_by_size(&mut self, bytes: u64, limit: u64, ctx: &mut Context<'_>) {
-        let Some(mark_delete) = self.view().backlog_start() else {
+        let Some(mark_delete) = self.view().quota_start() else {
             return;
         };
         let surplus = bytes.saturating_sub(eviction_target(limit));
@@ -242,7 +243,7 @@ impl BacklogManager<'_> {
         for name in names {
             let moved = self
                 .subscriptions
-                .ack_up_to(self.ledgers, &name, up_to, ctx);
+                .ack_up_to(self.ledgers, &name, up_to, Cut::Take, ctx);
             match moved {
                 Some(Ok(())) => ctx.report(format!(
                     "{}: subscription '{name}': evicted entries up to {up_to}: {reason}",

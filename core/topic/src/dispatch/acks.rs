@@ -1,23 +1,32 @@
-//! Acknowledgement handling. An acknowledged entry is removed from the pending acks of the consumer
-//! that holds it, even if another consumer sent the ack.
+//! Everything that moves the cursor, and redelivery requests. A chunked message is taken whole or
+//! left whole: [`Dispatcher::take_message`] takes one message, and [`Dispatcher::advance`] all up to a
+//! position.
 
+use super::outstanding::{Begun, Row, State, Wait};
 use super::resume_point::ResumePoint;
-use super::{Dispatcher, TopicView};
+use super::{Dispatcher, Finish, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context, broker_error};
-use hulse_cursor::{AckError, AckOutcome, EntryRanges};
+use hulse_chunks::ChunkedMessage;
+use hulse_cursor::pending_acks::union;
+use hulse_cursor::{AckError, AckOutcome};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
-use hulse_model::{Position, WallTime};
-use std::borrow::Cow;
+use hulse_model::{AckSet, Instant, Now, Position, WallTime};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-/// State for finding the consumers that hold the entries named in one ACK.
-struct OwnerLookup {
-    /// Index of the consumer that sent the ACK.
-    sender: Option<usize>,
-    /// Number of consumers probed so far for entries that the sender does not hold.
-    probes: u64,
-    /// Index of all pending acks, built once probing has cost more than building it.
-    index: Option<Vec<(Position, usize)>>,
+/// Expectation: clients give up a message that stays incomplete for a minute, and acknowledge its
+/// chunks. Such an ack this long after the latest chunk has the message sent again.
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
+
+/// What becomes of a message that begins before the position that a cursor moves to, and ends after.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cut {
+    /// It is acknowledged, because the entries are to be discarded.
+    Take,
+    /// It stays, because the position only says what has been processed. So does what a transaction
+    /// holds, or has given back.
+    Leave,
 }
 
 impl Dispatcher {
@@ -25,12 +34,12 @@ impl Dispatcher {
     pub fn check_ack(
         &mut self,
         kind: AckKind,
-        ids: &[AckId],
+        first: Option<Position>,
         is_being_reset: bool,
     ) -> Result<(), BrokerError> {
-        if kind == AckKind::Cumulative
-            && self.is_individual_ack_mode()
-            && let Some(shared) = self.kind
+        if let Some(shared) = self
+            .kind()
+            .filter(|_| kind == AckKind::Cumulative && self.mode.is_shared())
         {
             let text = format!(
                 "Cumulative acks are not possible on the {} subscription '{}'",
@@ -39,348 +48,505 @@ impl Dispatcher {
             );
             return Err(broker_error(ErrorCode::NotAllowedError, text));
         }
-        if is_being_reset && let Some(first) = ids.first() {
+        if let Some(position) = first.filter(|_| is_being_reset) {
             self.totals.acks_ignored += 1;
-            return Err(reset_in_progress_error(first.position));
+            let text =
+                format!("Reset cursor in progress - unable to mark delete position {position}");
+            return Err(broker_error(ErrorCode::UnknownError, text));
         }
         Ok(())
     }
 
-    /// Handles an ACK from one of the subscription's consumers. Acks of unknown or already
-    /// acknowledged entries succeed without effect.
+    /// Handles an ACK from one of the subscription's consumers, which need not be the one that has the
+    /// message. Acks of unknown or already acknowledged entries succeed without effect.
     pub fn ack(
         &mut self,
-        sender_key: ClientKey,
+        sender: ClientKey,
         kind: AckKind,
         ids: &[AckId],
         view: &TopicView<'_>,
-        now: WallTime,
+        now: Now,
     ) -> Result<(), BrokerError> {
-        let mut first_error = None;
-        let mark_delete = self.cursor.mark_delete();
-        let mut lookup = OwnerLookup {
-            sender: self.index_of(sender_key),
-            probes: 0,
-            index: None,
-        };
+        let (mut first_error, mut count, mark_delete) = (None, 0, self.cursor().mark_delete());
         for id in ids {
-            // A filter or a commit may have acknowledged the other messages of the batch.
-            let completes_batch = || {
-                let mut left = self.remaining(id.position)?;
-                left.intersect(id.remaining.as_ref()?);
-                left.is_empty().then_some(Cow::Borrowed(id))
-            };
-            let Some(id) = effective_ack(kind, id, view.settings).or_else(completes_batch) else {
-                continue;
-            };
-            let id = &*id;
-            let acked = match kind {
-                // It must return after an abort.
-                AckKind::Individual
-                    if self
-                        .cursor
-                        .pending_acks()
-                        .is_some_and(|it| it.holds_whole(id.position)) =>
-                {
-                    continue;
+            match self.apply_ack(kind, id, view, now.instant) {
+                Ok(acked) => count += acked.entries.max(u64::from(acked.messages)),
+                Err(error) => {
+                    self.totals.acks_ignored += 1;
+                    first_error = first_error
+                        .or(Some(error).filter(|it| !matches!(it, AckError::BeyondLast { .. })));
                 }
-                AckKind::Individual => self.ack_one(&mut lookup, id, None, view),
-                AckKind::Cumulative => {
-                    let remaining = id.remaining.as_ref();
-                    self.cursor
-                        .ack_cumulative(view.entry_ranges, id.position, remaining, None)
-                }
-            };
-            let acked = acked.map(|acked| acked.entries.max(u64::from(acked.messages)));
-            if let Some(consumer) = lookup.sender.and_then(|at| self.consumers.get_mut(at)) {
-                consumer.totals.acked += acked.as_ref().map_or(0, |count| *count);
-                consumer.last.acked = now;
-            }
-            if let Err(error) = acked {
-                self.totals.acks_ignored += 1;
-                let exists = !matches!(error, AckError::BeyondLast { .. });
-                first_error = first_error.or(exists.then_some(error));
             }
         }
-        self.pass_compacted_out(kind, ids, view);
-        if self.cursor.mark_delete() > mark_delete {
-            self.totals.mark_delete_advanced_at = now;
-            if kind == AckKind::Cumulative {
-                self.untrack_up_to(self.cursor.mark_delete());
-            }
-        }
-        match first_error {
-            Some(error) => Err(broker_error(ErrorCode::NotAllowedError, error.to_string())),
-            None => Ok(()),
+        self.count_acks(sender, count, now.wall);
+        self.finish_acks(mark_delete, view, now.wall);
+        first_error.map_or(Ok(()), |error| {
+            Err(broker_error(ErrorCode::NotAllowedError, error.to_string()))
+        })
+    }
+
+    /// Records a consumer's acks in its statistics. On a non-persistent topic they have no other effect.
+    pub fn count_acks(&mut self, sender: ClientKey, count: u64, now: WallTime) {
+        if let Some(consumer) = self.consumers.find_mut(sender) {
+            consumer.totals.acked += count;
+            consumer.last.acked = now;
         }
     }
 
-    /// Applies an ack of a committed transaction, whether batch index acks are enabled or not.
-    pub(super) fn ack_committed(
+    /// Call after a consumer's acks, with the mark-delete position before them.
+    pub(super) fn finish_acks(&mut self, before: Position, view: &TopicView<'_>, now: WallTime) {
+        if let Some(up_to) = self.cursor.pass_compacted_out(self.reader.read_to(), view) {
+            self.settle_up_to(up_to, 0, view);
+        }
+        if self.cursor().mark_delete() > before {
+            self.totals.mark_delete_advanced_at = now;
+        }
+    }
+
+    fn apply_ack(
         &mut self,
-        sender: Option<usize>,
         kind: AckKind,
-        id: AckId,
-        batch_size: Option<u32>,
+        id: &AckId,
         view: &TopicView<'_>,
-        now: WallTime,
-    ) {
-        let mark_delete = self.cursor.mark_delete();
-        let mut lookup = OwnerLookup {
-            sender,
-            probes: 0,
-            index: None,
-        };
-        // The ack was checked when it arrived. It fails only if its entry has been lost since.
-        let _ = match kind {
-            AckKind::Individual => self.ack_one(&mut lookup, &id, batch_size, view),
-            AckKind::Cumulative => self.cursor.ack_cumulative(
-                view.entry_ranges,
-                id.position,
-                id.remaining.as_ref(),
-                batch_size,
-            ),
-        };
-        self.pass_compacted_out(kind, &[id], view);
-        if self.cursor.mark_delete() > mark_delete {
-            self.totals.mark_delete_advanced_at = now;
-            if kind == AckKind::Cumulative {
-                self.release_to_mark_delete(view.settings);
+        now: Instant,
+    ) -> Result<AckOutcome, AckError> {
+        let (position, remaining) = (
+            id.position,
+            id.remaining.as_ref().filter(|set| !set.is_empty()),
+        );
+        // Without `acknowledgmentAtBatchIndexLevelEnabled` the client eventually acknowledges the whole
+        // entry, unless a filter or a commit has acknowledged its other messages.
+        let is_ignored = !view.settings.batch_index_acks
+            && remaining.is_some_and(|set| !self.cursor.is_completed_by(position, set));
+        if is_ignored {
+            self.cursor
+                .ack_compacted(position, remaining, self.reader.read_to(), view);
+        }
+        match kind {
+            AckKind::Cumulative if is_ignored => {
+                self.advance(position.before(), None, Cut::Leave, view)
             }
+            AckKind::Cumulative => {
+                self.advance(position, remaining.map(|set| (set, None)), Cut::Leave, view)
+            }
+            AckKind::Individual if is_ignored => Ok(AckOutcome::default()),
+            AckKind::Individual => match self
+                .message(position, view)
+                .filter(|message| message.end() != position)
+            {
+                Some(message) => {
+                    let is_given_up = |begun: Begun| now.since(begun.sent_at) >= GIVEN_UP_AFTER;
+                    if self
+                        .outstanding
+                        .begun_at(message.last())
+                        .or(self.outstanding.begun_at(position))
+                        .is_some_and(is_given_up)
+                    {
+                        self.give_back(self.row_position(position, view), view.settings);
+                    }
+                    // The ack of its last chunk takes it.
+                    Ok(AckOutcome::default())
+                }
+                // It must return after an abort.
+                None if self.cursor.is_held_whole(position) => Ok(AckOutcome::default()),
+                None => self.take_message(position, remaining, None, view),
+            },
         }
     }
 
-    fn ack_one(
+    /// The chunked message of an entry. A replicator's receipts are for entries.
+    pub(super) fn message<'a>(
+        &self,
+        position: Position,
+        view: &TopicView<'a>,
+    ) -> Option<&'a ChunkedMessage> {
+        view.message(position).filter(|_| !self.is_replicator())
+    }
+
+    /// Where the row of an entry's message is.
+    pub(super) fn row_position(&self, position: Position, view: &TopicView<'_>) -> Position {
+        let Some(message) = self.message(position, view) else {
+            return position;
+        };
+        // The index may have learned of earlier chunks since the row was made.
+        let mut chunks = message.chunks().iter().copied();
+        chunks
+            .find(|chunk| self.outstanding.get(*chunk).is_some())
+            .unwrap_or(message.first())
+    }
+
+    /// Acknowledges a message, or those of a batch that are neither in `remaining` nor held.
+    pub(super) fn take_message(
         &mut self,
-        lookup: &mut OwnerLookup,
-        id: &AckId,
+        position: Position,
+        remaining: Option<&AckSet>,
         batch_size: Option<u32>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
-        let position = id.position;
-        let owner = self.owner_of(position, lookup, view.entry_ranges);
-        let held =
-            owner.and_then(|at| self.consumers.get(at)?.pending_acks.get(&position).copied());
-        let batch_size = held.map(|pending| pending.batch_size).or(batch_size);
-        let spared = self
-            .cursor
-            .pending_acks()
-            .and_then(|all| all.spare_held(id));
-        let id = spared.as_ref().unwrap_or(id);
-        let acked = self.cursor.ack(
-            view.entry_ranges,
-            position,
-            id.remaining.as_ref(),
-            batch_size,
-        )?;
-        if self.cursor.is_acked(position) {
-            self.untrack(position);
-        }
-        let (Some(at), Some(pending)) = (owner, held) else {
-            if let Some(retries) = &mut self.retries {
-                retries.on_untracked_ack();
-            }
-            if acked.entries > 0 {
-                self.delayed.on_untracked_ack(&self.cursor);
-                if let Some(keys) = &mut self.key_shared {
-                    keys.on_untracked_ack(&self.cursor, &self.consumers);
-                }
-            }
-            return Ok(acked);
+        let Some(message) = view
+            .message(position)
+            .filter(|it| !self.is_replicator() || it.state() == hulse_chunks::State::Abandoned)
+        else {
+            return self.take_entry(position, remaining, batch_size, view);
         };
-        let left = match self.cursor.is_acked(position) {
-            true => 0,
-            false => self
-                .cursor
-                .remaining(position)
-                .map_or(pending.remaining, |set| {
-                    set.count_within(pending.batch_size)
-                }),
-        };
-        if left == 0 {
-            self.release_pending_ack(at, position);
-        } else if let Some(consumer) = self.consumers.get_mut(at) {
-            let removed = consumer.reduce_pending_ack(position, left);
-            self.unacked -= u64::from(removed);
-            self.discount_held(at, position);
+        let mut all = AckOutcome::default();
+        for chunk in message.chunks() {
+            // A restore may have lost its entry.
+            all.entries += self
+                .take_entry(*chunk, None, None, view)
+                .unwrap_or_default()
+                .entries;
         }
-        self.maybe_unblock(at, view.settings);
+        Ok(all)
+    }
+
+    fn take_entry(
+        &mut self,
+        position: Position,
+        remaining: Option<&AckSet>,
+        batch_size: Option<u32>,
+        view: &TopicView<'_>,
+    ) -> Result<AckOutcome, AckError> {
+        let row = self.outstanding.get(position);
+        let batch_size = row
+            .map(|row| row.batch_size)
+            .filter(|size| *size > 0)
+            .or(batch_size);
+        let acked =
+            self.cursor
+                .ack(position, remaining, batch_size, self.reader.read_to(), view)?;
+        match row {
+            Some(row) => self.settle(position, row, view),
+            None if acked.entries > 0 && self.mode.is_shared() => self.on_untracked_acks(1),
+            None => {}
+        }
         Ok(acked)
     }
 
-    /// Index of the consumer that holds an entry, usually the sender of the ack.
-    fn owner_of(
-        &self,
-        position: Position,
-        lookup: &mut OwnerLookup,
-        entry_ranges: &EntryRanges,
-    ) -> Option<usize> {
-        let holds = |at: &usize| {
-            self.consumers
-                .get(*at)
-                .is_some_and(|consumer| consumer.pending_acks.contains_key(&position))
-        };
-        if self.unacked == 0 && self.cursor.pending_acks().is_none() {
-            return None;
+    /// Takes what is acknowledged or held of an entry out of its row.
+    pub(super) fn settle(&mut self, position: Position, row: Row, view: &TopicView<'_>) {
+        if self.cursor.is_acked(position, view) {
+            self.set_row(position, None, view.settings);
+        } else if let Some(left) = self
+            .cursor
+            .without_held(position, self.cursor.unacked_messages(position))
+        {
+            let messages = row.messages.min(left.count_within(row.batch_size));
+            self.set_row(position, Some(Row { messages, ..row }), view.settings);
         }
-        if let Some(sender) = lookup.sender.filter(holds) {
-            return Some(sender);
-        }
-        if self.cursor.is_acked(position) || !entry_ranges.contains(position) {
-            return None;
-        }
-        lookup.probes += self.consumers.len() as u64;
-        if lookup.probes <= self.unacked {
-            return (0..self.consumers.len()).find(holds);
-        }
-        let all = lookup.index.get_or_insert_with(|| self.pending_ack_index());
-        let found = all.binary_search_by_key(&position, |(held, _)| *held);
-        found.ok().and_then(|at| Some(all.get(at)?.1)).filter(holds)
     }
 
-    /// All pending acks with the index of their consumer, sorted by position.
-    fn pending_ack_index(&self) -> Vec<(Position, usize)> {
-        let consumers = self.consumers.iter().enumerate();
-        let held = consumers.flat_map(|(at, consumer)| {
-            consumer
-                .pending_acks
-                .keys()
-                .map(move |position| (*position, at))
-        });
-        let mut held = Vec::from_iter(held);
-        held.sort_unstable();
-        held
+    /// Tells the packed forms that they may have acknowledged messages.
+    fn on_untracked_acks(&mut self, count: u64) {
+        self.delayed.on_untracked_acks(count, self.cursor.get());
+        if let Some(keys) = self.mode.keys_mut() {
+            keys.on_untracked_acks(count, self.cursor.get());
+        }
     }
 
-    /// Acknowledges an entry that does not need to be delivered.
-    pub(crate) fn ack_by_broker(
+    /// Acknowledges all messages up to a position. `partly` gives those that remain of its batch, and
+    /// the size of that.
+    pub(super) fn advance(
         &mut self,
-        position: Position,
+        up_to: Position,
+        partly: Option<(&AckSet, Option<u32>)>,
+        cut: Cut,
         view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        match self.cursor.ack(view.entry_ranges, position, None, None) {
-            Ok(_) => self.totals.acked_by_broker += 1,
-            Err(error) => ctx.report(format!(
-                "{}: subscription '{}': {error}",
-                view.topic, self.name
-            )),
+    ) -> Result<AckOutcome, AckError> {
+        let cut_messages = Vec::from_iter(view.cut_at(self.cursor.acked_to(), up_to));
+        let mut kept = BTreeSet::new();
+        if cut == Cut::Leave {
+            let chunks = cut_messages.iter().flat_map(|message| message.chunks());
+            kept.extend(
+                chunks.filter(|chunk| **chunk <= up_to && !self.cursor.is_acked(**chunk, view)),
+            );
+            kept.extend(self.given_back(up_to, partly.map(|it| it.0), view));
         }
-        if let Some(reader) = &mut self.compacted {
-            reader.ack(position, None);
+        let parts = kept
+            .iter()
+            .filter_map(|position| Some((*position, self.outstanding.part(*position)?.clone())));
+        for (position, part) in Vec::from_iter(parts) {
+            let later = partly.filter(|_| position == up_to).map(|it| it.0);
+            self.take_entry(
+                position,
+                Some(&later.map_or(part.clone(), |later| union(&part, later))),
+                None,
+                view,
+            )?;
         }
-        self.untrack(position);
+        let acked =
+            self.cursor
+                .ack_up_to(up_to, partly, (cut, kept), self.reader.read_to(), view)?;
+        for message in cut_messages.into_iter().filter(|_| cut == Cut::Take) {
+            message
+                .after(up_to)
+                .iter()
+                .try_for_each(|chunk| self.take_entry(*chunk, None, None, view).map(drop))?;
+        }
+        self.settle_up_to(up_to, acked.entries, view);
+        Ok(acked)
     }
 
-    /// Removes an acknowledged entry from all dispatch state.
-    fn untrack(&mut self, position: Position) {
-        self.replay.on_acked(position);
-        self.chunks.on_acked(position);
-        let incomplete = self.chunked_messages.on_acked(position);
-        if let Some(keys) = &mut self.key_shared {
-            keys.on_acked(position, &self.consumers);
-            if let Some(message) = incomplete {
-                keys.on_chunks_abandoned(message, &self.consumers);
+    fn settle_up_to(&mut self, up_to: Position, count: u64, view: &TopicView<'_>) {
+        for position in Vec::from_iter(self.outstanding.up_to(up_to).map(|it| it.0)) {
+            if let Some(row) = self.outstanding.get(position) {
+                self.settle(position, row, view);
             }
         }
-        let retries = self.retries.as_mut();
-        let freed = retries.map_or_else(Vec::new, |retries| retries.on_acked(position));
-        self.requeue_all(freed);
-    }
-
-    /// Removes all entries up to the mark-delete position from pending acks and dispatch state.
-    pub(crate) fn release_to_mark_delete(&mut self, settings: &TopicSettings) {
-        let mark_delete = self.cursor.mark_delete();
-        for at in 0..self.consumers.len() {
-            let Some(consumer) = self.consumers.get(at) else {
-                break;
-            };
-            let held = consumer.pending_acks.range(..=mark_delete);
-            let held: Vec<Position> = held.map(|(position, _)| *position).collect();
-            for position in held {
-                self.release_pending_ack(at, position);
-            }
-            self.maybe_unblock(at, settings);
-        }
-        self.untrack_up_to(mark_delete);
-        self.delayed.remove_acked(&self.cursor);
-        if let Some(keys) = &mut self.key_shared {
-            keys.remove_acked(&self.cursor, &self.consumers);
+        if !self.mode.is_single_active() {
+            self.on_untracked_acks(count);
         }
     }
 
-    /// Removes all entries up to `mark_delete` from the replay, chunk and retry state.
-    pub(crate) fn untrack_up_to(&mut self, mark_delete: Position) {
-        self.replay.on_mark_delete(mark_delete);
-        self.chunks.on_mark_delete(mark_delete);
-        for message in self.chunked_messages.on_mark_delete(mark_delete) {
-            if let Some(keys) = &mut self.key_shared {
-                keys.on_chunks_abandoned(message, &self.consumers);
-            }
+    /// Acknowledges all messages up to `up_to` for the broker or an operator.
+    pub fn ack_to(
+        &mut self,
+        up_to: Position,
+        cut: Cut,
+        view: &TopicView<'_>,
+    ) -> Result<(), AckError> {
+        if up_to > self.cursor().mark_delete() {
+            self.advance(up_to, None, cut, view)?;
+            ResumePoint::store(None, self.cursor.get_mut());
         }
-        let retries = self.retries.as_mut();
-        let freed = retries.map_or_else(Vec::new, |retries| retries.on_mark_delete(mark_delete));
-        self.requeue_all(freed);
-    }
-
-    /// Acknowledges all entries up to and including `up_to`, including those pending at consumers.
-    pub(crate) fn ack_to(&mut self, up_to: Position, view: &TopicView<'_>) -> Result<(), AckError> {
-        if up_to <= self.cursor.mark_delete() {
-            return Ok(());
-        }
-        self.cursor
-            .ack_cumulative(view.entry_ranges, up_to, None, None)?;
-        ResumePoint::store(None, &mut self.cursor);
-        self.release_to_mark_delete(view.settings);
         Ok(())
     }
 
     /// Like [`Self::ack_to`], and counts the entries as expired.
-    pub(crate) fn expire_to(
+    pub fn expire_to(
         &mut self,
         up_to: Position,
         view: &TopicView<'_>,
         now: WallTime,
     ) -> Result<(), AckError> {
-        let before = self.cursor.backlog(view.entry_ranges);
-        self.ack_to(up_to, view)?;
-        let after = self.cursor.backlog(view.entry_ranges);
-        let (totals, expired) = (&mut self.totals, before.saturating_sub(after));
-        if expired > 0 {
-            totals.mark_delete_advanced_at = now;
-        }
-        if now.0 / 60_000 != totals.expired_at.0 / 60_000 {
-            totals.recently_expired = 0;
-        }
-        totals.expired += expired;
-        totals.recently_expired += expired;
-        totals.expired_at = now;
+        let before = self.cursor().backlog(view.entry_ranges);
+        self.ack_to(up_to, Cut::Take, view)?;
+        let expired = before.saturating_sub(self.cursor().backlog(view.entry_ranges));
+        self.totals.count_expired(expired, now);
         Ok(())
     }
-}
 
-/// Applies `acknowledgmentAtBatchIndexLevelEnabled`. If it is off, an individual ack of part of a
-/// batch is ignored (the client eventually acks the whole entry), and a cumulative one extends only
-/// to the previous entry.
-fn effective_ack<'a>(
-    kind: AckKind,
-    id: &'a AckId,
-    settings: &TopicSettings,
-) -> Option<Cow<'a, AckId>> {
-    let is_partial = id.remaining.as_ref().is_some_and(|set| !set.is_empty());
-    if settings.batch_index_acks || !is_partial {
-        return Some(Cow::Borrowed(id));
+    /// Acknowledges a message that is not to be delivered.
+    pub fn discard(&mut self, position: Position, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        self.discard_all_but(position, None, view, ctx);
     }
-    (kind == AckKind::Cumulative).then(|| {
-        Cow::Owned(AckId {
-            position: id.position.before(),
-            remaining: None,
-        })
-    })
-}
 
-/// Pulsar's error for an ack during a cursor reset.
-fn reset_in_progress_error(position: Position) -> BrokerError {
-    let text = format!("Reset cursor in progress - unable to mark delete position {position}");
-    broker_error(ErrorCode::UnknownError, text)
+    /// Like [`Self::discard`], for the messages of a batch that are not in `remaining`.
+    pub(super) fn discard_all_but(
+        &mut self,
+        position: Position,
+        remaining: Option<AckSet>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        match self.take_message(position, remaining.as_ref(), None, view) {
+            Ok(acked) => self.totals.acked_by_broker += acked.entries,
+            Err(error) => ctx.report(format!(
+                "{}: subscription '{}': {error}",
+                view.topic, self.name
+            )),
+        }
+    }
+
+    /// Acknowledges one message for an operator, wherever it is. `index` selects one of a batch, and
+    /// comes with the size of that.
+    pub fn skip(
+        &mut self,
+        position: Position,
+        index: Option<(u32, u32)>,
+        view: &TopicView<'_>,
+    ) -> Result<(), String> {
+        let remaining = index.map(|(index, size)| {
+            let mut others = AckSet::full(size);
+            others.clear(index);
+            others
+        });
+        let left = self
+            .cursor
+            .without_held(position, self.cursor.unacked_messages(position));
+        let is_held = left.is_some_and(|left| index.is_none_or(|(index, _)| !left.contains(index)));
+        if let Some(id) = self
+            .cursor()
+            .pending_acks()
+            .and_then(|all| all.holder(position))
+            .filter(|_| is_held)
+        {
+            return Err(format!(
+                "Message {position} is acknowledged in transaction {id}, which is still open"
+            ));
+        }
+        let taken = self.take_message(position, remaining.as_ref(), index.map(|it| it.1), view);
+        taken.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Moves the cursor past deleted ledgers.
+    pub fn clamp(&mut self, view: &TopicView<'_>) {
+        if self.cursor.clamp(view.entry_ranges) {
+            self.settle_up_to(self.cursor().mark_delete(), u64::from(u32::MAX), view);
+        }
+    }
+
+    /// Queues an update for the other clusters if the mark-delete position has passed a snapshot.
+    pub fn report_passed_snapshot(&mut self, ctx: &mut Context<'_>) {
+        if let Some(cache) = &mut self.snapshots
+            && let Some(positions) = cache.take_passed(self.cursor.get().mark_delete())
+        {
+            ctx.snapshots().on_snapshot_passed(&self.name, positions);
+        }
+    }
+
+    /// Tells the consumers of a terminated topic when the backlog is empty.
+    pub fn notify_end_of_topic(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        let is_done =
+            self.cursor().backlog(view.entry_ranges) == 0 && !self.cursor.has_trimmed_backlog(view);
+        self.consumers.notify_end_of_topic(is_done, ctx);
+    }
+
+    /// Handles REDELIVER_UNACKNOWLEDGED_MESSAGES: for `positions`, or for all that the consumer has if
+    /// that is empty or it is the active one. Permits are not refunded: the client grants new ones for
+    /// the messages it discarded.
+    pub fn redeliver(
+        &mut self,
+        sender: ClientKey,
+        positions: &[Position],
+        epoch: Option<u64>,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        if self.mode.is_shared() {
+            let named = match positions {
+                [] => self
+                    .outstanding
+                    .positions(|row| row.holder() == Some(sender)),
+                _ => Vec::from_iter(
+                    positions
+                        .iter()
+                        .map(|position| self.row_position(*position, view)),
+                ),
+            };
+            return named
+                .into_iter()
+                .for_each(|position| self.retry(position, sender, view.settings, now));
+        }
+        let is_active = self.mode.active_key() == Some(sender);
+        // Expectation: a client increments its epoch with each request and drops messages from
+        // older epochs.
+        let Some(known) = self
+            .consumers
+            .find(sender)
+            .map(|it| it.epoch)
+            .filter(|known| epoch >= *known || epoch.is_none())
+        else {
+            return;
+        };
+        if !is_active || !self.finish_messages(Finish::Rewind { epoch }, view, now) {
+            self.consumers
+                .find_mut(sender)
+                .into_iter()
+                .for_each(|it| it.epoch = epoch.or(known));
+            if is_active {
+                self.rewind(view.settings);
+            }
+        }
+    }
+
+    /// Handles a broken consumer connection. A poison message may crash each consumer in turn, so
+    /// the policy can count this as a redelivery request for all its messages.
+    pub fn on_connection_lost(
+        &mut self,
+        client_key: ClientKey,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        if self.mode.is_shared()
+            && self
+                .policy()
+                .is_some_and(|policy| policy.counts_lost_connections)
+        {
+            self.redeliver(client_key, &[], None, view, now);
+        }
+    }
+
+    /// Counts a redelivery of a message that `sender` has, and applies the policy.
+    pub(super) fn retry(
+        &mut self,
+        position: Position,
+        sender: ClientKey,
+        settings: &TopicSettings,
+        now: Instant,
+    ) {
+        let Some(row) = self
+            .outstanding
+            .get(position)
+            .filter(|row| row.holder() == Some(sender))
+        else {
+            return;
+        };
+        let row = Row {
+            redeliveries: row.redeliveries.saturating_add(1),
+            messages: row.messages.max(1),
+            ..row
+        };
+        let delay = self.policy().map_or(Duration::ZERO, |policy| {
+            policy.backoff_for(row.redeliveries)
+        });
+        let state = match delay.is_zero() {
+            _ if self.is_exhausted(position, &row) => State::Waiting(Wait::DeadLetter),
+            true => State::Ready,
+            false => State::Waiting(Wait::Backoff(now.after(delay))),
+        };
+        self.set_row(position, row.with(state), settings);
+    }
+
+    /// Has a message that dispatch has passed delivered again, without counting that.
+    pub(super) fn give_back(&mut self, position: Position, settings: &TopicSettings) {
+        // The size of what the active consumer got is not kept. This one limits a read to a few entries.
+        let row = self
+            .outstanding
+            .get(position)
+            .unwrap_or(Row::ready(256 * 1024));
+        let sent = self
+            .outstanding
+            .begun()
+            .find(|(_, begun)| begun.first == position)
+            .map(|it| it.0);
+        self.outstanding.end_begun(|other| Some(other) == sent);
+        self.requeue(position, row, settings);
+    }
+
+    /// Makes one delayed or backed-off message due now, or all that are stored.
+    pub fn release(
+        &mut self,
+        position: Option<Position>,
+        view: &TopicView<'_>,
+    ) -> Result<(), String> {
+        let Some(position) = position else {
+            self.delayed
+                .release_all(view.entry_ranges.end(), self.cursor.get_mut());
+            if self.mode.is_shared() {
+                self.reread(
+                    |state| !matches!(state, State::Ready | State::Waiting(Wait::Backoff(_))),
+                    view.settings,
+                );
+            }
+            return Ok(());
+        };
+        let position = self.row_position(position, view);
+        match self.outstanding.state(position) {
+            _ if self.cursor().is_acked(position) => {}
+            Some(State::Waiting(Wait::Backoff(_))) => {
+                self.set_state(position, State::Ready, view.settings)
+            }
+            None | Some(State::Unread) => {
+                let is_passed = position <= self.reader.offered_to() && self.mode.is_shared();
+                let waits = is_passed && self.delayed.due(position, view.delayed_index).is_some();
+                self.delayed.release(position, self.cursor.get_mut())?;
+                if waits {
+                    self.give_back(position, view.settings);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
 }

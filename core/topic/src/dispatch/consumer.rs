@@ -1,11 +1,10 @@
-//! Per-consumer state: permits, unwritten bytes and pending acks.
+//! Per-consumer state: permits, unwritten bytes and counters.
 
 use super::messages_per_entry::MessagesPerEntry;
 use super::permits::PermitCost;
 use crate::context::ClientKey;
-use hulse_collections::SmallMap;
 use hulse_events::{AddConsumer, Delivery, StoredEntry};
-use hulse_model::{Instant, Now, Position, WallTime};
+use hulse_model::{Instant, Now, WallTime};
 
 /// An admitted consumer. Its permits are discarded when it disconnects.
 #[derive(Debug)]
@@ -39,9 +38,7 @@ pub(crate) struct Consumer {
     pub(super) unwritten_bytes: u64,
     /// Limit for `unwritten_bytes`. A single entry may exceed it.
     unwritten_bytes_max: u64,
-    /// Delivered, unacknowledged entries (Shared and Key_Shared).
-    pub(super) pending_acks: SmallMap<Position, PendingAck>,
-    /// Number of messages in `pending_acks`.
+    /// Delivered, unacknowledged messages (Shared and Key_Shared).
     pub(super) unacked: u64,
     pub(super) totals: ConsumerTotals,
     pub(super) last: LastActivity,
@@ -55,19 +52,6 @@ pub(crate) struct LastActivity {
     pub granted: WallTime,
     pub delivered: WallTime,
     pub acked: WallTime,
-}
-
-/// An entry delivered and not acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PendingAck {
-    /// Number of messages in the entry.
-    pub batch_size: u32,
-    /// Messages of the entry that were delivered to this consumer and are unacknowledged.
-    pub remaining: u32,
-    /// Size of the entry.
-    pub bytes: u32,
-    /// Sticky key hash (Key_Shared only).
-    pub hash: u16,
 }
 
 /// Counters over the consumer's lifetime.
@@ -121,7 +105,6 @@ impl Consumer {
             blocked: false,
             unwritten_bytes: 0,
             unwritten_bytes_max,
-            pending_acks: SmallMap::default(),
             unacked: 0,
             totals: ConsumerTotals::default(),
             last: LastActivity::default(),
@@ -182,6 +165,29 @@ impl Consumer {
         is_first || (self.is_available() && self.permits > i64::from(messages) && within)
     }
 
+    /// Whether it has permits, also while it is blocked.
+    pub fn has_permits(&self) -> bool {
+        self.permits + self.permits_while_blocked as i64 > 0
+    }
+
+    /// Whether it can receive the next chunk of a message. It could not acknowledge that without.
+    pub fn can_continue(&self) -> bool {
+        self.has_permits() && self.credit_bytes() > 0
+    }
+
+    /// How many further chunks of this size it can receive now.
+    pub fn room_for_chunks(&self, bytes: u32) -> usize {
+        let permits = u64::try_from(self.permits + self.permits_while_blocked as i64).unwrap_or(0);
+        permits.min(self.credit_bytes().div_ceil(u64::from(bytes.max(1)))) as usize
+    }
+
+    /// Whether one of its hash ranges has this hash.
+    pub fn has_hash(&self, hash: u16) -> bool {
+        self.hash_ranges
+            .iter()
+            .any(|(first, last)| (*first..=*last).contains(&i32::from(hash)))
+    }
+
     /// Bytes that may still be dispatched before the connection must catch up.
     pub fn credit_bytes(&self) -> u64 {
         self.unwritten_bytes_max
@@ -208,6 +214,7 @@ impl Consumer {
         self.unwritten_bytes += bytes;
         self.totals.messages_out += u64::from(cost.batch_size);
         self.totals.entries_out += 1;
+        self.totals.chunks_out += u64::from(cost.is_chunk);
         self.totals.bytes_out += bytes;
         self.totals.redelivered += u64::from(redelivery_count > 0);
         Delivery {
@@ -220,38 +227,8 @@ impl Consumer {
         }
     }
 
-    /// Records a delivered entry as unacknowledged (Shared and Key_Shared).
-    pub fn add_pending_ack(&mut self, position: Position, pending: PendingAck) {
-        self.unacked += u64::from(pending.remaining);
-        let before = self.pending_acks.insert(position, pending);
-        // Invariant: an entry is not redelivered while it is a pending ack.
-        assert!(
-            before.is_none(),
-            "{position} was delivered twice to the consumer that holds it"
-        );
-    }
-
-    /// Removes an entry that was acknowledged or will be redelivered.
-    pub fn remove_pending_ack(&mut self, position: Position) -> Option<PendingAck> {
-        let pending = self.pending_acks.remove(&position)?;
-        self.unacked -= u64::from(pending.remaining);
-        Some(pending)
-    }
-
-    /// Applies a partial batch ack that leaves `remaining` messages. Returns how many were
-    /// acknowledged.
-    pub fn reduce_pending_ack(&mut self, position: Position, remaining: u32) -> u32 {
-        let Some(pending) = self.pending_acks.get_mut(&position) else {
-            return 0;
-        };
-        let removed = pending.remaining.saturating_sub(remaining);
-        pending.remaining -= removed;
-        self.unacked -= u64::from(removed);
-        removed
-    }
-
     /// Asserts that permits (granted = spent + available) and the unacked count balance.
-    pub fn check(&self) {
+    pub fn check(&self, held: u64) {
         let accounted = self.permits + self.permits_while_blocked as i64 + self.totals.spent as i64;
         // Invariant: permits are conserved (PIP-491).
         assert!(
@@ -260,11 +237,6 @@ impl Consumer {
             self.client_key,
             self.totals.granted
         );
-        let held: u64 = self
-            .pending_acks
-            .values()
-            .map(|pending| u64::from(pending.remaining))
-            .sum();
         // Invariant: the unacked count is the sum of what is pending.
         assert!(
             held == self.unacked,

@@ -1,159 +1,199 @@
-//! The consumers of a dispatcher: adding and removing them, and their permits.
+//! The consumers of one subscription, and the limits on their unacknowledged messages.
 
 use super::consumer::Consumer;
-use super::consumer_list::ConsumerList;
-use super::key_shared::KeyShared;
-use super::single_active::{ActiveConsumer, ring_distance};
-use super::{Dispatcher, TopicView};
+use super::outstanding::{Outstanding, Row};
+use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
-use hulse_events::{KeySharedPolicy, SessionEvent, SubscriptionType};
-use std::collections::BTreeSet;
+use crate::stats::why::reason::Reason;
+use hulse_events::SessionEvent;
+use smallvec::SmallVec;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
 
-impl Dispatcher {
+/// A slice of consumers in dispatch order, with lookup by client key.
+#[derive(Debug, Default)]
+pub(super) struct Consumers {
+    consumers: Vec<Consumer>,
+    /// The consumers' keys, in the same order. Every client command needs a lookup; the array is
+    /// compact enough that scanning a thousand keys costs less than handling a message.
+    client_keys: SmallVec<[ClientKey; 1]>,
+    /// The consumer that was used last, which the next lookup is usually for.
+    recent: Cell<usize>,
+    /// Delivered, unacknowledged messages (Shared and Key_Shared).
+    unacked: u64,
+    /// While set, no new messages are delivered.
+    is_limit_reached: bool,
+    /// The limit that applies while the broker-wide limit is exceeded.
+    share: Option<u64>,
+}
+
+impl Consumers {
     pub fn index_of(&self, client_key: ClientKey) -> Option<usize> {
-        self.consumers.index_of(client_key)
+        if self.client_keys.get(self.recent.get()) != Some(&client_key) {
+            self.recent.set(
+                self.client_keys
+                    .iter()
+                    .position(|known| *known == client_key)?,
+            );
+        }
+        Some(self.recent.get())
     }
 
-    pub(super) fn consumer(&mut self, client_key: ClientKey) -> Option<&mut Consumer> {
+    pub fn find(&self, client_key: ClientKey) -> Option<&Consumer> {
+        self.consumers.get(self.index_of(client_key)?)
+    }
+
+    pub fn find_mut(&mut self, client_key: ClientKey) -> Option<&mut Consumer> {
         let at = self.index_of(client_key)?;
         self.consumers.get_mut(at)
     }
 
-    /// Adds an admitted consumer. The first one determines the subscription type.
-    pub fn add_consumer(
-        &mut self,
-        mut consumer: Consumer,
-        (kind, sharing): (SubscriptionType, KeySharedPolicy),
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
+    /// The consumer at this index, which is about to get a message.
+    pub fn select(&mut self, at: usize) -> Option<&mut Consumer> {
+        self.recent.set(at);
+        self.consumers.get_mut(at)
+    }
+
+    /// Adds a consumer after those of its priority level, or with `by_name` in the order of names.
+    pub fn insert(&mut self, consumer: Consumer, by_name: bool) {
+        let at = self.consumers.partition_point(|other| {
+            let names = if by_name {
+                other.name.cmp(&consumer.name)
+            } else {
+                std::cmp::Ordering::Equal
+            };
+            other
+                .priority_level
+                .cmp(&consumer.priority_level)
+                .then(names)
+                .is_le()
+        });
         if self.consumers.is_empty() {
-            self.kind = Some(kind);
-            self.active = ActiveConsumer::default();
-            self.rewind();
-            let by_key = kind == SubscriptionType::KeyShared;
-            self.key_shared = by_key.then(|| Box::new(KeyShared::new(sharing, view.settings)));
+            // Most subscriptions have one consumer, and `Vec` would allocate four.
+            self.consumers.reserve_exact(1);
         }
-        if self.is_individual_ack_mode() {
-            // The Java client always sends an epoch, but only Exclusive and Failover use it.
-            consumer.epoch = None;
-        }
-        if kind == SubscriptionType::Failover {
-            consumer.ring_distance = ring_distance(&consumer.name, view.topic);
-        }
-        let client_key = consumer.client_key;
-        let order = |consumer: &Consumer| match kind {
-            SubscriptionType::Failover => (consumer.priority_level, consumer.name.clone()),
-            _ => (consumer.priority_level, String::new()),
-        };
-        let sort_key = order(&consumer);
-        let at = self
-            .consumers
-            .partition_point(|other| order(other) <= sort_key);
+        self.client_keys.insert(at, consumer.client_key);
         self.consumers.insert(at, consumer);
-        if let (Some(keys), Some(added)) = (&mut self.key_shared, self.consumers.get(at)) {
-            keys.add_consumer(added, &self.consumers);
-        }
-        if self.is_single_active() {
-            self.choose_active(Some(client_key), view, ctx);
-        }
-        self.report_inactive_policy(view, ctx);
     }
 
-    /// Removes consumers, requeues their pending acks and discards their permits. Rebalances once,
-    /// however many are removed.
-    pub fn remove_consumers(
-        &mut self,
-        client_keys: &BTreeSet<ClientKey>,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        let removed = self.consumers.extract(client_keys);
-        if removed.is_empty() {
-            return;
-        }
-        self.unacked -= removed.iter().map(|consumer| consumer.unacked).sum::<u64>();
-        match self.key_shared {
-            Some(_) => self.remove_key_shared_consumers(removed, client_keys),
-            None => {
-                let held = removed
-                    .into_iter()
-                    .flat_map(|consumer| consumer.pending_acks);
-                held.for_each(|(position, pending)| self.replay.add(position, pending.bytes));
-            }
-        }
-        self.release_chunks(client_keys);
+    /// Removes consumers that have no messages any more.
+    pub fn remove(&mut self, client_keys: &BTreeSet<ClientKey>) {
+        self.consumers
+            .retain(|consumer| !client_keys.contains(&consumer.client_key));
+        self.client_keys
+            .retain(|client_key| !client_keys.contains(client_key));
         if self.consumers.is_empty() {
-            self.key_shared = None;
-            self.rewind();
-            self.active = ActiveConsumer::default();
-        } else if self.is_single_active() {
-            self.choose_active(None, view, ctx);
+            // Release the memory: most topics are idle most of the time.
+            *self = Consumers::default();
         }
-        self.maybe_unblock_subscription(view.settings);
     }
 
-    /// Removes all consumers in one step, so that nothing is redelivered to one that is about to be
-    /// removed.
-    pub fn remove_all_consumers(&mut self) {
-        self.consumers = ConsumerList::default();
-        self.key_shared = None;
-        self.unacked = 0;
-        self.unacked_limit_reached = false;
-        self.active = ActiveConsumer::default();
-        self.rewind();
+    pub fn unacked(&self) -> u64 {
+        self.unacked
     }
 
-    /// Disconnects all consumers, or only the active one for Exclusive and Failover, as in Pulsar.
-    pub fn disconnect_for_seek(
-        &mut self,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) -> Vec<ClientKey> {
-        let removed: Vec<ClientKey> = match self.kind {
-            Some(SubscriptionType::Exclusive | SubscriptionType::Failover) => {
-                self.active.client_key.into_iter().collect()
+    pub fn is_limit_reached(&self) -> bool {
+        self.is_limit_reached
+    }
+
+    /// The permits and bytes that consumers can receive now. Stops summing once a full read is
+    /// covered.
+    pub fn capacity(&self, settings: &TopicSettings) -> (u64, u64) {
+        let mut sum = (0u64, 0u64);
+        for consumer in self.iter().filter(|consumer| consumer.is_available()) {
+            sum.0 = sum.0.saturating_add(consumer.permits.unsigned_abs());
+            sum.1 = sum.1.saturating_add(consumer.credit_bytes());
+            if sum.0 >= u64::from(settings.read_entries_max)
+                && sum.1 >= settings.read_bytes_max as u64
+            {
+                break;
             }
-            _ => self
-                .consumers
-                .iter()
-                .map(|consumer| consumer.client_key)
-                .collect(),
+        }
+        sum
+    }
+
+    /// Counts a change of the table. A consumer or the subscription is blocked at its limit, and
+    /// unblocked at half of it.
+    pub fn on_change(&mut self, old: Option<&Row>, new: Option<&Row>, settings: &TopicSettings) {
+        let held = |row: Option<&Row>| Some((row?.holder()?, u64::from(row?.messages)));
+        let (old, new) = (held(old), held(new));
+        let Some(consumer) = new
+            .or(old)
+            .and_then(|(client_key, _)| self.find_mut(client_key))
+        else {
+            return;
         };
-        for (session, consumer_id) in removed.iter().copied() {
-            ctx.send_event(session, SessionEvent::CloseConsumer { consumer_id });
+        // Invariant: a message goes from one consumer to another only through the queue.
+        assert!(
+            old.zip(new).is_none_or(|(old, new)| old.0 == new.0),
+            "a message is held by two consumers"
+        );
+        let [removed, added] = [old, new].map(|held| held.map_or(0, |it| it.1));
+        consumer.unacked = consumer.unacked + added - removed;
+        let per_consumer = settings.unacked_per_consumer_max;
+        if added > removed {
+            consumer.blocked |= per_consumer > 0 && consumer.unacked >= per_consumer;
+        } else if consumer.blocked && consumer.unacked <= per_consumer / 2 {
+            consumer.unblock();
         }
-        if removed.len() == self.consumers.len() {
-            self.remove_all_consumers();
-        } else {
-            self.remove_consumers(&removed.iter().copied().collect(), view, ctx);
+        self.unacked = self.unacked + added - removed;
+        let is_low = |limit: u64| self.unacked == 0 || self.unacked < limit / 2;
+        if added > removed {
+            self.is_limit_reached |= self.exceeds_limit(settings);
+        } else if self.is_limit_reached && self.limit(settings).is_none_or(is_low) {
+            self.is_limit_reached = false;
         }
-        removed
     }
 
-    /// Handles FLOW.
-    pub fn on_flow(&mut self, client_key: ClientKey, permits: u32, ctx: &mut Context<'_>) {
-        let now = ctx.now.wall;
-        self.totals.last_flow_at = now;
-        if let Some(consumer) = self.consumer(client_key) {
-            consumer.add_permits(permits, now);
-        }
-        self.notify_on_first_flow(client_key, ctx);
+    /// The lower of the subscription's two limits.
+    fn limit(&self, settings: &TopicSettings) -> Option<u64> {
+        let own = Some(settings.unacked_per_subscription_max).filter(|max| *max > 0);
+        own.into_iter().chain(self.share).min()
     }
 
-    /// Returns byte credit after the connection has written dispatched entries.
-    pub fn on_written(&mut self, client_key: ClientKey, bytes: u64) {
-        if let Some(consumer) = self.consumer(client_key) {
-            consumer.on_written(bytes);
-        }
+    fn exceeds_limit(&self, settings: &TopicSettings) -> bool {
+        let own = settings.unacked_per_subscription_max;
+        (own > 0 && self.unacked >= own) || self.share.is_some_and(|share| self.unacked > share)
+    }
+
+    pub fn set_share(&mut self, share: Option<u64>, settings: &TopicSettings) {
+        self.share = share;
+        self.is_limit_reached = self.exceeds_limit(settings);
+    }
+
+    /// Applies changed limits. Consumers below them resume immediately instead of at the next ack.
+    pub fn apply_limits(&mut self, settings: &TopicSettings) {
+        let max = settings.unacked_per_consumer_max;
+        let free = self
+            .consumers
+            .iter_mut()
+            .filter(|it| max == 0 || it.unacked < max);
+        free.for_each(Consumer::unblock);
+        self.is_limit_reached = self.exceeds_limit(settings);
+    }
+
+    /// The limit that keeps new messages from being delivered.
+    pub fn why_limited(&self, settings: &TopicSettings) -> Option<Reason> {
+        let (messages, limit) = (
+            self.unacked,
+            self.limit(settings).filter(|_| self.is_limit_reached)?,
+        );
+        Some(
+            match limit == settings.unacked_per_subscription_max && limit > 0 {
+                true => Reason::SubscriptionUnackedLimit { messages, limit },
+                false => Reason::BrokerUnackedLimit {
+                    messages,
+                    share: limit,
+                },
+            },
+        )
     }
 
     /// When the backlog is empty, sends REACHED_END_OF_TOPIC once to each consumer that has sent
     /// FLOW. A backward seek re-arms the notification.
-    pub fn notify_end_of_topic(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        let is_done =
-            self.cursor.backlog(view.entry_ranges) == 0 && !self.has_trimmed_backlog(view);
-        for consumer in self.consumers.iter_mut() {
+    pub fn notify_end_of_topic(&mut self, is_done: bool, ctx: &mut Context<'_>) {
+        for consumer in &mut self.consumers {
             let should_notify =
                 is_done && !consumer.end_of_topic_sent && consumer.totals.granted > 0;
             if should_notify {
@@ -162,5 +202,45 @@ impl Dispatcher {
             }
             consumer.end_of_topic_sent = is_done && (consumer.end_of_topic_sent || should_notify);
         }
+    }
+
+    /// Asserts that the counts match the table.
+    pub fn check(&self, outstanding: &Outstanding) {
+        let mut held = BTreeMap::<ClientKey, u64>::new();
+        for (_, row) in outstanding.iter() {
+            if let Some(client_key) = row.holder() {
+                *held.entry(client_key).or_default() += u64::from(row.messages);
+            }
+        }
+        // Invariant: the subscription's unacked count is the sum over its delivered messages.
+        assert!(
+            held.values().sum::<u64>() == self.unacked,
+            "unacked {}, held {held:?}",
+            self.unacked
+        );
+        for consumer in self.iter() {
+            consumer.check(held.remove(&consumer.client_key).unwrap_or(0));
+        }
+        // Invariant: only connected consumers have messages.
+        assert!(held.is_empty(), "{held:?} are not connected");
+        // Invariant: consumers are sorted by priority level.
+        assert!(
+            self.is_sorted_by_key(|it| it.priority_level),
+            "consumers are not in order"
+        );
+    }
+}
+
+impl Deref for Consumers {
+    type Target = [Consumer];
+
+    fn deref(&self) -> &[Consumer] {
+        &self.consumers
+    }
+}
+
+impl DerefMut for Consumers {
+    fn deref_mut(&mut self) -> &mut [Consumer] {
+        &mut self.consumers
     }
 }

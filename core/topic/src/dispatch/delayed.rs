@@ -7,9 +7,10 @@
 //! without consumers this starts over, and unindexed entries are re-read from the mark-delete
 //! position.
 
+use super::TopicView;
 use super::index_cursor::IndexCursor;
 use super::permits::PermitCost;
-use super::{Dispatcher, TopicView};
+use super::releases::Releases;
 use crate::TopicSettings;
 use crate::context::Context;
 use crate::subscription::delayed_index::entry::DelayedEntry;
@@ -17,10 +18,11 @@ use crate::subscription::delayed_index::{DelayedIndex, DueTime, NextDelayed};
 use bytes::Bytes;
 use hulse_cursor::Cursor;
 use hulse_events::log::BucketId;
-use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_events::{LogError, LogRequest};
 use hulse_model::{Instant, Now, Position, WallTime};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum timer length. The wall clock may have been adjusted, or the machine suspended.
@@ -37,22 +39,42 @@ pub(crate) struct DelayedTracker {
     /// Progress through the topic's index, once started.
     index_cursor: Option<Box<IndexCursor>>,
     /// When the earliest known entry is due.
-    pub deadline: Option<Instant>,
+    deadline: Option<Instant>,
+    /// These are read in log order, like messages without a delay.
+    releases: Releases,
 }
 
 impl DelayedTracker {
-    pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+    pub fn new(cursor: &Cursor) -> DelayedTracker {
+        DelayedTracker {
+            releases: Releases::of(cursor),
+            ..DelayedTracker::default()
+        }
     }
 
-    /// Whether any entry is waiting, in memory or in the index.
-    pub fn has_any(&self, view: &TopicView<'_>) -> bool {
-        let index_cursor = self.index_cursor.as_ref();
-        let indexed = view.delayed_index.is_some_and(|index| match index_cursor {
-            Some(index_cursor) => index_cursor.has_next(index),
-            None => index.last().is_some(),
-        });
-        indexed || !self.is_empty()
+    /// Call when the reader is rewound.
+    pub fn restart(&mut self) {
+        *self = DelayedTracker {
+            releases: std::mem::take(&mut self.releases),
+            ..DelayedTracker::default()
+        };
+    }
+
+    /// Makes all entries up to here due. The reader must be rewound.
+    pub fn release_all(&mut self, up_to: Position, cursor: &mut Cursor) {
+        self.releases.add_all(up_to, cursor);
+    }
+
+    /// Makes an entry due. If the reader has passed it, the caller must queue it.
+    pub fn release(&mut self, position: Position, cursor: &mut Cursor) -> Result<(), String> {
+        self.releases.add(position, cursor)?;
+        self.waiting
+            .retain(|Reverse(delayed)| delayed.position() != position);
+        Ok(())
+    }
+
+    pub fn forget_releases(&mut self, cursor: &mut Cursor) {
+        self.releases.forget(Position::LATEST, cursor);
     }
 
     /// Whether reading is paused until an entry becomes due.
@@ -60,17 +82,36 @@ impl DelayedTracker {
         self.waiting.len() >= settings.delayed_max
     }
 
-    /// Counts the unacknowledged in-memory entries due after `until_ms`.
-    fn count_after(&self, until_ms: u64, cursor: &Cursor) -> u64 {
-        let first = self.waiting.peek();
-        if self.acked == 0 && first.is_none_or(|Reverse(first)| first.due_ms > until_ms) {
-            return self.waiting.len() as u64;
-        }
-        let all = self.waiting.iter();
-        let later = all.filter(|Reverse(delayed)| {
-            delayed.due_ms > until_ms && !cursor.is_acked(delayed.position())
+    /// Counts the unacknowledged entries that are due after `until_ms` (Unix milliseconds).
+    pub fn count_after(&self, until_ms: u64, index: Option<&DelayedIndex>, cursor: &Cursor) -> u64 {
+        let indexed = index.map_or(0, |index| {
+            let start = IndexCursor::default();
+            let progress = self.index_cursor.as_deref().unwrap_or(&start);
+            let waits = |position: &Position| {
+                progress.is_waiting(*position, index) && !cursor.is_acked(*position)
+            };
+            let released = self
+                .releases
+                .single(Position::EARLIEST)
+                .filter(waits)
+                .count();
+            progress
+                .count_after(until_ms, self.releases.all_to(), index, cursor)
+                .saturating_sub(released as u64)
         });
-        later.count() as u64
+        if self.acked == 0
+            && self
+                .waiting
+                .peek()
+                .is_none_or(|Reverse(first)| first.due_ms > until_ms)
+        {
+            return indexed + self.waiting.len() as u64;
+        }
+        let later = self
+            .waiting
+            .iter()
+            .filter(|Reverse(it)| it.due_ms > until_ms && !cursor.is_acked(it.position()));
+        indexed + later.count() as u64
     }
 
     /// The delivery time of a waiting entry. Scans all entries in memory.
@@ -82,6 +123,7 @@ impl DelayedTracker {
         tracked
             .map(|delayed| DueTime::At(delayed.due_ms))
             .or_else(indexed)
+            .filter(|_| !self.releases.contains(position))
     }
 
     /// Memory usage.
@@ -93,13 +135,6 @@ impl DelayedTracker {
         (self.waiting.capacity() * size_of::<DelayedEntry>() + blocks) as u64
     }
 
-    /// Whether any due entries are after the read position of a Key_Shared subscription.
-    pub fn is_ahead_of_reader(&self) -> bool {
-        self.index_cursor
-            .as_ref()
-            .is_some_and(|index_cursor| index_cursor.is_ahead())
-    }
-
     /// Whether an index block is being read.
     pub fn is_reading(&self) -> bool {
         self.index_cursor
@@ -107,9 +142,11 @@ impl DelayedTracker {
             .is_some_and(|index_cursor| index_cursor.is_reading())
     }
 
-    /// When to retry a failed block read.
-    pub fn read_retry_at(&self) -> Option<Instant> {
-        self.index_cursor.as_ref()?.retry_at
+    pub fn next_deadline(&self) -> Option<Instant> {
+        Instant::earliest(&[
+            self.deadline,
+            self.index_cursor.as_ref().and_then(|it| it.retry_at),
+        ])
     }
 
     /// Clears expired deadlines. May be called early.
@@ -159,29 +196,15 @@ impl DelayedTracker {
         }
     }
 
-    pub fn positions(&self) -> impl Iterator<Item = Position> + '_ {
-        self.waiting
-            .iter()
-            .map(|Reverse(delayed)| delayed.position())
-    }
-
-    pub fn clear(&mut self) {
-        *self = DelayedTracker::default();
-    }
-
-    /// Records an ack of an entry that no consumer held and that may be waiting here. Scans only
-    /// when half of the memory could be freed, which keeps acks amortized constant time.
-    pub fn on_untracked_ack(&mut self, cursor: &Cursor) {
-        self.acked += 1;
+    /// Records acks of entries without rows, which may be waiting here. Scans only when half of the
+    /// memory could be freed, which keeps acks amortized constant time.
+    pub fn on_untracked_acks(&mut self, count: u64, cursor: &Cursor) {
+        self.acked = self.acked.saturating_add(count as usize);
         if self.acked > self.waiting.len() / 2 {
-            self.remove_acked(cursor);
-        }
-    }
-
-    /// Stops tracking which entries up to `mark_delete` were taken from the index.
-    pub fn on_mark_delete(&mut self, mark_delete: Position) {
-        if let Some(index_cursor) = &mut self.index_cursor {
-            index_cursor.on_mark_delete(mark_delete);
+            self.waiting
+                .retain(|Reverse(delayed)| !cursor.is_acked(delayed.position()));
+            self.waiting.shrink_to(2 * self.waiting.len());
+            self.acked = 0;
         }
     }
 
@@ -190,26 +213,6 @@ impl DelayedTracker {
         self.index_cursor
             .as_ref()
             .map_or(0, |index_cursor| index_cursor.taken_count())
-    }
-
-    /// Removes all acknowledged entries.
-    pub fn remove_acked(&mut self, cursor: &Cursor) {
-        self.waiting
-            .retain(|Reverse(delayed)| !cursor.is_acked(delayed.position()));
-        self.waiting.shrink_to(2 * self.waiting.len());
-        self.acked = 0;
-    }
-
-    /// Returns whether enough entries are waiting for the topic's index to take them over.
-    pub fn add(&mut self, delayed: DelayedEntry, settings: &TopicSettings) -> bool {
-        self.waiting.push(Reverse(delayed));
-        self.waiting.len() >= self.index_threshold.max(settings.delayed_bucket_entries)
-    }
-
-    /// The next index entry that became due before the Key_Shared reader reached it, if the reader
-    /// now has.
-    fn pop_reached_by_reader(&mut self, read_to: Position) -> Option<(Position, u32)> {
-        self.index_cursor.as_mut()?.pop_reached_by_reader(read_to)
     }
 
     /// Takes a due entry. If it `is_ahead` of the reader, it now waits for the reader. Returns
@@ -233,6 +236,136 @@ impl DelayedTracker {
         }
         true
     }
+
+    /// Takes an entry that has been read, if it is not due yet.
+    pub fn delay(
+        &mut self,
+        position: Position,
+        cost: &PermitCost,
+        bytes: usize,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let Some(due_ms) = cost.due_ms.filter(|_| !self.releases.contains(position)) else {
+            return false;
+        };
+        let settings = &ctx.config.settings;
+        let is_early = due_ms > settings.delivery_cutoff(ctx.now.wall);
+        let Some(delayed) = DelayedEntry::new(due_ms, position, bytes as u64).filter(|_| is_early)
+        else {
+            ctx.shared.delivered_until = ctx.shared.delivered_until.max(due_ms);
+            return false;
+        };
+        self.waiting.push(Reverse(delayed));
+        ctx.shared.should_index_delayed |=
+            self.waiting.len() >= self.index_threshold.max(settings.delayed_bucket_entries);
+        true
+    }
+
+    /// Whether the index brings this entry at its time.
+    pub fn is_indexed(&self, position: Position, view: &TopicView<'_>) -> bool {
+        view.delayed_index
+            .is_some_and(|index| index.positions().contains(position))
+            && !self.releases.contains(position)
+    }
+
+    /// How far the reader may advance without reading, because the index has those entries.
+    pub fn skip_indexed(
+        &self,
+        read_to: Position,
+        cursor: &Cursor,
+        view: &TopicView<'_>,
+    ) -> Option<Position> {
+        let (index, from) = (view.delayed_index?, read_to.max(cursor.mark_delete()));
+        let released = self
+            .releases
+            .single(from.after())
+            .next()
+            .map_or(Position::LATEST, Position::before);
+        let mut passed = from;
+        while let Some(next) = view
+            .entry_ranges
+            .next_valid(passed)
+            .filter(|it| *it > self.releases.all_to() && *it <= released)
+        {
+            match index
+                .positions()
+                .next_absent_in_both(cursor.individually_acked(), next)
+            {
+                entry if entry == next.entry => break,
+                entry => passed = Position::new(next.ledger, entry - 1),
+            }
+        }
+        (passed > from).then_some(passed.min(released))
+    }
+
+    /// The unacknowledged entries that are due, with their sizes, up to one read's worth. With
+    /// `by_key`, one after `offered_to` waits for the reader, which may find an earlier one of its key.
+    pub fn take_due(
+        &mut self,
+        (offered_to, by_key): (Position, bool),
+        cursor: &Cursor,
+        name: &Arc<str>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> Vec<(Position, u32)> {
+        let mut due = Vec::from_iter(std::iter::from_fn(|| {
+            self.index_cursor
+                .as_mut()?
+                .pop_reached_by_reader(offered_to)
+        }));
+        due.retain(|(position, _)| {
+            !cursor.is_acked(*position) && !self.releases.contains(*position)
+        });
+        while due.len() < view.settings.read_entries_max.max(1) as usize {
+            match self.first(view.delayed_index) {
+                NextDelayed::Entry(delayed)
+                    if delayed.due_ms <= view.settings.delivery_cutoff(ctx.now.wall) =>
+                {
+                    let position = delayed.position();
+                    let is_wanted = !cursor.is_acked(position) && !self.releases.contains(position);
+                    let is_ahead = is_wanted && by_key && position > offered_to;
+                    if !self.take(delayed, is_ahead, view.delayed_index) {
+                        break;
+                    }
+                    ctx.shared.delivered_until = ctx.shared.delivered_until.max(delayed.due_ms);
+                    due.extend((is_wanted && !is_ahead).then_some((position, delayed.bytes)));
+                }
+                NextDelayed::NeedsBlock(bucket, block) => {
+                    if let Some(index_cursor) =
+                        self.index_cursor.as_mut().filter(|it| !it.is_reading())
+                    {
+                        let op_id = ctx.read_for(name, |op_id| LogRequest::ReadBlock {
+                            op_id,
+                            bucket,
+                            block,
+                        });
+                        index_cursor.begin_read(op_id, bucket, block);
+                    }
+                    break;
+                }
+                NextDelayed::Entry(_) | NextDelayed::End => break,
+            }
+        }
+        due
+    }
+
+    /// Sets the timer for the next entry and drops acknowledged state. Entries already due wait for
+    /// a consumer and need no timer.
+    pub fn update(&mut self, is_polled: bool, cursor: &mut Cursor, view: &TopicView<'_>, now: Now) {
+        self.releases.forget(cursor.mark_delete(), cursor);
+        self.index_cursor
+            .iter_mut()
+            .for_each(|it| it.on_mark_delete(cursor.mark_delete()));
+        self.deadline = match is_polled.then(|| self.first(view.delayed_index)) {
+            Some(NextDelayed::Entry(delayed))
+                if delayed.due_ms > view.settings.delivery_cutoff(now.wall) =>
+            {
+                let left = Duration::from_millis(delayed.due_ms.saturating_sub(now.wall.0));
+                Some(now.instant.after(left.min(CLOCK_RECHECK_INTERVAL)))
+            }
+            _ => None,
+        };
+    }
 }
 
 impl TopicSettings {
@@ -248,134 +381,5 @@ impl TopicSettings {
             (true, true) => now.0,
             (true, false) => now.0.saturating_add(tick),
         }
-    }
-}
-
-impl Dispatcher {
-    /// Returns the record to track if the entry is not due yet.
-    pub(crate) fn as_delayed(
-        &self,
-        entry: &StoredEntry,
-        cost: &PermitCost,
-        view: &TopicView<'_>,
-        now: Now,
-    ) -> Option<DelayedEntry> {
-        let due_ms = cost.due_ms?;
-        let is_early = due_ms > view.settings.delivery_cutoff(now.wall);
-        (is_early && self.is_individual_ack_mode())
-            .then(|| DelayedEntry::new(due_ms, entry.position, entry.body.len() as u64))?
-    }
-
-    /// Queues due entries for replay, up to one read's worth. Returns false if there are none.
-    pub(crate) fn replay_due(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> bool {
-        if !self.is_individual_ack_mode() {
-            return false;
-        }
-        let until_ms = view.settings.delivery_cutoff(ctx.now.wall);
-        let max = view.settings.read_entries_max.max(1) as usize;
-        let before = self.replay.len();
-        // Buffered entries that have not been dispatched go first.
-        let first = self.reader.buffer.front();
-        let offered_to = first.map_or(self.reader.read_to, |first| first.position.before());
-        while let Some((position, bytes)) = self.delayed.pop_reached_by_reader(offered_to) {
-            if !self.cursor.is_acked(position) {
-                self.replay.add(position, bytes);
-            }
-        }
-        while self.replay.len() < before + max {
-            match self.delayed.first(view.delayed_index) {
-                NextDelayed::Entry(delayed) if delayed.due_ms <= until_ms => {
-                    let is_ahead = self.key_shared.is_some() && delayed.position() > offered_to;
-                    if !self.delayed.take(delayed, is_ahead, view.delayed_index) {
-                        break;
-                    }
-                    let shared = &mut ctx.shared;
-                    shared.delivered_until = shared.delivered_until.max(delayed.due_ms);
-                    if !is_ahead && !self.cursor.is_acked(delayed.position()) {
-                        self.replay.add(delayed.position(), delayed.bytes);
-                    }
-                }
-                NextDelayed::NeedsBlock(bucket, block) => {
-                    self.read_block(bucket, block, ctx);
-                    break;
-                }
-                NextDelayed::Entry(_) | NextDelayed::End => break,
-            }
-        }
-        self.replay.len() > before
-    }
-
-    fn read_block(&mut self, bucket: BucketId, block: u32, ctx: &mut Context<'_>) {
-        if let Some(index_cursor) = &mut self.delayed.index_cursor
-            && !index_cursor.is_reading()
-        {
-            let op_id = ctx.next_op_id();
-            ctx.in_flight.reads.insert(op_id, self.name.clone());
-            index_cursor.begin_read(op_id, bucket, block);
-            ctx.send_log_request(LogRequest::ReadBlock {
-                op_id,
-                bucket,
-                block,
-            });
-        }
-    }
-
-    /// Advances the reader past indexed entries, which are delivered in time order instead.
-    pub(crate) fn skip_indexed_entries(&mut self, view: &TopicView<'_>) {
-        let Some(index) = view.delayed_index.filter(|_| self.is_individual_ack_mode()) else {
-            return;
-        };
-        let Some(mut next) = view
-            .entry_ranges
-            .next_valid(self.reader.read_to.max(self.cursor.mark_delete()))
-        else {
-            return;
-        };
-        loop {
-            let acked = self.cursor.individually_acked();
-            let entry = index.positions().next_absent_in_both(acked, next);
-            if entry == next.entry {
-                return;
-            }
-            let passed = Position::new(next.ledger, entry - 1);
-            self.reader.read_to = passed;
-            match view.entry_ranges.next_valid(passed) {
-                Some(after) => next = after,
-                None => return,
-            }
-        }
-    }
-
-    /// Counts the entries due after `until_ms` (Unix milliseconds). Entries already due are
-    /// excluded even if not yet polled.
-    pub(crate) fn delayed_count(&self, index: Option<&DelayedIndex>, until_ms: u64) -> u64 {
-        // If no consumer has connected since the topic was loaded, assume a shared type, as is
-        // usual with delays.
-        let index = index.filter(|_| !self.is_single_active());
-        let indexed = index.map_or(0, |index| match &self.delayed.index_cursor {
-            Some(index_cursor) => index_cursor.count_after(until_ms, index, &self.cursor),
-            None => IndexCursor::default().count_after(until_ms, index, &self.cursor),
-        });
-        self.delayed.count_after(until_ms, &self.cursor) + indexed
-    }
-
-    /// Sets the timer for the next entry and drops acknowledged state. Entries already due wait for
-    /// a consumer and need no timer.
-    pub(crate) fn update_delay_timer(&mut self, view: &TopicView<'_>, ctx: &Context<'_>) {
-        self.delayed.on_mark_delete(self.cursor.mark_delete());
-        let now = ctx.now;
-        let next = match self.is_individual_ack_mode() && !self.consumers.is_empty() {
-            true => self.delayed.first(view.delayed_index),
-            false => NextDelayed::End,
-        };
-        self.delayed.deadline = match next {
-            NextDelayed::Entry(delayed)
-                if delayed.due_ms > view.settings.delivery_cutoff(now.wall) =>
-            {
-                let left = Duration::from_millis(delayed.due_ms.saturating_sub(now.wall.0));
-                Some(now.instant.after(left.min(CLOCK_RECHECK_INTERVAL)))
-            }
-            _ => None,
-        };
     }
 }

@@ -4,9 +4,7 @@
 //! subscription's (stored in its properties) and that of the connected consumers. A message that
 //! cannot be evaluated is delivered and counted.
 
-use super::{Dispatcher, Source, TopicView};
 use crate::TopicSettings;
-use crate::context::Context;
 use bytes::Bytes;
 use hulse_cursor::Cursor;
 use hulse_entry_filter::{Filter, FilterResult, PROPERTY, evaluate};
@@ -24,22 +22,25 @@ const REJECTED_BATCH_SIZE_MAX: u64 = 4096;
 /// Work allowed at one instant before a subscription yields. A unit is about a nanosecond.
 const WORK_BUDGET: usize = 1 << 18;
 
-/// The filters of a subscription and their results.
+/// The filters of a subscription and their results. Most have none.
 #[derive(Debug, Default)]
-pub(crate) struct Filtering {
+pub(crate) struct Filters(Option<Box<Filtering>>);
+
+#[derive(Debug, Default)]
+struct Filtering {
     /// Stored in the subscription properties.
     subscription_filter: Option<Filter>,
     /// Shared by the connected consumers.
-    pub consumer_filter: Option<Filter>,
+    consumer_filter: Option<Filter>,
     /// The head entry, if it has been evaluated and is waiting for a consumer.
     evaluated: Option<Position>,
     /// Oldest first.
     rejected: VecDeque<Rejected>,
-    pub totals: FilterTotals,
+    totals: FilterTotals,
     /// Work done at the given instant.
     work: (Instant, usize),
     /// Filtering yields to other work until then.
-    pub yield_until: Option<Instant>,
+    yield_until: Option<Instant>,
 }
 
 /// The rejected messages of one entry.
@@ -63,250 +64,186 @@ pub struct FilterTotals {
     pub failed: u64,
 }
 
-/// The result of filtering the head entry.
+/// What filtering has done to an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FilterOutcome {
-    /// At least one message passed.
-    Accepted,
-    /// No message passed, and the entry was acknowledged.
-    Rejected,
+pub(super) enum Filtered {
+    Unchanged,
+    /// Some or all of its messages were rejected.
+    Changed,
     /// The work budget is spent; evaluate later.
     Deferred,
 }
 
-impl Dispatcher {
+impl Filters {
     /// Whether any filter applies.
-    fn is_filtered(&self, view: &TopicView<'_>) -> bool {
-        let own = self.filtering.as_deref();
-        let own = own
-            .is_some_and(|own| own.subscription_filter.is_some() || own.consumer_filter.is_some());
-        own || view.settings.entry_filter.is_some()
+    pub fn apply(&self, settings: &TopicSettings) -> bool {
+        self.all(settings).next().is_some()
+    }
+
+    fn all<'a>(&'a self, settings: &'a TopicSettings) -> impl Iterator<Item = &'a Filter> + Clone {
+        let own = self
+            .0
+            .iter()
+            .flat_map(|own| own.subscription_filter.iter().chain(&own.consumer_filter));
+        settings.entry_filter.iter().chain(own)
     }
 
     /// Reloads the filter from the subscription properties. An invalid filter, written by other
     /// software, accepts everything.
-    pub(crate) fn load_filter(&mut self) -> Result<(), String> {
-        let text = filter_text(&self.cursor);
-        let known = self
-            .filtering
-            .as_ref()
-            .and_then(|found| found.subscription_filter.as_ref());
-        if text == known.map(Filter::text) {
+    pub fn load(&mut self, cursor: &Cursor) -> Result<(), String> {
+        let text = filter_text(cursor);
+        if text
+            == self
+                .0
+                .as_ref()
+                .and_then(|own| Some(own.subscription_filter.as_ref()?.text()))
+        {
             return Ok(());
         }
-        let filter = text.map(Filter::parse).transpose();
-        let (own, result) = match filter {
-            Ok(own) => (own, Ok(())),
-            Err(error) => (None, Err(error.to_string())),
-        };
-        let filtering = self.filtering.get_or_insert_default();
-        filtering.subscription_filter = own;
-        filtering.evaluated = None;
-        result
+        let own = self.0.get_or_insert_default();
+        (own.subscription_filter, own.evaluated) = (None, None);
+        own.subscription_filter = text
+            .map(Filter::parse)
+            .transpose()
+            .map_err(|error| error.to_string())?;
+        Ok(())
     }
 
     /// The first consumer sets the filter for all consumers.
-    pub(crate) fn set_consumer_filter(&mut self, filter: Option<Filter>) {
-        if filter.is_some() || self.filtering.is_some() {
-            let filtering = self.filtering.get_or_insert_default();
-            filtering.consumer_filter = filter;
-            filtering.evaluated = None;
+    pub fn set_consumer_filter(&mut self, filter: Option<Filter>) {
+        if filter.is_some() || self.0.is_some() {
+            let own = self.0.get_or_insert_default();
+            (own.consumer_filter, own.evaluated) = (filter, None);
         }
     }
 
-    /// Forces re-evaluation of the head entry after a settings change.
-    pub(crate) fn invalidate_filter_result(&mut self) {
-        if let Some(filtering) = &mut self.filtering {
-            filtering.evaluated = None;
-        }
+    /// Has the next entry evaluated even if it was the last one.
+    pub fn forget_result(&mut self) {
+        self.0.iter_mut().for_each(|own| own.evaluated = None);
     }
 
-    /// Filters the entry at the head of a queue. Rejected messages of a batch are acknowledged
-    /// individually, so that only the rest cost permits.
-    pub(super) fn filter_head(
-        &mut self,
-        source: Source,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) -> FilterOutcome {
-        if !self.is_filtered(view) {
-            return FilterOutcome::Accepted;
-        }
-        let queue = match source {
-            Source::Replayed => &self.replay.buffer,
-            Source::New => &self.reader.buffer,
-        };
-        let Some(entry) = queue.front().cloned() else {
-            return FilterOutcome::Accepted;
-        };
-        let is_acked = self.is_acked(entry.position, view) || self.is_held(entry.position);
-        let filtering = self.filtering.get_or_insert_default();
-        if filtering.evaluated == Some(entry.position) || is_acked {
-            return FilterOutcome::Accepted;
-        }
-        if filtering.should_yield(ctx.now.instant) {
-            return FilterOutcome::Deferred;
-        }
-        filtering.evaluated = Some(entry.position);
-        let left = self.remaining(entry.position);
-        let choice = self.evaluate_filters(&entry.body, left.as_ref(), view, ctx);
-        if let Some(after) = &choice.remaining {
-            self.record_rejected(entry.position, left, after);
-        }
-        self.reject(&entry, choice, view, ctx)
-    }
-
-    fn filters<'a>(
-        &'a self,
-        settings: &'a TopicSettings,
-    ) -> impl Iterator<Item = &'a Filter> + Clone {
-        let own = self.filtering.as_deref();
-        let filters = [
-            settings.entry_filter.as_ref(),
-            own.and_then(|own| own.subscription_filter.as_ref()),
-            own.and_then(|own| own.consumer_filter.as_ref()),
-        ];
-        filters.into_iter().flatten()
-    }
-
-    /// Evaluates the filters on all messages of an entry, without counting or acknowledging them.
-    pub(crate) fn test_filters(&self, entry: &Bytes, settings: &TopicSettings) -> FilterResult {
-        evaluate(self.filters(settings), entry, None)
-    }
-
-    fn evaluate_filters(
-        &mut self,
-        entry: &Bytes,
-        wanted: Option<&AckSet>,
-        view: &TopicView<'_>,
-        ctx: &Context<'_>,
-    ) -> FilterResult {
-        let choice = evaluate(self.filters(view.settings), entry, wanted);
-        let filtering = self.filtering.get_or_insert_default();
-        filtering.totals.evaluated += u64::from(choice.evaluated);
-        filtering.totals.rejected += u64::from(choice.rejected);
-        filtering.totals.failed += u64::from(choice.failed);
-        let (at, before) = filtering.work;
-        let before = if at == ctx.now.instant { before } else { 0 };
-        filtering.work = (ctx.now.instant, before + choice.work);
-        choice
-    }
-
-    fn reject(
+    /// Evaluates the `wanted` messages of an entry. If some are rejected, returns the others and their
+    /// own number.
+    pub(super) fn evaluate(
         &mut self,
         entry: &StoredEntry,
-        choice: FilterResult,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) -> FilterOutcome {
-        let Some(left) = choice.remaining else {
-            return FilterOutcome::Accepted;
-        };
-        if view.settings.throttle_filtered_entries {
-            // If any message remains, the bytes are counted on delivery.
-            let bytes = if left.is_empty() { entry.body.len() } else { 0 };
-            let (messages, bytes) = (u64::from(choice.rejected), bytes as u64);
-            self.throttle.consume(messages, bytes, ctx.now.instant);
-            ctx.shared
-                .dispatch_limiter
-                .consume(messages, bytes, ctx.now.instant);
+        wanted: Option<AckSet>,
+        settings: &TopicSettings,
+        now: Instant,
+    ) -> Result<(AckSet, u32), Filtered> {
+        let own = self.0.get_or_insert_default();
+        if own.evaluated == Some(entry.position) {
+            return Err(Filtered::Unchanged);
         }
-        if left.is_empty() {
-            self.ack_by_broker(entry.position, view, ctx);
-            return FilterOutcome::Rejected;
+        if own.yield_until.is_some() || own.is_budget_spent(now) {
+            own.yield_until.get_or_insert(now);
+            return Err(Filtered::Deferred);
         }
-        if let Some(reader) = &mut self.compacted {
-            reader.ack(entry.position, Some(&left));
+        own.evaluated = Some(entry.position);
+        let result = evaluate(self.all(settings), &entry.body, wanted.as_ref());
+        let own = self.0.get_or_insert_default();
+        own.count(&result, now);
+        let remaining = result.remaining.ok_or(Filtered::Unchanged)?;
+        if wanted
+            .as_ref()
+            .map_or(0, AckSet::length)
+            .max(remaining.length())
+            <= REJECTED_BATCH_SIZE_MAX
+        {
+            if own.rejected.len() >= REJECTED_HISTORY_MAX {
+                own.rejected.pop_front();
+            }
+            own.rejected.push_back(Rejected {
+                position: entry.position,
+                before: wanted,
+                remaining: remaining.clone(),
+            });
         }
-        let acked = self
-            .cursor
-            .ack(view.entry_ranges, entry.position, Some(&left), None);
-        if let Err(error) = acked {
-            // The batch is too large for an ack set and is delivered whole.
-            ctx.report(format!(
-                "{}: subscription '{}': {error}",
-                view.topic, self.name
-            ));
-        }
-        FilterOutcome::Accepted
+        Ok((remaining, result.rejected))
     }
 
-    /// Records a rejection for `why`.
-    fn record_rejected(&mut self, position: Position, before: Option<AckSet>, left: &AckSet) {
-        let before_length = before.as_ref().map_or(0, AckSet::length);
-        if before_length.max(left.length()) > REJECTED_BATCH_SIZE_MAX {
-            return;
-        }
-        let filtering = self.filtering.get_or_insert_default();
-        if filtering.rejected.len() >= REJECTED_HISTORY_MAX {
-            filtering.rejected.pop_front();
-        }
-        filtering.rejected.push_back(Rejected {
-            position,
-            before,
-            remaining: left.clone(),
-        });
-    }
-
-    /// Filters an entry of a non-persistent topic. Returns `None` if all messages are rejected.
-    pub(crate) fn filter_non_persistent(
+    /// The messages that pass of an entry that cannot wait; `None` means all.
+    pub fn evaluate_at_once(
         &mut self,
         entry: &Bytes,
-        view: &TopicView<'_>,
-        ctx: &Context<'_>,
-    ) -> Option<Option<AckSet>> {
-        if !self.is_filtered(view) {
-            return Some(None);
+        settings: &TopicSettings,
+        now: Instant,
+    ) -> Option<AckSet> {
+        if !self.apply(settings) {
+            return None;
         }
-        let filtering = self.filtering.get_or_insert_default();
-        if filtering.is_budget_spent(ctx.now.instant) {
-            // The entry cannot be deferred, so it is delivered unfiltered.
-            filtering.totals.failed += 1;
-            return Some(None);
+        let own = self.0.get_or_insert_default();
+        if own.is_budget_spent(now) {
+            own.totals.failed += 1;
+            return None;
         }
-        let left = self.evaluate_filters(entry, None, view, ctx).remaining;
-        left.as_ref()
-            .is_none_or(|left| !left.is_empty())
-            .then_some(left)
+        let result = self.test(entry, settings);
+        self.0.get_or_insert_default().count(&result, now);
+        result.remaining
     }
 
-    /// Whether filtering has yielded to other work.
-    pub(crate) fn is_filter_deferred(&self) -> bool {
-        let filtering = self.filtering.as_ref();
-        filtering.is_some_and(|filtering| filtering.yield_until.is_some())
+    /// Evaluates all messages of an entry, without counting them.
+    pub fn test(&self, entry: &Bytes, settings: &TopicSettings) -> FilterResult {
+        evaluate(self.all(settings), entry, None)
     }
 
-    /// Whether the history shows that all remaining messages of this entry were rejected.
-    pub(crate) fn has_rejected(&self, position: Position) -> bool {
-        self.rejected(position)
-            .any(|record| record.remaining.is_empty())
+    /// Set while filtering has yielded to other work.
+    pub fn resumes_at(&self) -> Option<Instant> {
+        self.0.as_ref()?.yield_until
     }
 
-    /// Whether the history shows that this message of a batch was rejected.
-    pub(crate) fn has_rejected_batch_index(&self, position: Position, index: u32) -> bool {
-        self.rejected(position).any(|record| {
-            let before = record.before.as_ref();
-            before.is_none_or(|before| before.contains(index)) && !record.remaining.contains(index)
+    pub fn resume(&mut self) {
+        self.0
+            .iter_mut()
+            .for_each(|own| (own.yield_until, own.work.1) = (None, 0));
+    }
+
+    pub fn totals(&self) -> FilterTotals {
+        self.0
+            .as_ref()
+            .map_or_else(FilterTotals::default, |own| own.totals)
+    }
+
+    pub fn restore_totals(&mut self, totals: FilterTotals) {
+        if totals != FilterTotals::default() {
+            self.0.get_or_insert_default().totals = totals;
+        }
+    }
+
+    /// Whether the history shows that this message of a batch was rejected, or else all that remained.
+    pub fn has_rejected(&self, position: Position, index: Option<u32>) -> bool {
+        let mut own = self
+            .0
+            .iter()
+            .flat_map(|own| &own.rejected)
+            .filter(|it| it.position == position);
+        own.any(|it| match index {
+            Some(index) => {
+                it.before
+                    .as_ref()
+                    .is_none_or(|before| before.contains(index))
+                    && !it.remaining.contains(index)
+            }
+            None => it.remaining.is_empty(),
         })
     }
 
-    fn rejected(&self, position: Position) -> impl Iterator<Item = &Rejected> {
-        let filtering = self.filtering.iter();
-        let all = filtering.flat_map(|filtering| &filtering.rejected);
-        all.filter(move |record| record.position == position)
+    /// Call after a seek, which also restores rejected entries.
+    pub fn clear_history(&mut self) {
+        self.0.iter_mut().for_each(|own| own.rejected.clear());
     }
 
     /// An existing subscription keeps its filter. A consumer that requests a different one gets an
     /// error rather than unexpected messages.
-    pub(crate) fn subscription_filter_conflict(&self, add: &AddConsumer) -> Option<String> {
+    pub fn subscription_conflict(cursor: &Cursor, add: &AddConsumer) -> Option<String> {
         let mut named = add.properties.iter();
         let (_, wanted) = named.find(|(name, text)| name == PROPERTY && !text.is_empty())?;
-        let stored = filter_text(&self.cursor);
+        let stored = filter_text(cursor);
         (stored != Some(wanted)).then(|| {
             format!(
                 "Subscription '{}' already exists and has {}; change its property {PROPERTY} \
                  through the REST API, or set the filter in the consumer properties",
-                self.name,
+                add.subscription,
                 stored.map_or("no filter".to_owned(), |stored| format!(
                     "the filter {stored}"
                 ))
@@ -316,8 +253,8 @@ impl Dispatcher {
 
     /// All consumers of a subscription must use the same filter, or the result would depend on
     /// which one gets an entry.
-    pub(crate) fn consumer_filter_conflict(&self, add: &AddConsumer) -> Option<String> {
-        let filtering = self.filtering.as_ref();
+    pub fn consumer_conflict(&self, add: &AddConsumer) -> Option<String> {
+        let filtering = self.0.as_ref();
         let existing = filtering.and_then(|filtering| filtering.consumer_filter.as_ref());
         (existing != add.filter.as_ref()).then(|| {
             let text = |filter: Option<&Filter>| {
@@ -327,7 +264,7 @@ impl Dispatcher {
             };
             format!(
                 "Subscription '{}' has consumers with {}; this consumer has {}",
-                self.name,
+                add.subscription,
                 text(existing),
                 text(add.filter.as_ref())
             )
@@ -336,31 +273,16 @@ impl Dispatcher {
 }
 
 impl Filtering {
-    fn should_yield(&mut self, now: Instant) -> bool {
-        if self.yield_until.is_none() && self.is_budget_spent(now) {
-            self.yield_until = Some(now);
-        }
-        self.yield_until.is_some()
-    }
-
     fn is_budget_spent(&self, now: Instant) -> bool {
         self.work.0 == now && self.work.1 >= WORK_BUDGET
     }
 
-    /// Clears the history after a seek, which also restores rejected entries.
-    pub(crate) fn clear_rejected(&mut self) {
-        self.rejected.clear();
-    }
-
-    /// Entries will be read again and must be re-evaluated.
-    pub(crate) fn rewind(&mut self) {
-        self.evaluated = None;
-    }
-
-    /// Resumes after yielding.
-    pub(crate) fn handle_timeout(&mut self) {
-        self.yield_until = None;
-        self.work.1 = 0;
+    fn count(&mut self, result: &FilterResult, now: Instant) {
+        self.totals.evaluated += u64::from(result.evaluated);
+        self.totals.rejected += u64::from(result.rejected);
+        self.totals.failed += u64::from(result.failed);
+        let before = if self.work.0 == now { self.work.1 } else { 0 };
+        self.work = (now, before + result.work);
     }
 }
 

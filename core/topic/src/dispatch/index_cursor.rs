@@ -49,9 +49,15 @@ pub(crate) struct IndexCursor {
 }
 
 impl IndexCursor {
-    /// Counts the unacknowledged, untaken entries that are due after `until_ms`.
-    pub fn count_after(&self, until_ms: u64, index: &DelayedIndex, cursor: &Cursor) -> u64 {
-        let (mark_delete, acked) = (cursor.mark_delete(), cursor.individually_acked());
+    /// Counts the unacknowledged, untaken entries after `from` that are due after `until_ms`.
+    pub fn count_after(
+        &self,
+        until_ms: u64,
+        from: Position,
+        index: &DelayedIndex,
+        cursor: &Cursor,
+    ) -> u64 {
+        let (mark_delete, acked) = (cursor.mark_delete().max(from), cursor.individually_acked());
         let all = index.positions().difference_count(mark_delete, acked);
         let left = all.saturating_sub(self.taken.difference_count(mark_delete, acked));
         let until = DelayedEntry::upper_bound(until_ms);
@@ -77,15 +83,15 @@ impl IndexCursor {
         of_buckets || mutable.is_some_and(|next| next <= until)
     }
 
-    /// Whether the index has entries after the cursor.
-    pub fn has_next(&self, index: &DelayedIndex) -> bool {
-        index.last() > self.after
+    /// Whether the index has this entry, and it has not been taken.
+    pub fn is_waiting(&self, position: Position, index: &DelayedIndex) -> bool {
+        index.positions().contains(position) && !self.taken.contains(position)
     }
 
     /// The delivery time of an entry that has not been taken.
     pub fn due(&self, position: Position, index: &DelayedIndex) -> Option<DueTime> {
-        let waits = index.positions().contains(position) && !self.taken.contains(position);
-        waits.then(|| index.due(position, self.after, &self.blocks))?
+        self.is_waiting(position, index)
+            .then(|| index.due(position, self.after, &self.blocks))?
     }
 
     /// Memory used by the cached blocks.
@@ -172,11 +178,6 @@ impl IndexCursor {
     /// entries.
     pub fn wait_for_reader(&mut self, delayed: DelayedEntry) {
         self.ahead.insert(delayed.position(), delayed.bytes);
-    }
-
-    /// Whether any entry is waiting for the reader.
-    pub fn is_ahead(&self) -> bool {
-        !self.ahead.is_empty()
     }
 
     /// Removes the next held entry at or before `read_to`.

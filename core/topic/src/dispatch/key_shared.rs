@@ -1,58 +1,60 @@
 //! Key_Shared subscriptions: all messages of a key go to one consumer, in order.
 //!
-//! Keys map to hashes, and hashes to consumers. An entry that its consumer cannot receive waits,
-//! along with later entries of the same hash, while other hashes proceed. Entries of a reassigned
+//! Keys map to hashes, and hashes to consumers. A message that its consumer cannot receive waits,
+//! along with later ones of the same hash, while other hashes proceed. Messages of a reassigned
 //! hash wait until the previous consumer has acknowledged or released its own, so a hash is never
 //! pending at two consumers.
 
-pub(crate) mod admission;
-mod auto_split;
-mod consistent_hash;
-mod dispatcher;
-mod owners;
-pub(in crate::dispatch) mod packed_queue;
-pub(crate) mod pending_hashes;
-pub(crate) mod selector;
-pub(crate) mod sticky;
-pub(crate) mod waiting;
+mod packed_queue;
+mod pending_hashes;
+pub(crate) mod policy;
+mod queues;
 
-use super::chunks::Chunk;
 use super::consumer::Consumer;
-use super::consumer_list::ConsumerList;
+use super::consumers::Consumers;
+use super::outstanding::{Outstanding, Row, State};
 use crate::context::ClientKey;
+use crate::stats::snapshot::{ConsumerStats, KeySharedStats};
+use crate::stats::why::reason::Reason;
 use crate::{DrainingHash, TopicSettings};
 use hulse_cursor::Cursor;
 use hulse_events::KeySharedPolicy;
+use hulse_hash_ranges::{ConsumerSelector, HashOwners, HashRange, KeyHasher};
 use hulse_model::Position;
-use owners::HashOwners;
-use pending_hashes::{PendingHash, PendingHashes};
-use selector::{ConsumerSelector, HashRange, KeyHasher};
+use pending_hashes::PendingHashes;
+use queues::{EntrySize, KeyQueues};
 use std::collections::{BTreeMap, BTreeSet};
-use waiting::{EntrySize, WaitingEntries};
 
-/// Hash assignment, pending hashes and waiting entries. Exists while consumers are connected.
+/// The highest sticky key hash. The lowest is 1.
+const HASH_MAX: i32 = 65_535;
+
+/// The assignment of hashes, and the table's indexes by hash.
 #[derive(Debug)]
-pub(crate) struct KeyShared {
+pub(super) struct KeyShared {
     /// The policy shared by all consumers, apart from their hash ranges.
-    pub sharing: KeySharedPolicy,
+    sharing: KeySharedPolicy,
     selector: ConsumerSelector,
     /// Lookup table derived from `selector`.
     owners: HashOwners,
     /// Empty if out-of-order delivery is allowed.
-    pub pending_hashes: PendingHashes,
-    pub waiting: WaitingEntries,
+    pending: PendingHashes,
+    queues: KeyQueues,
     /// If set, the next read prefers new entries.
-    pub last_read_was_replay: bool,
+    last_read_was_replay: bool,
 }
 
 impl KeyShared {
     pub fn new(sharing: KeySharedPolicy, settings: &TopicSettings) -> KeyShared {
+        let ring = &settings.key_shared;
         KeyShared {
-            selector: ConsumerSelector::new(sharing.is_sticky, settings),
+            selector: ConsumerSelector::new(
+                sharing.is_sticky,
+                ring.use_consistent_hashing.then_some(ring.replica_points),
+            ),
             sharing,
             owners: HashOwners::default(),
-            pending_hashes: PendingHashes::default(),
-            waiting: WaitingEntries::new(settings.key_shared.unpacked_max),
+            pending: PendingHashes::default(),
+            queues: KeyQueues::new(settings.key_shared.unpacked_max),
             last_read_was_replay: false,
         }
     }
@@ -61,232 +63,283 @@ impl KeyShared {
         self.selector.hasher()
     }
 
-    /// The ranges as (first hash, last hash, consumer index).
-    pub fn owners(&self) -> impl Iterator<Item = (i32, i32, usize)> {
-        self.owners.iter()
-    }
-
-    /// The draining hashes, with the index of the consumer that holds each. Scans all pending
-    /// hashes.
-    pub fn draining(&self, consumers: &ConsumerList) -> Vec<(usize, DrainingHash)> {
-        let convert = |(hash, held): (u16, &PendingHash)| {
-            let draining = DrainingHash {
-                hash,
-                entries: held.entries,
-                blocked_attempts: held.blocked_attempts,
-            };
-            Some((consumers.index_of(held.client_key)?, draining))
-        };
-        let moved = self
-            .pending_hashes
-            .iter()
-            .filter(|(_, held)| held.is_draining);
-        let mut draining: Vec<_> = moved.filter_map(convert).collect();
-        draining.sort_unstable_by_key(|(_, draining)| draining.hash);
-        draining
+    pub fn queues(&self) -> &KeyQueues {
+        &self.queues
     }
 
     /// `consumers` must already include the new consumer.
-    pub fn add_consumer(&mut self, consumer: &Consumer, consumers: &ConsumerList) {
-        let sharing = KeySharedPolicy {
-            hash_ranges: consumer.hash_ranges.clone(),
-            ..self.sharing
-        };
+    pub fn add_consumer(&mut self, consumer: &Consumer, consumers: &Consumers) {
         self.selector
-            .add(consumer.client_key, &consumer.name, &sharing);
+            .add(consumer.client_key, &consumer.name, &consumer.hash_ranges);
         self.assign(consumers);
     }
 
-    /// Call after requeuing the removed consumers' pending acks. `consumers` are those that remain.
-    pub fn remove_consumers(
-        &mut self,
-        client_keys: &BTreeSet<ClientKey>,
-        consumers: &ConsumerList,
-    ) {
+    /// `consumers` are those that remain.
+    pub fn remove_consumers(&mut self, client_keys: &BTreeSet<ClientKey>, consumers: &Consumers) {
         self.selector.remove(client_keys);
         self.assign(consumers);
     }
 
-    fn assign(&mut self, consumers: &ConsumerList) {
-        let index: BTreeMap<ClientKey, usize> = (consumers.iter().enumerate())
-            .map(|(at, consumer)| (consumer.client_key, at))
-            .collect();
+    fn assign(&mut self, consumers: &Consumers) {
+        let index: BTreeMap<ClientKey, usize> =
+            consumers.iter().map(|it| it.client_key).zip(0..).collect();
         let convert =
             |range: HashRange| Some((range.first, range.last, *index.get(&range.client_key)?));
         let ranges = self.selector.ranges().into_iter().filter_map(convert);
         self.owners = HashOwners::new(ranges.collect());
-        let KeyShared {
-            owners,
-            pending_hashes,
-            waiting,
-            ..
-        } = self;
-        pending_hashes.reassign_all(|hash| Some(consumers.get(owners.get(hash)?)?.client_key));
-        waiting.reassign_all(|hash| recipient(owners, pending_hashes, hash, consumers));
+        let (owners, pending) = (&self.owners, &mut self.pending);
+        pending.reassign_all(|hash| Some(consumers.get(owners.get(hash)?)?.client_key));
+        self.queues
+            .reassign_all(|hash| recipient(owners, pending, hash));
     }
 
-    /// Index of the consumer that a hash is assigned to.
-    pub fn owner(&self, hash: u16) -> Option<usize> {
-        self.owners.get(hash)
+    /// Index of the consumer that may receive messages of a hash now.
+    pub fn recipient(&self, hash: u16) -> Option<usize> {
+        recipient(&self.owners, &self.pending, hash)
     }
 
-    /// Index of the consumer that may receive entries of a hash now.
-    pub fn recipient(&self, hash: u16, consumers: &ConsumerList) -> Option<usize> {
-        recipient(&self.owners, &self.pending_hashes, hash, consumers)
+    /// Like [`Self::recipient`], and counts an attempt that fails.
+    pub fn route(&mut self, hash: u16) -> Option<usize> {
+        let recipient = self.recipient(hash);
+        if recipient.is_none() {
+            self.pending.count_blocked_attempt(hash);
+        }
+        recipient
     }
 
-    /// Pulsar's error message if no range is left for another consumer.
-    pub fn capacity_error(&self) -> Option<String> {
-        self.selector.capacity_error()
+    /// Whether an earlier message of this hash must go first.
+    pub fn has_earlier(&self, hash: u16, position: Position) -> bool {
+        !self.sharing.out_of_order
+            && self
+                .queues
+                .first_of(hash)
+                .is_some_and(|first| first < position)
     }
 
-    /// An existing consumer whose ranges overlap `ranges`.
-    pub fn conflict(&self, ranges: &[(i32, i32)]) -> Option<ClientKey> {
-        self.selector.conflict(ranges)
-    }
-
-    /// Records a delivery. Only called with key ordering.
-    pub fn on_delivered(
+    /// Follows a change of the table.
+    pub fn on_change(
         &mut self,
-        hash: u16,
-        client_key: ClientKey,
-        chunk: Option<&Chunk>,
-        consumers: &ConsumerList,
-    ) {
-        self.pending_hashes.hold(hash, client_key);
-        if let Some(chunk) = chunk {
-            let before = self.recipient(hash, consumers);
-            if self.pending_hashes.on_chunk_delivered(hash, chunk) {
-                let after = self.recipient(hash, consumers);
-                self.waiting.reassign(hash, before, after);
-            }
-        }
-    }
-
-    /// The consumer acknowledged all delivered chunks of an incomplete message, so it does not
-    /// expect the rest.
-    pub fn on_chunks_abandoned(&mut self, message: u64, consumers: &ConsumerList) {
-        if let Some(hash) = self.pending_hashes.on_chunks_abandoned(message) {
-            let held = self
-                .pending_hashes
-                .get(hash)
-                .filter(|held| held.is_draining);
-            let before = held.and_then(|held| consumers.index_of(held.client_key));
-            let after = self.recipient(hash, consumers);
-            if held.is_some() {
-                self.waiting.reassign(hash, before, after);
-            }
-        }
-    }
-
-    /// Records a released pending ack. Returns whether its hash has finished draining.
-    pub fn on_released(&mut self, hash: u16, consumers: &ConsumerList) -> bool {
-        if self.sharing.out_of_order {
-            return false;
-        }
-        let Some(held) = self.pending_hashes.release(hash) else {
-            return false;
-        };
-        if !held.is_draining {
-            return false;
-        }
-        let owner = self.owner(hash);
-        let before = (held.chunked > 0).then(|| consumers.index_of(held.client_key));
-        self.waiting.reassign(hash, before.flatten(), owner);
-        owner.is_some()
-    }
-
-    /// Asserts the invariants that hold between inputs. Scans all state.
-    pub fn check(&self, consumers: &ConsumerList) {
-        let mut held: BTreeMap<u16, (ClientKey, u32)> = BTreeMap::new();
-        for consumer in consumers.iter().filter(|_| !self.sharing.out_of_order) {
-            for pending in consumer.pending_acks.values() {
-                let (client_key, entries) =
-                    held.entry(pending.hash).or_insert((consumer.client_key, 0));
-                // Invariant: a key never has unacknowledged messages at two consumers.
-                assert!(
-                    *client_key == consumer.client_key,
-                    "hash {} is pending at two consumers",
-                    pending.hash
-                );
-                *entries += 1;
-            }
-        }
-        let known = self.pending_hashes.iter();
-        let known = known.map(|(hash, held)| (hash, (held.client_key, held.entries)));
-        // Invariant: the pending hashes match the consumers' pending acks.
-        assert!(
-            known.collect::<BTreeMap<_, _>>() == held,
-            "pending hashes do not match the pending acks"
-        );
-        for (hash, held) in self.pending_hashes.iter() {
-            let owner = self.owner(hash).and_then(|at| consumers.get(at));
-            let is_draining = owner.is_none_or(|owner| owner.client_key != held.client_key);
-            // Invariant: a hash is draining exactly if it is pending at a consumer other than its
-            // owner.
-            assert!(
-                held.is_draining == is_draining,
-                "hash {hash} has the wrong draining state"
-            );
-        }
-        let is_consistent = self
-            .waiting
-            .is_consistent(|hash| self.recipient(hash, consumers));
-        // Invariant: each waiting entry is indexed under its recipient.
-        assert!(is_consistent, "entries wait for the wrong consumer");
-    }
-
-    /// Defers an entry that cannot be delivered now.
-    pub fn defer(
-        &mut self,
-        hash: u16,
         position: Position,
-        size: EntrySize,
-        consumers: &ConsumerList,
+        old: Option<&Row>,
+        new: Option<&Row>,
+        consumers: &mut Consumers,
     ) {
-        let recipient = self.recipient(hash, consumers);
-        self.waiting.add(hash, position, size, recipient);
-    }
-
-    /// Records an ack of an entry that no consumer held.
-    pub fn on_untracked_ack(&mut self, cursor: &Cursor, consumers: &ConsumerList) {
-        let (owners, pending_hashes) = (&self.owners, &self.pending_hashes);
-        let recipient = |hash| recipient(owners, pending_hashes, hash, consumers);
-        self.waiting.on_untracked_ack(cursor, recipient);
-    }
-
-    /// Removes all acknowledged waiting entries.
-    pub fn remove_acked(&mut self, cursor: &Cursor, consumers: &ConsumerList) {
-        let (owners, pending_hashes) = (&self.owners, &self.pending_hashes);
-        let recipient = |hash| recipient(owners, pending_hashes, hash, consumers);
-        self.waiting.remove_acked(cursor, recipient);
-    }
-
-    /// Removes an acknowledged entry if it was waiting.
-    pub fn on_acked(&mut self, position: Position, consumers: &ConsumerList) {
-        if let Some(hash) = self.waiting.hash_of(position) {
-            self.remove_waiting(hash, position, consumers);
+        let keeps_order = !self.sharing.out_of_order;
+        let held = |row: Option<&Row>| Some((row?.hash, row.filter(|_| keeps_order)?.holder()?));
+        let mut is_changed = false;
+        match (held(old), held(new)) {
+            (None, Some((hash, client_key))) => self.pending.hold(hash, client_key),
+            (Some((hash, client_key)), None)
+                if self.pending.release(hash).is_some_and(|it| it.is_draining) =>
+            {
+                is_changed = true;
+                if let Some(consumer) = consumers
+                    .find_mut(client_key)
+                    .filter(|_| self.owners.get(hash).is_some())
+                {
+                    consumer.totals.hashes_drained += 1;
+                }
+            }
+            _ => {}
+        }
+        let is_queued =
+            |row: &&Row| row.is_in_key_queue() && (keeps_order || row.state == State::Ready);
+        if let Some(row) = old.filter(is_queued) {
+            self.queues.remove(row.hash, position);
+            is_changed = true;
+        }
+        if let Some(row) = new.filter(is_queued) {
+            self.queues.insert(
+                row.hash,
+                position,
+                EntrySize::of(row),
+                row.state != State::Ready,
+            );
+            is_changed = true;
+        }
+        if is_changed {
+            // A row has one hash, or none.
+            let hash = old
+                .into_iter()
+                .chain(new)
+                .fold(0, |hash, row| row.hash.max(hash));
+            self.queues.reassign(hash, self.recipient(hash));
         }
     }
 
-    /// Removes a waiting entry that was re-read or is lost.
-    pub fn remove_waiting(&mut self, hash: u16, position: Position, consumers: &ConsumerList) {
-        let recipient = self.recipient(hash, consumers);
-        self.waiting.remove(hash, position, recipient);
+    /// Takes a ready message into the packed tail of its key, if it needs no row.
+    pub fn pack(&mut self, position: Position, row: &Row) -> bool {
+        row.hash != 0
+            && row.redeliveries == 0
+            && self.queues.pack(row.hash, position, EntrySize::of(row))
+    }
+
+    /// The next packed message of a hash that needs a row again.
+    pub fn unpack(&mut self, hash: u16) -> Option<(Position, Row)> {
+        let (position, EntrySize { bytes, messages }) = self.queues.unpack(hash)?;
+        Some((
+            position,
+            Row {
+                hash,
+                messages,
+                ..Row::ready(bytes)
+            },
+        ))
+    }
+
+    pub fn drop_packed(&mut self) {
+        self.queues.drop_packed();
+    }
+
+    /// Records acks of entries without rows, which may be packed.
+    pub fn on_untracked_acks(&mut self, count: u64, cursor: &Cursor) {
+        self.queues.on_untracked_acks(count, cursor);
+    }
+
+    /// How many more messages may wait. Beyond that a stuck consumer blocks the others.
+    pub fn look_ahead(
+        &self,
+        outstanding: &Outstanding,
+        consumers: usize,
+        settings: &TopicSettings,
+    ) -> usize {
+        // A long backoff of one key should not use up what the consumers may be behind.
+        let extra = outstanding
+            .first_backoff()
+            .map_or(0, |_| settings.deferred_max);
+        let max = look_ahead_max(settings, consumers).saturating_add(extra);
+        max.saturating_sub(self.queues.weight() + outstanding.ready_count())
+    }
+
+    /// The waiting messages to read next; none if new ones go first. The two kinds alternate, so
+    /// that neither starves.
+    pub fn next_read(
+        &mut self,
+        has_new: bool,
+        consumers: &Consumers,
+        settings: &TopicSettings,
+    ) -> Vec<Position> {
+        let chosen = match has_new && self.last_read_was_replay {
+            true => Vec::new(),
+            false => self.queues.select(consumers, settings),
+        };
+        if has_new || !chosen.is_empty() {
+            self.last_read_was_replay = !chosen.is_empty();
+        }
+        chosen
+    }
+
+    /// Why no consumer may receive messages of a hash.
+    pub fn why_no_recipient(
+        &self,
+        hash: u16,
+        outstanding: &Outstanding,
+        consumers: &Consumers,
+    ) -> Reason {
+        let Some(owner) = self
+            .pending
+            .get(hash)
+            .and_then(|held| consumers.find(held.client_key))
+        else {
+            return Reason::UnassignedKey;
+        };
+        let held = outstanding
+            .iter()
+            .filter(|(_, row)| row.hash == hash && row.holder().is_some());
+        Reason::Draining {
+            owner: owner.name.clone(),
+            messages: held.map(|(_, row)| u64::from(row.messages)).sum(),
+        }
+    }
+
+    /// Sticky consumers may leave hashes unassigned.
+    pub fn has_unassigned(&self) -> bool {
+        let widths = self
+            .owners
+            .iter()
+            .map(|(first, last, _)| last.min(HASH_MAX) - first.max(1) + 1);
+        widths.sum::<i32>() < HASH_MAX
+    }
+
+    /// Adds each consumer's ranges and draining hashes to its statistics.
+    pub fn stats(&self, consumers: &Consumers, stats: &mut [ConsumerStats]) -> KeySharedStats {
+        for (first, last, at) in self.owners.iter() {
+            stats[at].hash_ranges.push((first, last));
+        }
+        for (hash, held) in self.pending.iter().filter(|(_, held)| held.is_draining) {
+            if let Some(at) = consumers.index_of(held.client_key) {
+                let (entries, blocked_attempts) = (held.entries, held.blocked_attempts);
+                stats[at].draining.push(DrainingHash {
+                    hash,
+                    entries,
+                    blocked_attempts,
+                });
+            }
+        }
+        stats
+            .iter_mut()
+            .for_each(|it| it.draining.sort_unstable_by_key(|it| it.hash));
+        KeySharedStats {
+            is_sticky: self.sharing.is_sticky,
+            out_of_order: self.sharing.out_of_order,
+        }
+    }
+
+    /// Asserts that the indexes match the table.
+    pub fn check(&self, outstanding: &Outstanding, consumers: &Consumers) {
+        let keeps_order = !self.sharing.out_of_order;
+        let mut expected = PendingHashes::default();
+        for (_, row) in outstanding.iter().filter(|_| keeps_order) {
+            row.holder()
+                .into_iter()
+                .for_each(|client_key| expected.hold(row.hash, client_key));
+        }
+        expected.reassign_all(|hash| Some(consumers.get(self.owners.get(hash)?)?.client_key));
+        let list = |all: &PendingHashes| {
+            BTreeSet::from_iter(
+                all.iter()
+                    .map(|(hash, it)| (hash, it.client_key, it.entries, it.is_draining)),
+            )
+        };
+        // Invariant: a hash is pending where its messages are, and drains if that is not its owner.
+        assert!(
+            list(&expected) == list(&self.pending),
+            "pending hashes do not match the table"
+        );
+        let queued = outstanding.iter().filter(|(_, row)| row.is_in_key_queue());
+        let queued = queued.filter(|(_, row)| keeps_order || row.state == State::Ready);
+        self.queues.check(
+            queued.map(|(position, row)| (row.hash, position)).collect(),
+            |hash| self.recipient(hash),
+        );
     }
 }
 
-/// A draining hash stays with its previous consumer while a chunked message is partly delivered,
-/// because no other consumer could reassemble it.
-fn recipient(
-    owners: &HashOwners,
-    pending_hashes: &PendingHashes,
-    hash: u16,
-    consumers: &ConsumerList,
-) -> Option<usize> {
-    match pending_hashes.get(hash).filter(|held| held.is_draining) {
-        None => owners.get(hash),
-        Some(held) if held.chunked > 0 => consumers.index_of(held.client_key),
-        Some(_) => None,
-    }
+fn recipient(owners: &HashOwners, pending: &PendingHashes, hash: u16) -> Option<usize> {
+    owners
+        .get(hash)
+        .filter(|_| !pending.get(hash).is_some_and(|held| held.is_draining))
+}
+
+/// How many messages may wait for their consumers before nothing new is read.
+fn look_ahead_max(settings: &TopicSettings, consumers: usize) -> usize {
+    let least = |per_consumer: usize, all: usize| {
+        [per_consumer.saturating_mul(consumers), all]
+            .into_iter()
+            .filter(|max| *max > 0)
+            .min()
+    };
+    let unacked = |max: u64| usize::try_from(max).unwrap_or(usize::MAX);
+    let own = &settings.key_shared;
+    least(
+        own.look_ahead_per_consumer_max,
+        own.look_ahead_per_subscription_max,
+    )
+    .or_else(|| {
+        least(
+            unacked(settings.unacked_per_consumer_max),
+            unacked(settings.unacked_per_subscription_max),
+        )
+    })
+    .unwrap_or(usize::MAX)
 }

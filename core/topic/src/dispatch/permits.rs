@@ -1,20 +1,19 @@
 //! The permit cost of delivering an entry. It is computed once and used for all accounting
 //! (PIP-491).
 
-use super::chunks::Chunk;
-use super::key_shared::selector::KeyHasher;
+use hulse_hash_ranges::KeyHasher;
 use hulse_model::AckSet;
 use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::{MetadataPeek, peek};
+use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::sticky_key::NONE_KEY;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// What dispatch does with an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Disposition {
     /// Deliver at this cost.
     Deliver(PermitCost),
-    /// A server-side marker. The broker acknowledges it, and it costs no permits.
+    /// A server-side marker, or a dead letter that has returned to another subscription. The broker
+    /// acknowledges it, and it costs no permits.
     Marker,
     /// All messages were already acknowledged by batch index.
     FullyAcked,
@@ -29,12 +28,23 @@ pub(crate) struct PermitCost {
     pub batch_size: u32,
     /// The messages still to be delivered; `None` means all.
     pub ack_set: Option<AckSet>,
-    /// Set if the entry is part of a chunked message.
-    pub chunk: Option<Chunk>,
+    pub is_chunk: bool,
     /// Earliest delivery time, in Unix milliseconds.
     pub due_ms: Option<u64>,
     /// Sticky key hash; 0 if not computed.
     pub hash: u16,
+}
+
+impl PermitCost {
+    /// An entry whose metadata does not matter.
+    pub const ONE: PermitCost = PermitCost {
+        permits: 1,
+        batch_size: 1,
+        ack_set: None,
+        is_chunk: false,
+        due_ms: None,
+        hash: 0,
+    };
 }
 
 /// Computes an entry's cost, and its key hash if `hasher` is given. An entry with unreadable
@@ -43,19 +53,21 @@ pub(crate) fn compute_cost(
     entry: &[u8],
     remaining: Option<AckSet>,
     hasher: Option<KeyHasher>,
+    subscription: &str,
 ) -> Disposition {
     let headers = EntryHeaders::parse(entry).ok();
     let Some(metadata) = headers.and_then(|headers| peek(headers.metadata).ok()) else {
         return Disposition::Deliver(PermitCost {
-            permits: 1,
-            batch_size: 1,
             ack_set: remaining,
-            chunk: None,
-            due_ms: None,
             hash: hasher.map_or(0, |hasher| hasher.hash(NONE_KEY)),
+            ..PermitCost::ONE
         });
     };
-    if metadata.marker_type.is_some() {
+    if metadata.marker_type.is_some()
+        || metadata
+            .only_for
+            .is_some_and(|name| name != subscription.as_bytes())
+    {
         return Disposition::Marker;
     }
     let batch_size = metadata.message_count();
@@ -73,29 +85,11 @@ pub(crate) fn compute_cost(
             permits,
             batch_size,
             ack_set: remaining,
-            chunk: chunk_of(&metadata),
+            is_chunk: metadata.is_chunk(),
             due_ms: metadata
                 .deliver_at_time_ms
                 .and_then(|due_ms| u64::try_from(due_ms).ok()),
             hash: hasher.map_or(0, |hasher| hasher.hash(&metadata.sticky_key())),
         }),
     }
-}
-
-/// A deterministic hash.
-fn hash_of(text: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    text.hash(&mut hasher);
-    hasher.finish()
-}
-
-fn chunk_of(metadata: &MetadataPeek<'_>) -> Option<Chunk> {
-    let (uuid, count) = (metadata.uuid?, metadata.num_chunks_from_msg?);
-    let id = metadata.chunk_id?;
-    let is_last = id >= count.saturating_sub(1);
-    (count > 1).then(|| Chunk {
-        message: hash_of(uuid),
-        is_first: id <= 0,
-        is_last,
-    })
 }

@@ -1,13 +1,13 @@
-//! Reads a subscription's entries from the log, with at most one read in flight and one batch
-//! buffered.
+//! Reads a subscription's entries from the log, with at most one read in flight and one read's worth
+//! buffered. The buffers only save reading again: what they hold keeps its state in the table.
 
-use super::{Dispatcher, TopicView};
-use crate::TopicSettings;
 use crate::context::Context;
+use crate::stats::why::reason::Reason;
 use hulse_collections::SmallQueue;
 use hulse_events::{LogError, LogRequest, StoredEntry};
 use hulse_model::{Instant, Position};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
@@ -15,242 +15,166 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of damaged entries tracked, so that each is reported once.
 const REPORTED_MAX: usize = 1000;
 
-/// The read state of a subscription.
-#[derive(Debug)]
-pub(crate) struct Reader {
-    /// Entries up to here were read since the last rewind. Each is delivered, acknowledged,
-    /// buffered or awaiting replay.
-    pub read_to: Position,
-    /// Entries waiting for permits, in order. At most one read's worth.
-    pub buffer: SmallQueue<StoredEntry>,
-    pub in_flight: Option<PendingRead>,
-    /// When to retry after a failed read.
-    pub retry_at: Option<Instant>,
-    /// The error of the last read, if it failed.
-    pub error: Option<Box<LogError>>,
-    failures: u32,
-    reported: BTreeSet<Position>,
-    /// Number of times that a damaged entry was encountered.
-    pub damaged_seen: u64,
+/// The buffer that an entry comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// It was read for its row, or as the next chunk of a begun message.
+    Replayed,
+    /// It was read in log order.
+    New,
 }
 
-/// A read in flight.
+/// What a read is for.
 #[derive(Debug)]
-pub(crate) struct PendingRead {
-    pub op_id: u64,
-    pub read_type: ReadType,
-    /// The result will be discarded. The next read waits for it, so that repeated rewinds cost one
-    /// read.
-    pub stale: bool,
-}
-
-#[derive(Debug)]
-pub(crate) enum ReadType {
+pub(super) enum ReadType {
     /// New entries, up to `until`.
     New { until: Position },
     /// A block of the compacted ledger.
     Compacted,
-    /// Entries to replay. `hashes` has the hash of each if they are waiting by key.
-    Replay {
-        positions: Vec<Position>,
-        hashes: Vec<u16>,
-    },
+    /// These entries, which are sorted.
+    Replay(Vec<Position>),
+}
+
+/// The read state of a subscription.
+#[derive(Debug)]
+pub(super) struct Reader {
+    /// Entries up to here were read in log order since the last rewind.
+    read_to: Position,
+    new: SmallQueue<StoredEntry>,
+    replayed: SmallQueue<StoredEntry>,
+    /// The read in flight. Without a type its result is stale. The next read waits for it, so that
+    /// repeated rewinds cost one read.
+    in_flight: Option<(u64, Option<ReadType>)>,
+    /// The last read was for consumers that were waiting for new entries.
+    is_tailing: bool,
+    /// When to retry after a failed read.
+    retry_at: Option<Instant>,
+    /// The error of the last read, if it failed.
+    error: Option<Box<LogError>>,
+    failures: u32,
+    reported: BTreeSet<Position>,
 }
 
 impl Reader {
-    pub fn at(mark_delete: Position) -> Reader {
+    pub fn at(read_to: Position) -> Reader {
         Reader {
-            read_to: mark_delete,
-            buffer: SmallQueue::default(),
+            read_to,
+            new: SmallQueue::default(),
+            replayed: SmallQueue::default(),
             in_flight: None,
+            is_tailing: false,
             retry_at: None,
             error: None,
             failures: 0,
             reported: BTreeSet::new(),
-            damaged_seen: 0,
         }
     }
 
     /// Starts again after this position.
-    pub fn rewind(&mut self, mark_delete: Position) {
-        self.read_to = mark_delete;
-        self.buffer.clear();
-        if let Some(read) = &mut self.in_flight {
-            read.stale = true;
+    pub fn rewind(&mut self, read_to: Position) {
+        self.read_to = read_to;
+        self.new.clear();
+        self.replayed.clear();
+        if let Some((_, read_type)) = &mut self.in_flight {
+            *read_type = None;
         }
     }
 
-    /// Whether this entry was damaged when it was read.
-    pub fn has_reported(&self, position: Position) -> bool {
-        self.reported.contains(&position)
+    pub fn read_to(&self) -> Position {
+        self.read_to
     }
 
-    fn on_failure(&mut self, now: Instant) {
-        let after = RETRY_AFTER_MIN
-            .saturating_mul(1 << self.failures.min(10))
-            .min(RETRY_AFTER_MAX);
-        self.failures = self.failures.saturating_add(1);
-        self.retry_at = Some(now.after(after));
+    /// Passes the entries up to `read_to`, of which only `entries` are wanted.
+    pub fn advance(&mut self, read_to: Position, entries: impl IntoIterator<Item = StoredEntry>) {
+        self.read_to = read_to;
+        self.new.extend(entries);
     }
-}
 
-impl Dispatcher {
-    /// Reads new entries, if there are any and no read is in flight.
-    pub(crate) fn read_new(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
-            return;
+    /// Dispatch has dealt with the entries up to here.
+    pub fn offered_to(&self) -> Position {
+        self.new
+            .front()
+            .map_or(self.read_to, |first| first.position.before())
+    }
+
+    pub fn head(&self, source: Source) -> Option<&StoredEntry> {
+        match source {
+            Source::Replayed => self.replayed.front(),
+            Source::New => self.new.front(),
         }
-        if self.read_compacted(view, ctx) {
-            return;
+    }
+
+    pub fn pop(&mut self, source: Source) -> Option<StoredEntry> {
+        match source {
+            Source::Replayed => self.replayed.pop_front(),
+            Source::New => self.new.pop_front(),
         }
-        let Some((from, until)) = self.next_to_read(view) else {
-            return;
-        };
-        let (permits, credit) = self.capacity(view.settings);
-        let entries_max = u32::try_from(permits)
-            .unwrap_or(u32::MAX)
-            .clamp(1, view.settings.read_entries_max.max(1));
-        // At least one: the caller has checked that reading ahead is allowed.
-        let ahead = u32::try_from(self.look_ahead_remaining(view.settings)).unwrap_or(u32::MAX);
-        let entries_max = entries_max.min(ahead).max(1);
-        let bytes_max = usize::try_from(credit)
-            .unwrap_or(usize::MAX)
-            .min(view.settings.read_bytes_max);
-        let op_id = self.begin_read(ReadType::New { until }, ctx);
-        ctx.send_log_request(LogRequest::Read {
-            op_id,
-            from,
-            until,
-            entries_max,
-            bytes_max,
-        });
     }
 
-    /// The first unread, unacknowledged entry, and the last readable one.
-    pub(crate) fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
-        let until = view.entry_ranges.last()?.min(view.max_read_position);
-        let from = self
-            .cursor
-            .next_unacked(view.entry_ranges, self.reader.read_to)?;
-        (from <= until).then_some((from, until))
+    pub fn buffered(&self) -> usize {
+        self.new.len() + self.replayed.len()
     }
 
-    /// Reads entries to replay, as many as consumers can receive now.
-    pub(crate) fn read_replay(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
-            return;
-        }
-        let (permits, credit) = self.capacity(view.settings);
-        let entries_max = usize::try_from(permits)
-            .unwrap_or(usize::MAX)
-            .min(view.settings.read_entries_max as usize);
-        let bytes_max = credit.min(view.settings.read_bytes_max as u64);
-        let positions = self.replay.first(entries_max, bytes_max);
-        self.read_positions(positions, Vec::new(), ctx);
+    /// Whether a read may start.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight.is_none() && self.retry_at.is_none()
     }
 
-    /// Re-reads entries that were waiting by key. `chosen` must be sorted by position.
-    pub(crate) fn read_waiting(&mut self, chosen: Vec<(Position, u16)>, ctx: &mut Context<'_>) {
-        let (positions, hashes) = chosen.into_iter().unzip();
-        self.read_positions(positions, hashes, ctx);
+    /// Whether a read is in flight, and whether it is a replay.
+    pub fn is_reading(&self) -> (bool, bool) {
+        (
+            self.in_flight.is_some(),
+            matches!(self.in_flight, Some((_, Some(ReadType::Replay(_))))),
+        )
     }
 
-    fn read_positions(
+    pub fn is_tailing(&self) -> bool {
+        self.is_tailing
+    }
+
+    pub fn awaits(&self, op_id: u64) -> bool {
+        self.in_flight.as_ref().is_some_and(|read| read.0 == op_id)
+    }
+
+    /// Starts a read for the subscription `name`.
+    pub fn read(
         &mut self,
-        positions: Vec<Position>,
-        hashes: Vec<u16>,
+        read_type: ReadType,
+        name: &Arc<str>,
         ctx: &mut Context<'_>,
+        request: impl FnOnce(u64) -> LogRequest,
     ) {
-        let read_type = ReadType::Replay {
-            positions: positions.clone(),
-            hashes,
-        };
-        let op_id = self.begin_read(read_type, ctx);
-        ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+        let op_id = ctx.read_for(name, request);
+        (self.in_flight, self.is_tailing) = (Some((op_id, Some(read_type))), ctx.is_tailing);
     }
 
-    pub(super) fn begin_read(&mut self, read_type: ReadType, ctx: &mut Context<'_>) -> u64 {
-        self.round_robin.begin_read(ctx.is_tailing);
-        let op_id = ctx.next_op_id();
-        ctx.in_flight.reads.insert(op_id, self.name.clone());
-        self.reader.in_flight = Some(PendingRead {
-            op_id,
-            read_type,
-            stale: false,
-        });
-        op_id
-    }
-
-    /// The permits and bytes that consumers can receive now. Stops summing once a full read is
-    /// covered.
-    fn capacity(&self, settings: &TopicSettings) -> (u64, u64) {
-        let (permits_max, bytes_max) = (settings.read_entries_max, settings.read_bytes_max);
-        let mut sum = (0u64, 0u64);
-        for consumer in self
-            .consumers
-            .iter()
-            .filter(|consumer| consumer.is_available())
-        {
-            sum.0 = sum.0.saturating_add(consumer.permits.max(0).unsigned_abs());
-            sum.1 = sum.1.saturating_add(consumer.credit_bytes());
-            if sum.0 >= u64::from(permits_max) && sum.1 >= bytes_max as u64 {
-                break;
-            }
+    /// Reads these entries, unless there are none or it cannot start.
+    pub fn replay(&mut self, positions: Vec<Position>, name: &Arc<str>, ctx: &mut Context<'_>) {
+        if self.is_idle() && !positions.is_empty() {
+            let read_type = ReadType::Replay(positions.clone());
+            self.read(read_type, name, ctx, |op_id| LogRequest::ReadAt {
+                op_id,
+                positions,
+            });
         }
-        sum
     }
 
-    /// Handles the result of a read.
-    pub fn on_read_complete(
-        &mut self,
-        op_id: u64,
-        result: Result<Vec<StoredEntry>, LogError>,
-        damaged: Vec<Position>,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        let Some(read) = self.reader.in_flight.take_if(|read| read.op_id == op_id) else {
-            return;
-        };
+    /// Ends a read. Returns what it was for, unless its result is stale.
+    pub fn finish(&mut self, op_id: u64, ctx: &mut Context<'_>) -> Option<ReadType> {
+        let (_, read_type) = self.in_flight.take_if(|read| read.0 == op_id)?;
         // Entries that were stored during a tailing read find the same consumers waiting.
-        ctx.is_tailing = self.round_robin.is_tailing();
-        // A compaction has passed the read, and the log may have trimmed entries from it.
-        let is_passed =
-            matches!(read.read_type, ReadType::New { .. }) && self.is_before_horizon(view);
-        if read.stale || is_passed {
-            return;
-        }
-        match result {
-            Ok(entries) => {
-                self.reader.failures = 0;
-                self.reader.error = None;
-                self.reader.damaged_seen += damaged.len() as u64;
-                self.track_read(&entries);
-                self.buffer_entries(read.read_type, entries, &damaged);
-                match view.settings.skip_unreadable_entries {
-                    true => self.skip_damaged(damaged, view, ctx),
-                    false => self.report_damaged(&damaged, view, ctx),
-                }
-            }
-            Err(error) => {
-                if self.reader.failures == 0 {
-                    ctx.report(format!(
-                        "{}: subscription '{}': read failed: {error}; trying again",
-                        view.topic, self.name
-                    ));
-                }
-                self.reader.on_failure(ctx.now.instant);
-                self.reader.error = Some(Box::new(error));
-            }
-        }
+        ctx.is_tailing = self.is_tailing;
+        read_type
     }
 
-    fn buffer_entries(
+    /// Buffers the result of a read. Returns the entries of a replay that are damaged or trimmed.
+    pub fn on_entries(
         &mut self,
         read_type: ReadType,
         entries: Vec<StoredEntry>,
         damaged: &[Position],
-    ) {
+    ) -> Vec<Position> {
+        (self.failures, self.error) = (0, None);
         match read_type {
             ReadType::Compacted => {}
             ReadType::New { until } => {
@@ -258,74 +182,65 @@ impl Dispatcher {
                     .last()
                     .map(|entry| entry.position)
                     .max(damaged.iter().max().copied());
-                let before = self.reader.read_to;
-                self.reader.read_to = before.max(last.map_or(until, |last| last.min(until)));
+                let before = self.read_to;
                 let wanted = entries
                     .into_iter()
-                    .filter(|entry| entry.position > before && entry.position <= until);
-                self.reader.buffer.extend(wanted);
+                    .filter(|it| it.position > before && it.position <= until);
+                self.advance(
+                    before.max(last.map_or(until, |last| last.min(until))),
+                    wanted,
+                );
             }
-            ReadType::Replay { positions, hashes } => {
-                // Missing entries are damaged or trimmed. They leave the replay queue but stay
-                // unacknowledged.
-                for position in &positions {
-                    self.replay.remove_unread(*position);
-                }
-                if let Some(keys) = &mut self.key_shared {
-                    for (position, hash) in positions.iter().zip(hashes) {
-                        keys.remove_waiting(hash, *position, &self.consumers);
-                    }
-                }
-                let wanted = entries
-                    .into_iter()
-                    .filter(|entry| positions.binary_search(&entry.position).is_ok());
-                self.replay.buffer.extend(wanted);
+            ReadType::Replay(mut positions) => {
+                positions.retain(|position| {
+                    entries
+                        .binary_search_by_key(position, |it| it.position)
+                        .is_err()
+                });
+                self.replayed.extend(entries);
+                return positions;
             }
         }
+        Vec::new()
     }
 
-    /// Reports damaged entries. They stay unacknowledged and are skipped until a consumer
-    /// subscribes again.
-    fn report_damaged(
-        &mut self,
-        damaged: &[Position],
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        for position in damaged {
-            if self.reader.reported.len() < REPORTED_MAX && self.reader.reported.insert(*position) {
-                ctx.report(format!(
-                    "{}: entry {position} is damaged and cannot be delivered to subscription \
-                     '{}'; it stays unacknowledged and is tried again when a consumer subscribes. \
-                     To skip such entries permanently, set autoSkipNonRecoverableData=true",
-                    view.topic, self.name
-                ));
-            }
-        }
+    /// Schedules a retry. Returns whether the previous read had succeeded.
+    pub fn on_failure(&mut self, error: LogError, now: Instant) -> bool {
+        let after = RETRY_AFTER_MIN.saturating_mul(1 << self.failures.min(10));
+        self.failures = self.failures.saturating_add(1);
+        self.retry_at = Some(now.after(after.min(RETRY_AFTER_MAX)));
+        self.error.replace(Box::new(error)).is_none()
     }
 
-    /// `autoSkipNonRecoverableData`: acknowledges entries that storage reports as damaged or
-    /// missing. Other read failures are retried.
-    fn skip_damaged(
-        &mut self,
-        mut damaged: Vec<Position>,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        damaged.retain(|position| !self.cursor.is_acked(*position));
-        damaged.sort_unstable();
-        damaged.dedup();
-        for run in damaged.chunk_by(|one, next| one.after() == *next) {
-            for position in run {
-                self.ack_by_broker(*position, view, ctx);
-            }
-            if let (Some(first), Some(last)) = (run.first(), run.last()) {
-                ctx.report(format!(
-                    "{}: entries {first} to {last} are damaged and lost to subscription '{}': \
-                     the broker acknowledged them (autoSkipNonRecoverableData=true)",
-                    view.topic, self.name
-                ));
-            }
-        }
+    pub fn retry_at(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.retry_at.take_if(|at| *at <= now);
+    }
+
+    /// Notes a damaged entry. Returns whether to report it.
+    pub fn note_damaged(&mut self, position: Position) -> bool {
+        self.reported.len() < REPORTED_MAX && self.reported.insert(position)
+    }
+
+    /// Whether no entry that it has read was damaged.
+    pub fn is_intact(&self) -> bool {
+        self.reported.is_empty()
+    }
+
+    /// Whether this entry was damaged when it was read.
+    pub fn is_damaged(&self, position: Position) -> bool {
+        self.reported.contains(&position)
+    }
+
+    /// The failure that reading has not got past.
+    pub fn why_failed(&self, now: Instant) -> Option<Reason> {
+        let at = self.retry_at.or(self.in_flight.as_ref().map(|_| now))?;
+        Some(Reason::Unreadable {
+            cause: self.error.as_ref()?.to_string(),
+            left: at.since(now),
+        })
     }
 }

@@ -3,7 +3,6 @@
 //! The mark-delete position cannot be before the log's first entry. A cursor that is has the real
 //! position in its properties, where only consumers with `readCompacted` look for it.
 
-use super::trimmed_acks;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::compaction::CompactedLedger;
 use hulse_model::Position;
@@ -36,7 +35,10 @@ impl ResumePoint {
     }
 
     pub fn store(point: Option<ResumePoint>, cursor: &mut Cursor) {
-        trimmed_acks::remove_up_to(cursor, point.map_or(Position::LATEST, |point| point.after));
+        cursor.forget_trimmed(
+            Position::EARLIEST,
+            point.map_or(Position::LATEST, |point| point.after),
+        );
         cursor.set_property(LEDGER, point.map(|point| point.after.ledger));
         cursor.set_property(ENTRY, point.map(|point| point.after.entry));
         let since_ms = point.and_then(|point| point.since_ms);
@@ -56,7 +58,7 @@ impl ResumePoint {
             self.after < last.position.min(entry_ranges.start())
                 && self.since_ms <= Some(last.publish_time_ms)
         });
-        trimmed_acks::remove_up_to(cursor, Position::LATEST);
+        cursor.forget_trimmed(Position::EARLIEST, Position::LATEST);
         ResumePoint::store(is_needed.then_some(self), cursor);
     }
 }

@@ -1,22 +1,26 @@
-//! The statistics of a dispatcher and its consumers.
+//! The statistics of a dispatcher and its consumers, and its lag.
 
 use super::Dispatcher;
 use super::consumer::Consumer;
-use super::filtering::FilterTotals;
-use super::reader::ReadType;
+use super::mode::Mode;
 use crate::Lag;
 use crate::context::Caller;
+use crate::ledgers::message_counts::{Count, MessageCounts};
 use crate::stats::details::SubscriptionDetails;
-use crate::stats::snapshot::{ConsumerStats, KeySharedStats, SubscriptionStats, ThrottleEvents};
+use crate::stats::snapshot::{ConsumerStats, SubscriptionStats, ThrottleEvents};
 use crate::stats::unloaded::SubscriptionCounters;
 use crate::subscription::admin::is_replicated;
-use hulse_cursor::EntryRanges;
+use crate::subscription::delayed_index::DelayedIndex;
+use hulse_cursor::{EntryRanges, Run};
 use hulse_events::ConsumerReport;
 use hulse_model::{Position, WallTime};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of acknowledged ranges listed. A cursor may have millions.
 const RUNS_MAX: usize = 1000;
+
+/// Maximum number of unacknowledged ranges examined per subscription. The rest is extrapolated.
+const HOLES_MAX: usize = 10_000;
 
 /// Counters since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,25 +42,45 @@ pub(crate) struct SubscriptionTotals {
     pub acks_ignored: u64,
     /// Entries acknowledged by the broker, such as markers and fully acknowledged batches.
     pub acked_by_broker: u64,
+    /// Messages copied to the dead-letter topic, or back from it.
+    pub dead_letters: u64,
+    pub damaged_seen: u64,
+}
+
+impl SubscriptionTotals {
+    pub(super) fn count_expired(&mut self, entries: u64, now: WallTime) {
+        if entries > 0 {
+            self.mark_delete_advanced_at = now;
+        }
+        if now.0 / 60_000 != self.expired_at.0 / 60_000 {
+            self.recently_expired = 0;
+        }
+        self.expired += entries;
+        self.recently_expired += entries;
+        self.expired_at = now;
+    }
 }
 
 impl Dispatcher {
     /// The statistics, without those of cursor persistence.
     pub fn stats(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionStats {
+        let mut consumers = Vec::from_iter(self.consumers.iter().map(consumer_stats));
+        let keys = self.mode.keys().filter(|_| !consumers.is_empty());
+        let behind = self.behind_backoff().count();
         SubscriptionStats {
             name: self.name.to_string(),
-            is_durable: self.cursor.is_durable(),
-            kind: self.kind,
-            mark_delete: self.cursor.mark_delete(),
+            is_durable: self.cursor().is_durable(),
+            kind: self.kind(),
+            mark_delete: self.cursor().mark_delete(),
             persisted_mark_delete: Position::EARLIEST,
-            backlog_entries: self.cursor.backlog(entry_ranges),
+            backlog_entries: self.backlog(entry_ranges),
             lag,
-            individually_acked_entries: self.cursor.individually_acked_count(),
-            unacked_messages: self.unacked,
-            blocked_on_unacked: self.unacked_limit_reached,
-            replay_entries: self.replay_entries(),
-            retried_entries: self.retried_entries(),
-            dead_letters: self.dead_letters(),
+            individually_acked_entries: self.cursor().individually_acked_count(),
+            unacked_messages: self.unacked(),
+            blocked_on_unacked: self.consumers.is_limit_reached(),
+            replay_entries: self.replay_entries() - behind,
+            retried_entries: self.outstanding.retried_count() + behind,
+            dead_letters: self.totals.dead_letters,
             delayed_entries: lag.delayed,
             delayed_index_bytes: self.delayed.bytes(),
             messages_out: self.totals.messages_out,
@@ -70,47 +94,37 @@ impl Dispatcher {
             throttled_by_topic: self.totals.throttled_by_topic,
             acks_ignored: self.totals.acks_ignored,
             acked_by_broker: self.totals.acked_by_broker,
-            filtered: self
-                .filtering
-                .as_ref()
-                .map_or_else(FilterTotals::default, |filtering| filtering.totals),
-            damaged_entries_seen: self.reader.damaged_seen,
+            filtered: self.filters.totals(),
+            damaged_entries_seen: self.totals.damaged_seen,
             cursor_saves: 0,
             cursor_save_failures: 0,
-            active: self.active.client_key,
-            key_shared: self.key_shared.as_ref().map(|keys| KeySharedStats {
-                is_sticky: keys.sharing.is_sticky,
-                out_of_order: keys.sharing.out_of_order,
-            }),
-            consumers: self.all_consumer_stats(),
+            active: self.mode.active_key(),
+            key_shared: keys.map(|keys| keys.stats(&self.consumers, &mut consumers)),
+            consumers,
+            is_paused: self.is_paused,
             replicator: None,
         }
     }
 
-    fn all_consumer_stats(&self) -> Vec<ConsumerStats> {
-        let consumers = &self.consumers;
-        let mut stats: Vec<ConsumerStats> = consumers.iter().map(consumer_stats).collect();
-        let Some(keys) = &self.key_shared else {
-            return stats;
+    /// The unacknowledged entries. A redrive counts those that it still has to look at.
+    pub fn backlog(&self, ranges: &EntryRanges) -> u64 {
+        let later = match &self.mode {
+            Mode::Redrive(redrive) => self
+                .cursor()
+                .holes_after(ranges, redrive.until)
+                .map(|run| run.last.abs_diff(run.first) + 1)
+                .sum(),
+            _ => 0,
         };
-        for (first, last, at) in keys.owners() {
-            if let Some(consumer) = stats.get_mut(at) {
-                consumer.hash_ranges.push((first, last));
-            }
-        }
-        for (at, draining) in keys.draining(consumers) {
-            if let Some(consumer) = stats.get_mut(at) {
-                consumer.draining.push(draining);
-            }
-        }
-        stats
+        self.cursor().backlog(ranges) - later
     }
 
     pub fn details(&self, entry_ranges: &EntryRanges) -> SubscriptionDetails {
-        let cursor = &self.cursor;
+        let cursor = self.cursor();
         let pairs = cursor.string_properties().iter();
-        let read_to = self.reader.read_to.max(cursor.mark_delete());
-        let (acked_ranges, read) = (cursor.acked_runs().count(), self.reader.in_flight.as_ref());
+        let read_to = self.reader.read_to().max(cursor.mark_delete());
+        let (acked_ranges, (is_reading, is_replaying)) =
+            (cursor.acked_runs().count(), self.reader.is_reading());
         SubscriptionDetails {
             name: self.name.to_string(),
             properties: pairs
@@ -126,28 +140,39 @@ impl Dispatcher {
                 0 => 0,
                 _ => cursor.snapshot_bytes().len(),
             },
-            is_reading: read.is_some(),
-            is_replaying: read
-                .is_some_and(|read| matches!(read.read_type, ReadType::Replay { .. })),
+            is_reading,
+            is_replaying,
         }
     }
 
     /// Number of previously read entries that are waiting for a consumer.
-    pub fn replay_entries(&self) -> usize {
-        let keys = self.key_shared.as_ref();
-        let by_key = keys.map_or(0, |keys| keys.waiting.len());
-        self.replay.len() + self.chunks.parked_count() + by_key
+    pub(super) fn replay_entries(&self) -> usize {
+        let by_key = self
+            .mode
+            .keys()
+            .map_or(0, |keys| keys.queues().ready_count());
+        self.outstanding.ready_count() + by_key
+    }
+
+    /// The message count of each entry that waits for an earlier one of its key in backoff.
+    fn behind_backoff(&self) -> impl Iterator<Item = u32> {
+        let hashes = || self.outstanding.retried().map(|row| row.hash).collect();
+        let behind = self
+            .mode
+            .keys()
+            .into_iter()
+            .flat_map(move |keys| keys.queues().behind_backoff(hashes(), self.cursor()));
+        behind.map(|size| size.messages)
     }
 
     /// The counters to keep while the topic is unloaded, without those of cursor persistence.
     pub fn counters(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionCounters {
-        let filtering = self.filtering.as_ref();
         SubscriptionCounters {
-            backlog_entries: self.cursor.backlog(entry_ranges),
+            backlog_entries: self.backlog(entry_ranges),
             lag,
             totals: self.totals,
-            filtered: filtering.map_or_else(FilterTotals::default, |found| found.totals),
-            damaged_entries_seen: self.reader.damaged_seen,
+            is_paused: self.is_paused,
+            filtered: self.filters.totals(),
             ..SubscriptionCounters::default()
         }
     }
@@ -155,10 +180,7 @@ impl Dispatcher {
     /// Continues the counters from before the topic was unloaded.
     pub fn restore_counters(&mut self, counters: &SubscriptionCounters) {
         self.totals = counters.totals;
-        self.reader.damaged_seen += counters.damaged_entries_seen;
-        if counters.filtered != FilterTotals::default() {
-            self.filtering.get_or_insert_default().totals = counters.filtered;
-        }
+        self.filters.restore_totals(counters.filtered);
     }
 
     /// The response to CONSUMER_STATS, if the caller is connected.
@@ -168,13 +190,13 @@ impl Dispatcher {
         entry_ranges: &EntryRanges,
         now: WallTime,
     ) -> Option<ConsumerReport> {
-        let consumer = self.consumers.get(self.index_of(caller.client_key)?)?;
+        let consumer = self.consumers.find(caller.client_key)?;
         let rate = |count| per_second(count, consumer, now);
         Some(ConsumerReport {
             request_id: caller.request_id,
             consumer_id: caller.client_key.1,
             name: consumer.name.clone(),
-            subscription_type: self.kind?,
+            subscription_type: self.kind()?,
             messages_out_rate: rate(consumer.totals.messages_out),
             bytes_out_rate: rate(consumer.totals.bytes_out),
             redelivered_rate: rate(consumer.totals.redelivered),
@@ -182,10 +204,138 @@ impl Dispatcher {
             permits: consumer.permits,
             unacked_messages: consumer.unacked,
             blocked_on_unacked: consumer.blocked,
-            backlog_entries: self.cursor.backlog(entry_ranges),
+            backlog_entries: self.cursor().backlog(entry_ranges),
             address: consumer.info.address.clone(),
             connected_since: consumer.info.connected_since,
         })
+    }
+
+    pub fn lag(
+        &self,
+        entry_ranges: &EntryRanges,
+        message_counts: &MessageCounts,
+        (delayed_index, delivery_cutoff): (Option<&DelayedIndex>, u64),
+    ) -> Lag {
+        if self.is_redrive() {
+            return Lag {
+                deliverable: self.backlog(entry_ranges),
+                ..Lag::default()
+            };
+        }
+        let mut all =
+            self.messages_after(self.cursor().mark_delete(), entry_ranges, message_counts);
+        let in_flight = match self.mode.is_shared() {
+            true => self.unacked(),
+            false => {
+                let undelivered =
+                    self.messages_after(self.delivered_to(), entry_ranges, message_counts);
+                all.estimated = all.estimated.max(undelivered.estimated);
+                let given_back = self
+                    .outstanding
+                    .ready()
+                    .map(|(_, row)| u64::from(row.messages));
+                all.messages
+                    .saturating_sub(undelivered.messages + given_back.sum::<u64>())
+            }
+        };
+        // Clients do not batch delayed messages, so entries equal messages.
+        // If no consumer has connected since the topic was loaded, assume a shared type.
+        let delayed = self.delayed.count_after(
+            delivery_cutoff,
+            delayed_index.filter(|_| !self.is_single_active()),
+            self.cursor(),
+        );
+        let retried = self.outstanding.retried().map(|row| row.messages);
+        let in_backoff = retried.chain(self.behind_backoff()).map(u64::from).sum();
+        let oldest = self
+            .cursor()
+            .next_unacked(entry_ranges, self.cursor().mark_delete());
+        let since_ms = oldest.and_then(|oldest| message_counts.store_time_ms(oldest));
+        let estimated_ms = oldest.and_then(|oldest| message_counts.estimated_store_time_ms(oldest));
+        Lag {
+            deliverable: all
+                .messages
+                .saturating_sub(in_flight + delayed + in_backoff),
+            delayed,
+            in_backoff,
+            in_flight,
+            estimated: all.estimated,
+            oldest: oldest.map(|oldest| (oldest, since_ms)),
+            oldest_estimated_ms: estimated_ms.filter(|_| since_ms.is_none()),
+            oldest_sealed_ms: 0,
+        }
+    }
+
+    /// The position up to which the active consumer has been sent entries.
+    pub(crate) fn delivered_to(&self) -> Position {
+        match self.consumers.is_empty() {
+            true => self.cursor().mark_delete(),
+            false => self.reader.offered_to(),
+        }
+    }
+
+    /// Counts the unacknowledged messages after a position.
+    fn messages_after(
+        &self,
+        after: Position,
+        entry_ranges: &EntryRanges,
+        message_counts: &MessageCounts,
+    ) -> Count {
+        let mut sum = Count::default();
+        let (mut holes, mut entries) = (0, 0);
+        let after = after.max(self.cursor().mark_delete());
+        for hole in self
+            .cursor()
+            .holes_after(entry_ranges, after)
+            .take(HOLES_MAX)
+        {
+            sum.add(message_counts.count(hole.ledger, hole.first, hole.last));
+            entries += (hole.last - hole.first).unsigned_abs() + 1;
+            holes += 1;
+        }
+        if holes == HOLES_MAX && after == self.cursor().mark_delete() {
+            let left = self.cursor().backlog(entry_ranges).saturating_sub(entries);
+            let estimate = u128::from(left) * u128::from(sum.messages) / u128::from(entries.max(1));
+            let estimate = u64::try_from(estimate).unwrap_or(u64::MAX);
+            sum.add(Count::estimated(estimate));
+        }
+        for (position, left) in self.cursor().partially_acked(after).take(HOLES_MAX) {
+            let whole = message_counts.count(position.ledger, position.entry, position.entry);
+            let size = u32::try_from(whole.messages).unwrap_or(u32::MAX);
+            // At least one message remains, even if the estimated batch size is too small.
+            let acked = size.saturating_sub(left.count_within(size).max(1));
+            sum.messages = sum.messages.saturating_sub(u64::from(acked));
+            // The total may be exact while this entry's share is not.
+            sum.estimated += whole.estimated;
+        }
+        sum.estimated = sum.estimated.min(sum.messages);
+        sum
+    }
+
+    /// The ranges whose message counts are estimated in the lag.
+    pub fn estimated_runs<'a>(
+        &'a self,
+        entry_ranges: &'a EntryRanges,
+        message_counts: &'a MessageCounts,
+    ) -> impl Iterator<Item = Run> + 'a {
+        let holes = |after| {
+            self.cursor()
+                .holes_after(entry_ranges, after)
+                .take(HOLES_MAX)
+        };
+        let mark_delete = self.cursor().mark_delete();
+        // With a single active consumer, lag separates delivered from undelivered entries.
+        let held = (!self.mode.is_shared()).then(|| holes(self.delivered_to().max(mark_delete)));
+        let partly = self.cursor().partially_acked(mark_delete).take(HOLES_MAX);
+        let single = partly.map(|(position, _)| Run {
+            ledger: position.ledger,
+            first: position.entry,
+            last: position.entry,
+        });
+        let all = holes(mark_delete)
+            .chain(held.into_iter().flatten())
+            .chain(single);
+        all.flat_map(|run| message_counts.estimated_runs(run))
     }
 }
 

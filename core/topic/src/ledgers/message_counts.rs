@@ -344,6 +344,16 @@ impl MessageCounts {
         Some(Position::new(first.ledger, first.first))
     }
 
+    /// The last entry known to have been stored before `time_ms`.
+    pub fn stored_before(&self, time_ms: u64) -> Option<Position> {
+        let last = self
+            .spans
+            .iter()
+            .rev()
+            .find(|span| (1..time_ms).contains(&span.stored_by_ms))?;
+        Some(Position::new(last.ledger, last.last))
+    }
+
     /// An upper bound on an entry's store time (Unix milliseconds), if known.
     pub fn stored_by(&self, position: Position) -> Option<u64> {
         Some(self.span_of(position)?.stored_by_ms).filter(|stored_by_ms| *stored_by_ms > 0)

@@ -2,11 +2,15 @@
 //!
 //! Publish times come from producers and are not always monotonic. If they are not, the search
 //! deterministically finds some entry whose predecessor is older. Like Pulsar, it probes the first
-//! and last entries before bisecting. Searches that discard entries skip the last-entry probe,
-//! because one producer with a slow clock would make all entries look old.
+//! and last entries before bisecting.
+//!
+//! That is not enough to discard entries: a resent or replicated message, or one from a slow clock,
+//! makes newer ones before it look old. So such a search then reads all that it would discard and that
+//! may have been stored after the time, and ends before the first newer one.
 
+use super::Ledgers;
 use hulse_cursor::EntryRanges;
-use hulse_events::StoredEntry;
+use hulse_events::{LogRequest, StoredEntry};
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::peek::peek;
@@ -23,7 +27,8 @@ pub(crate) struct TimeSearch {
     /// Entries from here on are not older, or were stored after the search began.
     until: Position,
     steps: u32,
-    probes_last: bool,
+    /// In a search that discards, the entries up to here need no check.
+    checked_to: Option<Position>,
     /// The entry being probed. While it is unreadable, the following entries stand in for it.
     probe: Option<Position>,
     requested: Vec<Position>,
@@ -43,8 +48,8 @@ pub(crate) enum Age {
 /// The next step of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Read these entries.
-    Read(Vec<Position>),
+    /// Send [`TimeSearch::request`].
+    Read,
     /// Everything up to here is older.
     Found(Position),
 }
@@ -52,20 +57,37 @@ pub(crate) enum Step {
 impl TimeSearch {
     /// Searches all entries.
     pub fn new(time_ms: u64, entry_ranges: &EntryRanges) -> TimeSearch {
-        TimeSearch {
-            probes_last: true,
-            ..TimeSearch::between(time_ms, entry_ranges.start(), entry_ranges.end().after())
-        }
+        TimeSearch::between(
+            time_ms,
+            entry_ranges.start(),
+            entry_ranges.end().after(),
+            None,
+        )
     }
 
-    /// Searches strictly between `after` and `until`, in order to discard older entries.
-    pub fn between(time_ms: u64, after: Position, until: Position) -> TimeSearch {
+    /// Searches the entries after `after`, in order to discard the older ones.
+    pub fn to_discard(time_ms: u64, after: Position, ledgers: &Ledgers) -> TimeSearch {
+        let checked_to = Some(after.max(ledgers.stored_before(time_ms)));
+        TimeSearch::between(
+            time_ms,
+            after,
+            ledgers.age_search_bound(time_ms),
+            checked_to,
+        )
+    }
+
+    fn between(
+        time_ms: u64,
+        after: Position,
+        until: Position,
+        checked_to: Option<Position>,
+    ) -> TimeSearch {
         TimeSearch {
             time_ms,
             older_to: after,
             until,
             steps: 0,
-            probes_last: false,
+            checked_to,
             probe: None,
             requested: Vec::new(),
             op_id: 0,
@@ -78,7 +100,7 @@ impl TimeSearch {
             let after = self.requested.last().copied().unwrap_or(probe);
             self.requested = self.following(entry_ranges, after);
             if !self.requested.is_empty() {
-                return Step::Read(self.requested.clone());
+                return Step::Read;
             }
             // None of them is readable. Prefer a result that is too early to one that is too late.
             self.until = probe;
@@ -86,19 +108,39 @@ impl TimeSearch {
         let left = entry_ranges.count(self.older_to, self.until.before());
         let index = match self.steps {
             0 => 0,
-            1 if self.probes_last => left.saturating_sub(1),
+            1 if self.checked_to.is_none() => left.saturating_sub(1),
             _ => left / 2,
         };
         self.steps = self.steps.saturating_add(1);
         self.probe = entry_ranges
             .nth_after(self.older_to, index)
             .filter(|_| left > 0);
-        match self.probe {
-            Some(probe) => {
-                self.requested = vec![probe];
-                Step::Read(self.requested.clone())
+        self.requested = Vec::from_iter(self.probe);
+        let unchecked = self.checked_to.and_then(|to| entry_ranges.next_valid(to));
+        match unchecked.filter(|first| self.probe.is_none() && *first <= self.older_to) {
+            Some(first) => {
+                self.requested.push(first);
+                Step::Read
             }
+            None if self.probe.is_some() => Step::Read,
             None => Step::Found(self.older_to),
+        }
+    }
+
+    /// The read that [`Self::step`] has asked for.
+    pub fn request(&self, op_id: u64) -> LogRequest {
+        match (self.probe, self.requested.first()) {
+            (None, Some(from)) => LogRequest::Read {
+                op_id,
+                from: *from,
+                until: self.older_to,
+                entries_max: 1000,
+                bytes_max: 1024 * 1024,
+            },
+            _ => LogRequest::ReadAt {
+                op_id,
+                positions: self.requested.clone(),
+            },
         }
     }
 
@@ -129,7 +171,17 @@ impl TimeSearch {
 
     /// Consumes the readable entries of the last read, classifying them with `age_of`.
     pub fn advance(&mut self, entries: &[StoredEntry], age_of: impl Fn(&StoredEntry) -> Age) {
-        let Some(probe) = self.probe else { return };
+        let Some(probe) = self.probe else {
+            // An unreadable entry is as old as those around it.
+            self.checked_to = entries
+                .last()
+                .map(|it| it.position)
+                .or(self.requested.first().copied());
+            if let Some(newer) = entries.iter().find(|entry| age_of(entry) == Age::Newer) {
+                (self.older_to, self.until) = (newer.position.before(), newer.position);
+            }
+            return;
+        };
         let is_fallback = self.requested.first() != Some(&probe);
         let mut is_unknown = false;
         for entry in entries {

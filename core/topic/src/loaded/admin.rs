@@ -2,7 +2,7 @@
 
 use super::LoadedTopic;
 use crate::context::{Caller, Context, broker_error};
-use crate::dispatch::retries::policy::check_properties;
+use crate::dispatch::policy::check_properties;
 use crate::ledgers::time_search::TimeSearch;
 use crate::publish::failure::check_writes;
 use crate::subscription::Subscriptions;
@@ -110,6 +110,20 @@ impl LoadedTopic {
             } => self
                 .subscriptions
                 .admin_skip(&self.ledgers, caller, &subscription, entries, ctx),
+            AdminOp::Control {
+                subscription,
+                control,
+            } => self
+                .subscriptions
+                .control(&self.ledgers, caller, &subscription, control, ctx),
+            AdminOp::Redrive(request) => {
+                let start = self
+                    .backlog(ctx.config)
+                    .backlog_start()
+                    .unwrap_or(self.ledgers.entry_ranges().start());
+                self.subscriptions
+                    .redrive(&self.ledgers, caller, request, start, ctx)
+            }
             AdminOp::Expire {
                 subscription,
                 until,
@@ -169,6 +183,7 @@ fn existing_subscription(op: &AdminOp) -> Option<&str> {
         AdminOp::Unsubscribe { subscription, .. }
         | AdminOp::Seek { subscription, .. }
         | AdminOp::Skip { subscription, .. }
+        | AdminOp::Control { subscription, .. }
         | AdminOp::Expire { subscription, .. }
         | AdminOp::AnalyzeBacklog { subscription, .. }
         | AdminOp::Properties { subscription }

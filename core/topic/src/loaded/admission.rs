@@ -19,7 +19,10 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         let session = pending.session;
-        if !self.ensure_ready(ctx) || self.awaits_transactions(&pending.request) {
+        if !self.ensure_ready(ctx)
+            || self.is_replaying_chunks()
+            || self.awaits_transactions(&pending.request)
+        {
             // The unload would silently drop a client admitted now.
             enqueue_admission(session, pending.request, WaitsFor::Log, ctx);
             if ctx.config.is_shutting_down {

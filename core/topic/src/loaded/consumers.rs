@@ -250,6 +250,16 @@ impl LoadedTopic {
         self.continue_seek(name, ctx);
     }
 
+    /// Goes on with the seeks and the unload that wait for consumers to get the rest of their messages.
+    pub(super) fn continue_interruptions(&mut self, ctx: &mut Context<'_>) {
+        let (seeks, close_event) = self.subscriptions.take_interruptions();
+        seeks.iter().for_each(|name| self.continue_seek(name, ctx));
+        if let Some(close_event) = close_event {
+            self.subscriptions
+                .close_consumers(&self.ledgers, close_event, ctx);
+        }
+    }
+
     /// Resets the cursor once the target is known.
     pub(super) fn continue_seek(&mut self, name: &str, ctx: &mut Context<'_>) {
         if self.subscriptions.reset_if_found(&self.ledgers, name, ctx) {

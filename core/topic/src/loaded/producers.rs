@@ -82,7 +82,7 @@ impl LoadedTopic {
                 self.create_and_wait(name, cursor, pending(add), ctx);
             }
             ProducerAdmission::Admit { name } => {
-                let carries_dead_letters = add.carries_dead_letters;
+                let carries_dead_letters = add.carries_dead_letters && !add.is_redrive;
                 self.publisher.connect_producer(client_key, name, *add, ctx);
                 if carries_dead_letters {
                     self.backlog
@@ -137,13 +137,14 @@ impl LoadedTopic {
             }
             self.publisher
                 .confirm_non_persistent(client_key, &publish, ctx);
-            self.subscriptions
-                .dispatch_non_persistent(&self.ledgers, &publish, ctx);
+            self.subscriptions.dispatch_non_persistent(&publish, ctx);
         } else if publish.transaction.is_some()
-            || self.participation.is_some() && self.publisher.first_held(client_key).is_some()
+            || publish.is_chunk
+            || (self.participation.is_some() || self.has_held_chunks)
+                && self.publisher.first_held(client_key).is_some()
         {
             self.publish_in_order(client_key, publish, ctx);
-        } else if !self.publisher.append(client_key, publish, ctx) {
+        } else if !self.append(client_key, publish, ctx) {
             self.respond_to_skipped(ctx);
         }
     }
@@ -171,12 +172,23 @@ impl LoadedTopic {
         self.ledgers
             .on_stored(position, append.messages, append.bytes, ctx.now.wall);
         self.record_append(append.transaction(), Some((position, append.bytes)), ctx);
+        if let Some((index, _)) = self.ledgers.chunks_mut() {
+            index.on_stored(
+                (position, append.bytes),
+                append.chunk.as_deref(),
+                append.client_key,
+                ctx,
+            );
+        }
         // The index delivers by time, so it must not have an entry that a transaction holds back.
         if let Some(due_ms) = append.deliver_at_ms
             && position <= self.ledgers.max_read_position()
         {
             self.subscriptions
                 .index_delayed_entry(ctx.config, due_ms, position, append.bytes);
+        }
+        if append.chunk.is_some() {
+            self.backlog_manager(ctx.config).update_trim_position(ctx);
         }
         self.backlog_manager(ctx.config).schedule_backlog_check(ctx);
         self.backlog_manager(ctx.config).schedule_expiry_check(ctx);
@@ -230,7 +242,10 @@ impl LoadedTopic {
 
     /// Responds to skipped publishes that have reached the front of the queue.
     pub(super) fn respond_to_skipped(&mut self, ctx: &mut Context<'_>) {
-        while let Some(client_key) = self.publisher.respond_to_next_skipped(ctx) {
+        while let Some(client_key) = self
+            .publisher
+            .respond_to_next_skipped(self.ledgers.chunks(), ctx)
+        {
             self.finish_close_if_drained(client_key, ctx);
         }
     }
@@ -273,7 +288,7 @@ impl LoadedTopic {
     }
 
     /// Removes a producer that is being closed, once it has no pending publishes.
-    fn finish_close_if_drained(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+    pub(super) fn finish_close_if_drained(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         if self.publisher.close_if_drained(client_key, ctx) {
             self.remove_producer(client_key, ctx);
         }
@@ -281,6 +296,13 @@ impl LoadedTopic {
 
     /// Removes a producer and retries admissions that were waiting for its name.
     pub(crate) fn remove_producer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+        if let Some((index, _)) = self.ledgers.chunks_mut() {
+            index.on_producer_removed(
+                client_key,
+                self.publisher.is_closed_by_client(client_key),
+                ctx,
+            );
+        }
         if let Some(name) = self.publisher.remove_producer(client_key, ctx.now.instant) {
             self.retry_admissions(|pending| pending.conflicts_on_producer_name(&name), ctx);
             self.publisher.promote_next(ctx);

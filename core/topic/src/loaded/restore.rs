@@ -58,11 +58,18 @@ impl LoadedTopic {
         if let Some(Err(text)) = transactions.map(|saved| self.restore_transactions(&saved, ctx)) {
             return self.abort_open(&text, ctx);
         }
+        let chunks = cursors
+            .extract_if(.., |saved| saved.name == hulse_chunks::CURSOR_NAME)
+            .next();
         if let Err(text) = self
             .subscriptions
             .restore_subscriptions(&self.ledgers, &cursors, ctx)
         {
             return self.abort_open(&text, ctx);
+        }
+        if let Some(saved) = chunks {
+            let index = hulse_chunks::ChunkIndex::restore(&saved, self.ledgers.entry_ranges(), ctx);
+            self.ledgers.set_chunks(index);
         }
         retained.restore_subscription_stats(&mut self.subscriptions, &mut ctx.shared.totals);
         self.recover_transactions(ctx);

@@ -19,6 +19,11 @@ impl LoadedTopic {
         command: TopicCommand,
         ctx: &mut Context<'_>,
     ) {
+        let command = match &mut self.participation {
+            Some(participation) => participation.hold_back(session, command, ctx),
+            None => Some(command),
+        };
+        let Some(command) = command else { return };
         match command {
             TopicCommand::Publish(publish) => self.handle_publish(session, publish, ctx),
             TopicCommand::PublishesDropped {
@@ -27,9 +32,6 @@ impl LoadedTopic {
             } => self
                 .publisher
                 .count_dropped((session, producer_id), messages),
-            TopicCommand::ChunkPublished { producer_id } => {
-                self.publisher.count_chunk((session, producer_id), ctx)
-            }
             TopicCommand::CloseProducer {
                 request_id,
                 producer_id,
@@ -154,6 +156,22 @@ impl LoadedTopic {
             } if name == hulse_events::transactions::CURSOR_NAME => {
                 self.on_transactions_saved(op_id, result, ctx)
             }
+            LogReply::Read {
+                op_id,
+                result,
+                damaged,
+            } if self
+                .ledgers
+                .chunks()
+                .is_some_and(|it| it.awaits_read(op_id)) =>
+            {
+                self.on_chunks_replayed(result, &damaged, ctx)
+            }
+            LogReply::CursorSaved {
+                op_id,
+                name,
+                result,
+            } if name == hulse_chunks::CURSOR_NAME => self.on_chunks_saved(op_id, result, ctx),
             reply if self.compaction.awaits(&reply) => self.on_compaction_reply(reply, ctx),
             LogReply::Stored { op_id, position } => self.on_append_complete(op_id, position, ctx),
             LogReply::NotStored { op_id, error } => self.on_append_failed(op_id, &error, ctx),
@@ -241,22 +259,33 @@ impl LoadedTopic {
         }
     }
 
-    /// Hides aborted entries from the reads of dispatch, compaction and the last message id.
+    /// Hides aborted entries from the reads of dispatch, compaction and the last message id, and
+    /// abandoned ones from compaction.
     fn mask_aborted(&self, reply: &mut LogReply, ctx: &Context<'_>) {
-        if let (
-            Some(buffer),
-            LogReply::Read {
-                op_id,
-                result: Ok(entries),
-                ..
-            },
-        ) = (self.ledgers.buffer(), reply)
+        let chunks = self.ledgers.chunks();
+        let abandoned = chunks.filter(|_| self.compaction.awaits(reply));
+        let LogReply::Read {
+            op_id,
+            result: Ok(entries),
+            ..
+        } = reply
+        else {
+            return;
+        };
+        if let Some(buffer) = self.ledgers.buffer()
             && matches!(
                 ctx.in_flight.pending_ops.get(op_id),
                 None | Some(PendingOp::LastMessageId)
             )
+            && !chunks.is_some_and(|index| index.awaits_read(*op_id))
         {
             buffer.mask_aborted(entries, self.ledgers.entry_ranges());
+        }
+        for entry in entries
+            .iter_mut()
+            .filter(|it| abandoned.is_some_and(|index| index.is_abandoned(it.position)))
+        {
+            entry.body = hulse_transactions::abort_marker();
         }
     }
 
@@ -377,7 +406,9 @@ impl LoadedTopic {
         for client_key in self.publisher.producers_of(session) {
             self.remove_producer(client_key, ctx);
         }
-        let client_keys = self.subscriptions.on_connection_lost(session, ctx);
+        let client_keys = self
+            .subscriptions
+            .on_connection_lost(&self.ledgers, session, ctx);
         self.remove_consumers(&client_keys, ctx);
         self.retry_admissions(|pending| pending.waits_for == WaitsFor::Probe(session), ctx);
     }

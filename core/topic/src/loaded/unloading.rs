@@ -3,9 +3,7 @@
 use super::{LoadedTopic, Phase};
 use crate::config::TopicConfig;
 use crate::context::{Caller, Context};
-use crate::dispatch::retries::dead_letters::{
-    cancel_unsent_dead_letters, report_unconfirmed_dead_letters,
-};
+use crate::dispatch::dead_letters::{cancel_unsent_dead_letters, report_unconfirmed_dead_letters};
 use crate::stats::unloaded::RetainedStats;
 use crate::subscription::state::Subscription;
 use hulse_events::{AdminResult, ErrorCode, SessionEvent};
@@ -38,6 +36,7 @@ impl LoadedTopic {
             && !crate::offload::is_busy(ctx.shared)
             && !self.publisher.has_pending_appends()
             && !self.subscriptions.waits_for_readers()
+            && !self.is_replaying_chunks()
     }
 
     /// Frees the empty queues of an idle topic.
@@ -51,12 +50,17 @@ impl LoadedTopic {
     }
 
     /// When the topic must be loaded again so that messages or subscriptions expire, or entries
-    /// are replicated.
+    /// are replicated, returned or abandoned.
     pub(crate) fn next_check_while_unloaded(&self, ctx: &Context<'_>) -> Option<Instant> {
+        let soon = ctx.now.instant.after(ctx.config.settings.idle_timeout);
         Instant::earliest(&[
             self.backlog(ctx.config).next_check_while_unloaded(ctx),
             self.subscriptions.next_expiry(ctx),
             self.coordinator_due(ctx),
+            (self.ledgers.chunks().and_then(|index| index.next_timeout())).map(|at| at.max(soon)),
+            self.subscriptions
+                .is_redriving(&self.ledgers)
+                .then_some(ctx.now.instant.after(std::time::Duration::from_secs(1))),
             self.replication_due(ctx),
         ])
     }
@@ -66,6 +70,7 @@ impl LoadedTopic {
     pub(crate) fn is_unload_costly(&self, config: &TopicConfig, few_topics_loaded: bool) -> bool {
         let mut subscriptions = self.subscriptions.iter();
         subscriptions.any(|subscription| subscription.dispatcher().has_redelivery_counts())
+            || self.subscriptions.is_redriving(&self.ledgers)
             || few_topics_loaded
                 && self
                     .backlog(config)
@@ -80,18 +85,21 @@ impl LoadedTopic {
         let text = "The topic is being unloaded; try again";
         self.reject_pending_admissions(ErrorCode::ServiceNotReady, text, ctx);
         self.disconnect_producers_gracefully(ctx);
-        self.subscriptions.disconnect_consumers_with(
+        self.subscriptions.close_consumers(
+            &self.ledgers,
             |consumer_id| SessionEvent::UnloadedConsumer { consumer_id },
             ctx,
         );
-        self.subscriptions.remove_all_unused_non_durable(ctx);
         self.drain(ctx);
     }
 
-    /// Closes consumers now, and producers after their last receipt.
+    /// Closes consumers after their last chunk, and producers after their last receipt.
     pub(crate) fn shut_down(&mut self, ctx: &mut Context<'_>) {
-        self.subscriptions.disconnect_consumers(ctx);
-        self.subscriptions.remove_all_unused_non_durable(ctx);
+        self.subscriptions.close_consumers(
+            &self.ledgers,
+            |consumer_id| SessionEvent::CloseConsumer { consumer_id },
+            ctx,
+        );
         self.publisher.drop_throttled(ctx);
         for (session, producer_id) in self.publisher.idle_producers() {
             ctx.send_event(session, SessionEvent::CloseProducer { producer_id });
@@ -123,6 +131,11 @@ impl LoadedTopic {
     pub(crate) fn finish_draining(&mut self, ctx: &mut Context<'_>) -> bool {
         let is_drained = self.phase == Phase::Draining
             && !self.is_saving_transactions()
+            && !self.subscriptions.has_consumers()
+            && !self
+                .ledgers
+                .chunks()
+                .is_some_and(|index| index.is_writing())
             && !self.publisher.has_pending_appends()
             && self.publisher.deduplication().is_sequence_snapshot_idle()
             && ctx
@@ -145,6 +158,7 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         self.subscriptions.stop_replicators(ctx);
+        ctx.shared.unknown_chunk = None;
         self.subscriptions.fail_requests(reason, ctx);
         if let Some(lookup) = &mut self.last_message_lookup {
             lookup.fail_all(reason, ctx);

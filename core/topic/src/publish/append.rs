@@ -5,8 +5,9 @@ use super::deduplication::{DuplicateStatus, EntryIdentity};
 use super::inbound::ReplicatedEntry;
 use crate::config::TopicConfig;
 use crate::context::{ClientKey, Context};
-use crate::dispatch::non_persistent::PLACEHOLDER_POSITION;
+use crate::dispatch::PLACEHOLDER_POSITION;
 use bytes::Bytes;
+use hulse_chunks::{Chunk, ChunkIndex, Sender, Verdict};
 use hulse_events::replication::EDGE_REMOTE;
 use hulse_events::transactions::{TxnId, TxnUse};
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, Publish, SessionEvent};
@@ -34,6 +35,7 @@ pub(crate) struct PendingAppend {
     /// The entry, if it is a marker of replicated subscriptions from a replicator or this broker.
     pub marker: Option<Box<Bytes>>,
     transaction: Option<Box<TxnUse>>,
+    pub chunk: Option<Box<Chunk>>,
 }
 
 impl PendingAppend {
@@ -55,6 +57,7 @@ impl PendingAppend {
             identity: None,
             marker: None,
             transaction: None,
+            chunk: None,
         }
     }
 }
@@ -82,16 +85,32 @@ impl Publisher {
         &mut self,
         client_key: ClientKey,
         publish: Publish,
+        chunk: Option<(Chunk, Verdict)>,
         ctx: &mut Context<'_>,
     ) -> bool {
         let mut append = PendingAppend::new(Some(client_key), &publish, ctx);
-        match self.evaluate_publish(client_key, &publish, &mut append, ctx) {
+        append.chunk = chunk.map(|(chunk, _)| Box::new(chunk));
+        self.count_chunk(client_key, &publish, ctx);
+        let verdict = chunk.map_or(Verdict::New, |it| it.1);
+        match self.evaluate_publish(client_key, &publish, verdict, &mut append, ctx) {
+            // Its producer's later messages may have overtaken it.
+            Ok(DuplicateStatus::Duplicate) if verdict == Verdict::Next => {}
             Ok(DuplicateStatus::New(identity)) => append.identity = identity,
             Ok(DuplicateStatus::Duplicate) => append.skipped = Some(SkipReason::Duplicate),
             Err(error) => append.skipped = Some(SkipReason::Rejected(Box::new(error))),
         }
         append.transaction = publish.transaction;
         self.enqueue(append, publish.entry, ctx)
+    }
+
+    /// The chunks that are being appended, in order.
+    pub(crate) fn pending_chunks(&self) -> impl Iterator<Item = &Chunk> {
+        let appended = self
+            .producers
+            .pending_appends
+            .iter()
+            .filter(|it| it.skipped.is_none());
+        appended.filter_map(|it| it.chunk.as_deref())
     }
 
     /// Like [`Self::append`], for a publish that gets an error or else a duplicate's receipt.
@@ -117,6 +136,7 @@ impl Publisher {
     /// Appends a marker of replicated subscriptions that this broker has written.
     pub(crate) fn append_marker(&mut self, entry: Bytes, ctx: &mut Context<'_>) {
         let publish = Publish {
+            is_chunk: false,
             producer_id: 0,
             sequence_id: 0,
             highest_sequence_id: None,
@@ -152,6 +172,7 @@ impl Publisher {
         &mut self,
         client_key: ClientKey,
         publish: &Publish,
+        verdict: Verdict,
         append: &mut PendingAppend,
         ctx: &Context<'_>,
     ) -> Result<DuplicateStatus, BrokerError> {
@@ -172,9 +193,27 @@ impl Publisher {
         let replicator = producer.replicator.as_mut();
         let replicated = replicator.and_then(|found| Some((found.parse(entry)?, found)));
         let Some((replicated, replicator)) = replicated else {
-            return match error {
-                Some(error) => Err(error),
-                None => Ok(self.deduplication.check_duplicate(&producer.name, publish)),
+            // A relay would send it again for ever.
+            let is_relayed = || {
+                append
+                    .chunk
+                    .as_ref()
+                    .is_some_and(|it| matches!(it.sender(), Sender::Relay(_)))
+            };
+            return match (error, verdict) {
+                (Some(error), _) => Err(error),
+                (None, Verdict::Orphan)
+                    if !is_relayed()
+                        && !self.deduplication.has_accepted(&producer.name, publish) =>
+                {
+                    let text = "The chunk's message lacks an earlier chunk, or was abandoned because its chunks \
+                                came too far apart (hulse.chunkedMessageTimeoutSeconds); send it again";
+                    Err(BrokerError::new(ErrorCode::NotAllowedError, text))
+                }
+                (None, Verdict::Duplicate | Verdict::Orphan) => Ok(DuplicateStatus::Duplicate),
+                (None, Verdict::New | Verdict::Next) => {
+                    Ok(self.deduplication.check_duplicate(&producer.name, publish))
+                }
             };
         };
         let error = error.filter(|_| !replicated.is_marker());
@@ -183,6 +222,9 @@ impl Publisher {
         }
         if let Some((first, second)) = replicator.receipt_ids(&replicated, publish.sequence_id) {
             (append.sequence_id, append.highest_sequence_id) = (first, Some(second));
+        }
+        if matches!(verdict, Verdict::Duplicate | Verdict::Orphan) {
+            return Ok(DuplicateStatus::Duplicate);
         }
         append.marker = replicated.is_marker().then(|| Box::new(entry.clone()));
         let original = replicated.metadata.producer_name;
@@ -198,6 +240,7 @@ impl Publisher {
         ctx: &mut Context<'_>,
     ) {
         let (messages, bytes) = (u64::from(publish.messages), publish.entry.len() as u64);
+        self.count_chunk(client_key, publish, ctx);
         ctx.shared.totals.messages_in += messages;
         ctx.shared.totals.entries_in += 1;
         ctx.shared.totals.bytes_in += bytes;
@@ -222,9 +265,10 @@ impl Publisher {
         }
     }
 
-    /// Counts a chunk of a large message.
-    pub(crate) fn count_chunk(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
-        if let Some(producer) = self.producers.get_mut(client_key) {
+    fn count_chunk(&mut self, client_key: ClientKey, publish: &Publish, ctx: &mut Context<'_>) {
+        if publish.is_chunk
+            && let Some(producer) = self.producers.get_mut(client_key)
+        {
             producer.chunks_in += 1;
             ctx.shared.totals.has_chunks = true;
         }
@@ -294,7 +338,11 @@ impl Publisher {
 
     /// Responds to the next skipped publish that has reached the front of the queue, and returns
     /// its producer. A rejection disconnects no producer.
-    pub(crate) fn respond_to_next_skipped(&mut self, ctx: &mut Context<'_>) -> Option<ClientKey> {
+    pub(crate) fn respond_to_next_skipped(
+        &mut self,
+        chunks: Option<&ChunkIndex>,
+        ctx: &mut Context<'_>,
+    ) -> Option<ClientKey> {
         let is_skipped = |first: &mut PendingAppend| first.skipped.is_some();
         while let Some(first) = self.producers.pending_appends.pop_front_if(is_skipped) {
             self.producers.pending_bytes -= first.bytes;
@@ -310,12 +358,15 @@ impl Publisher {
                     highest_sequence_id,
                     error: *error,
                 },
-                // The position of the original is unknown.
+                // Only a chunk's original is known. Clients put its position into the message's id.
                 SkipReason::Duplicate => SessionEvent::Stored {
                     producer_id,
                     sequence_id,
                     highest_sequence_id,
-                    position: Position::EARLIEST,
+                    position: first
+                        .chunk
+                        .and_then(|chunk| chunks?.position_of(&chunk))
+                        .unwrap_or(Position::EARLIEST),
                 },
             };
             ctx.send_event(session, event);

@@ -22,12 +22,15 @@ impl Publisher {
             reject_closed_producer(pending, ctx);
         }
         let is_drained = match self.producers.get_mut(client_key) {
+            // A repeated request is confirmed immediately, the first once the publishes complete.
             Some(producer) if producer.pending > 0 && producer.close_request.is_none() => {
                 producer.close_request = Some(request_id);
                 return false;
             }
-            // A repeated request is confirmed immediately, the first once the publishes complete.
-            Some(producer) => producer.pending == 0,
+            Some(producer) => {
+                producer.close_request.get_or_insert(request_id);
+                producer.pending == 0
+            }
             None => true,
         };
         let (session, producer_id) = client_key;
@@ -39,6 +42,13 @@ impl Publisher {
             },
         );
         is_drained
+    }
+
+    /// Whether its client has asked to close this producer.
+    pub(crate) fn is_closed_by_client(&self, client_key: ClientKey) -> bool {
+        self.producers
+            .get(client_key)
+            .is_some_and(|it| it.close_request.is_some())
     }
 
     /// Marks a producer to be closed once its pending publishes complete.

@@ -24,9 +24,8 @@ use crate::ledgers::Ledgers;
 use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
 use hulse_model::{Instant, Position};
 use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::peek::peek;
-use hulse_pulsar_wire::replication::OWN_SEQUENCE_ID_PROPERTY;
+use hulse_pulsar_wire::replication::has_own_sequence_id;
 use sequences::Sequences;
 use snapshots::Snapshots;
 use sources::SourceMark;
@@ -119,6 +118,11 @@ impl Deduplication {
     /// Whether this name has sequence ids that were accepted but are not persisted yet.
     pub fn has_unpersisted(&self, name: &str) -> bool {
         self.sequences.has_unpersisted(name)
+    }
+
+    /// Whether the sequence id of a publish has been accepted.
+    pub fn has_accepted(&self, name: &str, publish: &Publish) -> bool {
+        self.state != State::Disabled && self.sequences.has_pushed(name, publish.sequence_id as i64)
     }
 
     /// Checks a publish that is about to be stored.
@@ -219,18 +223,12 @@ fn kind_of(entry: &[u8]) -> EntryKind {
     let Some(metadata) = metadata.filter(|metadata| metadata.marker_type.is_none()) else {
         return EntryKind::Marker;
     };
-    match metadata.is_non_final_chunk() && !headers.is_some_and(has_own_sequence_id) {
+    match metadata.is_non_final_chunk()
+        && !headers.is_some_and(|it| has_own_sequence_id(it.metadata))
+    {
         true => EntryKind::NonFinalChunk,
         false => EntryKind::Complete,
     }
-}
-
-fn has_own_sequence_id(chunk: EntryHeaders<'_>) -> bool {
-    lenient::message_metadata(chunk.metadata).is_ok_and(|metadata| {
-        let mut properties = metadata.properties.iter();
-        properties
-            .any(|it| it.key() == OWN_SEQUENCE_ID_PROPERTY && it.value == metadata.producer_name)
-    })
 }
 
 impl Deduplication {

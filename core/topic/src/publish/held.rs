@@ -1,5 +1,5 @@
-//! The publishes of a producer that wait for a verdict on a transaction, and those behind them.
-//! They count as pending on their connection.
+//! The publishes of a producer that wait for a verdict on a transaction or for the chunk index, and
+//! those behind them. They count as pending on their connection.
 
 use super::Publisher;
 use crate::context::{ClientKey, Context};

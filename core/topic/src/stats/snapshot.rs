@@ -33,6 +33,8 @@ pub struct TopicStats {
     pub bytes_in: u64,
     /// Whether a chunked message was published.
     pub has_chunks: bool,
+    /// Chunked messages whose producers never sent the rest.
+    pub messages_abandoned: u64,
     /// Messages delivered, including through deleted subscriptions.
     pub messages_out: u64,
     /// Bytes delivered, including through deleted subscriptions.
@@ -150,6 +152,8 @@ pub struct SubscriptionStats {
     pub unacked_messages: u64,
     /// The unacked message limit blocks delivery of new entries.
     pub blocked_on_unacked: bool,
+    /// An operator has paused it.
+    pub is_paused: bool,
     /// Entries waiting for redelivery or for a specific consumer.
     pub replay_entries: usize,
     /// Entries in redelivery backoff or being dead-lettered.
@@ -214,6 +218,13 @@ impl ProducerStats {
 }
 
 impl SubscriptionStats {
+    /// Whether it is the broker's, and returns dead letters.
+    #[must_use]
+    pub fn is_redrive(&self) -> bool {
+        self.name
+            .starts_with(hulse_events::dead_letter::REDRIVE_PREFIX)
+    }
+
     /// The remote, if this is a replicator's subscription.
     #[must_use]
     pub fn remote(&self) -> Option<&str> {
@@ -339,6 +350,7 @@ impl Inspector<'_> {
             entries_in: shared.totals.entries_in,
             bytes_in: shared.totals.bytes_in,
             has_chunks: shared.totals.has_chunks,
+            messages_abandoned: shared.totals.messages_abandoned,
             messages_out,
             bytes_out,
             messages_dropped: shared.totals.messages_dropped,

@@ -126,7 +126,11 @@ impl Inspector<'_> {
         if !is_done {
             return Some(explanation);
         }
-        let (reason, text) = match found.dispatcher().has_rejected_batch_index(position, index) {
+        let (reason, text) = match found
+            .dispatcher()
+            .filters()
+            .has_rejected(position, Some(index))
+        {
             true => (Reason::Filtered, Reason::Filtered.to_string()),
             false if is_index_acked => {
                 let text = "it is acknowledged; other messages in its batch are not";
@@ -162,8 +166,7 @@ impl Inspector<'_> {
                 .cursor()
                 .next_unacked(self.ledgers.entry_ranges(), position);
         }
-        let read = found.dispatcher().first_buffered();
-        let next = read.or_else(|| Some(found.dispatcher().next_to_read(&view)?.0))?;
+        let next = found.dispatcher().next_undecided(&view)?;
         self.why(subscription, Some(next), now)
     }
 

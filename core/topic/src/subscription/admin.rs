@@ -7,14 +7,14 @@ use super::cursor_persistence::AckWaiter;
 use super::state::Subscription;
 use crate::admission_queue::{AdmissionRequest, WaitsFor, enqueue_admission};
 use crate::context::{Caller, Context, PendingOp, broker_error, persistence_error};
-use crate::dispatch::TopicView;
+use crate::dispatch::policy::check_properties;
 use crate::dispatch::resume_point::ResumePoint;
-use crate::dispatch::retries::policy::check_properties;
+use crate::dispatch::{Cut, TopicView};
 use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
 use hulse_cursor::{AckError, Cursor};
 use hulse_events::{
-    AdminOp, AdminResult, ErrorCode, Expiry, LogError, LogRequest, SeekTarget, StoredEntry,
+    AdminOp, AdminResult, Control, ErrorCode, Expiry, LogError, SeekTarget, StoredEntry,
 };
 use hulse_model::Position;
 
@@ -65,6 +65,7 @@ impl Subscriptions {
             SeekTarget::Id(Position::LATEST, None) => {}
             SeekTarget::Id(position, remaining) => {
                 cursor.seek(ledgers.entry_ranges(), *position, remaining.as_ref())?;
+                ledgers.leave_whole(&mut cursor);
                 let point = ResumePoint::after(position.before());
                 point.place(&mut cursor, ledgers.entry_ranges(), ledgers.compacted());
             }
@@ -133,8 +134,7 @@ impl Subscriptions {
             Expiry::OlderThanSeconds(seconds) => {
                 let age_ms = seconds.saturating_mul(1000);
                 let time_ms = now.0.saturating_sub(age_ms);
-                let until = ledgers.age_search_bound(time_ms);
-                let search = TimeSearch::between(time_ms, found.cursor().mark_delete(), until);
+                let search = TimeSearch::to_discard(time_ms, found.cursor().mark_delete(), ledgers);
                 self.start_time_search(ledgers, caller, search, Some(name.to_owned()), ctx);
             }
             Expiry::To(position) if position > ledgers.entry_ranges().end() => {
@@ -177,13 +177,13 @@ impl Subscriptions {
         ctx: &mut Context<'_>,
     ) {
         match op.search.step(ledgers.entry_ranges()) {
-            Step::Read(positions) => {
+            Step::Read => {
                 let op_id = ctx.next_op_id();
-                let op = Box::new(op);
+                let (request, op) = (op.search.request(op_id), Box::new(op));
                 ctx.in_flight
                     .pending_ops
                     .insert(op_id, PendingOp::AdminTimeSearch(op));
-                ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+                ctx.send_log_request(request);
             }
             Step::Found(older_to) => match op.expire_subscription {
                 None => {
@@ -233,13 +233,13 @@ impl Subscriptions {
     }
 
     /// Applies `change` to a subscription and responds once it is persisted.
-    fn update_subscription(
+    pub(super) fn update_subscription<E: ToString>(
         &mut self,
         ledgers: &Ledgers,
         caller: Caller,
         name: &str,
         ctx: &mut Context<'_>,
-        change: impl FnOnce(&mut Subscription, &TopicView<'_>) -> Result<(), AckError>,
+        change: impl FnOnce(&mut Subscription, &TopicView<'_>) -> Result<(), E>,
     ) {
         let max = ctx.config.settings.ack_waiters_max;
         self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
@@ -274,8 +274,41 @@ impl Subscriptions {
                 ResumePoint::store(None, subscription.dispatcher.cursor_mut());
             }
             match subscription.nth_unacked(entries, view) {
-                Some(last) => subscription.dispatcher.ack_to(last, view),
+                Some(last) => subscription.dispatcher.ack_to(last, Cut::Take, view),
                 None => Ok(()),
+            }
+        });
+    }
+
+    /// Pauses or resumes a subscription, or skips or releases its messages.
+    pub(crate) fn control(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        name: &str,
+        control: Control,
+        ctx: &mut Context<'_>,
+    ) {
+        let (now, ranges) = (ctx.now.instant, ledgers.entry_ranges());
+        self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
+            let dispatcher = &mut subscription.dispatcher;
+            let position = match &control {
+                Control::Skip(position, _) | Control::Release(Some(position)) => Some(*position),
+                _ => None,
+            };
+            if let Some(position) = position.filter(|it| !ranges.contains(*it)) {
+                return Err(format!("{} has no message {position}", view.topic));
+            }
+            match control {
+                _ if is_reserved(name) && !dispatcher.is_redrive() => {
+                    Err(format!("Subscription {name} belongs to the broker"))
+                }
+                Control::Pause(is_paused) => {
+                    dispatcher.set_paused(is_paused, view, now);
+                    Ok(())
+                }
+                Control::Skip(position, index) => dispatcher.skip(position, index, view),
+                Control::Release(position) => dispatcher.release(position, view),
             }
         });
     }
@@ -309,15 +342,18 @@ impl Subscriptions {
         if let Err(text) = check_properties(&ctx.config.name, name, &properties) {
             return caller.reject(ErrorCode::NotAllowedError, text, ctx);
         }
-        self.update_subscription(ledgers, caller, name, ctx, |subscription, _| {
+        self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
+            if subscription.dispatcher.is_redrive() {
+                return Err(format!("Subscription {name} belongs to the broker"));
+            }
             replace_properties(subscription.dispatcher.cursor_mut(), properties);
-            subscription.dispatcher.reload_retry_policy();
+            subscription.dispatcher.reload_retry_policy(view.settings);
             // The caller has already validated the filter.
             let _ = subscription.dispatcher.load_filter();
             Ok(())
         });
-        self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
-            subscription.dispatcher.report_inactive_policy(view, ctx);
+        self.with_subscription(ledgers, name, ctx, |subscription, _, ctx| {
+            subscription.dispatcher.report_inactive_policy(ctx);
         });
     }
 
@@ -335,7 +371,7 @@ impl Subscriptions {
                 .dispatcher
                 .cursor_mut()
                 .set_property(REPLICATED_PROPERTY, value);
-            Ok(())
+            Ok::<(), AckError>(())
         });
     }
 
@@ -361,7 +397,7 @@ impl Subscriptions {
         let found = self.get(name);
         if found.is_some_and(|found| found.cursor().is_durable() && !found.is_halted())
             && let Some(last) = ledgers.entry_ranges().at_or_before(up_to)
-            && let Some(Err(error)) = self.ack_up_to(ledgers, name, last, ctx)
+            && let Some(Err(error)) = self.ack_up_to(ledgers, name, last, Cut::Leave, ctx)
         {
             let topic = &ctx.config.name;
             ctx.report(format!(
@@ -376,10 +412,11 @@ impl Subscriptions {
         ledgers: &Ledgers,
         name: &str,
         up_to: Position,
+        cut: Cut,
         ctx: &mut Context<'_>,
     ) -> Option<Result<(), AckError>> {
         self.with_subscription(ledgers, name, ctx, |subscription, view, _| {
-            subscription.dispatcher.ack_to(up_to, view)
+            subscription.dispatcher.ack_to(up_to, cut, view)
         })
     }
 

@@ -6,24 +6,28 @@ use crate::admission_queue::WaitsFor;
 use crate::config::TopicConfig;
 use crate::context::{Context, broker_error};
 use crate::dispatch::consumer::Consumer;
-use crate::dispatch::key_shared::admission::KeySharingError;
-use crate::dispatch::retries::policy::check_properties;
+use crate::dispatch::filtering::Filters;
+use crate::dispatch::policy::check_properties;
 use crate::ledgers::Ledgers;
+use hulse_events::dead_letter::REDRIVE_PREFIX;
 use hulse_events::replication::REPLICATOR_PREFIX;
 use hulse_events::{AddConsumer, BrokerError, ErrorCode, SessionEvent, SubscriptionType};
 use hulse_model::SessionId;
 
 /// Names that Pulsar brokers reserve for internal cursors.
-const RESERVED_NAMES: [&str; 4] = [
+const RESERVED_NAMES: [&str; 5] = [
     "__compaction",
     "pulsar.dedup",
     "__pending_ack_state",
     hulse_events::transactions::CURSOR_NAME,
+    hulse_chunks::CURSOR_NAME,
 ];
 
 /// Whether clients may not use this subscription name.
 pub(crate) fn is_reserved(name: &str) -> bool {
-    RESERVED_NAMES.contains(&name) || name.starts_with(REPLICATOR_PREFIX)
+    RESERVED_NAMES.contains(&name)
+        || name.starts_with(REPLICATOR_PREFIX)
+        || name.starts_with(REDRIVE_PREFIX)
 }
 
 /// The admission decision for a consumer.
@@ -65,7 +69,7 @@ impl Subscriptions {
         if !subscription.is_ready() || subscription.is_fenced() {
             return ConsumerAdmission::Wait(WaitsFor::Subscription(add.subscription.clone()));
         }
-        if let Some(text) = subscription.dispatcher.subscription_filter_conflict(add) {
+        if let Some(text) = Filters::subscription_conflict(subscription.cursor(), add) {
             return ConsumerAdmission::Reject(ErrorCode::NotAllowedError, text);
         }
         let Some(first) = subscription.consumers().first() else {
@@ -91,7 +95,7 @@ impl Subscriptions {
             }
             return ConsumerAdmission::Wait(WaitsFor::Probe(owner));
         }
-        if let Some(text) = subscription.dispatcher.consumer_filter_conflict(add) {
+        if let Some(text) = subscription.dispatcher.filters().consumer_conflict(add) {
             return limit(&text);
         }
         let max = config.settings.consumers_per_subscription_max;
@@ -113,16 +117,13 @@ impl Subscriptions {
         };
         match subscription.dispatcher.check_key_sharing(add) {
             Ok(()) => ConsumerAdmission::Admit,
-            Err(KeySharingError::Rejected(code, text)) => ConsumerAdmission::Reject(code, text),
-            Err(KeySharingError::RangeConflict((owner, _)))
-                if owner != session && Some(owner) != live_session =>
+            Err(error) => match error
+                .owner
+                .filter(|owner| *owner != session && Some(*owner) != live_session)
             {
-                ConsumerAdmission::Wait(WaitsFor::Probe(owner))
-            }
-            Err(KeySharingError::RangeConflict(client_key)) => {
-                let (code, text) = subscription.dispatcher.range_conflict_error(client_key);
-                ConsumerAdmission::Reject(code, text)
-            }
+                Some(owner) => ConsumerAdmission::Wait(WaitsFor::Probe(owner)),
+                None => ConsumerAdmission::Reject(error.code, error.text),
+            },
         }
     }
 
@@ -160,7 +161,10 @@ impl Subscriptions {
         );
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
             if subscription.consumers().is_empty() {
-                subscription.dispatcher.set_consumer_filter(filter);
+                subscription
+                    .dispatcher
+                    .filters_mut()
+                    .set_consumer_filter(filter);
                 subscription
                     .dispatcher
                     .set_unacked_share(share, view.settings);

@@ -105,7 +105,7 @@ impl Subscriptions {
                 if found.cursor().is_acked(position) {
                     continue;
                 }
-                let filtered = found.dispatcher.test_filters(&body, &ctx.config.settings);
+                let filtered = found.dispatcher.filters().test(&body, &ctx.config.settings);
                 let is_rejected = filtered.remaining.is_some_and(|left| left.is_empty());
                 let result = &mut analysis.result;
                 result.entries += 1;

@@ -3,6 +3,7 @@
 use super::Subscriptions;
 use super::state::Subscription;
 use crate::context::{ClientKey, Context};
+use crate::dispatch::Cut;
 use crate::ledgers::Ledgers;
 use bytes::Bytes;
 use hulse_cursor::Cursor;
@@ -18,7 +19,7 @@ impl Subscription {
 
     /// Whether this is a durable subscription for consumers.
     pub fn has_durable_backlog(&self) -> bool {
-        self.cursor().is_durable() && !self.is_for_compaction()
+        self.cursor().is_durable() && !self.is_for_compaction() && !self.dispatcher.is_redrive()
     }
 }
 
@@ -29,10 +30,10 @@ impl Subscriptions {
 
     /// Whether a connected consumer has asked for `readCompacted`.
     pub(super) fn reads_compacted(&self, client_key: ClientKey) -> bool {
-        self.subscription_of(client_key).is_some_and(|found| {
-            let at = found.dispatcher.index_of(client_key);
-            at.is_some_and(|at| found.consumers()[at].read_compacted)
-        })
+        let consumer = self
+            .subscription_of(client_key)
+            .and_then(|found| found.dispatcher.consumer(client_key));
+        consumer.is_some_and(|it| it.read_compacted)
     }
 
     /// Moves `__compaction` to the horizon. Returns true if it had to be created.
@@ -43,7 +44,8 @@ impl Subscriptions {
             return self.create_subscription_at(COMPACTION_SUBSCRIPTION, cursor, ctx);
         };
         if !found.is_halted()
-            && let Some(Err(error)) = self.ack_up_to(ledgers, COMPACTION_SUBSCRIPTION, horizon, ctx)
+            && let Some(Err(error)) =
+                self.ack_up_to(ledgers, COMPACTION_SUBSCRIPTION, horizon, Cut::Leave, ctx)
         {
             ctx.report(format!("{}: compaction: {error}", ctx.config.name));
         }

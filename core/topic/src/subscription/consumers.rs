@@ -1,15 +1,19 @@
 //! The commands of connected consumers (FLOW, ACK, REDELIVER, CLOSE_CONSUMER), and their removal.
 
-use super::Subscriptions;
 use super::cursor_persistence::AckWaiter;
 use super::state::Subscription;
+use super::{Interruptions, Subscriptions, view_of};
 use crate::admission_queue::cancel_consumer;
 use crate::context::{Caller, ClientKey, Context, broker_error};
+use crate::dispatch::Finish;
 use crate::ledgers::Ledgers;
 use hulse_events::{AckId, AckKind, ErrorCode, SessionEvent};
 use hulse_model::{ConsumerId, Position, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Tells a consumer that it is closed.
+pub(crate) type CloseEvent = fn(ConsumerId) -> SessionEvent;
 
 impl Subscriptions {
     pub(crate) fn has_consumers(&self) -> bool {
@@ -84,7 +88,7 @@ impl Subscriptions {
             if let Some(subscription) = self.by_name.get_mut(&name) {
                 subscription
                     .dispatcher
-                    .on_non_persistent_ack(client_key, ctx.now.wall);
+                    .count_acks(client_key, 1, ctx.now.wall);
             }
             if let Some(request_id) = request_id {
                 let error = None;
@@ -99,7 +103,7 @@ impl Subscriptions {
         }
         let max = ctx.config.settings.ack_waiters_max;
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
-            let acked = subscription.ack(client_key, kind, ids, view, ctx.now.wall);
+            let acked = subscription.ack(client_key, kind, ids, view, ctx.now);
             let Some(request_id) = request_id else { return };
             match acked {
                 Ok(()) => subscription.persistence.add_waiter(
@@ -148,26 +152,31 @@ impl Subscriptions {
             let now = ctx.now.instant;
             subscription
                 .dispatcher
-                .redeliver(client_key, positions, epoch, view.settings, now)
+                .redeliver(client_key, positions, epoch, view, now)
         });
     }
 
     /// Applies the retry policies to a broken connection and returns its consumers.
     pub(crate) fn on_connection_lost(
         &mut self,
+        ledgers: &Ledgers,
         session: SessionId,
         ctx: &Context<'_>,
     ) -> Vec<ClientKey> {
+        let view = view_of(
+            ledgers,
+            ctx.config,
+            self.delayed_index.as_deref(),
+            self.is_terminated,
+        );
         let of_session = self.consumers.range((session, 0)..=(session, u64::MAX));
         let client_keys: Vec<ClientKey> = of_session.map(|(client_key, _)| *client_key).collect();
         for client_key in &client_keys {
             let name = self.consumers.get(client_key);
             if let Some(subscription) = name.and_then(|name| self.by_name.get_mut(name)) {
-                subscription.dispatcher.on_connection_lost(
-                    *client_key,
-                    &ctx.config.settings,
-                    ctx.now.instant,
-                );
+                subscription
+                    .dispatcher
+                    .on_connection_lost(*client_key, &view, ctx.now.instant);
             }
         }
         client_keys
@@ -221,25 +230,62 @@ impl Subscriptions {
         consumers.any(|consumer| !consumer.accepts_any_schema)
     }
 
+    /// Closes all consumers at once.
     pub(crate) fn disconnect_consumers(&mut self, ctx: &mut Context<'_>) {
-        self.disconnect_consumers_with(
-            |consumer_id| SessionEvent::CloseConsumer { consumer_id },
-            ctx,
-        );
+        self.stop_replicators(ctx);
+        for subscription in self.by_name.values_mut() {
+            subscription
+                .dispatcher
+                .remove_all_consumers(&ctx.config.settings);
+        }
+        for (session, consumer_id) in std::mem::take(&mut self.consumers).into_keys() {
+            ctx.send_event(session, SessionEvent::CloseConsumer { consumer_id });
+        }
     }
 
-    pub(crate) fn disconnect_consumers_with(
+    /// Closes the consumers of each subscription once they have the rest of their messages.
+    pub(crate) fn close_consumers(
         &mut self,
-        close_event: fn(ConsumerId) -> SessionEvent,
+        ledgers: &Ledgers,
+        close_event: CloseEvent,
         ctx: &mut Context<'_>,
     ) {
         self.stop_replicators(ctx);
+        let view = view_of(
+            ledgers,
+            ctx.config,
+            self.delayed_index.as_deref(),
+            self.is_terminated,
+        );
         for subscription in self.by_name.values_mut() {
-            subscription.dispatcher.remove_all_consumers();
+            match subscription.is_dispatching()
+                && subscription
+                    .dispatcher
+                    .finish_messages(Finish::Close, &view, ctx.now.instant)
+            {
+                true => self.interruptions.get_or_insert_default().1 = Some(close_event),
+                false => subscription.dispatcher.remove_all_consumers(view.settings),
+            }
+            self.timers.update(subscription);
         }
-        for (session, consumer_id) in std::mem::take(&mut self.consumers).into_keys() {
+        let is_closed = |name: &Arc<str>| self.get(name).is_none_or(|it| it.consumers().is_empty());
+        for (session, consumer_id) in Vec::from_iter(
+            self.consumers
+                .iter()
+                .filter(|it| is_closed(it.1))
+                .map(|it| *it.0),
+        ) {
+            self.consumers.remove(&(session, consumer_id));
             ctx.send_event(session, close_event(consumer_id));
         }
+        self.remove_all_unused_non_durable(ctx);
+    }
+
+    /// Takes what has waited for the end of chunked messages, to be tried again.
+    pub(crate) fn take_interruptions(&mut self) -> Interruptions {
+        self.interruptions
+            .take()
+            .map_or_else(Interruptions::default, |it| *it)
     }
 
     /// A non-persistent topic has no last message. The misleading text is the one Pulsar returns.

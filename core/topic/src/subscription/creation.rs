@@ -18,7 +18,10 @@ impl Subscriptions {
     pub(super) fn has_too_many_subscriptions(&self, config: &TopicConfig) -> bool {
         let max = config.settings.subscriptions_max;
         let exempt = usize::from(self.compaction_subscription().is_some())
-            + self.replicator_subscriptions().count();
+            + self
+                .iter()
+                .filter(|it| it.is_replicator() || it.dispatcher.is_redrive())
+                .count();
         max > 0 && self.by_name.len() - exempt >= max
     }
 

@@ -115,27 +115,6 @@ impl DelayedIndex {
         self.buckets.contains_key(&bucket)
     }
 
-    /// The entry that is due last.
-    pub fn last(&self) -> Option<DelayedEntry> {
-        let pending_bucket = self
-            .pending_bucket
-            .as_ref()
-            .and_then(|pending_bucket| pending_bucket.entries.last());
-        let buckets = self
-            .buckets
-            .values()
-            .filter_map(|bucket| bucket.blocks.last());
-        let buckets = buckets.map(|block| block.last);
-        let mutable = self
-            .mutable
-            .entries
-            .last()
-            .into_iter()
-            .chain(pending_bucket)
-            .copied();
-        buckets.chain(mutable).max()
-    }
-
     /// The first entry after `after` in the mutable bucket.
     pub fn next_in_mutable(&self, after: Option<DelayedEntry>) -> Option<DelayedEntry> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);

@@ -1,10 +1,7 @@
-//! Invariants that hold after every input, and stall detection for a quiescent topic.
+//! Invariants that hold after every input.
 
 use super::Subscriptions;
 use super::state::Subscription;
-use crate::config::TopicConfig;
-use crate::dispatch::TopicView;
-use crate::ledgers::Ledgers;
 use crate::stats::leak_check::Leak;
 use std::collections::BTreeSet;
 
@@ -16,7 +13,7 @@ impl Subscriptions {
             assert!(
                 self.get(name).is_some_and(|subscription| subscription
                     .dispatcher
-                    .index_of(*client_key)
+                    .consumer(*client_key)
                     .is_some()),
                 "{client_key:?} is not attached to a subscription"
             );
@@ -40,20 +37,11 @@ impl Subscriptions {
         // Invariant: every subscription deadline has a timer.
         assert!(self.timers.equals(&timers), "timers differ");
     }
-
-    /// Describes an entry that is deliverable but undelivered although no reply or timer is
-    /// pending. Must return `None` for a quiescent topic.
-    pub(crate) fn find_stalled(&self, ledgers: &Ledgers, config: &TopicConfig) -> Option<String> {
-        let view = self.view(ledgers, config);
-        self.by_name
-            .values()
-            .find_map(|subscription| subscription.find_stalled(&view))
-    }
 }
 
 impl Subscription {
     fn check(&self) {
-        self.dispatcher.check(self.is_ready());
+        self.dispatcher.check();
         // Invariant: a non-durable subscription has a consumer, or is waiting for it to reconnect
         // after a seek.
         assert!(
@@ -71,11 +59,6 @@ impl Subscription {
             "'{}': the persisted mark-delete position is after the one in memory",
             self.dispatcher.name()
         );
-    }
-
-    fn find_stalled(&self, view: &TopicView<'_>) -> Option<String> {
-        self.is_dispatching()
-            .then(|| self.dispatcher.find_stalled(view))?
     }
 
     pub fn find_leak(&self) -> Option<Leak> {

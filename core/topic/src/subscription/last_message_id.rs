@@ -241,11 +241,15 @@ impl LastMessageLookup {
     }
 }
 
-/// The last message of an entry, unless it is a marker.
+/// The last message of an entry, unless it is a marker, a returned dead letter or an earlier chunk.
 fn last_message(entry: &StoredEntry) -> Option<LastMessage> {
     let headers = EntryHeaders::parse(&entry.body).ok();
     let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
-    if metadata.is_some_and(|metadata| metadata.marker_type.is_some()) {
+    if metadata.is_some_and(|it| {
+        it.marker_type.is_some()
+            || it.only_for.is_some()
+            || it.is_chunk() && it.is_non_final_chunk()
+    }) {
         return None;
     }
     let count = metadata.and_then(|metadata| metadata.num_messages_in_batch);

@@ -34,6 +34,9 @@ impl Subscriptions {
             _ => cursor.mark_delete(),
         });
         cursor.clamp(ledgers.entry_ranges());
+        if start.is_some_and(|start| start <= ledgers.entry_ranges().end()) {
+            ledgers.leave_whole(&mut cursor);
+        }
         point.place(&mut cursor, ledgers.entry_ranges(), ledgers.compacted());
         let cursor = cursor.with_string_properties(&add.properties);
         let name: Arc<str> = add.subscription.as_str().into();

@@ -105,7 +105,7 @@ impl Subscription {
         });
         self.replicator = options.map(|options| Box::new(RunningReplicator { options, stats }));
         if options.is_none() {
-            self.dispatcher.remove_all_consumers();
+            self.dispatcher.remove_all_consumers(&ctx.config.settings);
         }
         let remote = self.remote().unwrap_or_default().to_owned();
         let request = Box::new(ReplicatorRequest { remote, options });
@@ -146,10 +146,10 @@ impl Subscription {
                     return ctx.send_event(session, SessionEvent::CloseConsumer { consumer_id });
                 }
                 (stats.address, stats.connected_since) = (address, ctx.now.wall);
-                (self.dispatcher).attach_replicator((session, consumer_id), view, ctx);
+                (self.dispatcher).attach_replicator((session, consumer_id), ctx);
             }
             ReplicatorUpdate::Disconnected { reason } => {
-                self.dispatcher.remove_all_consumers();
+                self.dispatcher.remove_all_consumers(&ctx.config.settings);
                 if stats.error.as_ref() != Some(&reason) {
                     let name = self.dispatcher.name();
                     ctx.report(format!("{}: {name}: {reason}; trying again", view.topic));

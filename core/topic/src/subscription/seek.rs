@@ -6,8 +6,8 @@ use super::Subscriptions;
 use super::cursor_persistence::PendingSave;
 use super::state::Subscription;
 use crate::context::{Caller, Context, PendingOp};
-use crate::dispatch::TopicView;
 use crate::dispatch::resume_point::ResumePoint;
+use crate::dispatch::{Finish, TopicView};
 use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
 use hulse_cursor::{Cursor, EntryRanges};
@@ -28,7 +28,7 @@ pub(crate) struct Seek {
 enum Stage {
     /// Searching by publish time. Consumers are not affected yet.
     Searching(TimeSearch),
-    /// The target is known, and consumers must be disconnected.
+    /// The target is known. Consumers get the rest of their chunked messages before they are closed.
     Found(Position, Option<AckSet>),
     /// Consumers are disconnected. Waits for any cursor write in flight.
     Resetting(Position, Option<AckSet>),
@@ -104,20 +104,34 @@ impl Subscriptions {
         name: &str,
         ctx: &mut Context<'_>,
     ) -> bool {
-        let found = self.by_name.get(name);
-        let is_found = found.is_some_and(|found| found.seek.as_ref().is_some_and(Seek::is_found));
-        if is_found {
-            let removed = self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
-                subscription.dispatcher.disconnect_for_seek(view, ctx)
-            });
-            for client_key in removed.into_iter().flatten() {
-                self.consumers.remove(&client_key);
-            }
-            self.with_subscription(ledgers, name, ctx, |subscription, _, _| {
-                subscription.on_consumers_disconnected()
-            });
+        if !self
+            .get(name)
+            .is_some_and(|found| found.seek.as_ref().is_some_and(Seek::is_found))
+        {
+            return false;
         }
-        is_found
+        let removed = self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
+            if subscription.is_dispatching()
+                && subscription
+                    .dispatcher
+                    .finish_messages(Finish::Close, view, ctx.now.instant)
+            {
+                return None;
+            }
+            subscription.on_consumers_disconnected();
+            Some(subscription.dispatcher.disconnect_for_seek(view, ctx))
+        });
+        let Some(removed) = removed.flatten() else {
+            self.interruptions
+                .get_or_insert_default()
+                .0
+                .push(name.into());
+            return false;
+        };
+        removed
+            .iter()
+            .for_each(|client_key| _ = self.consumers.remove(client_key));
+        true
     }
 
     /// Confirms a SEEK on a non-persistent topic without doing anything.
@@ -182,13 +196,13 @@ impl Subscription {
         };
         match search.step(view.entry_ranges) {
             Step::Found(older_to) => seek.stage = Stage::Found(older_to.after(), None),
-            Step::Read(positions) => {
+            Step::Read => {
                 let op_id = ctx.next_op_id();
                 search.op_id = op_id;
                 ctx.in_flight
                     .pending_ops
                     .insert(op_id, PendingOp::SeekSearch(self.dispatcher.name().clone()));
-                ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+                ctx.send_log_request(search.request(op_id));
             }
         }
     }
@@ -236,12 +250,18 @@ impl Subscription {
             return;
         }
         let before = Box::new(self.dispatcher.cursor().clone());
+        self.dispatcher.cancel_copy(ctx);
+        self.dispatcher.restart_after_seek(view.settings);
         if let Err(error) =
             self.dispatcher
                 .cursor_mut()
                 .seek(view.entry_ranges, *target, remaining.as_ref())
         {
             return self.end_seek(Err(error.to_string()), view, ctx);
+        }
+        // A seek to the end is for what is published from now on.
+        if let Some(index) = view.chunks.filter(|_| *target != Position::LATEST) {
+            index.leave_whole(self.dispatcher.cursor_mut(), view.entry_ranges);
         }
         let point = match seek.time_ms {
             // No entry of the log is older, so the target may be among the trimmed ones.
@@ -319,7 +339,7 @@ impl Subscription {
         let Some(seek) = self.seek.take() else { return };
         self.retain_for_reconnect(ctx.now.instant.after(view.settings.idle_timeout));
         if !matches!(seek.stage, Stage::Searching(_)) {
-            self.dispatcher.restart_after_seek();
+            self.dispatcher.restart_after_seek(view.settings);
             self.has_skipped_aborted = false;
         }
         match (result, seek.caller) {
@@ -344,7 +364,7 @@ impl Subscription {
     pub(crate) fn is_being_reset(&self) -> bool {
         self.seek
             .as_ref()
-            .is_some_and(|seek| !matches!(seek.stage, Stage::Searching(_)))
+            .is_some_and(|seek| matches!(seek.stage, Stage::Resetting(..) | Stage::Saving(_)))
     }
 
     /// Whether delivery is suspended.

@@ -5,16 +5,16 @@ use super::expiry::ExpiryTimer;
 use super::replicators::RunningReplicator;
 use super::seek::Seek;
 use super::unsubscribe::SubscriptionDeletion;
+use crate::Lag;
 use crate::context::{ClientKey, Context};
 use crate::dispatch::consumer::Consumer;
 use crate::dispatch::{Dispatcher, TopicView};
 use crate::stats::snapshot::SubscriptionStats;
 use crate::stats::unloaded::SubscriptionCounters;
 use crate::stats::why::reason::Reason;
-use crate::{Lag, TopicSettings};
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::{AckId, AckKind, BrokerError, Rate};
-use hulse_model::{Instant, Now, Position, WallTime};
+use hulse_model::{Instant, Now, Position};
 use std::sync::Arc;
 
 /// A subscription; one whose cursor is not durable lives as long as its consumers.
@@ -33,7 +33,7 @@ pub(crate) struct Subscription {
     pub(super) replicator: Option<Box<RunningReplicator>>,
     /// The deadline registered in the topic's timers.
     pub(super) timer: Option<Instant>,
-    /// The cursor counts all of the topic's aborted entries as acknowledged.
+    /// The cursor counts all of the topic's aborted and abandoned entries as acknowledged.
     pub(super) has_skipped_aborted: bool,
 }
 
@@ -102,19 +102,22 @@ impl Subscription {
         kind: AckKind,
         ids: &[AckId],
         view: &TopicView<'_>,
-        now: WallTime,
+        now: Now,
     ) -> Result<(), BrokerError> {
-        self.dispatcher
-            .check_ack(kind, ids, self.is_being_reset())?;
+        self.dispatcher.check_ack(
+            kind,
+            ids.first().map(|id| id.position),
+            self.is_being_reset(),
+        )?;
         self.persistence.acked_just_now = true;
         self.dispatcher.ack(sender, kind, ids, view, now)
     }
 
     /// Moves the cursor past deleted ledgers.
-    pub(super) fn clamp(&mut self, entry_ranges: &EntryRanges, settings: &TopicSettings) {
-        self.dispatcher.clamp(entry_ranges, settings);
+    pub(super) fn clamp(&mut self, view: &TopicView<'_>) {
+        self.dispatcher.clamp(view);
         if let Some(seek) = &mut self.seek {
-            seek.clamp(entry_ranges);
+            seek.clamp(view.entry_ranges);
         }
     }
 
@@ -123,11 +126,13 @@ impl Subscription {
     pub(super) fn drive(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         self.maybe_reset_cursor(view, ctx);
         if !self.is_being_reset() {
-            self.skip_aborted(view);
-            self.dispatcher.ack_completed_transfers(view, ctx);
+            self.skip_aborted(view, ctx);
         }
         if self.is_dispatching() {
             self.dispatcher.dispatch(view, ctx);
+            if !self.persistence.is_flushing() {
+                self.dispatcher.transfer(view, ctx);
+            }
         }
         if !self.is_halted() {
             self.dispatcher.report_passed_snapshot(ctx);

@@ -59,10 +59,29 @@ impl Subscriptions {
         });
     }
 
+    /// Handles an ACK that its transaction cannot take.
+    pub(crate) fn give_back_refused(
+        &mut self,
+        ledgers: &Ledgers,
+        name: &str,
+        session: SessionId,
+        ack: &TxnAck,
+        ctx: &mut Context<'_>,
+    ) {
+        self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
+            subscription.dispatcher.give_back_refused(
+                (session, ack.consumer_id),
+                ack,
+                view,
+                ctx.now.instant,
+            );
+        });
+    }
+
     /// Whether a seek could still roll back a cursor that has acks of this transaction.
     pub(crate) fn is_resetting_with(&self, id: TxnId) -> bool {
         self.iter()
-            .any(|one| one.is_being_reset() && one.has_acks_of(id))
+            .any(|one| one.is_being_reset() && one.dispatcher.has_acks_of(id))
     }
 
     pub(crate) fn end_transaction(
@@ -83,6 +102,7 @@ impl Subscriptions {
             }
             with_acks.extend(
                 subscription
+                    .dispatcher
                     .has_acks_of(id)
                     .then(|| Arc::clone(subscription.name())),
             );
@@ -97,7 +117,7 @@ impl Subscriptions {
         self.drive_subscriptions(ledgers, ctx);
     }
 
-    /// Call when entries count as aborted for another reason than an outcome.
+    /// Call when entries are abandoned, or count as aborted for another reason than an outcome.
     pub(crate) fn skip_aborted_again(&mut self) {
         self.by_name
             .values_mut()
@@ -129,24 +149,28 @@ impl Subscriptions {
 }
 
 impl Subscription {
-    fn has_acks_of(&self, id: TxnId) -> bool {
-        self.cursor()
-            .pending_acks()
-            .is_some_and(|pending| pending.contains(id))
-    }
-
     fn writes_left(&self) -> u64 {
         u64::from(self.persistence.is_in_flight()) + u64::from(self.cursor().is_dirty())
     }
 
-    /// Acknowledges all aborted entries in a cursor that is new, restored or reset.
-    pub(super) fn skip_aborted(&mut self, view: &TopicView<'_>) {
-        if let Some(buffer) = view.buffer
-            && !std::mem::replace(&mut self.has_skipped_aborted, true)
-        {
+    /// Acknowledges all aborted and abandoned entries in a cursor that is new, restored or reset.
+    pub(super) fn skip_aborted(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        if std::mem::replace(&mut self.has_skipped_aborted, true) {
+            return;
+        }
+        if let Some(buffer) = view.buffer {
             self.dispatcher
                 .cursor_mut()
                 .ack_unrecorded(view.entry_ranges, buffer.aborted());
+        }
+        for message in view.chunks.into_iter().flat_map(|index| index.abandoned()) {
+            if !message
+                .chunks()
+                .iter()
+                .all(|chunk| self.cursor().is_acked(*chunk))
+            {
+                self.dispatcher.discard(message.first(), view, ctx);
+            }
         }
     }
 }

@@ -100,6 +100,7 @@ impl Subscriptions {
     ) -> Option<Subscription> {
         let mut removed = self.by_name.remove(name)?;
         removed.stop_replicator(ctx);
+        removed.dispatcher.cancel_copy(ctx);
         self.timers.remove(&removed);
         ctx.shared.totals.messages_out_before += removed.dispatcher.totals().messages_out;
         ctx.shared.totals.bytes_out_before += removed.dispatcher.totals().bytes_out;

@@ -37,7 +37,7 @@ fn subscription_over_its_share_is_blocked() {
         .why("much", Some(at(20)), fixture.now())
         .unwrap();
     assert_eq!(why.reason, "too-many-unacked-by-all");
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     // Dispatch resumes below half of the share.
     let first: Vec<_> = (0..12).map(at).collect();
     fixture.ack(1, 1, &first);

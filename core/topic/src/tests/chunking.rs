@@ -1,13 +1,10 @@
-//! Chunked messages whose consumer runs out of permits: the limit on waiting chunks, and their
-//! cleanup.
+//! Chunked messages whose consumer runs out of permits.
 
 use super::fixture::{Fixture, at, chunk_entry};
 use crate::TopicSettings;
 use hulse_events::SubscriptionType::{KeyShared, Shared};
 use hulse_model::Position;
 use std::time::Duration;
-
-const NOTHING: [i64; 0] = [];
 
 /// Consumer 1 has the first chunk and no permits; consumer 2 has permits. Publishes the other
 /// chunks and an ordinary message.
@@ -34,24 +31,15 @@ fn why(fixture: &Fixture, position: Position) -> (String, String) {
 
 #[test]
 fn chunks_waiting_for_one_consumer_do_not_block_others() {
-    let mut fixture = with_stuck_consumer(5_000, |_| {});
+    let mut fixture = with_stuck_consumer(5_000, |settings| settings.deferred_max = 10);
     assert_eq!(fixture.take_entry_ids(2), [5_000]);
-    assert_eq!(fixture.topic.stats().subscriptions[0].replay_entries, 4_999);
+    let (reason, text) = why(&fixture, at(20));
+    assert!(
+        reason == "no-permits" && text.contains("other chunks"),
+        "{text}"
+    );
     fixture.flow(1, 1, 10_000);
     assert_eq!(fixture.take_entry_ids(1), Vec::from_iter(1..5_000));
-}
-
-#[test]
-fn waiting_chunk_limit_is_reported_and_clears() {
-    let mut fixture = with_stuck_consumer(20, |settings| settings.deferred_max = 10);
-    assert_eq!(fixture.take_entry_ids(2), NOTHING);
-    let (reason, text) = why(&fixture, at(20));
-    assert_eq!(reason, "too-many-wait", "{text}");
-    assert!(text.contains("other chunks"), "{text}");
-    assert_eq!(fixture.topic.find_stalled(), None);
-    // When the consumer closes, all chunks go to the other one, starting with the first.
-    fixture.close_consumer(1, 1);
-    assert_eq!(fixture.take_entry_ids(2), Vec::from_iter(0..21));
 }
 
 #[test]
@@ -107,14 +95,10 @@ fn expired_waiting_chunks_leave_no_state() {
         let stats = &fixture.topic.stats().subscriptions[0];
         let left = (stats.backlog_entries, stats.unacked_messages);
         assert_eq!((left, stats.replay_entries), ((0, 0), 0), "{kind:?}");
-        // The last chunk arrives after the others expired and is treated as an ordinary message.
-        fixture.publish_entry(900, 1, 0, chunk_entry("m", 3, 4));
         fixture.publish(900, 1, 1);
         fixture.flow(1, 1, 10);
-        assert_eq!(fixture.take_entry_ids(1), [3, 4], "{kind:?}");
-        fixture.consumer(2, 1, kind);
-        fixture.flow(2, 1, 10);
-        fixture.close_consumer(1, 1);
-        assert_eq!(fixture.take_entry_ids(2), [3, 4], "{kind:?}");
+        assert_eq!(fixture.take_entry_ids(1), [3], "{kind:?}");
+        fixture.ack(1, 1, &[at(3)]);
+        assert_eq!(fixture.topic.find_leak(), None);
     }
 }

@@ -59,6 +59,7 @@ fn set_deduplication(fixture: &mut Fixture, is_active: bool) {
 fn publish(fixture: &mut Fixture, ids: (u64, Option<u64>), entry: Bytes) {
     let (sequence_id, highest_sequence_id) = ids;
     let publish = Publish {
+        is_chunk: hulse_chunks::Chunk::of(&entry).is_some(),
         producer_id: 1,
         sequence_id,
         highest_sequence_id,
@@ -151,7 +152,9 @@ fn sequence_id_is_recorded_at_last_chunk() {
         .iter()
         .map(|(_, at)| *at)
         .collect();
-    assert_eq!(found, [0, 1, 2, 3, 4, -1, -1, -1]);
+    assert_eq!(found, [0, 1, 0, 1, 2, 0, 1, 2]);
+    publish(&mut fixture, (4, None), entry(4, 1));
+    assert_eq!(receipts(&mut fixture, 1)[0].1, -1);
 }
 
 /// An application may copy the property, and all its chunks have one sequence id.

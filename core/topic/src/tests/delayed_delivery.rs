@@ -339,7 +339,7 @@ fn due_messages_respect_look_ahead_limit() {
     fixture.advance(10_000);
     let waiting = fixture.topic.stats().subscriptions[0].replay_entries;
     assert!(waiting <= 20, "{waiting} wait");
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.flow(owner, 1, 1000);
     assert_eq!(fixture.take_entry_ids(owner), Vec::from_iter(1..=100));
 }

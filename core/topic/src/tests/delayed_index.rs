@@ -185,7 +185,7 @@ impl Model {
             let waiting = unacked.count() - known.held.len();
             assert_eq!(stats.delayed_entries, waiting as u64, "of {subscription}");
         }
-        assert_eq!(self.fixture.topic.find_stalled(), None);
+        assert_eq!(self.fixture.find_unexplained(), None);
         assert_eq!(
             self.fixture.topic.find_unexplained(self.fixture.now()),
             None
@@ -471,7 +471,7 @@ fn failing_bucket_writes_bound_memory_and_recover() {
     fixture.publish(900, 1, 500);
     fixture.advance(10_000);
     assert_eq!(fixture.take_entry_ids(1), [500]);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 /// After a restart both dispatch reads and lag requests fill the index.
@@ -493,5 +493,5 @@ fn lag_request_during_failing_bucket_writes_does_not_stall() {
     fixture.publish(900, 1, 500);
     fixture.advance(10_000);
     assert_eq!(fixture.take_entry_ids(1).len(), 1);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }

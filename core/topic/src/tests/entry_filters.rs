@@ -298,7 +298,7 @@ fn expensive_filtering_yields() {
     assert!(fixture.take_deliveries(1).is_empty());
     let why = fixture.topic.why("sub", None, fixture.now()).unwrap();
     assert_eq!(why.reason, "filtering");
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.advance(0);
     assert_eq!(fixture.take_entry_ids(1), [2]);
 }

@@ -92,6 +92,24 @@ impl Fixture {
         }
     }
 
+    /// An unacknowledged entry that nothing keeps from being delivered.
+    pub fn find_unexplained(&self) -> Option<(Arc<str>, Position)> {
+        self.topic.find_unexplained(self.now())
+    }
+
+    /// The reason that `why` gives for an entry of `sub`.
+    pub fn reason(&self, entry: i64) -> String {
+        self.topic
+            .why("sub", Some(at(entry)), self.now())
+            .unwrap()
+            .reason
+    }
+
+    /// The backlog of the first subscription, in entries.
+    pub fn backlog(&self) -> u64 {
+        self.topic.stats().subscriptions[0].backlog_entries
+    }
+
     pub fn input(&mut self, input: TopicInput) {
         self.inbox.push_back(input);
         self.run();
@@ -225,7 +243,7 @@ impl Fixture {
         self.input(TopicInput::DeadLetterResponse(DeadLetterResponse {
             op_id: request.op_id,
             result: result
-                .map(|()| request.target.clone())
+                .map(|()| 1)
                 .map_err(|text| DeadLetterError::Rejected(text.to_owned())),
         }));
         request
@@ -306,6 +324,7 @@ impl Fixture {
         let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
         let deliver_at_ms = metadata.and_then(|metadata| metadata.deliver_at_time_ms);
         let publish = Publish {
+            is_chunk: hulse_chunks::Chunk::of(&entry).is_some(),
             producer_id,
             sequence_id,
             highest_sequence_id: None,

@@ -172,7 +172,7 @@ fn look_ahead_stops_at_limit_and_resumes_after_delivery() {
     publish(&mut fixture, &[KEY_OF_C2]);
     assert_eq!(fixture.take_entry_ids(2), NOTHING);
     assert_eq!(fixture.topic.stats().subscriptions[0].replay_entries, 4);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.flow(1, 1, 5);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4]);
     assert_eq!(fixture.take_entry_ids(2), NOTHING);
@@ -277,10 +277,14 @@ fn delayed_message_goes_to_key_owner_at_due_time() {
 }
 
 fn chunk(uuid: &str, chunk_id: i32) -> bytes::Bytes {
+    chunk_at(1, uuid, chunk_id)
+}
+
+fn chunk_at(time: u64, uuid: &str, chunk_id: i32) -> bytes::Bytes {
     let metadata = MessageMetadata {
         producer_name: Some("p".to_owned()),
         sequence_id: Some(0),
-        publish_time: Some(1),
+        publish_time: Some(time),
         partition_key: Some(KEY_OF_C2.to_owned()),
         uuid: Some(uuid.to_owned()),
         chunk_id: Some(chunk_id),
@@ -300,10 +304,10 @@ fn key_moves_only_after_last_chunk() {
     publish(&mut fixture, &[KEY_OF_C2]);
     fixture.publish_entry(900, 1, 0, chunk("m", 2));
     publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3]);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 3]);
     assert_eq!(fixture.take_entry_ids(2), NOTHING);
-    fixture.ack(1, 1, &[at(0), at(1), at(2), at(3)]);
-    assert_eq!(fixture.take_entry_ids(2), [4]);
+    fixture.ack(1, 1, &[at(3)]);
+    assert_eq!(fixture.take_entry_ids(2), [2, 4]);
 }
 
 #[test]
@@ -339,31 +343,17 @@ fn redelivered_chunked_message_stays_with_new_consumer() {
 }
 
 #[test]
-fn incomplete_chunked_message_does_not_block_delivery() {
-    let mut fixture = fixture();
-    join(&mut fixture, 1, 100);
-    fixture.publish_entry(900, 1, 0, chunk("m", 0));
-    join(&mut fixture, 2, 100);
-    publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    fixture.ack(1, 1, &[at(0), at(1)]);
-    publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(2), [2]);
-}
-
-/// The consumer discarded the incomplete message but always holds other messages with that key.
-#[test]
-fn busy_key_moves_after_incomplete_chunked_message_is_acked() {
+fn a_key_moves_when_its_incomplete_message_is_abandoned() {
     let mut fixture = fixture();
     join(&mut fixture, 1, 100);
     fixture.publish_entry(900, 1, 0, chunk("m", 0));
     publish(&mut fixture, &[KEY_OF_C2]);
     join(&mut fixture, 2, 100);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    fixture.ack(1, 1, &[at(0)]);
     publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(1), NOTHING);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
     fixture.ack(1, 1, &[at(1)]);
+    assert_eq!(fixture.take_entry_ids(2), NOTHING);
+    fixture.advance(300_000);
     assert_eq!(fixture.take_entry_ids(2), [2]);
 }
 
@@ -393,8 +383,8 @@ fn busy_key_moves_after_partly_redelivered_chunked_message_is_acked() {
 fn key_stays_for_redelivered_chunks_when_same_uuid_is_acked() {
     let mut fixture = fixture();
     join(&mut fixture, 1, 6);
-    for id in [0, 1, 2, 0, 1, 2] {
-        fixture.publish_entry(900, 1, 0, chunk("m", id));
+    for count in 0..6 {
+        fixture.publish_entry(900, 1, 0, chunk_at(count / 3, "m", count as i32 % 3));
     }
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4, 5]);
     fixture.redeliver(1, 1, &[at(5)], None);
@@ -433,7 +423,7 @@ fn chunks_stay_together_with_out_of_order_delivery() {
     assert_eq!(fixture.take_entry_ids(1), [2]);
     fixture.flow(1, 1, 1);
     assert_eq!(fixture.take_entry_ids(1), [4]);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 /// The look-ahead limit is reached within a message whose first chunks wait for the key's owner.
@@ -482,5 +472,5 @@ fn corrupt_waiting_entries_are_skipped_but_not_acked() {
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [1]);
     assert_eq!(fixture.topic.stats().subscriptions[0].backlog_entries, 3);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }

@@ -94,6 +94,7 @@ impl Scenario {
 
     fn publish_entry(&mut self, messages: u32, due_ms: u64, body: bytes::Bytes) {
         let publish = Publish {
+            is_chunk: false,
             producer_id: 1,
             sequence_id: self.published,
             highest_sequence_id: None,

@@ -169,7 +169,7 @@ fn expiry_is_evaluated_per_subscription() {
     let mut ahead = subscribe(1, Shared);
     ahead.subscription = "ahead".to_owned();
     fixture.subscribe(2, ahead);
-    fixture.publish_at(&[0, 10 * MINUTE_MS, 0, 10 * MINUTE_MS]);
+    fixture.publish_at(&[10 * MINUTE_MS, 0, 0, 10 * MINUTE_MS]);
     fixture.ack(2, 1, &[at(0)]);
     fixture.advance(1000);
     fixture.crash();
@@ -179,7 +179,7 @@ fn expiry_is_evaluated_per_subscription() {
     let stats = fixture.topic.stats();
     assert_eq!(
         Vec::from_iter(stats.subscriptions.iter().map(left)),
-        [3, 1],
+        [1, 4],
         "by name: ahead, sub"
     );
 }
@@ -233,4 +233,41 @@ fn a_shorter_ttl_acts_at_once() {
     settings.message_ttl = Duration::from_secs(1);
     fixture.change_settings(Arc::new(settings));
     assert_eq!(backlog(&fixture), 2);
+}
+
+/// Resent and replicated messages follow newer ones, here in the middle where the search looks.
+#[test]
+fn old_entries_do_not_take_a_newer_one_before_them() {
+    for is_admin in [false, true] {
+        let ttl = Duration::from_secs(if is_admin { 0 } else { 480 });
+        let mut fixture = Fixture::with(|settings| settings.message_ttl = ttl);
+        fixture.consumer(1, 1, Shared);
+        fixture.publish_at(&[0, 0, 10 * MINUTE_MS, 0, 0, 0, 0, 0]);
+        fixture.crash();
+        fixture.now = hulse_model::Instant(12 * MINUTE_MS * 1_000_000);
+        fixture.publish_many(0);
+        if is_admin {
+            let (subscription, until) = (
+                "sub".to_owned(),
+                hulse_events::Expiry::OlderThanSeconds(480),
+            );
+            super::admin_ops::assert_done(
+                &mut fixture,
+                hulse_events::AdminOp::Expire {
+                    subscription,
+                    until,
+                },
+            );
+        }
+        assert_eq!(backlog(&fixture), 6);
+    }
+}
+
+#[test]
+fn entries_that_were_stored_long_enough_ago_expire_unread() {
+    let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(480));
+    fixture.consumer(1, 1, Shared);
+    fixture.publish_many(1000);
+    fixture.advance(11 * MINUTE_MS);
+    assert!(backlog(&fixture) == 0 && fixture.log.entries_read < 20);
 }

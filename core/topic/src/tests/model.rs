@@ -4,6 +4,7 @@
 mod checks;
 mod cursor_resets;
 mod keys;
+mod messages;
 mod retries;
 
 use super::fixture::{Fixture, chunk_entry, delayed_entry, entry, marker, subscribe};
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const CONSUMERS: u64 = 3;
 const BATCH_MAX: u8 = 4;
 const CHUNKS: i32 = 3;
+const CHUNK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10_000);
 /// Key_Shared look-ahead limit, in entries.
 const LOOK_AHEAD_MAX: usize = 15;
 
@@ -81,6 +83,7 @@ impl Model {
             settings.unacked_per_subscription_max = 20;
             settings.round_robin_entries_max = 2;
             settings.read_entries_max = 5;
+            settings.chunked_message_timeout = CHUNK_TIMEOUT;
             settings.key_shared.look_ahead_per_subscription_max = LOOK_AHEAD_MAX;
         });
         fixture.log.entries_per_ledger = 7;
@@ -170,14 +173,16 @@ impl Model {
         self.fixture.publish_entry(900, 1, sequence_id, body);
     }
 
-    /// Completes one log request: appends in order, other requests in any order.
+    /// Completes one log request: appends in order, a cursor's creation after its deletion, others in any order.
     fn complete_request(&mut self, pick: u8) {
-        let mut appends = 0;
+        let (mut appends, mut is_deleting) = (0, false);
         let completable: Vec<usize> = (self.fixture.log.requests.iter().enumerate())
             .filter(|(_, request)| {
                 let append = matches!(request, LogRequest::Append { .. });
                 appends += u32::from(append);
-                !append || appends == 1
+                is_deleting |= matches!(request, LogRequest::DeleteCursor { .. });
+                let is_behind = is_deleting && matches!(request, LogRequest::CreateCursor { .. });
+                !is_behind && (!append || appends == 1)
             })
             .map(|(index, _)| index)
             .collect();
@@ -257,7 +262,7 @@ impl Model {
             .iter()
             .rev()
             .copied()
-            .filter(open)
+            .filter(|at| open(at) && self.end_of(*at) == *at)
             .take(20)
             .collect();
         if known.is_empty() {
@@ -272,10 +277,19 @@ impl Model {
             remaining.clear(u32::from(variant) % size);
         }
         let mut acked = BTreeMap::from([(position, remaining.clone())]);
+        if self.chunk_id(position).is_some() {
+            remaining = AckSet::default();
+            acked.extend(
+                self.entries_of(position)
+                    .into_iter()
+                    .map(|it| (it, AckSet::default())),
+            );
+        }
         if cumulative {
             acked.extend(
                 self.stored
                     .range(..position)
+                    .filter(|(before, _)| self.end_of(**before) <= position)
                     .map(|(before, _)| (*before, AckSet::default())),
             );
         }
@@ -323,6 +337,16 @@ impl Model {
 
     fn redeliver(&mut self, session: u64, variant: u8) {
         let is_individual = self.is_individual();
+        let got = self
+            .consumers
+            .get(&session)
+            .map(|it| &it.delivered_since_reset);
+        // Otherwise the rest of a message may come first.
+        if got.is_some_and(|got| got.iter().any(|it| !got.contains(&self.end_of(*it)))) {
+            self.run_until_idle();
+            self.fixture.advance(1000);
+            self.run_until_idle();
+        }
         let Some(consumer) = self.consumers.get_mut(&session) else {
             return;
         };
@@ -338,12 +362,9 @@ impl Model {
         };
         if is_individual {
             let entries = &self.fixture.log.entries;
-            let message = |position: &Position| uuid_of(&entries[position]);
-            let held = named
-                .iter()
-                .filter(|position| consumer.held.contains_key(position));
+            let message = |position: &Position| uuid_of(entries.get(position)?);
             // Redelivering one chunk redelivers all chunks of that message that the consumer holds.
-            let messages: BTreeSet<String> = held.filter_map(message).collect();
+            let messages: BTreeSet<String> = named.iter().filter_map(message).collect();
             let stays = |position: &Position| {
                 let is_chunk = message(position).is_some_and(|uuid| messages.contains(&uuid));
                 !named.is_empty() && !named.contains(position) && !is_chunk
@@ -374,6 +395,7 @@ impl Model {
     fn crash(&mut self) {
         self.fixture.crash();
         self.reset_retries();
+        self.resend_chunks();
         self.consumers.clear();
         self.receipts.clear();
         self.active = None;
@@ -397,6 +419,7 @@ impl Model {
         self.process_events();
         while self.fixture.log.appends_to_fail > 0 {
             self.complete_request(0);
+            self.resend_chunks();
         }
         self.fixture.producer(900, 1, Some("p"));
     }
@@ -417,10 +440,11 @@ impl Model {
         )
     }
 
+    /// A chunk follows the first of its message, which may have been trimmed.
     fn is_unacked(&self, position: Position) -> bool {
-        self.unacked
-            .get(&position)
-            .is_none_or(|left| !left.is_empty())
+        let first = self.first_of(position);
+        self.chunk_id(first).is_none_or(|id| id == 0)
+            && self.unacked.get(&first).is_none_or(|left| !left.is_empty())
     }
 
     /// Applies the topic's events to the model.

@@ -32,6 +32,7 @@ impl Scenario {
     /// Publishes a keyed batch. Returns the session and permit cost of each delivery.
     fn publish(&mut self, key: &str) -> Vec<(u64, u32)> {
         let publish = Publish {
+            is_chunk: false,
             producer_id: 1,
             sequence_id: self.published,
             highest_sequence_id: None,

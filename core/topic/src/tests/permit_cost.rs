@@ -1,13 +1,13 @@
 //! The permit cost of an entry.
 
-use super::fixture::{bits, chunk_entry, entry, keyed_entry, marker};
-use crate::dispatch::key_shared::selector::KeyHasher;
+use super::fixture::{bits, entry, keyed_entry, marker};
 use crate::dispatch::permits::{self, Disposition, PermitCost};
+use hulse_hash_ranges::KeyHasher;
 use hulse_model::AckSet;
 
 /// Computes the cost without a sticky key hash.
 fn compute_cost(entry: &[u8], left: Option<AckSet>) -> Disposition {
-    permits::compute_cost(entry, left, None)
+    permits::compute_cost(entry, left, None, "sub")
 }
 
 fn cost(permits: u32, batch_size: u32, ack_set: Option<AckSet>) -> Disposition {
@@ -15,7 +15,7 @@ fn cost(permits: u32, batch_size: u32, ack_set: Option<AckSet>) -> Disposition {
         permits,
         batch_size,
         ack_set,
-        chunk: None,
+        is_chunk: false,
         due_ms: None,
         hash: 0,
     })
@@ -55,21 +55,9 @@ fn a_marker_costs_nothing() {
 }
 
 #[test]
-fn chunks_report_their_message_and_last_chunk() {
-    let chunk = |of, id, count| match compute_cost(&chunk_entry(of, id, count), None) {
-        Disposition::Deliver(cost) => cost.chunk.map(|chunk| (chunk.message, chunk.is_last)),
-        other => panic!("{other:?}"),
-    };
-    let (message, is_last) = chunk("m", 0, 3).unwrap();
-    assert!(!is_last);
-    assert_eq!(chunk("m", 2, 3), Some((message, true)));
-    assert_ne!(chunk("n", 0, 3), Some((message, false)));
-    assert_eq!(chunk("m", 0, 1), None);
-}
-
-#[test]
 fn sticky_key_hash_is_computed_with_cost() {
-    let hash = |entry: &[u8], scheme| match permits::compute_cost(entry, None, Some(scheme)) {
+    let hash = |entry: &[u8], scheme| match permits::compute_cost(entry, None, Some(scheme), "sub")
+    {
         Disposition::Deliver(cost) => cost.hash,
         other => panic!("{other:?}"),
     };

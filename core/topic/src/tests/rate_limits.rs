@@ -146,7 +146,7 @@ fn subscription_dispatch_rate_is_enforced() {
     );
     fixture.advance(1000);
     assert_eq!(fixture.take_entry_ids(1), (11..21).collect::<Vec<i64>>());
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]

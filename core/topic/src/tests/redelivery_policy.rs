@@ -3,7 +3,8 @@
 mod chunked_copies;
 
 use super::fixture::{
-    Fixture, at, bits, chunk_entry, code, delayed_entry, entry, keyed_entry, subscribe, text,
+    Fixture, at, bits, chunk_entry, code, delayed_entry, entry, keyed_entry, sized_chunk_entry,
+    subscribe, text,
 };
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_events::{
@@ -197,7 +198,7 @@ fn backoff_blocks_only_the_same_key() {
     assert_eq!(why(&fixture, 3).0, "resting");
     fixture.advance(100);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 3], "in their order");
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]
@@ -335,7 +336,7 @@ fn dead_lettering_of_delayed_message_is_retried() {
     fixture.complete_dead_letter(Err("no"));
     fixture.subscribe(2, subscribe(1, Shared));
     fixture.flow(2, 1, 10);
-    fixture.advance(1000);
+    fixture.advance(8000);
     assert_eq!(fixture.dead_letter_requests.len(), 1);
 }
 
@@ -375,7 +376,7 @@ fn reads_pause_at_backoff_entry_limit() {
     }
     assert_eq!(fixture.take_entry_ids(1), NOTHING);
     assert_eq!(why(&fixture, 12).0, "too-many-wait");
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.advance(60_000);
     assert_eq!(fixture.take_entry_ids(1).len(), 15);
 }
@@ -525,12 +526,15 @@ fn all_chunks_are_dead_lettered_after_consumer_closes() {
 fn messages_with_same_uuid_are_redelivered_separately() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
     publish_chunks(&mut fixture, 0..3);
-    publish_chunks(&mut fixture, 0..2);
+    let publish_other = |fixture: &mut Fixture, id| {
+        fixture.publish_entry(900, 1, 0, sized_chunk_entry("big", id, 3, 6))
+    };
+    (0..2).for_each(|id| publish_other(&mut fixture, id));
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4]);
     // The second message is incomplete.
     fixture.redeliver(1, 1, &[at(4)], None);
     assert_eq!(fixture.take_entry_ids(1), [3, 4]);
-    publish_chunks(&mut fixture, 2..3);
+    publish_other(&mut fixture, 2);
     fixture.redeliver(1, 1, &[at(5)], None);
     (3..6).for_each(|chunk| {
         assert_eq!(
@@ -737,7 +741,7 @@ fn long_backoff_does_not_block_other_keys() {
     assert_eq!((lag.in_backoff, lag.deliverable), (16, 0));
     // One blocked entry is acknowledged by its id.
     fixture.ack(1, 1, &[at(7)]);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.advance(60_000);
     let rest = (0..16).filter(|entry| *entry != 7);
     assert_eq!(
@@ -746,7 +750,7 @@ fn long_backoff_does_not_block_other_keys() {
         "in order"
     );
     assert_eq!(fixture.topic.stats().subscriptions[0].retried_entries, 0);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 /// Entries that are released and blocked again return to the front of the compact storage.
@@ -768,7 +772,7 @@ fn repeatedly_nacked_key_does_not_block_other_keys() {
     assert_eq!(fixture.take_entry_ids(1), NOTHING);
     fixture.publish_entry(900, 1, 20, keyed_entry(20, 1, "b"));
     assert_eq!(fixture.take_entry_ids(1), [20], "the other key");
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.advance(59_000);
     let rest = [0, 2].into_iter().chain(6..20);
     assert_eq!(

@@ -269,7 +269,7 @@ fn corrupt_replay_is_skipped_but_not_acked() {
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [1]);
     assert_eq!(fixture.topic.stats().subscriptions[0].backlog_entries, 2);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn corrupt_replay_is_acked_when_skipping_is_enabled() {
     let stats = fixture.topic.stats();
     assert_eq!(stats.subscriptions[0].backlog_entries, 1);
     assert_eq!(stats.subscriptions[0].acked_by_broker, 1);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn waiting_chunk_does_not_block_other_consumers() {
     assert_eq!(fixture.take_entry_ids(1), [1]);
     fixture.flow(1, 1, 1);
     assert_eq!(counts(&mut fixture, 1), [(2, 0)]);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]
@@ -367,7 +367,7 @@ fn a_small_chunk_does_not_overtake_a_large_one() {
     }
     assert_eq!(got, [0, 1, 2]);
     assert_eq!(fixture.take_entry_ids(2), NOTHING);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]
@@ -436,7 +436,7 @@ fn acked_entries_leave_no_state() {
     fixture.take_events();
     fixture.ack(2, 1, &[at(0), at(1)]);
     assert_eq!(fixture.topic.stats().subscriptions[0].replay_entries, 0);
-    assert_eq!(fixture.topic.redelivery_count("sub", at(0)), Some(0));
+    assert_eq!(fixture.topic.find_leak(), None);
 }
 
 #[test]
@@ -455,5 +455,5 @@ fn replays_wait_for_entry_blocked_by_write_limit() {
     fixture.auto_complete_writes = false;
     fixture.redeliver(1, 1, &[at(0), at(1), at(2), at(3), at(4)], None);
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }

@@ -3,7 +3,7 @@
 use super::admin_ops::assert_done;
 use super::fixture::{Fixture, at, chunk_entry, sized_entry};
 use crate::{StorageStats, ThrottleEvents};
-use hulse_events::{AdminOp, Expiry, Rate, SubscriptionType, TopicCommand};
+use hulse_events::{AdminOp, Expiry, Rate, SubscriptionType};
 use hulse_model::WallTime;
 
 #[test]
@@ -78,7 +78,6 @@ fn chunks_are_counted() {
     assert!(!fixture.topic.stats().has_chunks);
     for chunk in 0..2 {
         fixture.publish_entry(900, 1, 1, chunk_entry("u", chunk, 2));
-        fixture.send(900, TopicCommand::ChunkPublished { producer_id: 1 });
     }
     let stats = fixture.topic.stats();
     assert!(stats.has_chunks);

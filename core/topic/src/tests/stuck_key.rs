@@ -58,7 +58,7 @@ fn other_keys_continue_while_entries_are_packed() {
         .why("sub", Some(at(29)), fixture.now())
         .unwrap();
     assert_eq!(why.reason, "no-permits", "{}", why.text);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
     fixture.flow(1, 1, 5);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4]);
     assert_eq!(fixture.take_entry_ids(2), [33]);

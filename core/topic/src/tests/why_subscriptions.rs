@@ -252,7 +252,7 @@ fn exclusive_subscription_is_not_stalled_by_delayed_messages() {
     fixture.producer(900, 1, None);
     fixture.publish_entry(900, 1, 0, delayed_entry(0, 5_000));
     assert_eq!(fixture.take_entry_ids(2), [0]);
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 #[test]
@@ -294,8 +294,7 @@ fn explains_chunks_waiting_for_slow_connection() {
     for (chunk, bytes) in [(0, 10), (1, UNWRITTEN_BYTES_MAX as usize), (2, 10)] {
         fixture.publish_entry(9, 1, 0, sized_chunk_entry("u", chunk, 3, bytes));
     }
-    assert!(assert_reason(&fixture, 1, "slow-connection").contains("it has the other chunks"));
-    assert!(assert_reason(&fixture, 2, "behind").contains("1:1"));
+    assert!(assert_reason(&fixture, 2, "slow-connection").contains("it has the other chunks"));
 }
 
 #[test]

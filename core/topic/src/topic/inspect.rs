@@ -8,7 +8,6 @@ use crate::stats::leak_check::Leak;
 use crate::stats::traffic::{Traffic, traffic};
 use hulse_events::Explanation;
 use hulse_model::{Now, Position};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Topic {
@@ -27,12 +26,6 @@ impl Topic {
     #[must_use]
     pub fn stats(&self) -> TopicStats {
         self.snapshot(None)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn redelivery_count(&self, subscription: &str, position: Position) -> Option<u32> {
-        let found = self.lifecycle.loaded()?.subscriptions().get(subscription)?;
-        Some(found.dispatcher().redelivery_count(position))
     }
 
     fn snapshot(&self, now: Option<Now>) -> TopicStats {
@@ -137,24 +130,11 @@ impl Topic {
         self.inspect(|topic| topic.check(&self.admissions));
     }
 
-    /// Describes an entry that is deliverable but undelivered although no reply or timer is
-    /// pending. Must return `None` for a quiescent topic.
-    #[must_use]
-    pub fn find_stalled(&self) -> Option<String> {
-        self.inspect(|topic| topic.find_stalled())
-    }
-
     /// Returns leftover state. Must be `None` when nothing is in flight and everything is
-    /// acknowledged. (A bounded record of incomplete chunked messages is exempt.)
+    /// acknowledged.
     #[must_use]
     pub fn find_leak(&self) -> Option<Leak> {
         let lookups = self.lifecycle.lookup_count();
         self.inspect(|topic| topic.find_leak(&self.admissions, lookups, &self.in_flight))
-    }
-
-    /// The dispatch paths that any subscription is currently using.
-    #[must_use]
-    pub fn active_paths(&self) -> BTreeSet<&'static str> {
-        self.inspect(|topic| topic.active_paths())
     }
 }

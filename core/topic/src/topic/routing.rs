@@ -122,7 +122,6 @@ fn respond_without_log(session: SessionId, command: TopicCommand, ctx: &mut Cont
         TopicCommand::SessionClosed => ctx.admissions.remove_session(session),
         // These have no response.
         TopicCommand::PublishesDropped { .. }
-        | TopicCommand::ChunkPublished { .. }
         | TopicCommand::Flow { .. }
         | TopicCommand::Written { .. }
         | TopicCommand::Redeliver { .. }

@@ -216,7 +216,10 @@ impl Clients {
             backlog: subscription.backlog_entries,
             uncounted: subscription.messages_out as i64 - self.emitted,
             is_overdrawn: self.is_overdrawn,
-            stalled: fixture.topic.find_stalled(),
+            stalled: fixture
+                .topic
+                .find_unexplained(hulse_model::Now::at_millis(0))
+                .map(|found| format!("{found:?}")),
         }
     }
 }

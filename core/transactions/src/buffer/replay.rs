@@ -116,7 +116,9 @@ impl Buffer {
     }
 }
 
-fn abort_marker() -> bytes::Bytes {
+/// An empty entry that every reader skips.
+#[must_use]
+pub fn abort_marker() -> bytes::Bytes {
     let metadata = MessageMetadata {
         producer_name: Some(String::new()),
         sequence_id: Some(0),

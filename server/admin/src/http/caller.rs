@@ -11,8 +11,8 @@ use axum::http::Extensions;
 use axum::http::request::Parts;
 use hulse_broker::authorization::Access;
 use hulse_model::TopicName;
-use hulse_session::Principal;
 use hulse_session::authorization::authorize_dead_letter_policy;
+use hulse_session::{Action, AuthorizationProvider, Principal, Resource};
 
 /// The sender of a request.
 pub struct Caller {
@@ -63,6 +63,31 @@ impl Caller {
         let access = Access::TenantAdmin(tenant);
         let checked = self.broker.authorization().check(&self.principal, access);
         checked.map_err(|denial| to_error(denial, 401))
+    }
+
+    /// Checks that the caller may consume from a dead-letter topic and produce to `topic`. Returns its
+    /// role, which is checked again for each message.
+    pub fn authorize_redrive(
+        &self,
+        from: &TopicName,
+        topic: &TopicName,
+        subscription: &str,
+    ) -> ApiResult<Option<String>> {
+        let provider = self.broker.authorization();
+        provider.authorize(
+            &self.principal,
+            Action::Subscribe,
+            Resource::Subscription(from, subscription),
+        )?;
+        provider.authorize(
+            &self.principal,
+            Action::OpenProducer,
+            Resource::Topic(topic),
+        )?;
+        Ok(match &self.principal {
+            Principal::Role(role) | Principal::Proxied { original: role, .. } => Some(role.clone()),
+            _ => None,
+        })
     }
 
     /// Checks the dead-letter policy in a subscription's new properties, and records the role.

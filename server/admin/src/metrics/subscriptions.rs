@@ -182,6 +182,11 @@ fn add_counts(subscription: &SubscriptionStats, samples: &mut Samples) {
             subscription.bytes_out,
         ),
         (
+            "hulse_subscription_paused",
+            MetricType::Gauge,
+            u64::from(subscription.is_paused),
+        ),
+        (
             "hulse_subscription_acks_ignored_total",
             MetricType::Counter,
             subscription.acks_ignored,

@@ -87,6 +87,7 @@ fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
         mark_delete_advanced_at: WallTime(0),
         messages_dropped: 0,
         acks_ignored: 0,
+        is_paused: false,
         acked_by_broker: 0,
         filtered: FilterTotals::default(),
         damaged_entries_seen: 0,

@@ -272,6 +272,11 @@ fn add_topic_samples(stats: &TopicStats, samples: &mut Samples) {
             stats.delayed_index_bytes + sum(|s| s.delayed_index_bytes),
         ),
         (
+            "hulse_abandoned_chunked_messages_total",
+            MetricType::Counter,
+            stats.messages_abandoned,
+        ),
+        (
             "hulse_publish_failures_total",
             MetricType::Counter,
             stats.publish_failures,

@@ -46,6 +46,7 @@ fn is_users(subscription: &SubscriptionStats) -> bool {
     subscription.is_durable
         && subscription.name != COMPACTION_SUBSCRIPTION
         && subscription.remote().is_none()
+        && !subscription.is_redrive()
 }
 
 pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<Overview> {

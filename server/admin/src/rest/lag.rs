@@ -58,6 +58,8 @@ struct SubscriptionLag {
     drain_rate: f64,
     seconds_to_drain: Option<f64>,
     stalled: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    paused: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     oldest_transaction: Option<OldestTransaction>,
 }
@@ -141,6 +143,7 @@ fn summarize(
         drain_rate: acked,
         seconds_to_drain: lag.seconds_to_drain(published, acked),
         stalled: is_stalled(subscription, now, stalled_after),
+        paused: subscription.is_paused,
         oldest_transaction: OldestTransaction::of(&after.stats, now),
     }
 }

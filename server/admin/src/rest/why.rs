@@ -2,9 +2,10 @@
 //! /hulse/why/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME][&message=LEDGER:ENTRY[:PARTITION[:INDEX]]]`:
 //! explains what blocks delivery or publishing. This is a Hulse extension.
 
+use super::message_id::MessageId;
 use super::prelude::*;
 use hulse_events::{AdminOp, AdminResult, Explanation};
-use hulse_model::{Position, TopicName};
+use hulse_model::TopicName;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -16,15 +17,6 @@ pub fn declare(routes: &mut Routes) {
 
 /// Short, so that diagnosing a topic that is stuck loading does not get stuck too.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The message id in the query.
-#[derive(Clone, Copy)]
-struct RequestedMessage {
-    position: Position,
-    partition: Option<u32>,
-    /// The batch index.
-    index: Option<u32>,
-}
 
 #[derive(Deserialize)]
 struct WhyQuery {
@@ -46,7 +38,7 @@ async fn why(
     Topic(topic): Topic,
     Query(query): Query<WhyQuery>,
 ) -> ApiResult<Json<Vec<Reason>>> {
-    let message = query.message.as_deref().map(parse_message_id).transpose()?;
+    let message = query.message.as_deref().map(MessageId::parse).transpose()?;
     let count = match timeout(METADATA_TIMEOUT, broker.partition_count(&topic, false)).await {
         Ok(Ok(count)) => count,
         Ok(Err(error)) if error.is_not_found() => return Err(error),
@@ -54,7 +46,11 @@ async fn why(
         Ok(Err(_)) | Err(_) => 0,
     };
     let (mut all, mut missing) = (Vec::new(), None);
-    let partitions = select_partitions(&topic, count, message)?;
+    let partitions = match message {
+        Some(id) => vec![id.partition_of(&topic, count)?],
+        None if count == 0 => vec![topic.clone()],
+        None => topic.partitions(count).collect(),
+    };
     let op = AdminOp::Explain {
         subscription: query.subscription,
         message: message.map(|requested| (requested.position, requested.index)),
@@ -130,52 +126,4 @@ async fn explain(
         }),
     }
     Ok(all)
-}
-
-/// The partitions to query. A ledger belongs to one partition, so a message id must identify its
-/// partition.
-fn select_partitions(
-    topic: &TopicName,
-    count: u32,
-    message: Option<RequestedMessage>,
-) -> ApiResult<Vec<TopicName>> {
-    let indexes = match message {
-        _ if count == 0 => return Ok(vec![topic.clone()]),
-        None => 0..count,
-        Some(requested) => match requested.partition.filter(|index| *index < count) {
-            Some(index) => index..index + 1,
-            None => {
-                let text = format!(
-                    "{topic} has {count} partitions: specify the message as \
-                     LEDGER:ENTRY:PARTITION, such as 3:17:0"
-                );
-                return Err(ApiError::new(400, text));
-            }
-        },
-    };
-    Ok(indexes
-        .filter_map(|index| topic.partition_name(index).ok())
-        .collect())
-}
-
-/// Parses `ledger:entry[:partition[:index]]`, or `(ledger,entry,partition,index)` as printed by the
-/// C++ and Python clients.
-fn parse_message_id(text: &str) -> ApiResult<RequestedMessage> {
-    let plain = text.trim_start_matches('(').trim_end_matches(')');
-    let mut numbers = plain.split([':', ',']).map(str::parse::<i64>);
-    match (numbers.next(), numbers.next()) {
-        (Some(Ok(ledger)), Some(Ok(entry))) => {
-            // -1 means not partitioned or not batched.
-            let mut next = || u32::try_from(numbers.next()?.ok()?).ok();
-            Ok(RequestedMessage {
-                position: Position::new(ledger, entry),
-                partition: next(),
-                index: next(),
-            })
-        }
-        _ => {
-            let text = format!("'{text}' is not a message id; expected LEDGER:ENTRY, such as 3:17");
-            Err(ApiError::new(400, text))
-        }
-    }
 }

@@ -260,6 +260,11 @@ struct SubscriptionStatsJson {
     earliest_msg_publish_time_in_backlog: i64,
     msg_backlog_no_delayed: u64,
     blocked_subscription_on_unacked_msgs: bool,
+    /// Hulse's own, like the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    paused: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    msg_moved_counter: Option<u64>,
     msg_delayed: u64,
     msg_in_replay: usize,
     unacked_messages: u64,
@@ -340,6 +345,8 @@ impl SubscriptionStatsJson {
             earliest_msg_publish_time_in_backlog: 0,
             msg_backlog_no_delayed: stats.backlog_entries.saturating_sub(stats.delayed_entries),
             blocked_subscription_on_unacked_msgs: stats.blocked_on_unacked,
+            paused: stats.is_paused.then_some(true),
+            msg_moved_counter: Some(stats.dead_letters).filter(|count| *count > 0),
             msg_delayed: stats.delayed_entries,
             msg_in_replay: stats.replay_entries,
             unacked_messages: stats.unacked_messages,

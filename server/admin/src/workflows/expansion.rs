@@ -4,7 +4,7 @@ use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::transactions::{COORDINATOR_TOPIC, COORDINATORS_MAX};
-use hulse_events::{AdminOp, SeekTarget};
+use hulse_events::{AdminOp, Control, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
 use hulse_resources::ResourceRequest;
 
@@ -67,7 +67,9 @@ impl LeasedTopic {
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
             let op = match stats.name.as_str() {
-                _ if !stats.is_durable || stats.remote().is_some() => continue,
+                _ if !stats.is_durable || stats.remote().is_some() || stats.is_redrive() => {
+                    continue;
+                }
                 // Only a compaction creates it. Without it, a new partition would lose its keys.
                 COMPACTION_SUBSCRIPTION => AdminOp::Compact,
                 name => AdminOp::Subscribe {
@@ -77,11 +79,17 @@ impl LeasedTopic {
                     is_replicated: details.is_replicated,
                 },
             };
-            let subscribe = |partition| {
-                self.broker
-                    .execute_leased(partition, op.clone(), self.lease.path())
+            let pause = AdminOp::Control {
+                subscription: stats.name.clone(),
+                control: Control::Pause(true),
             };
-            self.broker.try_each(others, subscribe).await?;
+            for op in std::iter::once(op).chain(stats.is_paused.then_some(pause)) {
+                let execute = |partition| {
+                    self.broker
+                        .execute_leased(partition, op.clone(), self.lease.path())
+                };
+                self.broker.try_each(others, execute).await?;
+            }
         }
         Ok(())
     }

@@ -279,6 +279,7 @@ async fn dead_letters_need_the_permissions_of_the_role_that_set_the_policy() {
             op_id: 1,
             target: TopicName::parse(target).unwrap(),
             subscription: "s".to_owned(),
+            is_redrive: false,
             initial_subscription: initial_subscription.map(str::to_owned),
             role: role.map(str::to_owned),
             entry: StoredEntry {

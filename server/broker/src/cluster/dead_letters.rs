@@ -150,7 +150,10 @@ impl Forwarder {
                     producer_id: add.producer_id,
                     topic: self.topic.to_string(),
                     name: add.name,
-                    properties: vec![(DEAD_LETTER_PRODUCER_PROPERTY.to_owned(), "true".to_owned())],
+                    properties: vec![(
+                        DEAD_LETTER_PRODUCER_PROPERTY.to_owned(),
+                        (!add.is_redrive).to_string(),
+                    )],
                     initial_subscription: add.initial_subscription,
                     ..CreateProducer::default()
                 })

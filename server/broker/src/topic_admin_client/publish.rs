@@ -83,6 +83,7 @@ impl TopicAdminClient {
             )));
         }
         let publish = TopicCommand::Publish(Publish {
+            is_chunk: false,
             producer_id: id,
             sequence_id,
             highest_sequence_id: None,

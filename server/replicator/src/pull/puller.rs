@@ -306,6 +306,7 @@ impl Puller {
                 highest_sequence_id: None,
                 messages: metadata.message_count(),
                 deliver_at_ms: (metadata.deliver_at_time_ms).and_then(|it| u64::try_from(it).ok()),
+                is_chunk: metadata.is_chunk(),
                 transaction: None,
                 entry: entry.rewrite(changes),
             };

@@ -327,6 +327,7 @@ fn message(sequence_id: u64, adjust: impl FnOnce(&mut MessageMetadata)) -> Topic
     };
     adjust(&mut metadata);
     TopicCommand::Publish(Publish {
+        is_chunk: metadata.chunk_id.is_some(),
         producer_id: 1,
         sequence_id,
         highest_sequence_id: None,

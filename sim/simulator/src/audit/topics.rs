@@ -125,18 +125,42 @@ pub async fn check_drain(world: &'static World) {
     logs.iter().for_each(|log| client::send_one(&client, *log));
     sleep(Duration::from_millis(100)).await;
     let is_drained = async || {
-        is_done(world, Activity::Work).map_err(|error| {
-            match logs.iter().any(|it| error.contains(&it.to_string())) {
+        operator::lift_holds(world).await;
+        let sent = is_done(world, Activity::Work);
+        if let Err(error) = &sent
+            && error.contains("backlog quota exceeded")
+            && world.has(Switch::ReplicatedSubscriptions)
+        {
+            // The backlog may wait for a snapshot, which now only another region's message can start.
+            for blocked in logs.iter().filter(|it| error.contains(&it.to_string())) {
+                let others = logs
+                    .iter()
+                    .filter(|it| it.name() == blocked.name() && *it != blocked);
+                others.for_each(|it| client::send_one(&client, *it));
+            }
+            sleep(Duration::from_secs(3)).await;
+        }
+        sent.map_err(
+            |error| match logs.iter().any(|it| error.contains(&it.to_string())) {
                 false if error.contains("producer") => format!("{error} on an orphan"),
                 _ => error,
-            }
-        })?;
+            },
+        )?;
         let mut behind = BTreeSet::new();
         // A message can pass three sites, which are not read at one instant.
         for _ in 0..world.sites.len() {
             behind.clear();
             for log in all_logs(&client).await? {
-                behind.extend(check_backlogs(world, log).await?.then_some(log));
+                let checked = check_backlogs(world, log).await;
+                if checked.is_err() && world.has(Switch::Chunks) && world.sites.len() > 1 {
+                    // Only later messages show that a relayed one will not be continued.
+                    let others = logs
+                        .iter()
+                        .filter(|it| it.topic == log.topic && it.site != log.site);
+                    others.for_each(|it| client::send_one(&client, *it));
+                    sleep(Duration::from_secs(3)).await;
+                }
+                behind.extend(checked?.then_some(log));
             }
         }
         // The other regions follow a subscription by snapshots, which are taken while messages arrive.

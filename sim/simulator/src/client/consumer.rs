@@ -23,9 +23,6 @@ use tokio::time::{Instant, sleep_until};
 /// With a dead-letter policy, the application never accepts a message whose id this divides.
 const POISON: usize = 11;
 
-/// After this long without a delivery, no further chunk is expected.
-const PATIENCE: Duration = Duration::from_secs(8);
-
 /// An ack that awaits its receipt.
 struct SentAck {
     messages: Vec<Received>,
@@ -46,8 +43,8 @@ struct Consumer<'a> {
     /// By request id.
     acks: BTreeMap<u64, SentAck>,
     last_request: u64,
-    /// What it has acknowledged in transactions that it has not seen committed.
-    uncommitted: Vec<(Rc<Transaction>, Vec<Received>)>,
+    /// The transactions of its acks that it has not seen end.
+    uncommitted: Vec<Rc<Transaction>>,
 }
 
 pub async fn run(
@@ -129,12 +126,11 @@ impl Consumer<'_> {
         let capacity = dice::pick(&[1, 4, 20, 200]);
         let is_slow = world.acts(Switch::SlowConsumers, 2);
         let (mut due, mut habits_due) = (None, Instant::now() + dice::millis(2000));
-        let mut busy_at = Instant::now();
         while orders.borrow_and_update().may_use(self.log) {
             let phase = world.phase();
             self.receiver
                 .flow(capacity - self.queue.len().min(capacity));
-            let has_work = !self.queue.is_empty() || !self.receiver.orphans.is_empty();
+            let has_work = !self.queue.is_empty();
             let pause = if is_slow && phase == Phase::Faults {
                 2500
             } else {
@@ -142,14 +138,11 @@ impl Consumer<'_> {
             };
             let work_due =
                 has_work.then(|| *due.get_or_insert_with(|| Instant::now() + dice::millis(pause)));
-            let has_chores = phase == Phase::Faults
-                || !self.receiver.incomplete.is_empty()
-                || !self.uncommitted.is_empty();
+            let has_chores = phase == Phase::Faults || !self.uncommitted.is_empty();
             tokio::select! {
                 frame = self.receiver.route.next() => match frame.ok_or(Failure::NoAnswer)? {
                     (Cmd::Message(command), entry) => {
                         outcome::exercised(switch);
-                        busy_at = Instant::now();
                         let received = self.receiver.receive(&command, &entry).await;
                         self.enqueue(received);
                     }
@@ -160,14 +153,14 @@ impl Consumer<'_> {
                     }
                     _ => return Err(Failure::NoAnswer),
                 },
-                _ = orders.changed() => (due, busy_at) = (None, Instant::now()),
+                _ = orders.changed() => due = None,
                 () = sleep_until(work_due.unwrap_or(habits_due)), if has_work && phase != Phase::Settling => {
                     due = None;
                     self.work(is_slow && phase == Phase::Faults).await;
                 }
                 () = sleep_until(habits_due), if has_chores && phase != Phase::Settling => {
                     habits_due = Instant::now() + dice::millis(2000);
-                    self.do_chores(phase == Phase::Draining && busy_at.elapsed() > PATIENCE);
+                    self.do_chores();
                     let moves = self.subscription.is_replicated && world.acts(Switch::ReplicatedSubscriptions, 3);
                     if moves || world.acts(Switch::ConsumerChurn, 3) {
                         outcome::exercised(if moves { Switch::ReplicatedSubscriptions } else { Switch::ConsumerChurn });
@@ -182,11 +175,7 @@ impl Consumer<'_> {
     fn enqueue(&mut self, received: Vec<Received>) {
         for message in received {
             let place = message.delivery.place;
-            // After an abort, a single consumer gets everything again.
-            let is_ordered = self.subscription.kind.is_ordered();
-            (self.queue).retain(|it| {
-                it.delivery.place != place && !(is_ordered && it.delivery.place > place)
-            });
+            self.queue.retain(|it| it.delivery.place != place);
             self.queue.push(message);
         }
         let features = [
@@ -202,15 +191,6 @@ impl Consumer<'_> {
 
     /// Acknowledges or rejects some of the queue.
     async fn work(&mut self, is_slow: bool) {
-        let orphans = std::mem::take(&mut self.receiver.orphans);
-        if !orphans.is_empty() {
-            self.send_ack(
-                orphans.into_iter().map(message_id).collect(),
-                AckType::Individual,
-                None,
-                None,
-            );
-        }
         let mut count = self.queue.len();
         if is_slow {
             outcome::exercised(Switch::SlowConsumers);
@@ -253,14 +233,21 @@ impl Consumer<'_> {
                     .into_iter()
                     .for_each(|it| self.acknowledge(accepted.clone(), Some(it)));
             }
-            self.acknowledge(accepted, part);
+            // What an abort has given back comes after later messages, which its ack does not cover.
+            let first = accepted.chunk_by(|one, next| {
+                !self.is_cumulative || one.delivery.place < next.delivery.place
+            });
+            let mut part = part;
+            for run in Vec::from_iter(first.map(<[Received]>::to_vec)) {
+                self.acknowledge(run, part.take());
+            }
         }
         if !rejected.is_empty() {
             self.reject(&rejected);
         }
     }
 
-    fn acknowledge(&mut self, mut messages: Vec<Received>, part: Option<Part>) {
+    fn acknowledge(&mut self, messages: Vec<Received>, part: Option<Part>) {
         let (world, transaction) = (
             self.world,
             part.as_ref().map(|it| Rc::clone(&it.transaction)),
@@ -270,13 +257,6 @@ impl Consumer<'_> {
             Some(last) => {
                 outcome::exercised(Switch::CumulativeAcks);
                 let (position, index) = last.delivery.place;
-                let earlier = self.uncommitted.iter().flat_map(|it| &it.1);
-                let earlier = BTreeMap::from_iter(earlier.map(|it| (it.delivery.place, it)));
-                messages.splice(
-                    ..0,
-                    earlier.range(..(position, index)).map(|it| (*it.1).clone()),
-                );
-                world.model(|it| it.cover(self.session(), position));
                 (
                     vec![batch_id(position, last.batch_size, |it| it <= index)],
                     AckType::Cumulative,
@@ -300,8 +280,7 @@ impl Consumer<'_> {
             transaction.as_ref().map(|it| it.id),
             has_receipt.then_some(self.last_request),
         );
-        self.uncommitted
-            .extend(transaction.map(|it| (it, messages.clone())));
+        self.uncommitted.extend(transaction);
         match has_receipt {
             true => {
                 _ = self.acks.insert(
@@ -375,7 +354,6 @@ impl Consumer<'_> {
             session.restart();
             self.receiver.epoch += 1;
             self.receiver.incomplete.clear();
-            self.receiver.orphans.clear();
             self.uncommitted.clear();
         }
         let route = &self.receiver.route;
@@ -393,26 +371,15 @@ impl Consumer<'_> {
     }
 
     /// What an application does now and then.
-    fn do_chores(&mut self, has_waited: bool) {
+    fn do_chores(&mut self) {
         let (world, log) = (self.world, self.log);
-        // Clients give up a message whose chunks do not come, and acknowledge those that they have.
-        let Some((_, session)) = &self.receiver.session else {
-            return;
-        };
-        let is_given_up = |id| world.model(|it| it.may_stay_incomplete(session, id, has_waited));
-        let given_up = self
-            .receiver
-            .incomplete
-            .extract_if(.., |_, it| is_given_up(it.id));
-        self.receiver
-            .orphans
-            .extend(given_up.flat_map(|it| it.1.positions));
         let has_abort = self
             .uncommitted
             .iter()
-            .any(|it| it.0.is_committed() == Some(false));
-        self.uncommitted.retain(|it| it.0.is_committed().is_none());
-        if has_abort && self.is_cumulative {
+            .any(|it| it.is_committed() == Some(false));
+        self.uncommitted.retain(|it| it.is_committed().is_none());
+        // An application that was written for Pulsar does this itself.
+        if has_abort && self.is_cumulative && dice::one_in(2) {
             self.reject(&[]);
         }
         let consumer_id = Some(self.receiver.route.id);

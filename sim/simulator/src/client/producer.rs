@@ -94,7 +94,6 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         }
         dice::pause(400).await;
     }
-    producer.abandon(|_| true);
 }
 
 impl Producer {
@@ -205,8 +204,8 @@ impl Producer {
                 if error.error() != ServerError::NotAllowedError {
                     return Err(Failure::Refused(error.error(), error.message().to_owned()));
                 }
-                self.abandon(|it| {
-                    it.command.highest_sequence_id.or(it.command.sequence_id) == error.sequence_id
+                self.pending.retain(|it| {
+                    it.command.highest_sequence_id.or(it.command.sequence_id) != error.sequence_id
                 });
             }
             _ => return Err(Failure::NoAnswer),
@@ -251,16 +250,6 @@ impl Producer {
         pending.part.into_iter().for_each(Part::succeed);
     }
 
-    fn abandon(&mut self, is_given_up: impl Fn(&Pending) -> bool) {
-        let ids = self
-            .pending
-            .iter()
-            .filter(|it| is_given_up(it))
-            .flat_map(|it| &it.ids);
-        ids.for_each(|id| self.world.model(|it| it.abandon(*id)));
-        self.pending.retain(|it| !is_given_up(it));
-    }
-
     /// Makes a message or a batch.
     async fn add_entries(&mut self) {
         let world = self.world;
@@ -276,7 +265,13 @@ impl Producer {
         } else {
             1
         };
-        let delay = world.acts(Switch::Delays, 3).then(|| dice::millis(3000));
+        // Only a release brings some in time.
+        let millis = if world.acts(Switch::Release, 4) {
+            3_000_000
+        } else {
+            3000
+        };
+        let delay = world.acts(Switch::Delays, 3).then(|| dice::millis(millis));
         // Key_Shared needs batches of one key.
         let is_by_key = world.model(|it| it.has_key_shared());
         let mut key = dice::below(KEYS);

@@ -40,8 +40,7 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             while !world.acts(Switch::ConsumerChurn, 40) {
                 for message in receive(&mut receiver).await? {
                     outcome::exercised(Switch::Readers);
-                    let incomplete = receiver.incomplete.values().flat_map(|it| &it.positions);
-                    next = incomplete.copied().chain([message.delivery.place.0]).min();
+                    next = Some(message.delivery.place.0);
                     if let Some((_, session)) = &receiver.session {
                         world.model(|it| it.acknowledge(session, &[message.delivery], None, true));
                     }
@@ -129,7 +128,7 @@ pub async fn collect_dead_letters(client: Rc<Client>, site: usize) {
                         outcome::fail("damaged message", format!("{message:?}"))
                     });
                     outcome::exercised(Switch::DeadLetters);
-                    world.model(|it| it.see_dead_letter(origin, message.delivery.id));
+                    world.model(|it| it.see_dead_letter(origin, message.delivery.id, site));
                 }
             }
         }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::batch::BatchIter;
 use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
+use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use std::collections::BTreeMap;
@@ -18,18 +19,11 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub struct Received {
     pub delivery: Delivery,
-    /// Its entries, with the repetitions of chunks.
+    /// Its entries.
     pub positions: Vec<Position>,
     pub batch_size: Option<u32>,
     /// The `REAL_SUBSCRIPTION` of a dead letter.
     pub origin: Option<String>,
-}
-
-/// The first chunks of a message.
-pub struct Incomplete {
-    pub id: MessageId,
-    pub positions: Vec<Position>,
-    chunks: usize,
 }
 
 /// One consumer on one connection. It is closed when it is dropped.
@@ -37,10 +31,8 @@ pub struct Receiver {
     pub route: Route,
     /// `None` on a topic that the model does not know.
     pub session: Option<(Log, Session)>,
-    /// By uuid.
-    pub incomplete: BTreeMap<String, Incomplete>,
-    /// Chunks that cannot become part of a message.
-    pub orphans: Vec<Position>,
+    /// The first chunks of messages, by uuid.
+    pub incomplete: BTreeMap<String, Vec<Position>>,
     /// Deliveries of an earlier epoch are dropped.
     pub epoch: u64,
     pub is_leaving: bool,
@@ -90,7 +82,6 @@ impl Receiver {
             route,
             session: of.map(attach),
             incomplete: BTreeMap::new(),
-            orphans: Vec::new(),
             epoch: 0,
             is_leaving: false,
             world,
@@ -187,11 +178,29 @@ impl Receiver {
                 "{} gets {id} (chunk {chunk} of {}) at {position:?}:{index}",
                 self.name, content.chunks
             );
+            let addressee = metadata
+                .replicate_to
+                .iter()
+                .find_map(|it| it.strip_prefix(ONLY_FOR_PREFIX));
+            if let Some((log, _)) = self
+                .session
+                .as_ref()
+                .filter(|_| chunk + 1 < content.chunks && addressee.is_none())
+            {
+                self.world
+                    .model(|it| it.locate_chunk(id, chunk, *log, position));
+            }
             let Some(positions) =
                 self.assemble(id, metadata.uuid(), (chunk, content.chunks), position)
             else {
                 continue;
             };
+            if let (Some(addressee), Some((_, session))) = (addressee, &self.session) {
+                self.world
+                    .model(|it| it.deliver_returned(session, id, addressee));
+                self.acknowledge(position);
+                continue;
+            }
             let delivery = Delivery {
                 id,
                 place: (position, index),
@@ -223,6 +232,16 @@ impl Receiver {
         received
     }
 
+    /// For what the application never sees.
+    fn acknowledge(&self, position: Position) {
+        self.route.connection.send(Cmd::Ack(CommandAck {
+            consumer_id: Some(self.route.id),
+            ack_type: Some(command_ack::AckType::Individual as i32),
+            message_id: vec![message_id(position)],
+            ..Default::default()
+        }));
+    }
+
     fn use_permits(&mut self, command: &CommandMessage, cost: usize, describe: &str) {
         if self.permits <= 0 {
             outcome::fail("delivery without a permit", describe.to_owned());
@@ -239,8 +258,8 @@ impl Receiver {
         self.permits -= cost as i64;
     }
 
-    /// The positions of the message that a chunk completes. Like Java's client, it tolerates
-    /// repetitions.
+    /// The positions of the message that a chunk completes. Like the C++ client, it tolerates no
+    /// repeated chunk but the first, with which a redelivery begins.
     fn assemble(
         &mut self,
         id: MessageId,
@@ -251,31 +270,27 @@ impl Receiver {
         if count == 1 {
             return Some(vec![position]);
         }
-        if let Some((log, _)) = self.session.as_ref().filter(|_| chunk + 1 < count) {
+        let mut positions = self
+            .incomplete
+            .remove(uuid)
+            .filter(|_| chunk > 0)
+            .unwrap_or_default();
+        if chunk != positions.len() {
+            let text = format!(
+                "{} gets chunk {chunk} of {id} at {position:?} after {positions:?}",
+                self.name
+            );
             self.world
-                .model(|it| it.locate_chunk(id, chunk, *log, position));
-        }
-        let new = || Incomplete {
-            id,
-            positions: Vec::new(),
-            chunks: 0,
-        };
-        let incomplete = self.incomplete.entry(uuid.to_owned()).or_insert_with(new);
-        if chunk > incomplete.chunks {
-            self.orphans
-                .extend(incomplete.positions.drain(..).chain([position]));
-            self.incomplete.remove(uuid);
-            if let Some((_, session)) = &self.session {
-                self.world.model(|it| it.deliver_part(session, id));
-            }
+                .model(|it| it.deliver_part(self.session.as_ref().map(|it| it.0), text));
+            self.acknowledge(position);
             return None;
         }
-        incomplete.chunks = incomplete.chunks.max(chunk + 1);
-        incomplete.positions.retain(|it| *it != position);
-        incomplete.positions.push(position);
-        (incomplete.chunks == count)
-            .then(|| self.incomplete.remove(uuid))?
-            .map(|it| it.positions)
+        positions.push(position);
+        if positions.len() == count {
+            return Some(positions);
+        }
+        self.incomplete.insert(uuid.to_owned(), positions);
+        None
     }
 
     /// The version that a message names is the schema that it was written with.

@@ -95,6 +95,7 @@ fn set_topics(plan: &Plan, all: &mut BrokerSettings) {
     topics.compaction.check_interval = SECOND;
     topics.compaction.block_bytes = plan.limit("compacted block", 500, 4000);
     topics.delayed_delivery.tick = DELAY_TICK;
+    topics.chunked_message_timeout = crate::model::CHUNK_TIMEOUT;
     topics.expiry_check_interval = SECOND;
     topics.failover_delay = plan.choose("failover delay", &[Duration::ZERO, SECOND / 5]);
     topics.idle_timeout = 2 * SECOND;

@@ -1,7 +1,7 @@
 //! Requests that take messages or acknowledgements away. Each acts at some time between its start
 //! and its end.
 
-use super::{Log, MessageId, Model, Position};
+use super::{Delivery, Log, MessageId, Model, Position};
 use crate::exceptions::Known;
 use crate::switches::Switch;
 use std::time::Duration;
@@ -13,7 +13,12 @@ pub enum Effect {
         is_forced: bool,
     },
     Skip,
+    SkipMessage(Delivery),
     Seek(Position),
+    Pause,
+    Resume,
+    /// Of the messages in an entry, or of all.
+    Release(Option<Position>),
     Termination,
     /// The metadata store returns to its state at this time. It ends with the acceptance.
     Restore {
@@ -95,6 +100,13 @@ pub(super) struct Change {
 impl Change {
     pub fn is_deletion(&self) -> bool {
         matches!(self.effect, Effect::Deletion { .. })
+    }
+
+    pub fn moves_cursor(&self) -> bool {
+        !matches!(
+            self.effect,
+            Effect::Pause | Effect::Resume | Effect::Release(_)
+        )
     }
 
     /// Whether it may undo what had happened by `time`.

@@ -1,7 +1,7 @@
 //! Whether a delivery is allowed.
 
 use super::changes::Change;
-use super::subscriptions::{Ack, Attachment, Progress};
+use super::subscriptions::{Ack, Attachment};
 use super::{Answer, Effect, Log, MessageId, Model, Place, Scope, SubscriptionKind};
 use crate::exceptions::Known;
 use crate::switches::Switch;
@@ -95,28 +95,23 @@ impl Model {
         let (kind, is_filtered) = (settings.kind, settings.has_filter && !content.passes_filter);
         let due = content.delay.map(|delay| self.messages[id].sent_at + delay);
         let latest = self.now + self.plan.clock_skew() + DELAY_TICK + Duration::from_millis(2);
-        if !kind.is_ordered() && due.is_some_and(|due| due > latest) {
+        if !kind.is_ordered()
+            && due.is_some_and(|due| due > latest)
+            && !self.may_be_released(session, delivery)
+        {
             let text = self.describe(session.subscription, id);
             self.find("delayed message came early", text, None);
         }
         if is_filtered {
-            let entry = self.logs[&session.log]
-                .copies
-                .range((place.0, 0)..=(place.0, u32::MAX));
-            let progress =
-                entry.filter_map(|it| self.subscriptions[session.subscription].messages.get(it.1));
-            let is_held = progress
-                .flat_map(|it| &it.acks)
-                .any(|it| it.transaction.is_some());
             let known = self
                 .was_restored(session.log.site)
                 .then_some(Known::PropertiesAfterRestore);
-            let known = is_held.then_some(Known::FilterSkipsHeldBatch).or(known);
             let text = self.describe(session.subscription, id);
             self.find("filtered message delivered", text, known);
         }
         self.check_open_transactions(session.log, delivery);
         self.check_acks(session, delivery);
+        self.check_control(session, delivery);
         match kind {
             SubscriptionKind::Shared | SubscriptionKind::Table => {}
             SubscriptionKind::KeyShared => self.check_order(session, delivery, Some(content.key)),
@@ -125,56 +120,19 @@ impl Model {
         session.seen.insert(id);
     }
 
-    /// A consumer has got a later chunk of a message without those before it.
-    pub fn deliver_part(&mut self, session: &Session, id: MessageId) {
-        let (subscription, log) = (session.subscription, session.log);
-        let has_consumers = self.subscriptions[subscription]
-            .settings
-            .kind
-            .has_consumers();
-        let is_cut = self.is_passed(subscription, id) || self.plan.ttl().is_some() || self.evicts();
-        let (is_delayed, was_reset) = (
-            self.messages[id].content.delay.is_some(),
-            self.was_reset(log),
-        );
-        let is_ordered = self.subscriptions[subscription].settings.kind.is_ordered();
-        let progress = self.progress(subscription, id);
-        progress.is_broken = has_consumers;
-        if is_delayed && !is_ordered {
-            progress
-                .threat
-                .get_or_insert(Known::DelayedChunksOutOfOrder);
-        }
-        // Any other cause shows as a loss.
-        if is_cut
-            && progress.acks.is_empty()
-            && !progress.is_rejected
-            && has_consumers
-            && !was_reset
-        {
-            let text = self.describe(subscription, id);
+    /// A consumer has got a chunk out of turn. `log` is `None` for the dead letters.
+    pub fn deliver_part(&mut self, log: Option<Log>, text: String) {
+        let is_restored = log.map_or(self.plan.has(Switch::Restore), |log| {
+            self.was_restored(log.site)
+        });
+        // A topic that was deleted has lost the first ones.
+        if !log.is_some_and(|log| !is_restored && self.was_reset(log)) {
             self.find(
                 "half a message delivered",
                 text,
-                Some(Known::CursorCutsMessage),
+                is_restored.then_some(Known::ChunksAfterRestore),
             );
         }
-    }
-
-    /// Whether the remaining chunks of a message may never come. Unless its producer has given it up,
-    /// that is assumed only of a consumer that `has_waited`.
-    pub fn may_stay_incomplete(&self, session: &Session, id: MessageId, has_waited: bool) -> bool {
-        let (message, state) = (
-            &self.messages[id],
-            &self.subscriptions[session.subscription],
-        );
-        let is_handled = |it: &Progress| it.is_broken || it.dead_letters > 0 || !it.acks.is_empty();
-        // No other site gets what is left on an orphan.
-        let is_stranded = message.log.site != session.log.site && self.may_be_orphan(message.log);
-        let is_gone = message.confirmed_at.is_some()
-            && (is_stranded || self.may_be_gone(id, session.log.site).is_some());
-        message.is_abandoned
-            || has_waited && (is_gone || state.messages.get(&id).is_some_and(is_handled))
     }
 
     /// A consumer is told that it has reached the end of a terminated topic.
@@ -257,8 +215,9 @@ impl Model {
                 // Another change may have disconnected it.
                 let others = self.changes_of(Scope::log(*log).of(subscription));
                 let is_only = others.filter(|it| it.ended > *attached).count() == 1;
-                let is_covered =
-                    log.site == scope.site && scope.topic.is_none_or(|it| it == log.topic);
+                let is_covered = log.site == scope.site
+                    && scope.topic.is_none_or(|it| it == log.topic)
+                    && scope.log.is_none_or(|it| it == *log);
                 is_covered
                     && is_only
                     && *attached < started
@@ -303,10 +262,11 @@ impl Model {
         }
     }
 
-    /// Nothing is delivered from the first entry of an open transaction on.
+    /// Nothing is delivered from the first entry of an open transaction on, except the rest of a message.
     fn check_open_transactions(&mut self, log: Log, delivery: Delivery) {
+        let first = self.first_place(delivery, log);
         let mut transactions = self.logs[&log].transactions.iter();
-        let holds = |it: &(&usize, &_)| *it.1 < delivery.place.0 && self.is_open(*it.0);
+        let holds = |it: &(&usize, &_)| *it.1 < first.0 && self.is_open(*it.0);
         let may_remove = self.plan.ttl().is_some() || self.evicts() || self.was_reset(log);
         if let Some((&number, first)) = transactions.find(holds).filter(|_| !may_remove) {
             let text =
@@ -348,9 +308,11 @@ impl Model {
         if key.is_some() && message.content.delay.is_some() {
             return;
         }
+        // Among those of a key, a chunked message has the place of its first chunk.
+        let place = key.map_or(delivery.place, |_| self.first_place(delivery, session.log));
         let from = session.checked.entry(key).or_default();
-        let from = std::mem::replace(from, delivery.place.max(*from)).min(delivery.place);
-        let copies = self.logs[&session.log].copies.range(from..delivery.place);
+        let from = std::mem::replace(from, place.max(*from)).min(place);
+        let copies = self.logs[&session.log].copies.range(from..place);
         let previous = message.previous.filter(|it| {
             let edge = self.plan.edge();
             let is_direct = edge != Some(message.log.site) && edge != Some(session.log.site);
@@ -378,7 +340,7 @@ impl Model {
         }
     }
 
-    fn former_owner(&self, log: Log, since: Duration) -> Option<Known> {
+    pub(super) fn former_owner(&self, log: Log, since: Duration) -> Option<Known> {
         let mut changes = self.changes_of(Scope::log(log));
         let found = changes.any(|it| it.effect == Effect::LeaseLoss && it.ended > since);
         found.then_some(Known::FormerOwner)

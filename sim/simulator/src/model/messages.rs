@@ -1,13 +1,15 @@
 //! What producers have sent, and where it is stored.
 
-use super::Model;
-use crate::exceptions::Known;
+use super::{Delivery, Model};
 use crate::switches::Switch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The number of topics in each site.
 pub const TOPICS: usize = 2;
+
+/// How long a broker waits for the next chunk. After its producer has closed, it is a tenth.
+pub const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Numbers the messages of a run, in the order in which they were first sent.
 pub type MessageId = usize;
@@ -63,8 +65,8 @@ pub(super) struct Message {
     pub previous: Option<MessageId>,
     pub sent_at: Duration,
     pub sends: usize,
+    resent_at: Duration,
     pub confirmed_at: Option<Duration>,
-    pub is_abandoned: bool,
     pub places: Vec<(Log, Place)>,
 }
 
@@ -101,8 +103,8 @@ impl Model {
             previous,
             sent_at: self.now,
             sends: 1,
+            resent_at: self.now,
             confirmed_at: None,
-            is_abandoned: false,
             places: Vec::new(),
         });
         self.messages.len() - 1
@@ -111,11 +113,7 @@ impl Model {
     /// All or some of its entries are sent again.
     pub fn resend(&mut self, id: MessageId) {
         self.messages[id].sends += 1;
-    }
-
-    /// Its producer has given it up.
-    pub fn abandon(&mut self, id: MessageId) {
-        self.messages[id].is_abandoned = true;
+        self.messages[id].resent_at = self.now;
     }
 
     pub fn content(&self, id: MessageId) -> Option<Content> {
@@ -189,26 +187,62 @@ impl Model {
     pub fn locate_chunk(&mut self, id: MessageId, chunk: usize, log: Log, position: Position) {
         let chunks = &mut self.logs.entry(log).or_default().chunks;
         let other = chunks.insert((id, chunk), position);
-        if let Some(other) = other.filter(|it| *it != position && self.is_stored_once(id, log)) {
+        // It begins again after the broker has abandoned it.
+        let may_restart =
+            self.messages[id].resent_at > self.messages[id].sent_at + CHUNK_TIMEOUT / 10;
+        if let Some(other) =
+            other.filter(|it| *it != position && self.is_stored_once(id, log) && !may_restart)
+        {
             let text = format!("{log} has chunk {chunk} of {id} at {other:?} and {position:?}");
-            self.find("stored twice", text, Some(Known::ChunkStoredTwice));
+            self.find("stored twice", text, None);
         }
     }
 
-    /// The first position of a random stored message.
-    pub fn some_position(&self, log: Log, choose: impl FnOnce(usize) -> usize) -> Option<Position> {
+    /// The logs of a topic that are known to have had messages.
+    pub fn used_logs(&self, site: usize, topic: usize) -> BTreeSet<Log> {
+        self.logs
+            .keys()
+            .copied()
+            .filter(|it| (it.site, it.topic) == (site, topic))
+            .collect()
+    }
+
+    /// Where a delivered message begins.
+    pub(super) fn first_place(&self, delivery: Delivery, log: Log) -> Place {
+        let first = self.logs[&log].chunks.get(&(delivery.id, 0));
+        first.map_or(delivery.place, |position| {
+            delivery.place.min((*position, 0))
+        })
+    }
+
+    /// A random stored message.
+    pub fn some_message(&self, log: Log, choose: impl FnOnce(usize) -> usize) -> Option<Delivery> {
         let copies = &self.logs.get(&log)?.copies;
-        let ((position, _), id) = copies.iter().nth(choose(copies.len()))?;
-        Some(self.first_position(*id, log).unwrap_or(*position))
+        copies
+            .iter()
+            .nth(choose(copies.len()))
+            .map(|(&place, &id)| Delivery { id, place })
     }
 
-    /// Where a message begins, as far as that is known.
-    pub(super) fn first_position(&self, id: MessageId, log: Log) -> Option<Position> {
-        let message = &self.messages[id];
-        if message.content.chunks > 1 {
-            return self.logs.get(&log)?.chunks.get(&(id, 0)).copied();
-        }
-        let places = message.places.iter().filter(|(of, _)| *of == log);
+    /// The position of a random stored message, or of one of its chunks.
+    pub fn some_position(
+        &self,
+        log: Log,
+        mut choose: impl FnMut(usize) -> usize,
+    ) -> Option<Position> {
+        let Delivery { id, place } = self.some_message(log, &mut choose)?;
+        Some(
+            self.logs[&log]
+                .chunks
+                .get(&(id, choose(3)))
+                .copied()
+                .unwrap_or(place.0),
+        )
+    }
+
+    /// Where the first copy of a message ends, as far as that is known.
+    pub(super) fn end_position(&self, id: MessageId, log: Log) -> Option<Position> {
+        let places = self.messages[id].places.iter().filter(|(of, _)| *of == log);
         places.map(|(_, place)| place.0).min()
     }
 
@@ -249,22 +283,6 @@ impl Model {
         // Brokers count whole milliseconds.
         let latest = self.now + self.plan.clock_skew() + Duration::from_millis(1);
         (self.plan.ttl()).is_some_and(|ttl| self.messages[id].sent_at + ttl <= latest)
-    }
-
-    /// Whether an older message, which has expired, may follow it in its topic at a site.
-    pub(super) fn precedes_expired(&self, id: MessageId, site: usize) -> bool {
-        let message = &self.messages[id];
-        let own = message.places.iter().find(|it| it.0.site == site);
-        let mut expired = (0..id).take_while(|it| self.may_have_expired(*it));
-        expired.any(|number| {
-            let other = &self.messages[number];
-            let is_before = |(log, place): &(Log, Place)| {
-                let is_apart =
-                    |it: &(Log, Place)| it.0.site == site && (it.0 != *log || it.1 < *place);
-                self.is_stored_once(number, *log) && other.places.iter().any(is_apart)
-            };
-            other.log.topic == message.log.topic && !own.is_some_and(is_before)
-        })
     }
 
     /// Whether a message cannot have been repeated on its way to a log.

@@ -68,13 +68,14 @@ pub(super) struct Attachment {
 pub(super) struct Progress {
     pub acks: Vec<Ack>,
     pub is_rejected: bool,
-    /// A consumer has got a chunk out of turn, and has given it up.
-    pub is_broken: bool,
     pub dead_letters: usize,
+    /// When and in which site its first dead letter was seen.
+    pub dead_lettered: Option<(Duration, usize)>,
+    /// A redrive has ended that had to return it.
+    pub must_return: bool,
+    pub has_returned: bool,
     /// When a seek or a deletion last took an ack back.
     rewound_at: Duration,
-    /// The known fault that has probably lost it.
-    pub threat: Option<Known>,
 }
 
 pub(super) struct Ack {
@@ -164,33 +165,6 @@ impl Model {
         self.now
     }
 
-    /// A cumulative ack of `position` is sent. Notes what it covers that was not meant.
-    pub fn cover(&mut self, session: &Session, position: Position) {
-        let is_cut = |id: &MessageId| {
-            let is_whole = |it: &(Log, Place)| it.0 == session.log && it.1.0 <= position;
-            self.first_position(*id, session.log)
-                .is_some_and(|first| first < position)
-                && !self.messages[*id].places.iter().any(is_whole)
-        };
-        let chunked = self.logs[&session.log].chunks.keys().map(|it| it.0);
-        for id in Vec::from_iter(chunked.filter(is_cut)) {
-            self.progress(session.subscription, id).threat = Some(Known::CumulativeAckCutsMessage);
-        }
-        for progress in self.subscriptions[session.subscription]
-            .messages
-            .values_mut()
-        {
-            let is_held = |it: &Ack| {
-                it.transaction.is_some() && it.copy.0 == session.log && it.copy.1.0 <= position
-            };
-            if progress.acks.iter().any(is_held) {
-                progress
-                    .threat
-                    .get_or_insert(Known::CumulativeAckCoversTransaction);
-            }
-        }
-    }
-
     pub fn confirm_ack(&mut self, session: &Session, ids: &[MessageId], sent_at: Duration) {
         let now = self.now;
         for id in ids {
@@ -209,15 +183,19 @@ impl Model {
     }
 
     /// The dead-letter topic has delivered a copy that it had not delivered before.
-    pub fn see_dead_letter(&mut self, subscription: usize, id: MessageId) {
+    pub fn see_dead_letter(&mut self, subscription: usize, id: MessageId, site: usize) {
+        let now = self.now;
         let settings = self.subscriptions[subscription].settings.clone();
         let message = &self.messages[id];
         let is_single = (message.places.iter()).all(|(log, _)| self.is_stored_once(id, *log));
-        let mut changes = self.changes_of_subscription(subscription);
+        let mut changes = self
+            .changes_of_subscription(subscription)
+            .filter(|it| it.moves_cursor());
         let may_repeat = self.plan.is_disturbed() || !is_single || changes.next().is_some();
         drop(changes);
         let progress = self.progress(subscription, id);
         progress.dead_letters += 1;
+        progress.dead_lettered.get_or_insert((now, site));
         let text = format!("message {id} of {}", settings.name);
         if !progress.is_rejected {
             self.find("dead letter without a cause", text, None);
@@ -256,7 +234,10 @@ impl Model {
                 && acks.any(|it| it.transaction.is_none() && self.ack_holds(subscription, id, it));
             most += usize::from(!is_gone) * message.sends * message.content.chunks;
         }
-        match self.plan.has_inflow(log.site, log.topic) || self.plan.regions() > 1 {
+        match self.plan.has_inflow(log.site, log.topic)
+            || self.plan.regions() > 1
+            || self.has_redriven
+        {
             true => least..=usize::MAX,
             false => least..=most,
         }
@@ -286,7 +267,12 @@ impl Model {
             let is_done = |id: &MessageId| {
                 let progress = state.messages.get(id);
                 let counts = |it: &Ack| it.transaction.is_none_or(|it| self.may_commit(it));
-                progress.is_some_and(|it| it.dead_letters > 0 || it.acks.iter().any(counts))
+                progress.is_some_and(|it| {
+                    (it.dead_letters > 0 || it.acks.iter().any(counts))
+                        && (it.has_returned
+                            || !it.must_return
+                            || self.may_skip_returned(subscription))
+                })
             };
             if !matches!(
                 state.settings.kind,
@@ -366,10 +352,6 @@ impl Model {
                 self.has_refused_deletion(scope, message.sent_at),
                 Known::RefusedDeletion,
             ),
-            (
-                !is_table && self.precedes_expired(id, settings.site),
-                Known::ExpiryOutOfOrder,
-            ),
             (is_restored && is_table, Known::CompactionAfterRestore),
             (
                 is_restored && self.plan.has(Switch::Offload),
@@ -377,8 +359,7 @@ impl Model {
             ),
         ];
         Some(
-            (state.messages.get(&id).and_then(|it| it.threat))
-                .or(known)
+            known
                 .or(self
                     .orphans
                     .contains(&origin)
@@ -399,10 +380,10 @@ impl Model {
             _ if progress.is_some_and(|progress| it.undoes(progress.rewound_at)) => true,
             (_, Some(log)) if log.site == message.log.site && log != message.log => false,
             (Effect::Seek(target), Some(log)) => {
-                is_replicated
-                    || self
-                        .first_position(id, log)
-                        .is_none_or(|first| first < target)
+                is_replicated || self.end_position(id, log).is_none_or(|end| end < target)
+            }
+            (Effect::SkipMessage(skipped), _) => {
+                skipped.id == id || self.was_restored(it.scope.site)
             }
             (effect, _) => effect == Effect::Skip,
         })
@@ -431,7 +412,8 @@ impl Model {
         let Some(subscription) = scope.subscription else {
             return;
         };
-        let overlaps = |it: &&Change| it.ended > started && it.answer != Answer::Refused;
+        let overlaps =
+            |it: &&Change| it.ended > started && it.answer != Answer::Refused && it.moves_cursor();
         let is_alone = self
             .changes_of_subscription(subscription)
             .filter(overlaps)
@@ -487,7 +469,10 @@ impl Model {
         )
     }
 
-    fn changes_of_subscription(&self, subscription: usize) -> impl Iterator<Item = &Change> {
+    pub(super) fn changes_of_subscription(
+        &self,
+        subscription: usize,
+    ) -> impl Iterator<Item = &Change> {
         let topic = self.subscriptions[subscription].settings.topic;
         let sites = self.sites_of(subscription);
         sites.flat_map(move |site| self.changes_of(Scope::topic(site, topic).of(subscription)))

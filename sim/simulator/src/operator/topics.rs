@@ -1,9 +1,10 @@
 //! An operator's requests about topics, subscriptions and the namespace.
 
+use super::control;
 use super::provisioning::{NAMESPACE, logs};
 use crate::client::admin::{self, NOT_SENT, call};
 use crate::exceptions::Known;
-use crate::model::{Answer, Effect, Scope, TOPICS, topic_name};
+use crate::model::{Answer, Effect, Scope, Subscription, TOPICS, topic_name};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
@@ -15,6 +16,14 @@ pub async fn act(world: &'static World, site: usize, action: Switch) -> Option<(
     let mut subscriptions =
         Vec::from_iter(world.model(|it| it.subscriptions()).into_iter().enumerate());
     subscriptions.retain(|(_, it)| (it.site, it.topic) == (site, topic) && it.kind.has_consumers());
+    let suits = |it: &Subscription| match action {
+        Switch::Redrive => it.has_dead_letters,
+        Switch::Release => !it.kind.is_ordered(),
+        _ => true,
+    };
+    if subscriptions.iter().any(|it| suits(&it.1)) {
+        subscriptions.retain(|it| suits(&it.1));
+    }
     let (number, subscription) = dice::pick(&subscriptions);
     let all = logs(world, site, topic).await.ok()?;
     let (log, whole) = (
@@ -85,6 +94,10 @@ pub async fn act(world: &'static World, site: usize, action: Switch) -> Option<(
             )
             .await
         }
+        Switch::Pause => control::pause(world, log, number).await,
+        Switch::Release => control::release(world, log, number).await,
+        Switch::Redrive => control::redrive(world, log, number).await,
+        Switch::Skip if dice::one_in(2) => control::skip(world, log, number).await,
         Switch::Skip => {
             let route = dice::pick(&[
                 "skip/1",
@@ -236,7 +249,7 @@ async fn without_clients(
     tokio::join!(delete, come_back).0
 }
 
-async fn change(
+pub async fn change(
     world: &'static World,
     scope: Scope,
     effect: Effect,

@@ -8,7 +8,7 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 14] = [
+const COUNTERPARTS: [(&str, &str); 15] = [
     // Without a handshake. `server/admin/src/tests/cluster/authorization/gateway.rs` makes one.
     ("GET /ws/", "GET /admin/v2/brokers/version"),
     ("GET /ui", "GET /status.html"),
@@ -27,6 +27,10 @@ const COUNTERPARTS: [(&str, &str); 14] = [
     (
         "POST /hulse/publish/",
         "POST /admin/v2/schemas/{tenant}/{namespace}/{topic}/schema",
+    ),
+    (
+        "POST /hulse/control/",
+        "POST /admin/v2/persistent/{tenant}/{namespace}/{topic}/subscription/{subName}/skip_all",
     ),
     ("GET /hulse/lag/", STATS),
     ("GET /hulse/why/", STATS),

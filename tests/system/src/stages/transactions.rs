@@ -1,6 +1,7 @@
-//! `cargo xtask test transactions`: the scenarios in `guests/transactions` with the Java and Go
-//! clients, and Flink's exactly-once sink.
+//! `cargo xtask test transactions`: the scenarios in `guests/transactions` with the Java, Go and
+//! Python clients, and Flink's exactly-once sink.
 
+mod chunks;
 mod flink;
 mod player;
 mod script;
@@ -101,7 +102,11 @@ fn run_clients(
         }
         Ok(())
     };
-    report.in_parallel(["java", "go"], |client, report| {
+    // Apache Pulsar does not keep chunked messages whole.
+    let clients = ["java", "go"]
+        .into_iter()
+        .chain(pulsar.is_none().then_some("python"));
+    report.in_parallel(clients, |client, report| {
         if let Err(error) = play(client, report) {
             report.fail(
                 &format!("transactions of {client} on {side}"),
@@ -115,6 +120,13 @@ fn build(workspace: &Workspace, client: &str) -> Result<CommandLine> {
     if client == "go" {
         let program = client_setup::go(workspace, "./transactions", "transactions")?;
         return Ok(CommandLine(vec![program.into()]));
+    }
+    if client == "python" {
+        let steps = workspace.root.join("guests/python/steps.py");
+        return Ok(CommandLine(vec![
+            client_setup::python(workspace, "python-new")?.into(),
+            steps.into(),
+        ]));
     }
     let class_path = java::build_transactions(workspace)?;
     let words = [

@@ -134,6 +134,10 @@ fn a_cumulative_ack_leaves_out_an_incomplete_message_until_it_expires() {
             stats["subscriptions"]["s"]["msgBacklog"].as_u64().unwrap()
         };
         assert_eq!(backlog(), 1);
+        // Hulse ignores the acks of an incomplete message, and abandons it itself.
+        if it.is_hulse {
+            return;
+        }
         let consumer = it.consumer("t").chunk_expiry(Some(SOON / 5));
         let consumer = consumer.subscribe().await.unwrap();
         it.publish("t", 4..5, 1).await;

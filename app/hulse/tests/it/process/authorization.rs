@@ -379,6 +379,65 @@ fn a_dead_letter_policy_needs_the_permissions_on_its_target() {
     eventually(|| moved() == 1);
 }
 
+#[test]
+fn controlling_a_subscription_needs_its_permission_and_a_redrive_those_of_both_topics() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Secured::with_tenants(folder.path(), Stdio::null());
+    broker.change("PUT", "persistent/t/n/a/subscription/s", "");
+    for (role, actions) in [
+        ("producer", r#"["produce"]"#),
+        ("app", r#"["consume"]"#),
+        ("other", BOTH),
+    ] {
+        broker.change(
+            "POST",
+            &format!("persistent/t/n/a/permissions/{role}"),
+            actions,
+        );
+    }
+    broker.change(
+        "POST",
+        "namespaces/t/n/permissions/subscription/s",
+        r#"["app"]"#,
+    );
+    let is_allowed = |role, route: &str| {
+        let path = format!("/hulse/control/persistent/t/n/a/subscription/s/{route}");
+        ![401, 403].contains(&broker.call(role, "POST", &path, "").0)
+    };
+    for route in ["pause", "resume", "release", "skip?message=1:1"] {
+        let allowed =
+            ["app", "t-admin", "producer", "other", "u-admin"].map(|role| is_allowed(role, route));
+        assert_eq!(allowed, [true, true, false, false, false], "{route}");
+    }
+    let redrive = "redrive?from=u/n/a";
+    assert!(!is_allowed("t-admin", redrive) && !is_allowed("u-admin", redrive));
+    broker.change("POST", "persistent/u/n/a/permissions/app", r#"["consume"]"#);
+    assert!(!is_allowed("app", redrive));
+    broker.change("POST", "persistent/t/n/a/permissions/app", BOTH);
+    assert!(is_allowed("app", redrive));
+
+    // A client cannot hide a message from the other subscriptions.
+    let mut app = broker.connect("app");
+    app.expect(PRODUCER, "PRODUCER_SUCCESS");
+    let metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        replicate_to: vec!["hulse.subscription:s".to_owned()],
+        ..Default::default()
+    };
+    let send = CommandSend {
+        producer_id: Some(1),
+        sequence_id: Some(0),
+        ..Default::default()
+    };
+    app.publish(send, &encode_entry(&metadata, b"x"));
+    assert!(
+        app.receive_text()
+            .contains("Only brokers may address a message")
+    );
+}
+
 #[track_caller]
 fn eventually(condition: impl Fn() -> bool) {
     hulse_test_servers::wait_until(Duration::from_secs(30), condition).unwrap();

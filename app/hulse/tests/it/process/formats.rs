@@ -197,3 +197,56 @@ fn format_4_directory_continues_its_indexes() {
     let (_, schema) = broker.get("/admin/v2/schemas/public/default/external/schema");
     assert!(schema.contains(r#""type":"EXTERNAL""#), "{schema}");
 }
+
+#[test]
+fn format_5_directory_keeps_its_chunk_index_and_what_operators_did() {
+    use hulse_pulsar_wire::proto::{CommandSend, MessageMetadata};
+    let folder = unpack("format-5.tar.gz");
+    let broker = Broker::start(&folder.path().join("data"), &[]);
+    let mut peer = Peer::connected(&broker);
+    peer.expect(
+        r#"PRODUCER topic="chunks" producer_id=1 request_id=1"#,
+        "PRODUCER_SUCCESS",
+    );
+    for (uuid, id) in [("a", 2), ("b", 0), ("b", 1), ("b", 2)] {
+        let metadata = MessageMetadata {
+            producer_name: Some("p".to_owned()),
+            sequence_id: Some(0),
+            publish_time: Some(4_000_000_000_000),
+            uuid: Some(uuid.to_owned()),
+            chunk_id: Some(id),
+            num_chunks_from_msg: Some(3),
+            total_chunk_msg_size: Some(6),
+            ..Default::default()
+        };
+        let send = CommandSend {
+            producer_id: Some(1),
+            sequence_id: Some(0),
+            ..Default::default()
+        };
+        peer.publish(
+            send,
+            &hulse_pulsar_wire::entry::encode_entry(&metadata, format!("{uuid}{id}").as_bytes()),
+        );
+        assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
+    }
+    let admin = |line: &str| {
+        let mut command = crate::support::hulse(&Vec::from_iter(line.split(' ')));
+        text(run(
+            command.args(["--url", &format!("http://{}", broker.web)])
+        ))
+    };
+    assert!(admin("subscriptions describe chunks s --json").contains(r#""msgBacklog":6"#));
+    let consume = |topic, name, count| broker.consume(topic, count, &["-s", name, "-t", "shared"]);
+    assert_eq!(consume("chunks", "s", 2), ["a0a1a2", "b0b1b2"]);
+
+    assert!(admin("why delayed s").contains("paused"));
+    admin("subscriptions resume delayed s");
+    assert_eq!(consume("delayed", "s", 2), ["all", "one"]);
+
+    assert!(admin("subscriptions redrive failing s --yes").contains("returned 0 "));
+    broker.produce("failing", &["new"]);
+    for name in ["s", "other"] {
+        assert_eq!(consume("failing", name, 2), ["letter", "new"], "{name}");
+    }
+}

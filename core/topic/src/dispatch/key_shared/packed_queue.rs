@@ -1,7 +1,7 @@
 //! A compact queue for the tail of the waiting entries of one hash: about six bytes per entry
 //! instead of a hundred. A stuck key therefore blocks other keys much later.
 
-use super::waiting::EntrySize;
+use super::queues::EntrySize;
 use hulse_model::{Position, varint};
 use std::collections::VecDeque;
 

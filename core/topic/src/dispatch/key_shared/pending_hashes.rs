@@ -2,19 +2,13 @@
 //! most one: a reassigned hash drains first (PIP-379).
 
 use crate::context::ClientKey;
-use crate::dispatch::chunks::Chunk;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
-
-/// Maximum number of partly delivered chunked messages tracked.
-const CHUNKED_MAX: usize = 1000;
 
 /// Hashes with unacknowledged entries. Bounded by the size of the hash space.
 #[derive(Debug, Default)]
 pub(crate) struct PendingHashes {
     by_hash: HashMap<u16, PendingHash, BuildHasherDefault<FibonacciHasher>>,
-    /// The hash of each chunked message whose last chunk is undelivered.
-    chunked: BTreeMap<u64, u16>,
 }
 
 /// An empty map with a larger capacity is freed.
@@ -49,8 +43,6 @@ pub(crate) struct PendingHash {
     pub is_draining: bool,
     /// Entries delivered and not acknowledged; never 0.
     pub entries: u32,
-    /// Number of partly delivered chunked messages.
-    pub chunked: u32,
     /// How often an entry was deferred because the hash is draining.
     pub blocked_attempts: u32,
 }
@@ -78,7 +70,6 @@ impl PendingHashes {
             client_key,
             is_draining: false,
             entries: 0,
-            chunked: 0,
             blocked_attempts: 0,
         });
         // Invariant: a key never has unacknowledged messages at two consumers.
@@ -98,10 +89,6 @@ impl PendingHashes {
             return None;
         }
         let pending = self.by_hash.remove(&hash);
-        if pending.is_some_and(|pending| pending.chunked > 0) {
-            // The next owner receives these messages from their first chunk.
-            self.chunked.retain(|_, other| *other != hash);
-        }
         if self.by_hash.is_empty() && self.by_hash.capacity() > RETAINED_CAPACITY_MAX {
             self.by_hash = HashMap::default();
         }
@@ -112,43 +99,5 @@ impl PendingHashes {
         if let Some(pending) = self.by_hash.get_mut(&hash) {
             pending.blocked_attempts = pending.blocked_attempts.saturating_add(1);
         }
-    }
-
-    /// Stops tracking an incomplete message with no pending chunks. Returns its hash if chunks no
-    /// longer pin that to the consumer.
-    pub fn on_chunks_abandoned(&mut self, message: u64) -> Option<u16> {
-        let hash = self.chunked.remove(&message)?;
-        let pending = self.by_hash.get_mut(&hash)?;
-        pending.chunked = pending.chunked.saturating_sub(1);
-        (pending.chunked == 0).then_some(hash)
-    }
-
-    /// Records a delivered chunk. Returns whether this unpins the hash from the consumer.
-    pub fn on_chunk_delivered(&mut self, hash: u16, chunk: &Chunk) -> bool {
-        let Some(pending) = self.by_hash.get_mut(&hash) else {
-            return false;
-        };
-        if chunk.is_last {
-            let was_known = self.chunked.remove(&chunk.message).is_some();
-            pending.chunked -= u32::from(was_known && pending.chunked > 0);
-            return was_known && pending.chunked == 0;
-        }
-        if !self.chunked.contains_key(&chunk.message) {
-            pending.chunked += 1;
-            if self.chunked.len() >= CHUNKED_MAX {
-                let is_in_progress = |hash: &u16| {
-                    self.by_hash
-                        .get(hash)
-                        .is_some_and(|pending| pending.chunked > 0)
-                };
-                self.chunked.retain(|_, hash| is_in_progress(hash));
-            }
-            // Beyond the limit the last chunk goes unnoticed, and the hash moves only once it is
-            // fully acknowledged.
-            if self.chunked.len() < CHUNKED_MAX {
-                self.chunked.insert(chunk.message, hash);
-            }
-        }
-        false
     }
 }

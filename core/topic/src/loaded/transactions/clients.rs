@@ -2,6 +2,7 @@
 
 use crate::context::{ClientKey, Context, broker_error};
 use crate::loaded::LoadedTopic;
+use crate::loaded::chunks::chunk_of;
 use crate::transactions::refuse_ack;
 use hulse_events::transactions::{TxnAck, TxnId, TxnUse};
 use hulse_events::{ErrorCode, Publish};
@@ -17,7 +18,7 @@ impl LoadedTopic {
         }
     }
 
-    /// Handles a publish that has a transaction, or follows one that waits.
+    /// Handles a publish that has a transaction, is a chunk, or follows one that waits.
     pub(in crate::loaded) fn publish_in_order(
         &mut self,
         client_key: ClientKey,
@@ -35,9 +36,16 @@ impl LoadedTopic {
         }
     }
 
-    fn release_publishes(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+    pub(in crate::loaded) fn release_publishes(
+        &mut self,
+        client_key: ClientKey,
+        ctx: &mut Context<'_>,
+    ) {
         while let Some(first) = self.publisher.first_held(client_key) {
             let using = first.transaction.as_deref().cloned();
+            if self.must_hold(chunk_of(first), ctx) {
+                return;
+            }
             let verdict = using
                 .as_ref()
                 .map_or(Verdict::Plain, |using| self.verdict(using, ctx));
@@ -81,9 +89,7 @@ impl LoadedTopic {
             _ => Ok(publish.entry.clone()),
         };
         let is_appended = match entry {
-            Ok(entry) => self
-                .publisher
-                .append(client_key, Publish { entry, ..publish }, ctx),
+            Ok(entry) => self.append(client_key, Publish { entry, ..publish }, ctx),
             // Expectation: after any other code, the Java client reconnects and sends it again.
             Err(text) => self.publisher.skip(
                 client_key,
@@ -146,7 +152,11 @@ impl LoadedTopic {
                 .wait_for(ack.transaction.id)
                 .acks
                 .push((session, ack)),
-            Verdict::Refuse(error) => refuse_ack(session, &ack, error, ctx),
+            Verdict::Refuse(error) => {
+                refuse_ack(session, &ack, error, ctx);
+                self.subscriptions
+                    .give_back_refused(&self.ledgers, &name, session, &ack, ctx);
+            }
             Verdict::Accept | Verdict::Plain => {
                 self.subscriptions
                     .hold_acks(&self.ledgers, &name, session, &ack, ctx)
@@ -162,6 +172,9 @@ impl LoadedTopic {
         }
         for (session, ack) in waiting.acks {
             self.handle_transactional_ack(session, ack, ctx);
+        }
+        for (session, command) in self.participation().take_behind() {
+            self.handle_command(session, command, ctx);
         }
     }
 }

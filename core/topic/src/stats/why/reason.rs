@@ -35,6 +35,20 @@ pub(crate) enum Reason {
         operation: &'static str,
     },
     NoConsumer,
+    /// An operator has paused the subscription.
+    Paused,
+    /// Its message lacks chunks that may still come.
+    Incomplete,
+    /// Its message will never be complete.
+    Abandoned,
+    /// A consumer gets the rest of a chunked message before it is interrupted.
+    Finishing,
+    /// A chunked dead letter before it is still being copied here.
+    CopyInProgress {
+        first: Position,
+    },
+    /// It is a dead letter that arrived after the last redrive.
+    AfterRedrive,
     /// An open transaction is before it.
     Transaction {
         id: TxnId,
@@ -60,6 +74,10 @@ pub(crate) enum Reason {
     /// It reached the delivery limit and is being sent to the dead-letter topic.
     DeadLettering {
         to: String,
+    },
+    /// It is a dead letter on its way back, with the cause if that has failed.
+    Returning {
+        error: Option<String>,
     },
     /// It waits to be sent to the dead-letter topic.
     DeadLetterQueued,
@@ -162,10 +180,12 @@ impl Reason {
             Reason::Delivered { .. }
                 | Reason::AwaitingReceipt
                 | Reason::Compacted
+                | Reason::Incomplete
                 | Reason::PendingAck { .. }
                 | Reason::Delayed { .. }
                 | Reason::Backoff { .. }
                 | Reason::DeadLettering { .. }
+                | Reason::Returning { .. }
                 | Reason::DeadLetterQueued
                 | Reason::DeadLetterFailed { .. }
                 | Reason::Damaged
@@ -187,13 +207,19 @@ impl Reason {
             Reason::Damaged => "damaged",
             Reason::Busy { .. } => "subscription-busy",
             Reason::NoConsumer => "no-consumer",
+            Reason::Paused => "paused",
+            Reason::Incomplete => "incomplete",
+            Reason::Abandoned => "abandoned",
+            Reason::Finishing => "finishing",
+            Reason::CopyInProgress { .. } => "copy-in-progress",
+            Reason::AfterRedrive => "after-redrive",
             Reason::Transaction { .. } => "transaction",
             Reason::PendingAck { .. } => "pending-ack",
             Reason::Aborted => "aborted",
             Reason::Delayed { .. } => "delayed",
             Reason::Backoff { .. } | Reason::DeadLetterQueued => "resting",
-            Reason::DeadLettering { .. } => "dead-letter",
-            Reason::DeadLetterFailed { .. } => "dead-letter-refused",
+            Reason::DeadLettering { .. } | Reason::Returning { error: None } => "dead-letter",
+            Reason::DeadLetterFailed { .. } | Reason::Returning { .. } => "dead-letter-refused",
             Reason::FailoverDelay { .. } => "handover",
             Reason::ConsumerUnavailable { unavailability, .. } => unavailability.code(),
             Reason::AllConsumersUnavailable { all } => all
@@ -287,6 +313,31 @@ impl Display for Reason {
             ),
             Reason::Busy { operation } => write!(out, "the subscription is being {operation}"),
             Reason::NoConsumer => write!(out, "no consumer is connected"),
+            Reason::Paused => write!(
+                out,
+                "the subscription is paused; 'hulse subscriptions resume' continues it"
+            ),
+            Reason::Incomplete => write!(
+                out,
+                "it is part of a chunked message whose producer has not sent the rest; the message is \
+                 abandoned if that does not come (hulse.chunkedMessageTimeoutSeconds)"
+            ),
+            Reason::Abandoned => write!(
+                out,
+                "it is part of a chunked message whose producer never sent the rest, so it counts as acknowledged"
+            ),
+            Reason::Finishing => write!(
+                out,
+                "a consumer gets the rest of a chunked message before a seek, an unload or a redelivery"
+            ),
+            Reason::CopyInProgress { first } => write!(
+                out,
+                "a chunked message is being copied to this topic, and holds back all messages from {first} on"
+            ),
+            Reason::AfterRedrive => write!(
+                out,
+                "it arrived after the last redrive, and waits for the next"
+            ),
             Reason::Transaction {
                 id,
                 first,
@@ -334,6 +385,13 @@ impl Display for Reason {
             Reason::DeadLettering { to } => write!(
                 out,
                 "it reached the subscription's delivery limit and is being moved to {to}"
+            ),
+            Reason::Returning { error: None } => {
+                write!(out, "it is being returned to its subscription")
+            }
+            Reason::Returning { error: Some(cause) } => write!(
+                out,
+                "it cannot be returned to its subscription yet: {cause}"
             ),
             Reason::DeadLetterQueued => write!(
                 out,

@@ -1,8 +1,8 @@
 //! Invariants of the real topic, checked against the model.
 
-use super::{CONSUMERS, Model, due_ms, is_chunk};
+use super::{CHUNK_TIMEOUT, CONSUMERS, Model, due_ms, is_chunk};
 use hulse_events::SubscriptionType;
-use hulse_model::Position;
+use hulse_model::{AckSet, Position};
 
 impl Model {
     pub(super) fn check(&self) {
@@ -33,9 +33,7 @@ impl Model {
             assert_eq!(subscription.active.is_some(), !self.consumers.is_empty());
         }
         if self.fixture.log.requests.is_empty() {
-            assert_eq!(self.fixture.topic.find_stalled(), None);
-            let now = self.fixture.now();
-            assert_eq!(self.fixture.topic.find_unexplained(now), None);
+            assert_eq!(self.fixture.find_unexplained(), None);
             self.check_not_stalled();
         }
     }
@@ -107,8 +105,17 @@ impl Model {
             self.process_events();
             self.leave(session, 1);
         }
-        self.fixture.advance(20_000);
+        self.fixture
+            .advance(CHUNK_TIMEOUT.as_millis() as u64 + 20_000);
         self.process_events();
+        let abandoned = Vec::from_iter(
+            self.stored
+                .keys()
+                .copied()
+                .filter(|it| self.end_of(*it) == Position::LATEST),
+        );
+        self.unacked
+            .extend(abandoned.into_iter().map(|it| (it, AckSet::default())));
         self.delivered.clear();
         self.join(9);
         self.process_events();

@@ -31,20 +31,25 @@ impl Model {
                 },
             );
             self.run_until_idle();
+            // It may wait for the rest of a chunked message, whose read has failed.
+            if self.seeking.is_some() {
+                self.fixture.advance(5000);
+                self.run_until_idle();
+            }
         }
         self.seeking = None;
     }
 
     /// Entries before the target become acknowledged, all others unacknowledged.
     pub(super) fn on_seek_done(&mut self) {
-        let target = self.seeking.expect("a pending seek");
+        let target = self.seeking.take().expect("a pending seek");
         self.reset_to(target);
     }
 
     pub(super) fn reset_to(&mut self, target: Position) {
         self.reset_retries();
         for (position, size) in &self.stored {
-            if *position < target {
+            if self.end_of(*position) < target || target == Position::LATEST {
                 self.unacked.insert(*position, AckSet::default());
                 self.confirmed.insert(*position, AckSet::default());
             } else if *size > 0 {

@@ -44,13 +44,19 @@ impl Model {
                     "{position} was delivered to {session} while {holder} has {other} of its key"
                 );
             }
-            let is_before = *other < position && due_ms(body) == 0;
+            // A message has its place in the order from its first chunk.
+            let is_before = *other < self.first_of(position)
+                && *other == self.first_of(*other)
+                && due_ms(body) == 0;
             assert!(
                 !is_before
                     || self.is_dead_lettered(*other)
                     || !self.is_unacked(*other)
                     || self.consumers[&session].held.contains_key(other),
-                "{position} overtook {other} of its key"
+                "{position} overtook {other} of its key: {:?}",
+                self.fixture
+                    .topic
+                    .why("sub", Some(*other), self.fixture.now())
             );
         }
     }

@@ -77,8 +77,18 @@ impl Model {
         let position = request.entry.position;
         assert_eq!(request.entry.body, self.fixture.log.entries[&position]);
         let is_live = !self.retries.stale.remove(&request.op_id);
-        if is_live && succeeds {
-            self.unacked.insert(position, AckSet::default());
+        if is_live && succeeds && request.chunk.as_ref().is_none_or(|it| it.is_last) {
+            self.unacked.extend(
+                self.entries_of(position)
+                    .into_iter()
+                    .map(|it| (it, AckSet::default())),
+            );
+        } else if let Some(failed) = request.chunk.as_ref().filter(|_| !succeeds) {
+            let rest = self.fixture.dead_letter_requests.iter().skip(1);
+            self.retries.stale.extend(
+                rest.filter(|it| it.chunk.as_ref().is_some_and(|it| it.uuid == failed.uuid))
+                    .map(|it| it.op_id),
+            );
         }
         self.fixture
             .complete_dead_letter(if succeeds { Ok(()) } else { Err("no") });
@@ -109,7 +119,14 @@ impl Model {
 
     /// A dead-lettered message does not block later messages with its key.
     pub(super) fn is_dead_lettered(&self, position: Position) -> bool {
+        // There is no request before its turn.
+        let why = || {
+            self.fixture
+                .topic
+                .why("sub", Some(position), self.fixture.now())
+        };
         self.retries.dead_lettered.contains(&position)
+            || why().is_some_and(|it| it.text.contains("delivery limit"))
     }
 
     /// Whether an undelivered message is waiting for a backoff timer or the dead-letter producer.
@@ -120,10 +137,13 @@ impl Model {
         let now = self.fixture.now();
         let why = self.fixture.topic.why("sub", Some(position), now);
         match why.map(|why| why.reason).as_deref() {
-            Some("resting" | "dead-letter-refused") => self.fixture.next_deadline.is_some(),
+            Some("resting" | "dead-letter-refused") => {
+                self.fixture.next_deadline.is_some()
+                    || !self.fixture.dead_letter_requests.is_empty()
+            }
             Some("dead-letter") => {
                 let mut in_flight = self.fixture.dead_letter_requests.iter();
-                in_flight.any(|request| request.entry.position == position)
+                in_flight.any(|request| self.entries_of(position).contains(&request.entry.position))
             }
             _ => false,
         }

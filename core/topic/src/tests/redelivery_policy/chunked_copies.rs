@@ -60,8 +60,8 @@ fn stored_chunks_do_not_reset_the_retry_delay() {
 }
 
 #[test]
-fn a_copy_continues_after_a_busy_producer() {
-    for (kind, busy) in [(Shared, 0), (KeyShared, 1), (Shared, 2)] {
+fn a_copy_starts_again_after_a_busy_producer() {
+    for (kind, busy) in [(Shared, 1), (KeyShared, 1), (Shared, 2)] {
         let mut fixture = transferring(kind);
         let stored = store(&mut fixture, busy);
         cancel_requests(&mut fixture);
@@ -70,39 +70,16 @@ fn a_copy_continues_after_a_busy_producer() {
                 .1
                 .contains("queued for the dead-letter topic")
         );
-        fixture.advance(50);
-        let mut unanswered = None;
-        for request in &fixture.dead_letter_requests {
-            let after = request.chunk.as_ref().unwrap().after;
-            assert_eq!(after, unanswered.replace(request.op_id));
-        }
-        assert_eq!(finish(fixture, stored), [[0, 1, 2]]);
+        let whole = [0, 1, 2];
+        assert_eq!(finish(fixture, stored), [&whole[..busy], &whole]);
     }
 }
 
 #[test]
-fn a_stalled_copy_starts_again_once() {
+fn a_copy_needs_no_consumer() {
     let mut fixture = transferring(Shared);
-    let mut stored = Vec::new();
-    for session in [1, 2] {
-        stored.extend(store(&mut fixture, 1));
-        cancel_requests(&mut fixture);
-        fixture.close_consumer(session, 1);
-        fixture.advance(30_000);
-        fixture.subscribe(session + 1, subscribe(1, Shared));
-        fixture.flow(session + 1, 1, 10);
-        fixture.advance(0);
-    }
-    assert_eq!(finish(fixture, stored), [&[0][..], &[0, 1, 2]]);
-}
-
-#[test]
-fn a_copy_that_spans_two_partitions_starts_again() {
-    let mut fixture = transferring(Shared);
-    for (request, partition) in fixture.dead_letter_requests.iter_mut().zip([0, 0, 1]) {
-        request.target = request.target.partition_name(partition).unwrap();
-    }
-    store(&mut fixture, 3);
+    cancel_requests(&mut fixture);
+    fixture.close_consumer(1, 1);
     assert_eq!(finish(fixture, Vec::new()), [[0, 1, 2]]);
 }
 

@@ -20,7 +20,7 @@ fn fixture_with(chunks: &[i32]) -> Fixture {
 /// apache/pulsar#26395: a subscription stalled permanently at the last chunk of a message whose
 /// earlier chunks were acknowledged before a restart.
 #[test]
-fn last_chunk_is_delivered_after_restart_when_earlier_ones_are_acked() {
+fn a_message_is_delivered_whole_after_a_restart_when_only_earlier_chunks_were_acked() {
     for kind in [Shared, KeyShared] {
         for crashes in [false, true] {
             let mut fixture = fixture_with(&[0, 1, 2]);
@@ -36,7 +36,7 @@ fn last_chunk_is_delivered_after_restart_when_earlier_ones_are_acked() {
             }
             fixture.consumer(2, 1, kind);
             fixture.flow(2, 1, 10);
-            assert_eq!(fixture.take_entry_ids(2), [2, 3], "{kind:?}");
+            assert_eq!(fixture.take_entry_ids(2), [0, 1, 2, 3], "{kind:?}");
         }
     }
 }
@@ -57,25 +57,36 @@ fn orphan_chunks_do_not_block_delivery() {
             fixture.consumer(session, 1, Shared);
         }
         fixture.flow(2, 1, 10);
-        let first = i64::from(is_damaged);
-        assert_eq!(fixture.take_entry_ids(2), [first, first + 1, first + 2]);
-        assert_eq!(fixture.topic.find_stalled(), None);
+        assert_eq!(fixture.take_entry_ids(2), [if is_damaged { 3 } else { 0 }]);
+        assert_eq!(fixture.find_unexplained(), None);
     }
 }
 
 /// apache/pulsar#14319: chunks of incomplete messages could be acknowledged silently.
 #[test]
-fn broker_never_acks_incomplete_chunked_message() {
+fn an_incomplete_message_is_abandoned_visibly() {
     let mut fixture = fixture_with(&[0, 1]);
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
     fixture.ack(1, 1, &[at(2)]);
-    fixture.advance(3_600_000);
-    assert_eq!(backlog(&fixture), 2);
-    assert_eq!(fixture.topic.stats().subscriptions[0].acked_by_broker, 0);
-    fixture.send(1, TopicCommand::SessionClosed);
-    fixture.consumer(2, 1, Shared);
-    fixture.flow(2, 1, 10);
-    assert_eq!(fixture.take_entry_ids(2), [0, 1]);
+    let why = |fixture: &Fixture| {
+        fixture
+            .topic
+            .why("sub", Some(at(1)), fixture.now())
+            .unwrap()
+            .reason
+    };
+    fixture.advance(299_000);
+    assert_eq!(
+        (backlog(&fixture), why(&fixture).as_str()),
+        (2, "incomplete")
+    );
+    fixture.advance(1000);
+    assert_eq!(
+        (backlog(&fixture), why(&fixture).as_str()),
+        (0, "abandoned")
+    );
+    assert_eq!(fixture.topic.stats().messages_abandoned, 1);
+    assert!(fixture.reports[0].contains("the chunked message at 1:0 is abandoned after 2 chunks"));
 }

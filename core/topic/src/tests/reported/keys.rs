@@ -72,7 +72,7 @@ fn reconnecting_consumer_does_not_stall_others() {
     }
     let delivered = consume(&mut fixture, &all);
     assert_eq!(backlog(&fixture), 0, "{} delivered", delivered.len());
-    assert_eq!(fixture.topic.find_stalled(), None);
+    assert_eq!(fixture.find_unexplained(), None);
 }
 
 /// apache/pulsar#10167: a consumer joined while another held messages that it never acknowledged,

@@ -100,7 +100,7 @@ fn expiry_during_read_and_read_failures_do_not_stall() {
         fixture.complete_all();
         fixture.auto_complete_log = true;
         fixture.advance(10_000);
-        assert_eq!(fixture.topic.find_stalled(), None);
+        assert_eq!(fixture.find_unexplained(), None);
         assert_eq!(fixture.take_entry_ids(1), Vec::from_iter(4..10));
     }
 }

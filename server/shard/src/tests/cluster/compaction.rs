@@ -83,6 +83,7 @@ impl Cluster {
         };
         adjust(&mut metadata);
         let publish = Publish {
+            is_chunk: false,
             producer_id: 1,
             sequence_id: self.millis,
             highest_sequence_id: None,
@@ -367,6 +368,27 @@ fn a_durable_subscription_resumes_among_trimmed_entries() {
         cluster.admin_op(B, seek);
         assert_eq!(cluster.read_all(B, consumer()), expected);
     }
+}
+
+#[test]
+fn any_number_of_ack_holes_among_trimmed_entries_is_kept() {
+    let mut cluster = Cluster::with(|_, log| log.rollover_age_min = Duration::ZERO);
+    cluster.producer(A);
+    let all = Vec::from_iter((0..600).flat_map(|key| cluster.put([&format!("{key}=1")])));
+    cluster.compact(A);
+    assert_eq!(cluster.trim_all(A), 0);
+    cluster.attach(A, consumer());
+    let permits = || TopicCommand::Flow {
+        consumer_id: 2,
+        permits: 1000,
+    };
+    assert_eq!(positions(&cluster.send(A, permits())), all);
+    let every_other = |from| Vec::from_iter(all.iter().copied().skip(from).step_by(2));
+    cluster.send(A, ack(&every_other(1), Some(9)));
+    cluster.expire(A);
+    cluster.acquire(B);
+    cluster.attach(B, consumer());
+    assert_eq!(positions(&cluster.send(B, permits())), every_other(0));
 }
 
 #[test]

@@ -205,7 +205,10 @@ impl Cluster {
     fn check(&self) {
         for topic in self.brokers[A].shards[0].manager().topics() {
             topic.check();
-            assert_eq!(topic.find_stalled(), None);
+            assert_eq!(
+                topic.find_unexplained(hulse_model::Now::at_millis(self.millis)),
+                None
+            );
         }
     }
 
@@ -256,7 +259,10 @@ impl Cluster {
         };
         let events = self.send(A, TopicCommand::TransactionalAck(Box::new(ack)));
         self.check();
-        match events.last() {
+        match events
+            .iter()
+            .find(|it| matches!(it, SessionEvent::AckDone { .. }))
+        {
             Some(SessionEvent::AckDone { error, .. }) => error.as_ref().map(|error| error.code),
             _ => panic!("{events:?}"),
         }

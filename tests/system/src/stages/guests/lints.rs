@@ -31,6 +31,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "--no-cache",
             "security.py",
             "echo.py",
+            "steps.py",
         ];
         run(Command::new(&python).args(ruff), "python")?;
         let mypy = [
@@ -40,6 +41,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "--ignore-missing-imports",
             "--cache-dir=/dev/null",
             "echo.py",
+            "steps.py",
         ];
         run(Command::new(&python).args(mypy), "python")?;
 

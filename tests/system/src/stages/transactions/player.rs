@@ -61,6 +61,9 @@ impl Player {
                 &body.join(" "),
             )
             .map(drop),
+            ["chunks", topic, bytes, ref chunks @ ..] => {
+                super::chunks::publish(&self.broker, topic, bytes.parse()?, chunks)
+            }
             ["stat", topic, subscription, field] => wait_until(TIMEOUT, || {
                 let path = format!("persistent/{topic}/stats?getPreciseBacklog=true");
                 let stats = call_v2(&self.broker, "GET", &path, "")?;

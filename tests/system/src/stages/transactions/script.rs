@@ -3,8 +3,15 @@
 use anyhow::{Context, Result, ensure};
 use xtask::workspace::Workspace;
 
-const FILES: [&str; 4] = ["sends.txt", "acks.txt", "go.txt", "failures.txt"];
-const CONDITIONS: [&str; 4] = ["java", "go", "hulse", "pulsar"];
+/// Only the first needs no transactions, which Python lacks.
+const FILES: [&str; 5] = [
+    "whole-messages.txt",
+    "sends.txt",
+    "acks.txt",
+    "go.txt",
+    "failures.txt",
+];
+const CONDITIONS: [&str; 5] = ["java", "go", "python", "hulse", "pulsar"];
 
 /// The steps for one client and broker.
 pub struct Scenario {
@@ -16,7 +23,11 @@ pub struct Scenario {
 /// The scenarios and steps whose conditions are all among `facts`.
 pub fn load(workspace: &Workspace, facts: [&str; 2]) -> Result<Vec<Scenario>> {
     let mut scenarios: Vec<Option<Scenario>> = Vec::new();
-    for file in FILES {
+    for file in &FILES[..if facts.contains(&"python") {
+        1
+    } else {
+        FILES.len()
+    }] {
         let text = std::fs::read_to_string(workspace.root.join("guests/transactions").join(file))?;
         let lines = text.lines().zip(1..);
         for (line, number) in lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
@@ -39,12 +50,31 @@ pub fn load(workspace: &Workspace, facts: [&str; 2]) -> Result<Vec<Scenario>> {
                 .context("a step precedes the first scenario")?
                 && all_among(&facts)
             {
-                let steps = line
-                    .split("; ")
-                    .map(|step| (place.clone(), step.to_owned()));
+                let steps = line.split("; ").map(|step| {
+                    (
+                        place.clone(),
+                        Vec::from_iter(step.split(' ').map(expand)).join(" "),
+                    )
+                });
                 scenario.steps.extend(steps);
             }
         }
     }
     Ok(scenarios.into_iter().flatten().collect())
+}
+
+/// Expands `FIRST..LAST` or `FIRST..LAST..STEP` to the numbers.
+fn expand(word: &str) -> String {
+    let numbers: Result<Vec<usize>, _> = word.split("..").map(str::parse).collect();
+    let (first, last, step) = match numbers.as_deref() {
+        Ok([first, last]) => (first, last, 1),
+        Ok([first, last, step]) => (first, last, *step),
+        _ => return word.to_owned(),
+    };
+    Vec::from_iter(
+        (*first..=*last)
+            .step_by(step)
+            .map(|number| number.to_string()),
+    )
+    .join(" ")
 }

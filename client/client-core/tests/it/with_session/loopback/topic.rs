@@ -50,7 +50,6 @@ impl Topic {
             other @ (TopicCommand::Prepare { .. }
             | TopicCommand::Schema { .. }
             | TopicCommand::PublishesDropped { .. }
-            | TopicCommand::ChunkPublished { .. }
             | TopicCommand::DeleteTopic { .. }
             | TopicCommand::TransactionalAck(_)
             | TopicCommand::Admin { .. }) => {

@@ -1,5 +1,5 @@
 use super::PackedQueue;
-use crate::dispatch::key_shared::waiting::EntrySize;
+use crate::dispatch::key_shared::queues::EntrySize;
 use hulse_model::Position;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};

@@ -360,3 +360,88 @@ fn the_rest_of_a_held_batch_waits_for_the_backoff_of_its_key() {
     }
     assert_eq!(positions(&cluster.advance(A, 600)), [first, second]);
 }
+
+#[test]
+fn an_abort_returns_what_was_held_or_refused_and_nothing_else() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        let mut cluster = cluster();
+        let (sent, one, two) = (cluster.publish_many(A, 5), cluster.open(), cluster.open());
+        cluster.connect(kind);
+        cluster.ack_in(one, &[sent[2]]);
+        assert_eq!(cluster.ack_in(two, &[sent[0]]), None);
+        assert_eq!(cluster.ack_in(two, &sent[1..4]), CONFLICT);
+        assert_eq!(
+            cluster.end(two, false),
+            [sent[0], sent[1], sent[3]],
+            "{kind:?}"
+        );
+    }
+}
+
+#[test]
+fn the_ack_of_an_ended_transaction_returns_its_messages_at_once() {
+    let mut cluster = cluster();
+    let (sent, id) = (cluster.publish_many(A, 2), cluster.open());
+    cluster.connect(Shared);
+    cluster.end(id, false);
+    let ack = TxnAck {
+        request_id: 7,
+        consumer_id: 2,
+        transaction: using(id),
+        kind: Individual,
+        ids: vec![(
+            AckId {
+                position: sent[1],
+                remaining: None,
+            },
+            BatchSize::AtMost(0),
+        )],
+    };
+    assert_eq!(
+        positions(&cluster.send(A, TopicCommand::TransactionalAck(Box::new(ack)))),
+        [sent[1]]
+    );
+}
+
+fn ack_up_to(position: Position) -> TopicCommand {
+    let ids = FromIterator::from_iter([AckId {
+        position,
+        remaining: None,
+    }]);
+    TopicCommand::Ack {
+        consumer_id: 2,
+        request_id: Some(9),
+        kind: Cumulative,
+        ids,
+    }
+}
+
+#[test]
+fn a_cumulative_ack_covers_nothing_that_an_abort_has_returned_since() {
+    let mut cluster = cluster();
+    let (sent, one, two) = (cluster.publish_many(A, 4), cluster.open(), cluster.open());
+    cluster.connect(Exclusive);
+    let size = BatchSize::AtMost(0);
+    cluster.ack_with(one, Cumulative, &[(sent[1], None)], size);
+    assert_eq!(cluster.end(one, false), sent[..2]);
+    // The application goes on with its queue, which has the others first.
+    assert_eq!(
+        cluster.ack_with(two, Cumulative, &[(sent[2], None)], size),
+        CONFLICT
+    );
+    cluster.send(A, ack_up_to(sent[3]));
+    assert_eq!(cluster.backlog_of("sub"), 2);
+    cluster.send(A, ack_up_to(sent[1]));
+    assert_eq!(cluster.backlog_of("sub"), 0);
+}
+
+#[test]
+fn a_plain_cumulative_ack_leaves_what_a_transaction_holds() {
+    let mut cluster = cluster();
+    let (sent, id) = (cluster.publish_many(A, 3), cluster.open());
+    cluster.connect(Exclusive);
+    cluster.ack_in(id, &[sent[1]]);
+    cluster.send(A, ack_up_to(sent[2]));
+    assert_eq!(cluster.backlog_of("sub"), 1);
+    assert_eq!(cluster.end(id, false), [sent[1]]);
+}

@@ -334,7 +334,6 @@ impl TestBroker {
     pub fn check(&self) {
         for topic in self.topics() {
             topic.check();
-            assert_eq!(topic.find_stalled(), None, "{} stalls", topic.name());
             let unexplained = topic.find_unexplained(self.now());
             assert_eq!(unexplained, None, "{}: unexplained stall", topic.name());
         }

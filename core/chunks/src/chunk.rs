@@ -1,0 +1,99 @@
+//! What an entry's metadata says about the message that it is a part of.
+
+use hulse_events::dead_letter::COPY_UUID_PREFIX;
+use hulse_model::hash::murmur3_32;
+use hulse_pulsar_wire::checksum::{crc32c, crc32c_parts};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::{MetadataPeek, peek};
+use hulse_pulsar_wire::replication::{is_edge_link, origin};
+
+/// One part of a chunked message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Chunk {
+    /// Equal for all chunks of a message. A restarted producer may use it again.
+    pub(crate) name: u64,
+    pub(crate) id: u32,
+    pub(crate) is_last: bool,
+    pub(crate) published_ms: u64,
+    /// Tells a resent first chunk from that of another message with the same name and time.
+    pub(crate) content: u32,
+    pub(crate) sender: Sender,
+}
+
+/// Who sends a message's chunks, which determines how long the topic waits for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sender {
+    /// The application that waits for the receipt.
+    Client,
+    /// A replicator or the edge link of this source. It may be away for days, and its source has
+    /// confirmed the message.
+    Relay(u64),
+    /// A broker that copies a dead letter. It never resumes a copy.
+    Broker,
+}
+
+impl Chunk {
+    /// `None` if the entry is not a chunk.
+    #[must_use]
+    pub fn of(entry: &[u8]) -> Option<Chunk> {
+        let headers = EntryHeaders::parse(entry).ok()?;
+        let metadata = peek(headers.metadata).ok().filter(MetadataPeek::is_chunk)?;
+        let (uuid, id) = (metadata.uuid?, metadata.chunk_id?.max(0).unsigned_abs());
+        let cluster = origin(headers.metadata).cluster;
+        // Older versions copied each chunk of a dead letter with a producer of its own.
+        let producer = Some(metadata.producer_name).filter(|name| !name.ends_with("-DLQ"));
+        let sizes = [metadata.num_chunks_from_msg, metadata.total_chunk_msg_size];
+        let [count, bytes] = sizes.map(Option::unwrap_or_default);
+        let [producer, from] = [producer, cluster].map(Option::unwrap_or_default);
+        let transaction = [metadata.txnid_most_bits, metadata.txnid_least_bits];
+        let transaction = transaction.map(|half| half.unwrap_or(0).to_be_bytes());
+        Some(Chunk {
+            name: hash(&format!("{uuid}\0{producer}\0{from}\0{count}\0{bytes}")),
+            id,
+            is_last: !metadata.is_non_final_chunk(),
+            published_ms: metadata.publish_time_ms,
+            content: match id {
+                0 => crc32c_parts(&[transaction.as_flattened(), headers.payload]),
+                _ => 0,
+            },
+            sender: if cluster.is_some() || is_edge_link(metadata.producer_name) {
+                Sender::Relay(hash(cluster.unwrap_or(metadata.producer_name)))
+            } else if uuid.starts_with(COPY_UUID_PREFIX) {
+                Sender::Broker
+            } else {
+                Sender::Client
+            },
+        })
+    }
+
+    /// Whether it begins its message.
+    #[must_use]
+    pub fn is_first(&self) -> bool {
+        self.id == 0
+    }
+
+    /// Whether it ends its message.
+    #[must_use]
+    pub fn is_last(&self) -> bool {
+        self.is_last
+    }
+
+    /// Who sends it.
+    #[must_use]
+    pub fn sender(&self) -> Sender {
+        self.sender
+    }
+}
+
+/// The sender that an entry has if it was relayed, and its publish time.
+pub(crate) fn as_relayed(entry: &[u8]) -> Option<(Sender, u64)> {
+    let encoded = EntryHeaders::parse(entry).ok()?.metadata;
+    let metadata = peek(encoded).ok()?;
+    let source = origin(encoded).cluster.unwrap_or(metadata.producer_name);
+    Some((Sender::Relay(hash(source)), metadata.publish_time_ms))
+}
+
+/// Stored, so it must never change.
+fn hash(text: &str) -> u64 {
+    u64::from(murmur3_32(text.as_bytes())) << 32 | u64::from(crc32c(text.as_bytes()))
+}

@@ -1,0 +1,701 @@
+//! A topic's chunked messages: which chunks it accepts, and when it stops waiting for them.
+
+use crate::chunk::{Chunk, Sender, as_relayed};
+use crate::format;
+use crate::journal::{Journal, RETRY_AFTER};
+use crate::message::{ChunkedMessage, State};
+use crate::messages::{Key, Messages};
+use hulse_cursor::{Cursor, EntryRanges};
+use hulse_events::log::OpId;
+use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
+use hulse_model::{Instant, Now, Position, SessionId, WallTime};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Beyond twice this many chunks, those before the latest are forgotten unless they are in use.
+const CHUNKS_KEPT: usize = 10_000;
+
+/// Beyond this many incomplete messages, the one that is closest to its timeout is given up.
+const INCOMPLETE_MAX: usize = 2_000;
+
+/// After its producer has closed, a message gets this fraction of the timeout.
+const CLOSED_DIVISOR: u32 = 10;
+
+/// A chunk is in a snapshot after this fraction of the timeout, and keeps its ledger until then.
+const SAVE_DIVISOR: u32 = 30;
+
+/// Identifies a connected producer.
+type Producer = (SessionId, u64);
+
+/// What the index needs from its topic.
+pub trait Host {
+    /// The current time.
+    fn time(&self) -> Now;
+    /// How long an open message waits for its next chunk.
+    fn timeout(&self) -> Duration;
+    /// Sends a request with a new id, and returns the id.
+    fn log(&mut self, request: impl FnOnce(OpId) -> LogRequest) -> OpId;
+    /// Tells the operator.
+    fn warn(&mut self, text: String);
+}
+
+/// What becomes of a published chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It begins a message, or the chunks before it may be older than the index.
+    New,
+    /// It is the next chunk of an open message.
+    Next,
+    /// It has been accepted before.
+    Duplicate,
+    /// Its message lacks an earlier chunk, so no consumer could ever get it.
+    Orphan,
+}
+
+/// How long an incomplete message is waited for.
+#[derive(Debug, Default)]
+struct Waiting {
+    /// `None` for a relayed message until its source has moved on.
+    until: Option<Instant>,
+    producer: Option<Producer>,
+    /// The publish time of the first entry that its relay sent after its latest chunk.
+    followed_at_ms: Option<u64>,
+}
+
+/// The read of the entries after the last snapshot.
+#[derive(Debug, Default)]
+struct Replay {
+    in_flight: Option<OpId>,
+    retry_at: Option<Instant>,
+}
+
+/// The chunked messages of a topic.
+#[derive(Debug)]
+pub struct ChunkIndex {
+    messages: Messages,
+    incomplete: BTreeMap<Key, Waiting>,
+    /// The earliest timeout of an incomplete message.
+    timeout_at: Option<Instant>,
+    /// The first chunk of a dead letter that is still being copied.
+    open_copy: Option<Position>,
+    has_relayed: bool,
+    /// The messages in [`State::Abandoning`], and how many of them the write in flight has.
+    abandoning: (Vec<Key>, usize),
+    /// The last entry that was looked at.
+    covered: Position,
+    /// Messages that were published earlier may have chunks that the index lacks.
+    since_ms: u64,
+    chunks_max: usize,
+    journal: Journal,
+    replay: Option<Replay>,
+}
+
+impl ChunkIndex {
+    /// An index of the entries after `end`. Messages that were published before `since` may have begun
+    /// earlier. It is not stored before [`Self::prepare`].
+    #[must_use]
+    pub fn new(end: Position, since: WallTime) -> ChunkIndex {
+        ChunkIndex {
+            messages: Messages::default(),
+            incomplete: BTreeMap::new(),
+            timeout_at: None,
+            open_copy: None,
+            has_relayed: false,
+            abandoning: (Vec::new(), 0),
+            covered: end,
+            since_ms: since.0,
+            chunks_max: 2 * CHUNKS_KEPT,
+            journal: Journal::default(),
+            replay: None,
+        }
+    }
+
+    /// Restores the snapshot; [`Self::drive`] replays the entries after it. An unreadable index
+    /// starts again at the end of the log.
+    pub fn restore(saved: &SavedCursor, ranges: &EntryRanges, host: &mut impl Host) -> ChunkIndex {
+        let mut index = ChunkIndex::new(ranges.end(), host.time().wall);
+        index.journal = Journal::restored(saved.lost.is_none() && saved.deltas.is_empty());
+        match format::decode(saved) {
+            Ok(found) => (index.covered, index.since_ms, index.messages) = found,
+            Err(error) => {
+                host.warn(format!("the index of chunked messages is rebuilt: {error}"));
+                index.journal.request();
+            }
+        }
+        let open = index
+            .messages
+            .iter()
+            .filter(|(_, it)| it.state == State::Open);
+        for (key, sender) in Vec::from_iter(open.map(|(key, it)| (*key, it.sender))) {
+            index.wait_for(key, sender, None, host);
+        }
+        // A restore of the metadata store may have lost entries.
+        let is_lost = |chunk: &Position| *chunk > ranges.start() && !ranges.contains(*chunk);
+        let cut = index
+            .messages
+            .iter()
+            .filter(|(_, it)| it.state != State::Abandoned && it.chunks.iter().any(is_lost));
+        Vec::from_iter(cut.map(|it| *it.0))
+            .into_iter()
+            .for_each(|key| index.abandon(key));
+        if saved.lost.is_some() {
+            index.journal.request();
+        }
+        index.replay_rest(ranges, host);
+        index
+    }
+
+    /// The message that this entry is a chunk of.
+    #[must_use]
+    pub fn message(&self, position: Position) -> Option<&ChunkedMessage> {
+        self.messages
+            .at(position)
+            .filter(|it| it.state != State::Fragment)
+    }
+
+    /// The chunks of a message that was given up after it had been partly read, if this entry is one.
+    #[must_use]
+    pub fn fragment(&self, position: Position) -> Option<&[Position]> {
+        self.messages
+            .at(position)
+            .filter(|it| it.state == State::Fragment)
+            .map(ChunkedMessage::chunks)
+    }
+
+    /// Whether this entry is known as a chunk.
+    #[must_use]
+    pub fn contains(&self, position: Position) -> bool {
+        self.messages.at(position).is_some()
+    }
+
+    /// The messages that have a chunk after `after` up to `up_to`, and end later.
+    pub fn cut_at(
+        &self,
+        after: Position,
+        up_to: Position,
+    ) -> impl Iterator<Item = &ChunkedMessage> {
+        let chunks = self.messages.between(after, up_to);
+        let cut = chunks.filter(move |(position, message)| {
+            let is_latest = message
+                .after(*position)
+                .first()
+                .is_none_or(|next| *next > up_to);
+            is_latest && message.end() > up_to && message.state != State::Fragment
+        });
+        cut.map(|(_, message)| message)
+    }
+
+    /// Whether this entry is a chunk of an abandoned message.
+    #[must_use]
+    pub fn is_abandoned(&self, position: Position) -> bool {
+        self.message(position)
+            .is_some_and(|it| it.state == State::Abandoned)
+    }
+
+    /// The messages that count as acknowledged.
+    pub fn abandoned(&self) -> impl Iterator<Item = &ChunkedMessage> {
+        let all = self.messages.iter().map(|(_, message)| message);
+        all.filter(|message| message.state == State::Abandoned)
+    }
+
+    /// No later entry may be delivered: a dead letter appears when its copy is complete, so that no
+    /// consumer gives up waiting for the rest.
+    #[must_use]
+    pub fn max_read_position(&self) -> Position {
+        match self.replay {
+            Some(_) => self.covered,
+            None => self.open_copy.map_or(Position::LATEST, Position::before),
+        }
+    }
+
+    /// A load would need the entries after this one.
+    #[must_use]
+    pub fn trim_limit(&self) -> Position {
+        match self.replay {
+            Some(_) => self.covered,
+            None => self
+                .journal
+                .first_unsaved()
+                .map_or(Position::LATEST, Position::before),
+        }
+    }
+
+    /// The first chunk of a dead letter that is being copied here.
+    #[must_use]
+    pub fn open_copy(&self) -> Option<Position> {
+        self.open_copy
+    }
+
+    /// Whether any message may get more chunks.
+    #[must_use]
+    pub fn has_incomplete(&self) -> bool {
+        !self.incomplete.is_empty() || !self.abandoning.0.is_empty()
+    }
+
+    /// Takes a cursor that has just been placed back to the first chunks of the messages that it cuts.
+    pub fn leave_whole(&self, cursor: &mut Cursor, ranges: &EntryRanges) {
+        let at = cursor.mark_delete();
+        let cut = self
+            .cut_at(Position::EARLIEST, at)
+            .filter(|it| ranges.contains(it.first()));
+        let kept = BTreeSet::from_iter(cut.flat_map(|it| it.chunks()).copied());
+        let batch = cursor
+            .partially_acked(at)
+            .next()
+            .map(|(position, left)| (position, left.clone()));
+        if let Some(first) = kept.first()
+            && cursor.seek(ranges, *first, None).is_ok()
+        {
+            cursor.ack_except(ranges, (*first, at), &kept);
+            // The cursor has had this ack before.
+            batch
+                .into_iter()
+                .for_each(|(position, left)| _ = cursor.ack(ranges, position, Some(&left), None));
+        }
+    }
+
+    /// Whether some entries have not been looked at yet.
+    #[must_use]
+    pub fn is_replaying(&self) -> bool {
+        self.replay.is_some()
+    }
+
+    /// Whether a snapshot is being written.
+    #[must_use]
+    pub fn is_writing(&self) -> bool {
+        self.journal.is_writing()
+    }
+
+    /// When a load would have something to abandon.
+    #[must_use]
+    pub fn next_timeout(&self) -> Option<Instant> {
+        self.timeout_at
+            .or(self.abandoning.0.first().map(|_| Instant(0)))
+    }
+
+    /// When to call [`Self::drive`].
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Instant> {
+        match &self.replay {
+            Some(replay) => replay.retry_at,
+            None => Instant::earliest(&[self.timeout_at, self.journal.next_deadline()]),
+        }
+    }
+
+    /// Returns whether chunks may be appended. Otherwise starts to store the index, without which a
+    /// load would not look for them.
+    pub fn prepare(&mut self) -> bool {
+        if !self.journal.is_created() && !self.journal.is_writing() {
+            self.journal.request();
+        }
+        self.journal.is_created()
+    }
+
+    /// Judges a published chunk. `pending` are those that are being appended, in order.
+    pub fn check<'a>(&self, chunk: &Chunk, pending: impl Iterator<Item = &'a Chunk>) -> Verdict {
+        let stored = self
+            .messages
+            .latest(chunk.name, Position::LATEST)
+            .map(|it| it.1);
+        let is_given_up =
+            |it: &ChunkedMessage| matches!(it.state, State::Abandoning | State::Abandoned);
+        let mut first = stored
+            .filter(|it| it.ids.0 == 0 && !is_given_up(it))
+            .map(|it| (it.published_ms, it.content));
+        let mut latest = stored.map(|it| (it.ids.1, it.published_ms, it.state));
+        for other in pending.filter(|other| other.name == chunk.name) {
+            first = if other.is_first() {
+                Some((other.published_ms, other.content))
+            } else {
+                first
+            };
+            let state = if other.is_last {
+                State::Complete
+            } else {
+                State::Open
+            };
+            latest = Some((other.id, other.published_ms, state));
+        }
+        match latest {
+            _ if chunk.is_first() && first == Some((chunk.published_ms, chunk.content)) => {
+                Verdict::Duplicate
+            }
+            _ if chunk.is_first() => Verdict::New,
+            Some((.., State::Abandoning | State::Abandoned)) => Verdict::Orphan,
+            Some((_, time, State::Complete)) if time == chunk.published_ms => Verdict::Duplicate,
+            Some((id, _, State::Open | State::PartlyRead)) if chunk.id <= id => Verdict::Duplicate,
+            Some((id, _, State::Open | State::PartlyRead)) if chunk.id == id + 1 => Verdict::Next,
+            Some((.., State::Open)) => Verdict::Orphan,
+            _ if chunk.published_ms < self.since_ms => Verdict::New,
+            _ => Verdict::Orphan,
+        }
+    }
+
+    /// Where the original of a duplicate is, once all earlier appends have completed.
+    #[must_use]
+    pub fn position_of(&self, chunk: &Chunk) -> Option<Position> {
+        let (_, message) = self.messages.latest(chunk.name, Position::LATEST)?;
+        message
+            .position_of(chunk.id)
+            .filter(|_| message.published_ms == chunk.published_ms)
+    }
+
+    /// Call for every appended entry, with the chunk that it is and its producer.
+    pub fn on_stored(
+        &mut self,
+        (position, bytes): (Position, u64),
+        chunk: Option<&Chunk>,
+        producer: Option<Producer>,
+        host: &impl Host,
+    ) {
+        // A replay goes on until it reaches the last entry.
+        if self.replay.is_none() {
+            self.record((position, bytes), chunk, producer, host);
+        }
+    }
+
+    fn record(
+        &mut self,
+        (position, bytes): (Position, u64),
+        chunk: Option<&Chunk>,
+        producer: Option<Producer>,
+        host: &impl Host,
+    ) {
+        self.covered = position;
+        self.journal.count_entry(bytes);
+        let Some(chunk) = chunk else { return };
+        let previous = self.messages.latest(chunk.name, position).map(|it| it.0);
+        let key = self.messages.add(position, chunk);
+        // Its producer has started again.
+        if let Some(previous) = previous.filter(|previous| *previous != key) {
+            self.give_up(previous);
+        }
+        let (state, has_gap) = self
+            .messages
+            .get(key)
+            .map_or((State::Open, false), |it| (it.state, it.has_gap()));
+        match state {
+            // Only a replay finds these: a failed append was stored after all, or a restore has lost entries.
+            State::Abandoning | State::Abandoned => {}
+            _ if has_gap && chunk.published_ms >= self.since_ms => self.abandon(key),
+            _ if chunk.is_last => self.complete(key),
+            _ => {
+                self.messages.set_state(key, State::Open);
+                self.wait_for(key, chunk.sender, producer, host);
+            }
+        }
+        self.journal.count_chunk(
+            position,
+            host.time().instant.after(host.timeout() / SAVE_DIVISOR),
+        );
+        self.refresh();
+    }
+
+    /// Adds a chunk that dispatch has read and that the index lacks.
+    pub fn on_read(&mut self, position: Position, chunk: &Chunk, host: &impl Host) {
+        let key = self.messages.add(position, chunk);
+        let state = self.messages.get(key).map(|it| it.state);
+        match state {
+            Some(State::PartlyRead | State::Fragment) if chunk.is_last => self.complete(key),
+            Some(State::PartlyRead | State::Fragment) => {
+                self.messages.set_state(key, State::PartlyRead);
+                // The rest of a copy may still be unread, so it must not be given up at once.
+                let sender = Some(chunk.sender).filter(|it| *it != Sender::Broker);
+                self.wait_for(key, sender.unwrap_or(Sender::Client), None, host);
+            }
+            _ => {}
+        }
+        self.refresh();
+    }
+
+    /// Call for every published entry. A relay sends in order, so a message that its source has left
+    /// far behind will not be continued. Its timeout starts only then, because the relay may be away.
+    pub fn on_published(&mut self, entry: &[u8], host: &impl Host) {
+        let Some((sender, time_ms)) = self.has_relayed.then(|| as_relayed(entry)).flatten() else {
+            return;
+        };
+        let distance_ms = u64::try_from(2 * host.timeout().as_millis()).unwrap_or(u64::MAX);
+        for (key, waiting) in &mut self.incomplete {
+            if let Some(message) = self.messages.get(*key).filter(|it| it.sender == sender) {
+                let since_ms = *waiting
+                    .followed_at_ms
+                    .get_or_insert(time_ms.max(message.published_ms));
+                if time_ms > since_ms.saturating_add(distance_ms) {
+                    waiting
+                        .until
+                        .get_or_insert(host.time().instant.after(host.timeout()));
+                }
+            }
+        }
+        self.refresh();
+    }
+
+    /// Call when a producer is removed. One that its client has closed is unlikely to return.
+    pub fn on_producer_removed(&mut self, producer: Producer, is_closed: bool, host: &impl Host) {
+        let now = host.time().instant;
+        for (key, waiting) in self
+            .incomplete
+            .iter_mut()
+            .filter(|(_, it)| it.producer == Some(producer))
+        {
+            match self.messages.get(*key).map(|it| it.sender) {
+                Some(Sender::Broker) => waiting.until = Some(now),
+                Some(Sender::Client) if is_closed => {
+                    waiting.until = waiting
+                        .until
+                        .min(Some(now.after(host.timeout() / CLOSED_DIVISOR)));
+                }
+                _ => {}
+            }
+        }
+        self.refresh();
+    }
+
+    /// Call while the topic takes no more entries.
+    pub fn on_terminated(&mut self, host: &impl Host) {
+        if self.has_relayed {
+            self.incomplete
+                .values_mut()
+                .for_each(|it| _ = it.until.get_or_insert(host.time().instant));
+            self.refresh();
+        }
+    }
+
+    fn wait_for(&mut self, key: Key, sender: Sender, producer: Option<Producer>, host: &impl Host) {
+        let now = host.time().instant;
+        let until = match sender {
+            Sender::Relay(_) => None,
+            Sender::Broker if producer.is_none() => Some(now),
+            Sender::Client | Sender::Broker => Some(now.after(host.timeout())),
+        };
+        self.incomplete.insert(
+            key,
+            Waiting {
+                until,
+                producer,
+                followed_at_ms: None,
+            },
+        );
+    }
+
+    fn complete(&mut self, key: Key) {
+        self.incomplete.remove(&key);
+        self.messages.set_state(key, State::Complete);
+    }
+
+    fn give_up(&mut self, key: Key) {
+        match self.messages.get(key).map(|it| it.state) {
+            Some(State::Open) => self.abandon(key),
+            Some(State::PartlyRead) => self.messages.set_state(key, State::Fragment),
+            _ => {}
+        }
+        self.incomplete.remove(&key);
+    }
+
+    /// No cursor may pass the message before this is stored, or a load would accept its last chunk.
+    fn abandon(&mut self, key: Key) {
+        self.incomplete.remove(&key);
+        self.messages.set_state(key, State::Abandoning);
+        self.abandoning.0.push(key);
+        self.journal.request();
+    }
+
+    fn refresh(&mut self) {
+        let keys = self.incomplete.keys();
+        let open = keys
+            .filter_map(|key| self.messages.get(*key))
+            .filter(|it| it.state == State::Open);
+        self.has_relayed = open.clone().any(|it| matches!(it.sender, Sender::Relay(_)));
+        // Consumers would get the chunks of one that is being abandoned, but must not wait for a store.
+        let abandoning = self
+            .abandoning
+            .0
+            .iter()
+            .filter(|_| !self.journal.has_failed());
+        let open = open.chain(abandoning.filter_map(|key| self.messages.get(*key)));
+        self.open_copy = open
+            .filter(|it| it.sender == Sender::Broker)
+            .map(ChunkedMessage::first)
+            .min();
+        self.timeout_at = self.incomplete.values().filter_map(|it| it.until).min();
+    }
+
+    /// Forgets the complete messages that end at or before `position`.
+    pub fn on_trimmed(&mut self, position: Position) {
+        self.messages
+            .retain(|it| it.state != State::Complete || it.last() > position);
+    }
+
+    /// Forgets old messages if there are too many.
+    pub fn evict(&mut self, is_in_use: impl Fn(&ChunkedMessage) -> bool) {
+        if self.messages.chunk_count() <= self.chunks_max {
+            return;
+        }
+        let all = self.messages.between(Position::EARLIEST, Position::LATEST);
+        let limit = all
+            .rev()
+            .nth(CHUNKS_KEPT)
+            .map_or(Position::EARLIEST, |it| it.0);
+        self.messages.retain(|it| {
+            let has_ended = matches!(
+                it.state,
+                State::Complete | State::Abandoned | State::Fragment
+            );
+            !has_ended || it.last() > limit || is_in_use(it)
+        });
+        self.chunks_max = 2 * self.messages.chunk_count().max(CHUNKS_KEPT);
+    }
+
+    /// Gives up the messages whose time is over, and starts the reads and writes that are due. With
+    /// `is_closing`, stores what a load would otherwise replay. A message with a `pending` chunk stays,
+    /// because its producer may be about to get the last receipt.
+    pub fn drive<'a>(
+        &mut self,
+        ranges: &EntryRanges,
+        is_closing: bool,
+        pending: impl Iterator<Item = &'a Chunk>,
+        host: &mut impl Host,
+    ) {
+        if self.replay.is_some() {
+            return self.read_next(ranges, host);
+        }
+        let now = host.time().instant;
+        let surplus = self.incomplete.len().saturating_sub(INCOMPLETE_MAX);
+        if surplus > 0 || self.timeout_at.is_some_and(|at| at <= now) {
+            let busy = BTreeSet::from_iter(pending.map(|chunk| chunk.name));
+            let mut all = Vec::from_iter(
+                self.incomplete
+                    .iter()
+                    .map(|(key, it)| (it.until.unwrap_or(Instant(u64::MAX)), *key)),
+            );
+            all.sort_unstable();
+            for (_, (_, key)) in all
+                .into_iter()
+                .enumerate()
+                .take_while(|(count, (at, _))| *count < surplus || *at <= now)
+            {
+                match self
+                    .incomplete
+                    .get_mut(&key)
+                    .filter(|_| busy.contains(&key.0))
+                {
+                    Some(waiting) => waiting.until = Some(now.after(RETRY_AFTER)),
+                    None => self.give_up(key),
+                }
+            }
+            self.refresh();
+        }
+        if is_closing {
+            self.journal.flush();
+        }
+        if self.journal.write(host, || {
+            format::encode(self.covered, self.since_ms, &self.messages)
+        }) {
+            self.abandoning.1 = self.abandoning.0.len();
+        }
+    }
+
+    /// Handles the result of a write. Returns how many messages it has made abandoned.
+    pub fn on_saved(
+        &mut self,
+        op_id: OpId,
+        result: Result<(), LogError>,
+        host: &mut impl Host,
+    ) -> u64 {
+        let is_saved = self.journal.on_saved(op_id, result, host);
+        let count = if is_saved {
+            std::mem::take(&mut self.abandoning.1)
+        } else {
+            0
+        };
+        for key in self.abandoning.0.drain(..count) {
+            self.messages.set_state(key, State::Abandoned);
+            if let Some(message) = self.messages.get(key) {
+                let (first, stored) = (message.first(), message.chunks.len());
+                host.warn(format!(
+                    "the chunked message at {first} is abandoned after {stored} chunks, because its producer \
+                     has not sent the rest; no consumer gets it (hulse.chunkedMessageTimeoutSeconds)"
+                ));
+            }
+        }
+        self.refresh();
+        count as u64
+    }
+
+    fn replay_rest(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
+        self.replay = ranges.next_valid(self.covered).map(|_| Replay::default());
+        self.read_next(ranges, host);
+        self.refresh();
+    }
+
+    fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
+        let Some(replay) = &mut self.replay else {
+            return;
+        };
+        replay.retry_at.take_if(|at| *at <= host.time().instant);
+        if replay.in_flight.is_none() && replay.retry_at.is_none() {
+            replay.in_flight = Some(host.log(|op_id| LogRequest::Read {
+                op_id,
+                from: ranges.next_valid(self.covered).unwrap_or(ranges.end()),
+                until: ranges.end(),
+                entries_max: 1000,
+                bytes_max: 5 * 1024 * 1024,
+            }));
+        }
+    }
+
+    /// Whether this read is the replay's.
+    #[must_use]
+    pub fn awaits_read(&self, op_id: OpId) -> bool {
+        self.replay
+            .as_ref()
+            .is_some_and(|it| it.in_flight == Some(op_id))
+    }
+
+    /// Handles a read of the replay.
+    ///
+    /// # Errors
+    ///
+    /// It failed, and will be repeated.
+    pub fn on_replayed(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ranges: &EntryRanges,
+        host: &mut impl Host,
+    ) -> Result<(), LogError> {
+        let entries = match result {
+            // They have been trimmed meanwhile.
+            _ if ranges.next_valid(self.covered).is_none() => Vec::new(),
+            Ok(entries) => entries,
+            // The index must not keep a topic closed that could be read from elsewhere.
+            Err(LogError::Damaged(_)) => {
+                self.since_ms = host.time().wall.0;
+                Vec::new()
+            }
+            Err(error) => {
+                let retry_at = Some(host.time().instant.after(RETRY_AFTER));
+                self.replay = Some(Replay {
+                    in_flight: None,
+                    retry_at,
+                });
+                return Err(error);
+            }
+        };
+        if !damaged.is_empty() {
+            self.since_ms = host.time().wall.0;
+        }
+        for StoredEntry { position, body } in &entries {
+            self.record(
+                (*position, body.len() as u64),
+                Chunk::of(body).as_ref(),
+                None,
+                host,
+            );
+        }
+        let read = entries.iter().map(|entry| &entry.position).chain(damaged);
+        self.covered = read.max().copied().unwrap_or(ranges.end());
+        self.replay_rest(ranges, host);
+        Ok(())
+    }
+}

@@ -1,0 +1,24 @@
+//! Which entries of a topic form one chunked message.
+//!
+//! A [`ChunkedMessage`] has its positions, and is open, complete or abandoned. The topic's
+//! [`ChunkIndex`] learns them from the chunks that are published, and keeps them across loads. So
+//! publishing can tell a resent chunk, and a cursor can move by whole messages without reading.
+//!
+//! The index may lack old messages: those from before it existed, and those beyond its limit.
+//! Dispatch adds them when it reads them.
+//!
+//! The topic's tests cover this crate.
+
+mod chunk;
+mod format;
+mod index;
+mod journal;
+mod message;
+mod messages;
+
+pub use chunk::{Chunk, Sender};
+pub use index::{ChunkIndex, Host, Verdict};
+pub use message::{ChunkedMessage, State};
+
+/// The cursor that keeps the index.
+pub const CURSOR_NAME: &str = "__hulse_chunks";

@@ -1,0 +1,850 @@
+//! The dispatch loop: reads messages, and decides for each whether it is delivered or waits.
+
+use super::filtering::Filtered;
+use super::mode::Mode;
+use super::outstanding::{Begun, Row, State, Wait};
+use super::permits::{Disposition, PermitCost, compute_cost};
+use super::reader::{ReadType, Source};
+use super::{Dispatcher, PLACEHOLDER_POSITION, TopicView};
+use crate::TopicSettings;
+use crate::context::{ClientKey, Context};
+use crate::replicated_subscriptions::markers::Marker;
+use crate::subscription::admin::is_replicated;
+use bytes::Bytes;
+use hulse_chunks::{ChunkedMessage, State as Chunks};
+use hulse_events::{Delivery, LogError, LogRequest, SessionEvent, StoredEntry};
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::replication::origin;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Collects the deliveries of one dispatch pass into one event per consumer.
+type Outbox = BTreeMap<ClientKey, Vec<Delivery>>;
+
+impl Dispatcher {
+    /// Delivers and reads as far as permits, credit and limits allow.
+    pub fn dispatch(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        if self.outstanding.has_begun() {
+            self.outstanding
+                .end_begun(|sent| self.cursor.is_acked(sent, view));
+        }
+        loop {
+            let mut outbox = Outbox::default();
+            while self.step(view, ctx, &mut outbox) {}
+            self.send(outbox, ctx);
+            if self.finishing.is_none() || !self.end_finishing(view, ctx) {
+                break;
+            }
+        }
+        if self.outstanding.has_begun()
+            && self.reader.is_intact()
+            && self.next_undecided(view).is_none()
+            && view.max_read_position == Position::LATEST
+        {
+            self.discard_fragments(view, ctx);
+        }
+        let is_polled = self.mode.is_shared() && !self.consumers.is_empty();
+        self.delayed
+            .update(is_polled, self.cursor.get_mut(), view, ctx.now);
+    }
+
+    /// Acknowledges the begun messages that the index has given up on. It does not know whether their
+    /// rest is in the log, but this subscription has read all of that.
+    fn discard_fragments(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        let sent = self
+            .outstanding
+            .begun()
+            .filter(|(sent, _)| !self.delayed.is_indexed(*sent, view));
+        for chunks in Vec::from_iter(sent.filter_map(|(sent, _)| view.chunks?.fragment(sent))) {
+            chunks
+                .iter()
+                .for_each(|chunk| self.discard(*chunk, view, ctx));
+            let (topic, name, first) = (view.topic, &self.name, chunks[0]);
+            ctx.report(format!("{topic}: subscription '{name}': the chunked message at {first} has no end, and is skipped"));
+        }
+        self.outstanding
+            .end_begun(|sent| self.cursor.is_acked(sent, view));
+    }
+
+    fn send(&mut self, outbox: Outbox, ctx: &mut Context<'_>) {
+        if let (Mode::Shared(round_robin), false) = (&mut self.mode, outbox.is_empty()) {
+            round_robin.end_batch();
+        }
+        for ((session, consumer_id), deliveries) in outbox {
+            ctx.send_event(
+                session,
+                SessionEvent::Deliver {
+                    consumer_id,
+                    deliveries,
+                },
+            );
+        }
+    }
+
+    /// One step; false when there is nothing to do until something changes.
+    fn step(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>, outbox: &mut Outbox) -> bool {
+        let (may_start, has_begun) = (self.may_start(view), self.outstanding.has_begun());
+        if !(may_start || has_begun) || self.finishing.is_none() && self.check_throttled(ctx) {
+            return false;
+        }
+        if self.reader.head(Source::Replayed).is_some() {
+            return self.dispatch_head(Source::Replayed, may_start, view, ctx, outbox);
+        }
+        if has_begun && self.read_chunks(self.reader.offered_to(), view, ctx) {
+            return false;
+        }
+        if may_start && self.start_messages(view, ctx, outbox) {
+            return true;
+        }
+        // No limit holds back the rest of a begun message. Only the active consumer needs log order.
+        if has_begun && self.mode.is_shared() {
+            self.read_chunks(Position::LATEST, view, ctx);
+        }
+        false
+    }
+
+    /// Whether a consumer could be sent a message that it has not begun.
+    pub(super) fn may_start(&self, view: &TopicView<'_>) -> bool {
+        let is_allowed = match (&self.mode, &self.finishing) {
+            (Mode::Redrive(_), _) => return !self.is_paused,
+            // The rest of its messages comes in log order, with the entries between.
+            (Mode::SingleActive(_), Some(_)) => self.can_finish(view),
+            (_, finishing) => finishing.is_none() && !self.is_paused,
+        };
+        is_allowed
+            && self
+                .mode
+                .eligible(&self.consumers)
+                .iter()
+                .any(|it| it.is_available())
+    }
+
+    fn start_messages(
+        &mut self,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> bool {
+        let (settings, is_by_key) = (view.settings, self.mode.keys().is_some());
+        let has_ready = self.outstanding.ready_count() > 0;
+        // With keys, what has been read goes on to its queue: a consumer may be waiting for it.
+        if !self.consumers.is_limit_reached()
+            && (is_by_key || !has_ready && !self.has_too_many_retried(settings))
+        {
+            if self.mode.is_shared()
+                && !has_ready
+                && self.look_ahead(settings) > 0
+                && self.requeue_due(view, ctx)
+            {
+                return true;
+            }
+            if self.reader.head(Source::New).is_some() {
+                return self.dispatch_head(Source::New, true, view, ctx, outbox);
+            }
+        }
+        if self.reader.is_idle() {
+            self.read_next(view, ctx);
+        }
+        false
+    }
+
+    /// Updates `throttled_until` and returns whether a dispatch rate limit blocks delivery.
+    fn check_throttled(&mut self, ctx: &Context<'_>) -> bool {
+        let (now, shared) = (ctx.now.instant, &ctx.shared.dispatch_limiter);
+        let until = self
+            .throttle
+            .blocked_until(now)
+            .max(shared.blocked_until(now).filter(|_| !self.is_replicator()));
+        if until.is_some() && self.throttled_until.is_none_or(|before| before <= now) {
+            self.throttle
+                .count_blocking(now, &mut self.totals.throttled_by_subscription);
+            shared.count_blocking(now, &mut self.totals.throttled_by_topic);
+        }
+        self.throttled_until = until;
+        until.is_some()
+    }
+
+    /// Queues the delayed messages that are due, up to one read's worth. Returns whether it did.
+    fn requeue_due(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> bool {
+        if let Some(passed) =
+            self.delayed
+                .skip_indexed(self.reader.read_to(), self.cursor.get(), view)
+        {
+            self.reader.advance(passed, []);
+        }
+        let reader = (self.reader.offered_to(), self.mode.keys().is_some());
+        for (position, bytes) in
+            self.delayed
+                .take_due(reader, self.cursor.get(), &self.name, view, ctx)
+        {
+            let row = self.outstanding.get(position);
+            if row.is_none_or(|row| row.state == State::Unread) {
+                self.requeue(position, row.unwrap_or(Row::ready(bytes)), view.settings);
+            }
+        }
+        self.outstanding.ready_count() > 0
+    }
+
+    /// Decides on the entry at the head of a buffer. Returns false if it must stay there for now.
+    fn dispatch_head(
+        &mut self,
+        source: Source,
+        may_start: bool,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> bool {
+        let Some(entry) = self.reader.head(source) else {
+            return false;
+        };
+        let (position, bytes) = (entry.position, entry.body.len());
+        if self.cursor.is_acked(position, view) {
+            self.pass_over(position, view);
+            return self.reader.pop(source).is_some();
+        }
+        if self.is_replicator() {
+            return self.replicate_head(ctx, outbox);
+        }
+        let message = view.message(position);
+        if let Some(message) =
+            message.filter(|it| it.first() < position || it.state() == Chunks::Abandoned)
+        {
+            return self.dispatch_chunk(source, (position, message), view, ctx, outbox);
+        }
+        let previous = self.outstanding.get(position);
+        let is_expected = match (source, previous.map(|row| row.state)) {
+            (Source::Replayed, state) => may_start && state == Some(State::Ready),
+            (Source::New, None | Some(State::Unread)) => {
+                !(self.mode.is_shared() && self.delayed.is_indexed(position, view))
+            }
+            (Source::New, _) => false,
+        };
+        if !is_expected {
+            return self.reader.pop(source).is_some();
+        }
+        if self.cursor.is_held_cumulatively(position) {
+            return false;
+        }
+        let (hasher, is_held) = (
+            self.mode.hasher(&self.consumers),
+            self.cursor.is_held(position),
+        );
+        let remaining = self
+            .cursor
+            .without_held(position, self.cursor.delivered_ack_set(position));
+        let (cost, is_held) = match compute_cost(&entry.body, remaining, hasher, &self.name) {
+            Disposition::Deliver(cost) => (cost, false),
+            Disposition::FullyAcked if is_held => {
+                match compute_cost(&entry.body, None, hasher, &self.name) {
+                    Disposition::Deliver(cost) => (cost, true),
+                    _ => return self.reader.pop(source).is_some(),
+                }
+            }
+            Disposition::Marker | Disposition::FullyAcked => {
+                if let Some(entry) = self.reader.pop(source) {
+                    self.cache_snapshot(&entry, ctx);
+                }
+                self.discard(position, view, ctx);
+                return true;
+            }
+        };
+        if cost.is_chunk && view.chunks.is_none_or(|index| !index.contains(position)) {
+            ctx.shared.unknown_chunk = Some(Box::new(entry.clone()));
+            return false;
+        }
+        if !is_held && self.filters.apply(view.settings) && !matches!(self.mode, Mode::Redrive(_)) {
+            match self.filter(entry.clone(), view, ctx) {
+                Filtered::Unchanged => {}
+                Filtered::Changed => return true,
+                Filtered::Deferred => return false,
+            }
+        }
+        let mut row = Row::read(&cost, bytes, previous);
+        let is_outside = hasher.is_some()
+            && !self.mode.is_shared()
+            && !self.consumers.iter().any(|it| it.has_hash(cost.hash));
+        if !self.mode.is_shared() {
+            row.hash = 0;
+        }
+        let waits = if self.mode.is_shared() && self.delayed.delay(position, &cost, bytes, ctx) {
+            State::Unread
+        } else if is_held && self.mode.is_shared() {
+            State::Waiting(Wait::Transaction)
+        } else if is_held || is_outside || message.is_some_and(|it| self.would_be_cut(it, view)) {
+            State::Unread
+        } else if matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(position, &row) {
+            State::Waiting(Wait::DeadLetter)
+        } else {
+            return self.route(source, (row, cost), view, ctx, outbox);
+        };
+        self.set_row(position, row.with(waits), view.settings);
+        self.reader.pop(source).is_some()
+    }
+
+    /// Delivers the head if its consumer can take it. A key waits in its queue, and lets others pass.
+    fn route(
+        &mut self,
+        source: Source,
+        (row, cost): (Row, PermitCost),
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> bool {
+        let Some(position) = self.reader.head(source).map(|entry| entry.position) else {
+            return false;
+        };
+        let chosen = self.choose(&row, view.settings);
+        let keys = self.mode.keys();
+        let is_behind = keys.is_some_and(|keys| keys.has_earlier(row.hash, position))
+            || self.outstanding.has_begun()
+                && chosen.is_some_and(|at| self.owes_chunk_before(at, position, view));
+        let Some(at) = chosen.filter(|_| !is_behind) else {
+            let steps_aside = keys.is_some() || is_behind && source == Source::Replayed;
+            if steps_aside {
+                self.reader.pop(source);
+                self.requeue(position, row, view.settings);
+            }
+            return steps_aside;
+        };
+        let Some((entry, consumer)) = self
+            .reader
+            .pop(source)
+            .zip(self.consumers.get(at).map(|it| it.client_key))
+        else {
+            return false;
+        };
+        let is_whole =
+            !cost.is_chunk || view.message(position).is_none_or(|it| it.end() == position);
+        self.emit(at, entry, cost, row.redeliveries, ctx, outbox);
+        let state = match source {
+            _ if self.mode.is_shared() => Some(State::Delivered(consumer)),
+            Source::Replayed => Some(State::Resent {
+                after: self.reader.offered_to(),
+                order: self.outstanding.next_order(),
+            }),
+            Source::New => None,
+        };
+        if let Some(state) = state {
+            let was_sent_whole = row.was_sent_whole || is_whole;
+            self.set_row(
+                position,
+                Some(Row {
+                    state,
+                    was_sent_whole,
+                    ..row
+                }),
+                view.settings,
+            );
+        }
+        if !is_whole {
+            let begun = Begun {
+                consumer,
+                first: position,
+                bytes: row.bytes,
+                sent_at: ctx.now.instant,
+            };
+            self.outstanding.set_begun(position, Some(begun));
+        }
+        true
+    }
+
+    fn choose(&mut self, row: &Row, settings: &TopicSettings) -> Option<usize> {
+        // Waiting consumers take turns entry by entry, however many entries were stored together.
+        let batch_max = if self.reader.is_tailing() {
+            1
+        } else {
+            settings.round_robin_entries_max.max(1)
+        };
+        self.mode
+            .choose((row.bytes as usize, row.hash), &self.consumers, batch_max)
+    }
+
+    /// Whether a message would overtake one that this consumer has begun, where order matters.
+    fn owes_chunk_before(&self, at: usize, position: Position, view: &TopicView<'_>) -> bool {
+        let (client_key, passed) = (
+            self.consumers.get(at).map(|it| it.client_key),
+            self.reader.offered_to(),
+        );
+        let mut owed = self
+            .owed_chunks(view)
+            .filter(|(begun, _)| Some(begun.consumer) == client_key);
+        !matches!(self.mode, Mode::Shared(_))
+            && owed.any(|(_, rest)| rest[0] < position && rest[0] <= passed)
+    }
+
+    /// The begun messages that have more chunks in the log, with those.
+    pub(super) fn owed_chunks<'a>(
+        &self,
+        view: &TopicView<'a>,
+    ) -> impl Iterator<Item = (Begun, &'a [Position])> {
+        let all = self
+            .outstanding
+            .begun()
+            .filter_map(|(sent, begun)| Some((begun, view.message(sent)?.after(sent))));
+        all.filter(|(_, rest)| !rest.is_empty())
+    }
+
+    /// Sends a later chunk to the consumer that has the one before. Any other follows its message's
+    /// first chunk: it is read again when that is delivered, and acknowledged if that is.
+    fn dispatch_chunk(
+        &mut self,
+        source: Source,
+        (position, message): (Position, &ChunkedMessage),
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> bool {
+        // The delayed index gives each chunk a row.
+        if source == Source::Replayed && self.outstanding.state(position) == Some(State::Ready) {
+            self.set_row(position, None, view.settings);
+        }
+        let previous = message.before(position).unwrap_or(position);
+        if message.state() == Chunks::Abandoned || self.cursor.is_acked(previous, view) {
+            self.discard(position, view, ctx);
+            return self.reader.pop(source).is_some();
+        }
+        let begun = self.outstanding.begun_at(previous);
+        let at = begun.and_then(|begun| self.consumers.index_of(begun.consumer));
+        let Some((begun, at)) = begun.zip(at.filter(|at| self.consumers[*at].can_continue()))
+        else {
+            let must_wait = begun.is_some() && source == Source::New && !self.mode.is_shared();
+            return !must_wait && self.reader.pop(source).is_some();
+        };
+        let Some(entry) = self.reader.pop(source) else {
+            return false;
+        };
+        let (row, is_last) = (self.outstanding.get(begun.first), position == message.end());
+        let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
+        let cost = PermitCost {
+            is_chunk: true,
+            ..PermitCost::ONE
+        };
+        self.emit(
+            at,
+            entry,
+            cost,
+            row.map_or(0, |row| row.redeliveries),
+            ctx,
+            outbox,
+        );
+        if let Some(row) = row.filter(|row| row.holder().is_some()) {
+            let (messages, was_sent_whole) = (row.messages + 1, row.was_sent_whole || is_last);
+            self.set_row(
+                begun.first,
+                Some(Row {
+                    messages,
+                    was_sent_whole,
+                    ..row
+                }),
+                view.settings,
+            );
+        }
+        self.outstanding.set_begun(previous, None);
+        self.finishing
+            .iter_mut()
+            .for_each(|it| it.on_chunk_sent(ctx.now.instant));
+        let begun = Begun {
+            bytes,
+            sent_at: ctx.now.instant,
+            ..begun
+        };
+        self.outstanding
+            .set_begun(position, (!is_last).then_some(begun));
+        true
+    }
+
+    fn emit(
+        &mut self,
+        at: usize,
+        entry: StoredEntry,
+        cost: PermitCost,
+        redeliveries: u32,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) {
+        let bytes = entry.body.len() as u64;
+        let messages = if ctx.config.settings.throttle_by_entries {
+            1
+        } else {
+            u64::from(cost.permits)
+        };
+        self.totals.messages_out += u64::from(cost.batch_size);
+        self.totals.bytes_out += bytes;
+        self.consume_rate(messages, bytes, ctx);
+        if let Some(consumer) = self.consumers.select(at) {
+            let delivery = consumer.debit(entry, cost, redeliveries, ctx.now);
+            outbox
+                .entry(consumer.client_key)
+                .or_default()
+                .push(delivery);
+        }
+    }
+
+    fn consume_rate(&mut self, messages: u64, bytes: u64, ctx: &mut Context<'_>) {
+        self.throttle.consume(messages, bytes, ctx.now.instant);
+        ctx.shared
+            .dispatch_limiter
+            .consume(messages, bytes, ctx.now.instant);
+        if ctx.shared.dispatch_limiter.is_limited() {
+            ctx.shared.last_dispatched = Some(Arc::clone(&self.name));
+        }
+    }
+
+    /// Acknowledges the messages of an entry that a filter rejects, so that only the rest cost permits.
+    fn filter(
+        &mut self,
+        entry: StoredEntry,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> Filtered {
+        let wanted = self
+            .cursor
+            .without_held(entry.position, self.cursor.remaining(entry.position));
+        let (left, rejected) =
+            match self
+                .filters
+                .evaluate(&entry, wanted, view.settings, ctx.now.instant)
+            {
+                Ok(result) => result,
+                Err(outcome) => return outcome,
+            };
+        if view.settings.throttle_filtered_entries {
+            // If any message remains, the bytes are counted on delivery.
+            let bytes = if left.is_empty() { entry.body.len() } else { 0 };
+            self.consume_rate(u64::from(rejected), bytes as u64, ctx);
+        }
+        // A batch that is too large for an ack set is delivered whole.
+        self.discard_all_but(
+            entry.position,
+            Some(left).filter(|left| !left.is_empty()),
+            view,
+            ctx,
+        );
+        Filtered::Changed
+    }
+
+    /// Sends the next entry to a replicator, if its window has room.
+    fn replicate_head(&mut self, ctx: &Context<'_>, outbox: &mut Outbox) -> bool {
+        let bytes = self
+            .reader
+            .head(Source::New)
+            .map_or(0, |entry| entry.body.len());
+        let consumer = self
+            .consumers
+            .first_mut()
+            .filter(|it| it.has_capacity_for(bytes));
+        let Some((consumer, entry)) =
+            consumer.and_then(|it| Some((it, self.reader.pop(Source::New)?)))
+        else {
+            return false;
+        };
+        // An entry that came from another cluster is not sent on.
+        let is_local = |headers: EntryHeaders<'_>| origin(headers.metadata).cluster.is_none();
+        if self.throttle.is_limited() && EntryHeaders::parse(&entry.body).map_or(true, is_local) {
+            self.throttle.consume(1, bytes as u64, ctx.now.instant);
+        }
+        let delivery = consumer.debit(entry, PermitCost::ONE, 0, ctx.now);
+        outbox
+            .entry(consumer.client_key)
+            .or_default()
+            .push(delivery);
+        true
+    }
+
+    /// Delivers a message of a non-persistent topic to a consumer that is available now. Returns
+    /// false if it is dropped.
+    pub fn dispatch_non_persistent(
+        &mut self,
+        body: &Bytes,
+        messages: u64,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let (settings, mut cost) = (&ctx.config.settings, PermitCost::ONE);
+        if !self.is_replicator() {
+            let remaining = self
+                .filters
+                .evaluate_at_once(body, settings, ctx.now.instant);
+            match compute_cost(
+                body,
+                remaining,
+                self.mode.hasher(&self.consumers),
+                &self.name,
+            ) {
+                Disposition::Deliver(found) => cost = found,
+                Disposition::Marker | Disposition::FullyAcked => return true,
+            }
+        }
+        let chosen = self.choose(&Row::read(&cost, body.len(), None), settings);
+        let Some(consumer) = chosen.and_then(|at| self.consumers.get_mut(at)) else {
+            self.totals.messages_dropped += messages;
+            return false;
+        };
+        if !matches!(self.mode, Mode::Replicator) {
+            self.totals.messages_out += u64::from(cost.batch_size);
+            self.totals.bytes_out += body.len() as u64;
+        }
+        let entry = StoredEntry {
+            position: PLACEHOLDER_POSITION,
+            body: body.clone(),
+        };
+        let outbox = Outbox::from([(
+            consumer.client_key,
+            vec![consumer.debit(entry, cost, 0, ctx.now)],
+        )]);
+        self.send(outbox, ctx);
+        true
+    }
+
+    /// Keeps a marker that dispatch has reached, if it is a snapshot of this cluster.
+    fn cache_snapshot(&mut self, entry: &StoredEntry, ctx: &Context<'_>) {
+        let settings = &ctx.config.settings.replicated_subscriptions;
+        if settings.is_enabled
+            && is_replicated(self.cursor.get())
+            && let Some(Marker::Snapshot { local, remote, .. }) = Marker::decode(&entry.body)
+            && !remote.contains_key(&settings.cluster)
+        {
+            let cache = self.snapshots.get_or_insert_default();
+            cache.insert(local, remote, settings.cached_snapshots_max);
+        }
+    }
+
+    /// Whether reading is paused because too many messages are in backoff or being dead-lettered.
+    pub(super) fn has_too_many_retried(&self, settings: &TopicSettings) -> bool {
+        self.outstanding.retried_count() >= settings.deferred_max.max(1)
+    }
+
+    /// How many more messages may wait for the consumers of their keys.
+    pub(super) fn look_ahead(&self, settings: &TopicSettings) -> usize {
+        let keys = self.mode.keys();
+        keys.map_or(usize::MAX, |keys| {
+            keys.look_ahead(&self.outstanding, self.consumers.len(), settings)
+        })
+    }
+
+    /// Whether no limit keeps new entries from being read.
+    pub(super) fn may_read_new(&self, settings: &TopicSettings) -> bool {
+        let is_full = self.has_too_many_retried(settings) || self.delayed.is_full(settings);
+        !is_full && !self.consumers.is_limit_reached() && self.look_ahead(settings) > 0
+    }
+
+    /// The first unread, unacknowledged entry, and the last readable one.
+    pub fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
+        let mut until = view.entry_ranges.last()?.min(view.max_read_position);
+        if let Mode::Redrive(redrive) = &self.mode {
+            until = until.min(redrive.until);
+        }
+        let from = self
+            .cursor()
+            .next_unacked(view.entry_ranges, self.reader.read_to())?;
+        (from <= until).then_some((from, until))
+    }
+
+    /// Reads as many entries as consumers can receive now: ready ones first, then new ones.
+    fn read_next(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        let (settings, has_ready) = (view.settings, self.outstanding.ready_count() > 0);
+        let may_read_new = !has_ready && self.may_read_new(settings);
+        if may_read_new
+            && let Some((bucket, block)) = self.cursor.next_block(&mut self.reader, view)
+        {
+            let request = |op_id| LogRequest::ReadBlock {
+                op_id,
+                bucket,
+                block,
+            };
+            return self
+                .reader
+                .read(ReadType::Compacted, &self.name, ctx, request);
+        }
+        let new = may_read_new.then(|| self.next_to_read(view)).flatten();
+        if let Some(keys) = self.mode.keys_mut().filter(|_| !has_ready) {
+            let waiting = keys.next_read(new.is_some(), &self.consumers, settings);
+            self.reader.replay(waiting, &self.name, ctx);
+        }
+        if !self.reader.is_idle() || !has_ready && new.is_none() {
+            return;
+        }
+        let (permits, credit) = match self.mode {
+            Mode::Redrive(_) => (u64::MAX, u64::MAX),
+            _ => self.consumers.capacity(settings),
+        };
+        let entries_max = permits.clamp(1, settings.read_entries_max.max(1).into()) as usize;
+        let bytes_max = credit.min(settings.read_bytes_max as u64) as usize;
+        let Some((from, until)) = new else {
+            let mut bytes = 0;
+            let ready = self
+                .outstanding
+                .ready()
+                .take(entries_max)
+                .enumerate()
+                .take_while(|(count, (_, row))| {
+                    bytes += row.bytes as usize;
+                    *count == 0 || bytes <= bytes_max
+                });
+            return self
+                .reader
+                .replay(ready.map(|it| it.1.0).collect(), &self.name, ctx);
+        };
+        let entries_max = entries_max.min(self.look_ahead(settings)) as u32;
+        let request = |op_id| LogRequest::Read {
+            op_id,
+            from,
+            until,
+            entries_max,
+            bytes_max,
+        };
+        self.reader
+            .read(ReadType::New { until }, &self.name, ctx, request);
+    }
+
+    /// Reads the chunks up to a position that consumers of begun messages can receive now. Returns
+    /// whether there are any.
+    fn read_chunks(
+        &mut self,
+        up_to: Position,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let (mut chosen, mut bytes) = (Vec::new(), 0);
+        for (begun, rest) in self.owed_chunks(view) {
+            let count = self
+                .consumers
+                .find(begun.consumer)
+                .map_or(0, |it| it.room_for_chunks(begun.bytes));
+            for chunk in rest.iter().take(count).take_while(|chunk| **chunk <= up_to) {
+                if chosen.len() < view.settings.read_entries_max.max(1) as usize
+                    && bytes < view.settings.read_bytes_max.max(1)
+                {
+                    chosen.push(*chunk);
+                    bytes += begun.bytes as usize;
+                }
+            }
+        }
+        chosen.sort_unstable();
+        let has_any = !chosen.is_empty();
+        self.reader.replay(chosen, &self.name, ctx);
+        has_any
+    }
+
+    /// Whether this is the read in flight for consumers.
+    pub fn awaits_read(&self, op_id: u64) -> bool {
+        self.reader.awaits(op_id)
+    }
+
+    /// Handles a block of the compacted ledger.
+    pub fn on_compacted_block(
+        &mut self,
+        op_id: u64,
+        result: Result<Bytes, LogError>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(read_type) = self.reader.finish(op_id, ctx) {
+            let result = self.cursor.on_block(result, &mut self.reader, view);
+            self.buffer_entries(read_type, result.map(|()| Vec::new()), &[], view, ctx);
+        }
+    }
+
+    /// Handles the result of a read.
+    pub fn on_read_complete(
+        &mut self,
+        op_id: u64,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: Vec<Position>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(positions) = self
+            .dead_letters
+            .as_mut()
+            .and_then(|it| it.finish_read(op_id))
+        {
+            self.on_damaged(damaged, view, ctx);
+            return self.on_dead_letters_read(positions, result, view, ctx);
+        }
+        match self.reader.finish(op_id, ctx) {
+            // A compaction has passed the read, and the log may have trimmed entries from it.
+            Some(ReadType::New { .. })
+                if self.cursor.is_before_horizon(self.reader.read_to(), view) => {}
+            Some(read_type) => {
+                self.buffer_entries(read_type, result, &damaged, view, ctx);
+                self.on_damaged(damaged, view, ctx);
+            }
+            None => {}
+        }
+    }
+
+    fn buffer_entries(
+        &mut self,
+        read_type: ReadType,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        match result {
+            Ok(entries) => {
+                self.cursor.track_read(&entries);
+                // Missing entries stay unacknowledged, and come again after the next rewind.
+                for position in self.reader.on_entries(read_type, entries, damaged) {
+                    self.pass_over(position, view);
+                }
+            }
+            Err(error) => {
+                let text = format!(
+                    "{}: subscription '{}': read failed: {error}; trying again",
+                    view.topic, self.name
+                );
+                if self.reader.on_failure(error, ctx.now.instant) {
+                    ctx.report(text);
+                }
+            }
+        }
+    }
+
+    /// Stops reading an entry that cannot be delivered.
+    fn pass_over(&mut self, position: Position, view: &TopicView<'_>) {
+        if self.outstanding.state(position) == Some(State::Ready) {
+            self.set_state(position, State::Unread, view.settings);
+        }
+        if let Some(previous) = view.message(position).and_then(|it| it.before(position)) {
+            self.outstanding.set_begun(previous, None);
+        }
+    }
+
+    /// Reports entries that storage has lost, and acknowledges them with `autoSkipNonRecoverableData`.
+    fn on_damaged(
+        &mut self,
+        mut damaged: Vec<Position>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let (topic, name) = (view.topic, self.name.clone());
+        self.totals.damaged_seen += damaged.len() as u64;
+        if !view.settings.skip_unreadable_entries {
+            for position in damaged
+                .into_iter()
+                .filter(|position| self.reader.note_damaged(*position))
+            {
+                ctx.report(format!(
+                    "{topic}: entry {position} is damaged and cannot be delivered to subscription \
+                     '{name}'; it stays unacknowledged and is tried again when a consumer subscribes. \
+                     To skip such entries permanently, set autoSkipNonRecoverableData=true"
+                ));
+            }
+            return;
+        }
+        damaged.retain(|position| !self.cursor().is_acked(*position));
+        damaged.sort_unstable();
+        damaged.dedup();
+        for run in damaged.chunk_by(|one, next| one.after() == *next) {
+            run.iter()
+                .for_each(|position| self.discard(*position, view, ctx));
+            let (first, last) = (run[0], run[run.len() - 1]);
+            ctx.report(format!(
+                "{topic}: entries {first} to {last} are damaged and lost to subscription '{name}': \
+                 the broker acknowledged them (autoSkipNonRecoverableData=true)"
+            ));
+        }
+    }
+}

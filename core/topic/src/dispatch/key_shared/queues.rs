@@ -1,0 +1,324 @@
+//! The queue of each hash: its messages that are ready or in backoff, in order.
+//!
+//! When a consumer has permits, only the queues that it may receive from are examined. When many
+//! messages wait, only the first of each hash have rows, and the rest are kept in a [`PackedQueue`].
+
+use super::packed_queue::PackedQueue;
+use crate::TopicSettings;
+use crate::dispatch::consumers::Consumers;
+use crate::dispatch::outstanding::Row;
+use hulse_cursor::Cursor;
+use hulse_model::Position;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+
+/// When a hash has no rows left, `unpacked_max / UNPACK_DIVISOR` more messages get one.
+const UNPACK_DIVISOR: usize = 10;
+
+/// Number of packed messages that use the memory of one with a row. Lower in tests.
+const PACKING_RATIO: usize = if cfg!(test) { 2 } else { 15 };
+
+/// The bytes and permits that an entry will cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::dispatch) struct EntrySize {
+    pub bytes: u32,
+    pub messages: u32,
+}
+
+impl EntrySize {
+    pub fn of(row: &Row) -> EntrySize {
+        EntrySize {
+            bytes: row.bytes,
+            messages: row.messages.max(1),
+        }
+    }
+}
+
+/// Bounded by the unacknowledged deliveries plus the look-ahead limit.
+#[derive(Debug, Default)]
+pub(in crate::dispatch) struct KeyQueues {
+    /// The messages with rows, and whether each is in backoff.
+    queued: BTreeMap<(u16, Position), (EntrySize, bool)>,
+    /// `Invariant:` a hash with packed messages also has one in `queued` that precedes them all.
+    packed: BTreeMap<u16, PackedQueue>,
+    packed_len: usize,
+    /// Upper bound on the packed messages that have been acknowledged.
+    packed_acked: usize,
+    /// How many more messages the current refill unpacks.
+    unpacking: usize,
+    /// The first message of each hash that can be delivered, by the index of its consumer.
+    heads: BTreeMap<usize, BTreeSet<(Position, u16)>>,
+    /// The place of each hash in `heads`.
+    indexed: BTreeMap<u16, (usize, Position)>,
+    /// The consumer that the last read ended with.
+    last_served: usize,
+    /// Beyond this many rows, further messages of the same hashes are packed.
+    unpacked_max: usize,
+}
+
+impl KeyQueues {
+    pub fn new(unpacked_max: usize) -> KeyQueues {
+        KeyQueues {
+            unpacked_max,
+            ..KeyQueues::default()
+        }
+    }
+
+    /// The messages that are not in backoff. Scans the rows.
+    pub fn ready_count(&self) -> usize {
+        self.queued.values().filter(|it| !it.1).count() + self.packed_len
+    }
+
+    /// Memory usage, in rows.
+    pub fn weight(&self) -> usize {
+        self.queued.len() + self.packed_len / PACKING_RATIO
+    }
+
+    /// The messages with rows of a hash, from a position on.
+    fn rows(
+        &self,
+        hash: u16,
+        from: Position,
+    ) -> impl DoubleEndedIterator<Item = (Position, EntrySize, bool)> {
+        let range = self.queued.range((hash, from)..=(hash, Position::LATEST));
+        range.map(|((_, position), (size, is_in_backoff))| (*position, *size, *is_in_backoff))
+    }
+
+    /// The first waiting message of a hash.
+    pub fn first_of(&self, hash: u16) -> Option<Position> {
+        if self.queued.is_empty() {
+            return None;
+        }
+        self.rows(hash, Position::EARLIEST).next().map(|it| it.0)
+    }
+
+    /// The first message of a hash that is in backoff, and holds up those after it.
+    pub fn first_in_backoff(&self, hash: u16) -> Option<Position> {
+        self.rows(hash, Position::EARLIEST)
+            .find(|it| it.2)
+            .map(|it| it.0)
+    }
+
+    /// The sizes of the ready messages that wait behind one in backoff, among those of `hashes`.
+    pub fn behind_backoff(
+        &self,
+        hashes: BTreeSet<u16>,
+        cursor: &Cursor,
+    ) -> impl Iterator<Item = EntrySize> {
+        let firsts = hashes
+            .into_iter()
+            .filter_map(|hash| Some((hash, self.first_in_backoff(hash)?)));
+        firsts.flat_map(move |(hash, first)| {
+            let packed = self
+                .packed
+                .get(&hash)
+                .into_iter()
+                .flat_map(PackedQueue::iter);
+            let packed = packed
+                .filter(move |(position, _)| *position > first && !cursor.is_acked(*position));
+            self.rows(hash, first)
+                .filter(|it| !it.2)
+                .map(|it| it.1)
+                .chain(packed.map(|it| it.1))
+        })
+    }
+
+    /// The hash of a packed message. Scans all of them.
+    pub fn find_packed(&self, position: Position) -> Option<u16> {
+        self.packed
+            .iter()
+            .find(|(_, packed)| packed.contains(position))
+            .map(|it| *it.0)
+    }
+
+    /// Call [`Self::reassign`] afterwards, as after [`Self::remove`].
+    pub fn insert(&mut self, hash: u16, position: Position, size: EntrySize, is_in_backoff: bool) {
+        self.queued.insert((hash, position), (size, is_in_backoff));
+    }
+
+    pub fn remove(&mut self, hash: u16, position: Position) {
+        self.queued.remove(&(hash, position));
+    }
+
+    /// Returns false if the message needs a row.
+    pub fn pack(&mut self, hash: u16, position: Position, size: EntrySize) -> bool {
+        let is_last = match self.packed.get(&hash) {
+            Some(packed) => packed.ends_before(position),
+            None => {
+                let mut rows = self.rows(hash, Position::EARLIEST);
+                self.queued.len() >= self.unpacked_max
+                    && rows.next_back().is_some_and(|last| last.0 < position)
+            }
+        };
+        if is_last {
+            self.packed.entry(hash).or_default().push(position, size);
+            self.packed_len += 1;
+        }
+        is_last
+    }
+
+    /// Call until it returns `None` after a message of the hash has left its queue.
+    pub fn unpack(&mut self, hash: u16) -> Option<(Position, EntrySize)> {
+        let first = self.packed.get(&hash)?.first()?;
+        if self.unpacking == 0 {
+            if self.first_of(hash).is_some_and(|row| row < first) {
+                return None;
+            }
+            self.unpacking = (self.unpacked_max / UNPACK_DIVISOR).max(2);
+        }
+        let packed = self.packed.get_mut(&hash)?;
+        let next = packed.pop();
+        (self.packed_len, self.unpacking) = (self.packed_len - 1, self.unpacking - 1);
+        if packed.len() == 0 {
+            self.packed.remove(&hash);
+            self.unpacking = 0;
+        }
+        next
+    }
+
+    pub fn drop_packed(&mut self) {
+        (self.packed, self.packed_len, self.packed_acked) = Default::default();
+    }
+
+    /// Scans only when half of the packed messages could be freed, which keeps acks amortized
+    /// constant time.
+    pub fn on_untracked_acks(&mut self, count: u64, cursor: &Cursor) {
+        self.packed_acked = self.packed_acked.saturating_add(count as usize);
+        if self.packed_acked <= self.packed_len / 2 {
+            return;
+        }
+        let all = std::mem::take(&mut self.packed);
+        self.drop_packed();
+        for (hash, packed) in all {
+            for (position, size) in packed.iter().filter(|it| !cursor.is_acked(it.0)) {
+                self.packed.entry(hash).or_default().push(position, size);
+                self.packed_len += 1;
+            }
+        }
+    }
+
+    /// Indexes the first message of a hash under the consumer that may receive it now.
+    pub fn reassign(&mut self, hash: u16, recipient: Option<usize>) {
+        let first = self
+            .rows(hash, Position::EARLIEST)
+            .next()
+            .filter(|it| !it.2);
+        let new = recipient.zip(first.map(|it| it.0));
+        let old = match new {
+            Some(new) => self.indexed.insert(hash, new),
+            None => self.indexed.remove(&hash),
+        };
+        if old == new {
+            return;
+        }
+        if let Some((at, position)) = new {
+            self.heads.entry(at).or_default().insert((position, hash));
+        }
+        if let Some((at, position)) = old
+            && let Some(heads) = self.heads.get_mut(&at)
+            && heads.remove(&(position, hash))
+            && heads.is_empty()
+        {
+            self.heads.remove(&at);
+        }
+    }
+
+    /// Call after the assignment has changed.
+    pub fn reassign_all(&mut self, recipient: impl Fn(u16) -> Option<usize>) {
+        let mut hashes = Vec::from_iter(self.queued.keys().map(|it| it.0));
+        hashes.dedup();
+        hashes
+            .into_iter()
+            .for_each(|hash| self.reassign(hash, recipient(hash)));
+    }
+
+    /// What a consumer may receive, in position order, which keeps the order of each key.
+    pub fn deliverable(&self, recipient: usize) -> impl Iterator<Item = (Position, EntrySize)> {
+        let mut heads = self
+            .heads
+            .get(&recipient)
+            .into_iter()
+            .flatten()
+            .copied()
+            .peekable();
+        let mut later = BinaryHeap::<Reverse<(Position, u16)>>::new();
+        std::iter::from_fn(move || {
+            let head = heads.next_if(|head| later.peek().is_none_or(|Reverse(other)| head < other));
+            let (position, hash) = head.or_else(|| Some(later.pop()?.0))?;
+            let mut rows = self.rows(hash, position);
+            let (_, size, _) = rows.next()?;
+            let packed = || self.packed.get(&hash).and_then(PackedQueue::first);
+            let next = rows
+                .next()
+                .filter(|next| !next.2 && packed().is_none_or(|first| next.0 < first));
+            later.extend(next.map(|next| Reverse((next.0, hash))));
+            Some((position, size))
+        })
+    }
+
+    /// Selects the messages of one read, visiting consumers round-robin. The result is sorted.
+    pub fn select(&mut self, consumers: &Consumers, settings: &TopicSettings) -> Vec<Position> {
+        let (entries_max, bytes_max) = (
+            settings.read_entries_max.max(1) as usize,
+            settings.read_bytes_max,
+        );
+        let (mut chosen, mut all_bytes, mut last) = (Vec::new(), 0usize, self.last_served);
+        let turns = self
+            .heads
+            .range(last + 1..)
+            .chain(self.heads.range(..=last));
+        let turns = turns.filter_map(|(at, _)| Some((*at, consumers.get(*at)?)));
+        for (at, consumer) in turns.filter(|(_, consumer)| consumer.is_available()) {
+            if chosen.len() >= entries_max || all_bytes >= bytes_max {
+                break;
+            }
+            let (mut messages, mut bytes) = (0u32, 0u32);
+            for (position, size) in self.deliverable(at).take(entries_max - chosen.len()) {
+                bytes = bytes.saturating_add(size.bytes);
+                let all = all_bytes.saturating_add(size.bytes as usize);
+                if !consumer.has_capacity_after(messages, bytes)
+                    || (all > bytes_max && !chosen.is_empty())
+                {
+                    break;
+                }
+                (messages, all_bytes, last) = (messages.saturating_add(size.messages), all, at);
+                chosen.push(position);
+            }
+        }
+        self.last_served = last;
+        chosen.sort_unstable();
+        chosen
+    }
+
+    /// Asserts that exactly `expected` are queued, each hash under its recipient.
+    pub fn check(
+        &self,
+        expected: BTreeSet<(u16, Position)>,
+        recipient: impl Fn(u16) -> Option<usize>,
+    ) {
+        // Invariant: the queues have the table's ready and backed-off messages.
+        assert!(
+            self.queued.keys().eq(&expected),
+            "the queues of keys do not match the table"
+        );
+        let mut rebuilt = KeyQueues {
+            queued: self.queued.clone(),
+            ..KeyQueues::default()
+        };
+        rebuilt.reassign_all(recipient);
+        // Invariant: each hash is indexed under its recipient.
+        assert!(
+            rebuilt.heads == self.heads,
+            "messages wait for the wrong consumer"
+        );
+        let is_led = |(hash, packed): (&u16, &PackedQueue)| {
+            self.first_of(*hash)
+                .is_some_and(|row| Some(row) < packed.first())
+        };
+        // Invariant: packed messages follow one with a row.
+        assert!(
+            self.packed.iter().all(is_led),
+            "packed messages are first in their queue"
+        );
+    }
+}

@@ -1,0 +1,338 @@
+//! The table of outstanding messages: those that were read, and are not acknowledged yet.
+
+use super::permits::PermitCost;
+use crate::context::ClientKey;
+use hulse_collections::SmallMap;
+use hulse_cursor::pending_acks::union;
+use hulse_events::transactions::TxnId;
+use hulse_model::{AckSet, Instant, Position};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Where an outstanding message is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// The reader or its delivery time will bring it again. The row keeps its redelivery count.
+    Unread,
+    /// It is read again and delivered when a consumer can take it.
+    Ready,
+    /// This Shared or Key_Shared consumer has it.
+    Delivered(ClientKey),
+    /// The active consumer got it again after an abort, when it had the entries up to `after`.
+    /// `order` counts these deliveries.
+    Resent {
+        after: Position,
+        order: u32,
+    },
+    Waiting(Wait),
+}
+
+/// What a message waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// The end of its redelivery backoff. With key ordering, later messages of its key wait too.
+    Backoff(Instant),
+    /// The end of the transactions that have acknowledged it.
+    Transaction,
+    /// Its turn to be copied to the dead-letter topic.
+    DeadLetter,
+    /// The receipt for that copy.
+    Copy,
+}
+
+/// A message, a batch, or a chunked message at the position of its first chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub state: State,
+    /// The size of its entry.
+    pub bytes: u32,
+    /// What is left of a batch, or how many chunks were delivered.
+    pub messages: u32,
+    /// 0 until it has been read.
+    pub batch_size: u32,
+    /// The hash of its key; 0 if unknown or not needed.
+    pub hash: u16,
+    /// Counts requests and aborts, but not disconnects.
+    pub redeliveries: u32,
+    /// A consumer has received all its chunks.
+    pub was_sent_whole: bool,
+}
+
+impl Row {
+    /// A ready message of which only the size is known.
+    pub fn ready(bytes: u32) -> Row {
+        Row {
+            state: State::Ready,
+            bytes,
+            messages: 1,
+            batch_size: 0,
+            hash: 0,
+            redeliveries: 0,
+            was_sent_whole: false,
+        }
+    }
+
+    /// The row of a message that has just been read, with the counts of its previous one.
+    pub fn read(cost: &PermitCost, bytes: usize, previous: Option<Row>) -> Row {
+        Row {
+            bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+            messages: cost.permits,
+            batch_size: cost.batch_size,
+            hash: cost.hash,
+            ..previous.unwrap_or(Row::ready(0))
+        }
+    }
+
+    /// The row in another state; `None` if that needs none.
+    pub fn with(self, state: State) -> Option<Row> {
+        // These outlive the consumers, and the next ones may hash keys differently.
+        let keeps_hash = !matches!(
+            state,
+            State::Unread | State::Waiting(Wait::DeadLetter | Wait::Copy)
+        );
+        let hash = if keeps_hash { self.hash } else { 0 };
+        (state != State::Unread || self.redeliveries > 0).then_some(Row {
+            state,
+            hash,
+            ..self
+        })
+    }
+
+    /// The consumer that has the message.
+    pub fn holder(&self) -> Option<ClientKey> {
+        match self.state {
+            State::Delivered(client_key) => Some(client_key),
+            _ => None,
+        }
+    }
+
+    /// Whether it has a place in the queue of its key.
+    pub fn is_in_key_queue(&self) -> bool {
+        self.hash != 0 && matches!(self.state, State::Ready | State::Waiting(Wait::Backoff(_)))
+    }
+
+    fn is_at_consumer(&self) -> bool {
+        matches!(self.state, State::Delivered(_) | State::Resent { .. })
+    }
+}
+
+/// A chunked message of which a consumer has the first chunks, and must get the others.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Begun {
+    pub consumer: ClientKey,
+    /// The position of its row.
+    pub first: Position,
+    /// The size of the chunk that was sent last, and when that was.
+    pub bytes: u32,
+    pub sent_at: Instant,
+}
+
+/// The rows, with an index for each state that is a queue.
+#[derive(Debug, Default)]
+pub(super) struct Outstanding {
+    rows: SmallMap<Position, Row>,
+    /// Ready messages without a hash. The others are in the queues of their keys.
+    ready: BTreeSet<Position>,
+    backoff: BTreeSet<(Instant, Position)>,
+    /// Also those that are being copied.
+    dead_letters: BTreeSet<Position>,
+    /// By the chunk that was sent last.
+    begun: BTreeMap<Position, Begun>,
+    /// The messages whose acks an open transaction was refused, and who sent those.
+    refused: BTreeMap<(TxnId, Position), ClientKey>,
+    /// Of a batch that returns to the active consumer, the messages that an abort gave back, unless all.
+    parts: BTreeMap<Position, AckSet>,
+    resent: u32,
+}
+
+impl Outstanding {
+    pub fn get(&self, position: Position) -> Option<Row> {
+        self.rows.get(&position).copied()
+    }
+
+    pub fn state(&self, position: Position) -> Option<State> {
+        self.rows.get(&position).map(|row| row.state)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (Position, &Row)> {
+        self.rows.iter().map(|(position, row)| (*position, row))
+    }
+
+    pub fn up_to(&self, last: Position) -> impl Iterator<Item = (Position, &Row)> {
+        self.iter()
+            .take_while(move |(position, _)| *position <= last)
+    }
+
+    /// Scans all rows.
+    pub fn positions(&self, matches: impl Fn(&Row) -> bool) -> Vec<Position> {
+        Vec::from_iter(self.iter().filter(|it| matches(it.1)).map(|it| it.0))
+    }
+
+    /// Replaces a row and returns the old one. Only for `Dispatcher::set_row`.
+    pub fn set(&mut self, position: Position, row: Option<Row>) -> Option<Row> {
+        let old = match row {
+            Some(row) => self.rows.insert(position, row),
+            None => self.rows.remove(&position),
+        };
+        if let Some(old) = &old {
+            self.index(position, old, false);
+            if self.has_begun()
+                && old.is_at_consumer()
+                && !row.is_some_and(|it| it.is_at_consumer())
+            {
+                self.begun.retain(|_, begun| begun.first != position);
+            }
+        }
+        match &row {
+            Some(row) => self.index(position, row, true),
+            None => _ = self.parts.remove(&position),
+        }
+        old
+    }
+
+    fn index(&mut self, position: Position, row: &Row, is_added: bool) {
+        match row.state {
+            State::Ready if row.hash == 0 => update(&mut self.ready, position, is_added),
+            State::Waiting(Wait::Backoff(until)) => {
+                update(&mut self.backoff, (until, position), is_added)
+            }
+            State::Waiting(Wait::DeadLetter | Wait::Copy) => {
+                update(&mut self.dead_letters, position, is_added)
+            }
+            _ => {}
+        }
+    }
+
+    /// The ready messages without a hash, in order.
+    pub fn ready(&self) -> impl Iterator<Item = (Position, Row)> {
+        self.ready
+            .iter()
+            .filter_map(|position| Some((*position, self.get(*position)?)))
+    }
+
+    pub fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
+    pub fn first_backoff(&self) -> Option<(Instant, Position)> {
+        self.backoff.first().copied()
+    }
+
+    /// The dead letters that wait for their turn: those after a position, and then the others.
+    pub fn dead_letters(&self, after: Position) -> impl Iterator<Item = (Position, Row)> {
+        let all = self
+            .dead_letters
+            .range(after.after()..)
+            .chain(self.dead_letters.range(..=after));
+        let all = all.filter_map(|position| Some((*position, self.get(*position)?)));
+        all.filter(|(_, row)| row.state == State::Waiting(Wait::DeadLetter))
+    }
+
+    /// The messages in backoff or on their way to the dead-letter topic.
+    pub fn retried(&self) -> impl Iterator<Item = Row> {
+        let all = self
+            .backoff
+            .iter()
+            .map(|it| &it.1)
+            .chain(&self.dead_letters);
+        all.filter_map(|position| self.get(*position))
+    }
+
+    pub fn retried_count(&self) -> usize {
+        self.backoff.len() + self.dead_letters.len()
+    }
+
+    /// The order of the next [`State::Resent`].
+    pub fn next_order(&mut self) -> u32 {
+        self.resent = self.resent.saturating_add(1);
+        self.resent
+    }
+
+    pub fn has_begun(&self) -> bool {
+        !self.begun.is_empty()
+    }
+
+    /// The begun messages, each with the chunk that was sent last.
+    pub fn begun(&self) -> impl Iterator<Item = (Position, Begun)> {
+        self.begun.iter().map(|(sent, begun)| (*sent, *begun))
+    }
+
+    pub fn begun_at(&self, sent: Position) -> Option<Begun> {
+        self.begun.get(&sent).copied()
+    }
+
+    pub fn set_begun(&mut self, sent: Position, begun: Option<Begun>) {
+        match begun {
+            Some(begun) => self.begun.insert(sent, begun),
+            None => self.begun.remove(&sent),
+        };
+    }
+
+    /// Drops the begun messages of which nothing more is to be sent.
+    pub fn end_begun(&mut self, has_ended: impl Fn(Position) -> bool) {
+        self.begun.retain(|sent, _| !has_ended(*sent));
+    }
+
+    pub fn part(&self, position: Position) -> Option<&AckSet> {
+        self.parts.get(&position)
+    }
+
+    /// Call before the message is given back.
+    pub fn add_part(&mut self, position: Position, part: Option<AckSet>) {
+        let old = self.parts.remove(&position);
+        let part = match self.get(position).filter(|row| row.state != State::Unread) {
+            Some(_) => part.zip(old).map(|(part, old)| union(&part, &old)),
+            None => part,
+        };
+        self.parts.extend(part.map(|part| (position, part)));
+    }
+
+    /// Notes a refused ack, unless there are `max` already.
+    pub fn refuse(&mut self, id: TxnId, position: Position, sender: ClientKey, max: usize) {
+        if self.refused.len() < max {
+            self.refused.insert((id, position), sender);
+        }
+    }
+
+    pub fn has_refused(&self, id: TxnId) -> bool {
+        self.refused
+            .range((id, Position::EARLIEST)..=(id, Position::LATEST))
+            .next()
+            .is_some()
+    }
+
+    pub fn take_refused(&mut self, id: TxnId) -> Vec<(Position, ClientKey)> {
+        let own = self
+            .refused
+            .extract_if((id, Position::EARLIEST)..=(id, Position::LATEST), |_, _| {
+                true
+            });
+        Vec::from_iter(own.map(|((_, position), sender)| (position, sender)))
+    }
+
+    /// Call when no consumer has any message.
+    pub fn end_deliveries(&mut self) {
+        (self.begun, self.refused, self.parts, self.resent) = Default::default();
+    }
+
+    /// Asserts that the indexes match the rows.
+    pub fn check(&self) {
+        let mut expected = Outstanding::default();
+        self.iter()
+            .for_each(|(position, row)| expected.index(position, row, true));
+        // Invariant: each queue has exactly the messages in its state.
+        assert!(
+            (&expected.ready, &expected.backoff, &expected.dead_letters)
+                == (&self.ready, &self.backoff, &self.dead_letters),
+            "the queues do not match the table"
+        );
+    }
+}
+
+fn update<T: Ord>(set: &mut BTreeSet<T>, value: T, is_added: bool) {
+    if is_added {
+        set.insert(value);
+    } else if set.remove(&value) && set.is_empty() {
+        // An emptied set keeps a node, and most subscriptions are idle most of the time.
+        *set = BTreeSet::new();
+    }
+}

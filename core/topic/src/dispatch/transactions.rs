@@ -1,0 +1,340 @@
+//! Acks in transactions. After an abort, exactly what the transaction held or was refused comes again.
+//!
+//! A held message is not delivered again and no longer counts as unacknowledged. It stays with its
+//! consumer until the transaction ends, and so does its key.
+
+use super::outstanding::{State, Wait};
+use super::{Cut, Dispatcher, TopicView};
+use crate::context::{ClientKey, broker_error};
+use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
+use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
+use hulse_events::{AckKind, BrokerError, ErrorCode};
+use hulse_model::{AckSet, Instant, Now, Position, WallTime};
+use std::collections::BTreeSet;
+
+impl Dispatcher {
+    pub fn hold_acks(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        is_being_reset: bool,
+        view: &TopicView<'_>,
+        now: WallTime,
+    ) -> Result<(), BrokerError> {
+        self.check_ack(
+            ack.kind,
+            ack.ids.first().map(|(id, _)| id.position),
+            is_being_reset,
+        )?;
+        let (id, limit) = (
+            ack.transaction.id,
+            view.settings.transactions.pending_acks_max,
+        );
+        let holds = self.check_holds(sender, ack, view).inspect_err(|_| {
+            for position in self.refused_messages(sender, ack, view) {
+                self.outstanding.refuse(id, position, sender, limit);
+            }
+        })?;
+        for hold in holds {
+            // Expectation: the Java client often acknowledges only a message's last chunk.
+            let message = view
+                .message(hold.position)
+                .filter(|_| ack.kind == AckKind::Individual);
+            let earlier = message
+                .into_iter()
+                .flat_map(|it| it.chunks())
+                .filter(|chunk| **chunk < hold.position);
+            for chunk in earlier {
+                if !self.cursor.is_held(*chunk) {
+                    self.hold(id, ack.kind, Hold::whole(*chunk), view);
+                }
+            }
+            self.hold(id, ack.kind, hold, view);
+        }
+        self.count_acks(sender, ack.ids.len() as u64, now);
+        Ok(())
+    }
+
+    fn check_holds(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        view: &TopicView<'_>,
+    ) -> Result<Vec<Hold>, BrokerError> {
+        let (id, limit) = (
+            ack.transaction.id,
+            view.settings.transactions.pending_acks_max,
+        );
+        let conflict = |text| broker_error(ErrorCode::TransactionConflict, text);
+        let mut ids = ack.ids.clone();
+        if ack.kind == AckKind::Individual {
+            // The ack of its last chunk holds a message.
+            ids.retain(|(id, _)| {
+                view.message(id.position)
+                    .is_none_or(|message| message.end() == id.position)
+            });
+        } else if self
+            .mode
+            .eligible(&self.consumers)
+            .iter()
+            .any(|it| it.client_key != sender)
+        {
+            // It may have the same messages, and its ack would not name them.
+            return Err(conflict(format!(
+                "Another consumer is active on subscription '{}'",
+                self.name
+            )));
+        } else if let Some(first) = ids.iter().find_map(|(id, _)| {
+            self.given_back(id.position, id.remaining.as_ref(), view)
+                .first()
+                .copied()
+        }) {
+            return Err(conflict(format!(
+                "Transaction {id} on subscription '{}': message {first} was given back by an abort, and comes first",
+                self.name
+            )));
+        }
+        for (id, size) in &ids {
+            if let (Some(remaining), BatchSize::AtMost(_)) = (&id.remaining, size)
+                && view.entry_ranges.contains(id.position)
+            {
+                self.cursor
+                    .get_mut()
+                    .note_batch(id.position, remaining, limit);
+            }
+        }
+        let unacked = |position| {
+            let state = self.outstanding.state(self.row_position(position, view));
+            let is_gone = position > view.entry_ranges.end()
+                || self.cursor.is_acked(position, view)
+                || matches!(state, Some(State::Waiting(Wait::DeadLetter | Wait::Copy)));
+            if is_gone {
+                Some(AckSet::full(0))
+            } else {
+                self.cursor.unacked_messages(position)
+            }
+        };
+        let none = PendingAcks::default();
+        let pending = self.cursor().pending_acks().unwrap_or(&none);
+        pending
+            .check(id, ack.kind, &ids, unacked, limit)
+            .map_err(|error| {
+                let text = format!("Transaction {id} on subscription '{}': {error}", self.name);
+                match error {
+                    PendingAckError::Limit(_) | PendingAckError::TooLarge(_) => {
+                        broker_error(ErrorCode::NotAllowedError, text)
+                    }
+                    _ => conflict(text),
+                }
+            })
+    }
+
+    fn hold(&mut self, id: TxnId, kind: AckKind, hold: Hold, view: &TopicView<'_>) {
+        let position = hold.position;
+        self.cursor.get_mut().hold(id, kind, hold);
+        if let Some(row) = self
+            .outstanding
+            .get(position)
+            .filter(|row| row.holder().is_some())
+        {
+            self.settle(position, row, view);
+        }
+    }
+
+    /// The messages that an ack was for.
+    fn refused_messages(
+        &self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        view: &TopicView<'_>,
+    ) -> BTreeSet<Position> {
+        let named = ack.ids.iter().map(|(id, _)| id.position);
+        match ack.kind {
+            AckKind::Individual => named
+                .map(|position| self.row_position(position, view))
+                .collect(),
+            AckKind::Cumulative if self.mode.active_key() != Some(sender) => BTreeSet::new(),
+            AckKind::Cumulative => named
+                .flat_map(|position| self.covered_by(position, view))
+                .collect(),
+        }
+    }
+
+    /// The messages that a cumulative ack stands for, up to one more than transactions may hold.
+    fn covered_by(&self, up_to: Position, view: &TopicView<'_>) -> Vec<Position> {
+        let (cursor, mut later) = (
+            self.cursor(),
+            BTreeSet::from_iter(self.given_back(up_to, None, view)),
+        );
+        later.remove(&up_to);
+        let next = |after: &Position| {
+            cursor
+                .next_unacked(view.entry_ranges, *after)
+                .filter(|next| *next <= up_to)
+        };
+        let all = std::iter::successors(next(&cursor.mark_delete()), next);
+        let is_whole = |position: &Position| {
+            view.message(*position)
+                .is_none_or(|it| it.first() == *position && it.end() <= up_to)
+        };
+        let covered = all.filter(|position| !later.contains(position) && is_whole(position));
+        Vec::from_iter(covered.take(view.settings.transactions.pending_acks_max + 1))
+    }
+
+    /// The entries up to a message that the active consumer has not got before that message, because
+    /// an abort gave them back. A cumulative ack of the message does not stand for them.
+    pub(super) fn given_back(
+        &self,
+        up_to: Position,
+        remaining: Option<&AckSet>,
+        view: &TopicView<'_>,
+    ) -> Vec<Position> {
+        let own = || self.row_position(up_to, view);
+        // The ack is for a later message of the same batch.
+        let follows = |part: &AckSet, state| match remaining
+            .and_then(|left| (0..left.length() as u32).find(|it| left.contains(*it)))
+        {
+            Some(next) => !part.contains(next.wrapping_sub(1)),
+            None => state == State::Ready,
+        };
+        let rows = self
+            .outstanding
+            .up_to(up_to)
+            .filter(|_| self.mode.is_single_active());
+        let later =
+            rows.filter(
+                |(position, row)| match (row.state, self.outstanding.state(own())) {
+                    (state, _) if *position == own() => self
+                        .outstanding
+                        .part(up_to)
+                        .is_some_and(|part| follows(part, state)),
+                    (State::Resent { order, .. }, Some(State::Resent { order: own, .. })) => {
+                        order > own
+                    }
+                    (State::Resent { after, .. }, _) => up_to <= after,
+                    (state, _) => state == State::Ready,
+                },
+            );
+        let chunks = |position| {
+            view.message(position)
+                .map_or(vec![position], |it| it.chunks().to_vec())
+        };
+        Vec::from_iter(
+            later
+                .flat_map(|(position, _)| chunks(position))
+                .filter(|position| *position <= up_to),
+        )
+    }
+
+    /// Handles an ACK whose transaction cannot take it. The client can only abort.
+    pub fn give_back_refused(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        let refused = self.refused_messages(sender, ack, view);
+        self.return_messages(
+            refused
+                .into_iter()
+                .map(|it| (it, None, Some(sender)))
+                .collect(),
+            view,
+            now,
+        );
+    }
+
+    /// Whether the end of this transaction concerns the subscription.
+    pub fn has_acks_of(&self, id: TxnId) -> bool {
+        self.outstanding.has_refused(id)
+            || self
+                .cursor()
+                .pending_acks()
+                .is_some_and(|all| all.contains(id))
+    }
+
+    pub fn end_transaction(&mut self, id: TxnId, commit: bool, view: &TopicView<'_>, now: Now) {
+        let (mut returned, mark_delete) = (Vec::new(), self.cursor().mark_delete());
+        let refused = self.outstanding.take_refused(id);
+        for (kind, hold) in self.cursor.get_mut().release(id) {
+            let part = Some(hold.taken()).filter(|_| !hold.remaining.is_empty());
+            let Hold {
+                position,
+                size,
+                remaining,
+            } = hold;
+            let (remaining, size) = (
+                Some(&remaining).filter(|set| !set.is_empty()),
+                (size > 0).then_some(size),
+            );
+            // The ack was checked when it arrived. It fails only if its entry has been lost since.
+            match (kind, commit) {
+                (AckKind::Individual, true) => {
+                    _ = self.take_message(position, remaining, size, view)
+                }
+                (AckKind::Cumulative, true) => {
+                    _ = self.advance(position, remaining.map(|set| (set, size)), Cut::Leave, view)
+                }
+                (AckKind::Individual, false) => {
+                    returned.push((self.row_position(position, view), part, None))
+                }
+                (AckKind::Cumulative, false) => returned.extend(
+                    self.covered_by(position, view)
+                        .into_iter()
+                        .map(|it| (it, part.clone().filter(|_| it == position), None)),
+                ),
+            }
+            if self.outstanding.state(position) == Some(State::Waiting(Wait::Transaction)) {
+                self.give_back(position, view.settings);
+            }
+        }
+        match commit {
+            true => self.finish_acks(mark_delete, view, now.wall),
+            false => {
+                returned.extend(
+                    refused
+                        .into_iter()
+                        .map(|(position, sender)| (position, None, Some(sender))),
+                );
+                self.return_messages(returned, view, now.instant);
+            }
+        }
+    }
+
+    /// Delivers messages again that consumers have, or that a certain consumer has. Of a batch, all
+    /// unacknowledged ones come: clients would count those that are left out as acknowledged.
+    fn return_messages(
+        &mut self,
+        returned: Vec<(Position, Option<AckSet>, Option<ClientKey>)>,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        if self.mode.is_single_active()
+            && returned.len() > view.settings.transactions.pending_acks_max
+        {
+            return self.rewind(view.settings);
+        }
+        for (position, part, sender) in returned {
+            let left = self
+                .cursor
+                .without_held(position, self.cursor.unacked_messages(position));
+            if self.cursor.is_acked(position, view) || left.is_some_and(|left| left.is_empty()) {
+                continue;
+            }
+            let holder = self.outstanding.get(position).and_then(|row| row.holder());
+            let is_active = self
+                .mode
+                .active_key()
+                .is_some_and(|active| sender.is_none_or(|it| it == active));
+            match sender.or(holder) {
+                _ if is_active && position <= self.reader.offered_to() => {
+                    self.outstanding.add_part(position, part);
+                    self.give_back(position, view.settings)
+                }
+                Some(sender) => self.retry(position, sender, view.settings, now),
+                None => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! Moves the messages in the state [`Wait::DeadLetter`] to their target, whether or not a consumer is
+//! connected.
+
+use super::dead_letters::DeadLetters;
+use super::mode::Mode;
+use super::outstanding::{Row, State, Wait};
+use super::policy::RetryPolicy;
+use super::redrive::Redrive;
+use super::{Dispatcher, TopicView};
+use crate::context::Context;
+use crate::{TopicEffect, TopicSettings};
+use hulse_chunks::State as Chunks;
+use hulse_events::dead_letter::COPY_UUID_PREFIX;
+use hulse_events::{
+    DeadLetterError, DeadLetterRequest, DeadLetterResponse, LogError, LogRequest, StoredEntry,
+};
+use hulse_model::{Instant, Position, TopicName};
+
+/// Maximum number of requests in flight per subscription.
+const IN_FLIGHT_MAX: usize = 64;
+
+const QUEUED: State = State::Waiting(Wait::DeadLetter);
+const COPIED: State = State::Waiting(Wait::Copy);
+
+impl Dispatcher {
+    pub(super) fn policy(&self) -> Option<&RetryPolicy> {
+        self.dead_letters.as_deref().map(DeadLetters::policy)
+    }
+
+    /// Whether a message goes to the dead-letter topic instead of a consumer.
+    pub(super) fn is_exhausted(&self, position: Position, row: &Row) -> bool {
+        let is_over_limit = self
+            .policy()
+            .is_some_and(|policy| policy.is_exhausted(row.redeliveries));
+        is_over_limit
+            && self.mode.is_shared()
+            && row.was_sent_whole
+            && !self.cursor.is_held(position)
+    }
+
+    /// Whether a policy depends on redelivery counts, which would be lost if the topic were
+    /// unloaded before the next consumer connects.
+    pub fn has_redelivery_counts(&self) -> bool {
+        self.policy().is_some_and(|policy| !policy.is_empty())
+            && self.outstanding.iter().any(|(_, row)| row.redeliveries > 0)
+    }
+
+    /// Applies changed subscription properties. All backoffs end, and dead letters are judged again.
+    pub fn reload_retry_policy(&mut self, settings: &TopicSettings) {
+        let policy = RetryPolicy::from_cursor(self.cursor.get());
+        if self.dead_letters.is_none() && policy.is_empty() {
+            return;
+        }
+        let dead_letters = self.dead_letters.get_or_insert_default();
+        if dead_letters.set_policy(policy)
+            && let Some((first, _)) = dead_letters.copy()
+        {
+            self.set_state(first, QUEUED, settings);
+        }
+        self.end_backoffs(Instant(u64::MAX), settings);
+        for position in self.outstanding.positions(|row| row.state == QUEUED) {
+            self.copy_again(position, settings);
+        }
+    }
+
+    /// Queues a message whose copy was not stored, or gives it back if the policy has changed.
+    fn copy_again(&mut self, position: Position, settings: &TopicSettings) {
+        if let Some(row) = self
+            .outstanding
+            .get(position)
+            .filter(|row| [QUEUED, COPIED].contains(&row.state))
+        {
+            let stays = matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(position, &row);
+            self.set_state(
+                position,
+                if stays { QUEUED } else { State::Ready },
+                settings,
+            );
+        }
+    }
+
+    /// Starts or extends the return of the dead letters in this cursor's topic. A new one counts from 0.
+    pub fn redrive(&mut self, redrive: Redrive, role: Option<String>, settings: &TopicSettings) {
+        redrive.store(role, self.cursor.get_mut());
+        if matches!(&self.mode, Mode::Redrive(old) if self.cursor().mark_delete() >= old.until) {
+            self.totals.dead_letters = 0;
+        }
+        self.mode = Mode::Redrive(Box::new(redrive));
+        self.reload_retry_policy(settings);
+    }
+
+    pub fn is_redrive(&self) -> bool {
+        matches!(self.mode, Mode::Redrive(_))
+    }
+
+    /// Why the last copy failed, until one succeeds.
+    pub fn copy_error(&self) -> Option<&str> {
+        self.dead_letters.as_ref()?.last_error()
+    }
+
+    pub(super) fn dead_letter_topic(&self, topic: &TopicName) -> Result<TopicName, String> {
+        match (&self.mode, self.policy()) {
+            (Mode::Redrive(redrive), _) => Ok(redrive.topic.clone()),
+            (_, Some(policy)) => policy.target(topic, &self.name),
+            (_, None) => Err("no dead-letter policy is set".to_owned()),
+        }
+    }
+
+    /// Gives up the copy of a chunked message, which keeps the producer to itself.
+    pub fn cancel_copy(&mut self, ctx: &mut Context<'_>) {
+        if let Some((first, _)) = self.dead_letters.as_ref().and_then(|it| it.copy()) {
+            self.dead_letters.iter_mut().for_each(|it| it.end_copy());
+            self.copy_again(first, &ctx.config.settings);
+            ctx.effects.push(TopicEffect::CancelDeadLetters);
+        }
+    }
+
+    /// Reads the next dead letters, or the next chunks of one.
+    pub fn transfer(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        let Some(dead_letters) = &self.dead_letters else {
+            return;
+        };
+        if dead_letters
+            .copy()
+            .is_some_and(|(first, _)| self.outstanding.state(first) != Some(COPIED))
+        {
+            self.cancel_copy(ctx);
+        }
+        let positions = self.next_to_copy(view, ctx);
+        if let Some(dead_letters) = self.dead_letters.as_mut().filter(|_| !positions.is_empty()) {
+            let mut sorted = positions.clone();
+            sorted.sort_unstable();
+            let op_id = ctx.read_for(&self.name, |op_id| LogRequest::ReadAt {
+                op_id,
+                positions: sorted,
+            });
+            dead_letters.begin_read(op_id, positions);
+        }
+    }
+
+    fn next_to_copy(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> Vec<Position> {
+        let dead_letters = self.dead_letters.as_mut();
+        let Some((in_flight, dead_letters)) =
+            dead_letters.and_then(|it| Some((it.in_flight()?, it)))
+        else {
+            return Vec::new();
+        };
+        // Two reads' worth keeps the producer busy.
+        let window = |row: &Row| {
+            (2 * view.settings.read_bytes_max / row.bytes.max(1) as usize).clamp(2, IN_FLIGHT_MAX)
+        };
+        if let Some((first, sent_to)) = dead_letters.copy() {
+            let rest = view
+                .message(first)
+                .map_or(&[][..], |message| message.after(sent_to));
+            let room = self
+                .outstanding
+                .get(first)
+                .map_or(0, |row| window(&row).saturating_sub(in_flight));
+            return Vec::from_iter(rest.iter().copied().take(room));
+        }
+        let mut chosen = Vec::new();
+        let is_whole = |position| {
+            view.message(position)
+                .is_none_or(|it| it.state() == Chunks::Complete)
+        };
+        // A redrive keeps the order, even if a message is refused.
+        let after = if matches!(self.mode, Mode::Redrive(_)) {
+            Position::EARLIEST
+        } else {
+            dead_letters.last_taken()
+        };
+        let mut queued = self
+            .outstanding
+            .dead_letters(after)
+            .filter(|it| is_whole(it.0));
+        let chunked = loop {
+            match queued
+                .next()
+                .filter(|(_, row)| in_flight + chosen.len() < window(row))
+            {
+                Some((position, _)) if view.message(position).is_none() => chosen.push(position),
+                // Its chunks go out together, after everything else has been confirmed.
+                next => break next.filter(|_| in_flight + chosen.len() == 0),
+            }
+        };
+        drop(queued);
+        if let Some((first, _)) = chunked {
+            let (source, time, id) = (view.topic, ctx.now.wall.0, ctx.next_op_id());
+            dead_letters.begin_copy(
+                first,
+                format!("{COPY_UUID_PREFIX}{source}-{}-{time}-{id}", self.name),
+            );
+            self.set_state(first, COPIED, view.settings);
+            return self.next_to_copy(view, ctx);
+        }
+        chosen
+            .iter()
+            .for_each(|position| self.set_state(*position, COPIED, view.settings));
+        chosen
+    }
+
+    /// Sends the entries that [`Self::transfer`] has read for `positions`.
+    pub(super) fn on_dead_letters_read(
+        &mut self,
+        positions: Vec<Position>,
+        result: Result<Vec<StoredEntry>, LogError>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let copy = self.dead_letters.as_ref().and_then(|it| it.copy());
+        for position in positions {
+            let first = copy.map_or(position, |it| it.0);
+            let entry = result
+                .as_ref()
+                .map_err(ToString::to_string)
+                .and_then(|entries| {
+                    let found = entries.iter().find(|entry| entry.position == position);
+                    found
+                        .cloned()
+                        .ok_or_else(|| format!("entry {position} is damaged"))
+                });
+            match entry.and_then(|entry| Ok((entry, self.dead_letter_topic(view.topic)?))) {
+                _ if self.outstanding.state(first) != Some(COPIED) => {}
+                Ok(_) if ctx.in_flight.dead_letters_until.is_some() => {
+                    self.on_copy_failed(first, None, view, ctx)
+                }
+                Ok((entry, target)) => {
+                    self.send_dead_letter(entry, target, copy.is_some(), view, ctx)
+                }
+                Err(reason) => {
+                    self.cancel_copy(ctx);
+                    self.on_copy_failed(first, Some(reason), view, ctx);
+                }
+            }
+        }
+    }
+
+    fn send_dead_letter(
+        &mut self,
+        entry: StoredEntry,
+        target: TopicName,
+        is_chunk: bool,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(dead_letters) = &mut self.dead_letters else {
+            return;
+        };
+        let (op_id, position) = (ctx.next_op_id(), entry.position);
+        let is_last = !is_chunk
+            || view
+                .message(position)
+                .is_none_or(|it| it.last() == position);
+        let (subscription, is_redrive) = match &self.mode {
+            Mode::Redrive(redrive) => (redrive.subscription.clone(), true),
+            _ => (self.name.to_string(), false),
+        };
+        ctx.in_flight.dead_letters.insert(op_id, self.name.clone());
+        ctx.effects.push(TopicEffect::DeadLetterRequest(Box::new(
+            DeadLetterRequest {
+                op_id,
+                target,
+                subscription,
+                is_redrive,
+                initial_subscription: dead_letters.policy().initial_subscription.clone(),
+                role: dead_letters.policy().role.clone(),
+                remaining: self.cursor.remaining(position),
+                chunk: dead_letters.send(op_id, position, is_last),
+                entry,
+            },
+        )));
+    }
+
+    pub fn on_dead_letter_response(
+        &mut self,
+        response: DeadLetterResponse,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(dead_letters) = &mut self.dead_letters else {
+            return;
+        };
+        // A seek or another kind of consumer has taken the message back.
+        let sent = dead_letters.on_response(response.op_id);
+        let Some((position, is_last)) =
+            sent.filter(|it| self.outstanding.state(it.0) == Some(COPIED))
+        else {
+            return;
+        };
+        match response.result {
+            Ok(_) if !is_last => {}
+            Ok(messages) => {
+                dead_letters.on_success();
+                self.totals.dead_letters += u64::from(messages);
+                self.discard(position, view, ctx);
+            }
+            Err(DeadLetterError::Busy) => self.on_copy_failed(position, None, view, ctx),
+            Err(DeadLetterError::Rejected(reason)) => {
+                self.on_copy_failed(position, Some(reason), view, ctx)
+            }
+        }
+    }
+
+    fn on_copy_failed(
+        &mut self,
+        position: Position,
+        reason: Option<String>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        self.copy_again(position, view.settings);
+        if self
+            .dead_letters
+            .as_mut()
+            .is_some_and(|it| it.on_failure(reason, ctx.now.instant))
+        {
+            let what = match self.mode {
+                Mode::Redrive(_) => "cannot be returned to its subscription",
+                _ => "reached the delivery limit but cannot be moved to the dead-letter topic",
+            };
+            let (name, reason) = (&self.name, self.copy_error().unwrap_or_default());
+            ctx.report(format!(
+                "{}: subscription '{name}': {position} {what}: {reason}; it and later messages stay in the backlog and will be retried",
+                view.topic
+            ));
+        }
+    }
+
+    /// Exclusive and Failover consumers redeliver everything at once, and their deliveries are not
+    /// counted.
+    pub fn inactive_policy_warning(&self) -> Option<String> {
+        self.policy().filter(|policy| {
+            !policy.is_empty() && self.is_single_active() && !self.consumers.is_empty()
+        })?;
+        Some(format!(
+            "the properties hulse.dead-letter.* and hulse.redelivery.* have no effect while the \
+             consumers are {}: deliveries are counted only for Shared and Key_Shared",
+            self.kind()?.name()
+        ))
+    }
+
+    /// Reports the warning once per policy.
+    pub fn report_inactive_policy(&mut self, ctx: &mut Context<'_>) {
+        if let Some(text) = self.inactive_policy_warning()
+            && self
+                .dead_letters
+                .as_mut()
+                .is_some_and(|it| it.should_warn())
+        {
+            ctx.report(format!(
+                "{}: subscription '{}': {text}",
+                ctx.config.name, self.name
+            ));
+        }
+    }
+}

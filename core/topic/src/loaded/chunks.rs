@@ -1,0 +1,126 @@
+//! Feeds and drives the index of chunked messages.
+
+use super::{LoadedTopic, Phase};
+use crate::admission_queue::WaitsFor;
+use crate::context::{ClientKey, Context};
+use hulse_chunks::{Chunk, ChunkIndex, Sender};
+use hulse_events::{ErrorCode, LogError, Publish, StoredEntry};
+use hulse_model::Position;
+
+impl LoadedTopic {
+    /// Sends a publish to the log. Returns false if it is rejected or a duplicate.
+    pub(super) fn append(
+        &mut self,
+        client_key: ClientKey,
+        publish: Publish,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let mut chunk = None;
+        if let Some((index, _)) = self.ledgers.chunks_mut() {
+            index.on_published(&publish.entry, ctx);
+            chunk = chunk_of(&publish)
+                .map(|it| (it, index.check(&it, self.publisher.pending_chunks())));
+        }
+        self.publisher.append(client_key, publish, chunk, ctx)
+    }
+
+    /// Whether a chunk must wait: for the index to be stored, or as the start of a dead letter for
+    /// the end of another. Clients give up messages if too many are interleaved.
+    pub(super) fn must_hold(&mut self, chunk: Option<Chunk>, ctx: &Context<'_>) -> bool {
+        let Some(chunk) = chunk else { return false };
+        let index = self.ledgers.chunks_or_create(ctx.now);
+        let is_copy = |chunk: &Chunk| chunk.sender() == Sender::Broker;
+        let is_busy =
+            || index.open_copy().is_some() || self.publisher.pending_chunks().any(is_copy);
+        let must_hold = is_copy(&chunk) && chunk.is_first() && is_busy() || !index.prepare();
+        self.has_held_chunks |= must_hold;
+        must_hold
+    }
+
+    /// Call after each input while the log is open.
+    pub(super) fn drive_chunks(&mut self, ctx: &mut Context<'_>) {
+        while let Some(entry) = ctx.shared.unknown_chunk.take() {
+            let index = self.ledgers.chunks_or_create(ctx.now);
+            if let Some(chunk) = Chunk::of(&entry.body).filter(|_| !index.contains(entry.position))
+            {
+                index.on_read(entry.position, &chunk, ctx);
+            }
+            self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+        }
+        if std::mem::take(&mut self.has_held_chunks) {
+            for client_key in self.publisher.producer_keys() {
+                self.release_publishes(client_key, ctx);
+            }
+        }
+        if let Some((index, ranges)) = self.ledgers.chunks_mut() {
+            if self.subscriptions.is_terminated() {
+                index.on_terminated(ctx);
+            }
+            let was_due = index.next_timeout().is_some_and(|at| at <= ctx.now.instant);
+            index.drive(
+                ranges,
+                self.phase == Phase::Draining,
+                self.publisher.pending_chunks(),
+                ctx,
+            );
+            index.evict(|message| {
+                self.subscriptions
+                    .iter()
+                    .any(|it| it.dispatcher().uses(message))
+            });
+            if was_due {
+                self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+            }
+        }
+    }
+
+    pub(super) fn on_chunks_saved(
+        &mut self,
+        op_id: u64,
+        result: Result<(), LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some((index, _)) = self.ledgers.chunks_mut() else {
+            return;
+        };
+        let abandoned = index.on_saved(op_id, result, ctx);
+        ctx.shared.totals.messages_abandoned += abandoned;
+        if abandoned > 0 {
+            self.subscriptions.skip_aborted_again();
+        }
+        self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+        self.backlog_manager(ctx.config).update_trim_position(ctx);
+    }
+
+    pub(super) fn is_replaying_chunks(&self) -> bool {
+        self.ledgers.chunks().is_some_and(ChunkIndex::is_replaying)
+    }
+
+    pub(super) fn on_chunks_replayed(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ctx: &mut Context<'_>,
+    ) {
+        let is_open = self.is_open();
+        let Some((index, ranges)) = self.ledgers.chunks_mut().filter(|_| is_open) else {
+            return;
+        };
+        if let Err(error) = index.on_replayed(result, damaged, ranges, ctx) {
+            let text = format!(
+                "{}: its last chunked messages cannot be read: {error}",
+                ctx.config.name
+            );
+            return self.reject_pending_admissions(ErrorCode::PersistenceError, &text, ctx);
+        }
+        if !self.is_replaying_chunks() {
+            self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+            self.backlog_manager(ctx.config).update_trim_position(ctx);
+            self.retry_admissions(|pending| pending.waits_for == WaitsFor::Log, ctx);
+        }
+    }
+}
+
+pub(super) fn chunk_of(publish: &Publish) -> Option<Chunk> {
+    publish.is_chunk.then(|| Chunk::of(&publish.entry))?
+}

@@ -1,0 +1,88 @@
+//! Starts the return of this topic's dead letters to a subscription of another.
+
+use super::Subscriptions;
+use crate::admission_queue::{AdmissionRequest, WaitsFor, enqueue_admission};
+use crate::context::{Caller, Context};
+use crate::dispatch::Cut;
+use crate::dispatch::redrive::Redrive;
+use crate::ledgers::Ledgers;
+use hulse_cursor::Cursor;
+use hulse_events::AdminOp;
+use hulse_events::dead_letter::{RedriveRequest, redrive_cursor};
+use hulse_model::Position;
+
+impl Subscriptions {
+    /// Returns the entries after `start` that are stored now, are in some subscription's backlog, and have
+    /// not been returned before.
+    pub(crate) fn redrive(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        request: Box<RedriveRequest>,
+        start: Position,
+        ctx: &mut Context<'_>,
+    ) {
+        let name = redrive_cursor(&request.topic, &request.subscription);
+        let until = ledgers.last_readable().unwrap_or(Position::EARLIEST);
+        let redrive = Redrive {
+            topic: request.topic.clone(),
+            subscription: request.subscription.clone(),
+            until,
+        };
+        if self.get(&name).is_none() {
+            let mut cursor = Cursor::at(start);
+            redrive.store(request.role.clone(), &mut cursor);
+            self.create_subscription_at(&name, cursor, ctx);
+        }
+        if !self.accepts_consumers(&name) {
+            let (request_id, op, since) = (
+                caller.request_id,
+                Box::new(AdminOp::Redrive(request)),
+                ctx.now.instant,
+            );
+            enqueue_admission(
+                caller.client_key.0,
+                AdmissionRequest::Admin {
+                    request_id,
+                    op,
+                    since,
+                },
+                WaitsFor::Subscription(name),
+                ctx,
+            );
+            return;
+        }
+        let acked = self.acked_by_all();
+        self.update_subscription(ledgers, caller, &name, ctx, |subscription, view| {
+            let dispatcher = &mut subscription.dispatcher;
+            dispatcher.redrive(redrive, request.role, view.settings);
+            dispatcher
+                .ack_to(start, Cut::Take, view)
+                .map_err(|error| error.to_string())?;
+            acked
+                .into_iter()
+                .try_for_each(|position| dispatcher.skip(position, None, view))
+        });
+    }
+
+    /// The entries after the start of the backlog that are in no subscription's backlog.
+    fn acked_by_all(&self) -> Vec<Position> {
+        let cursors = self
+            .iter()
+            .filter(|it| it.has_durable_backlog())
+            .map(|it| it.cursor());
+        let cursors = Vec::from_iter(cursors);
+        let slowest = cursors.iter().min_by_key(|it| it.mark_delete());
+        let runs = slowest.into_iter().flat_map(|it| it.acked_runs());
+        let acked = runs.flat_map(|run| {
+            (run.first..=run.last).map(move |entry| Position::new(run.ledger, entry))
+        });
+        Vec::from_iter(acked.filter(|position| cursors.iter().all(|it| it.is_acked(*position))))
+    }
+
+    /// Whether dead letters are still to be returned.
+    pub(crate) fn is_redriving(&self, ledgers: &Ledgers) -> bool {
+        let mut all = self.iter().map(|it| it.dispatcher());
+        all.any(|it| it.is_redrive() && !it.is_paused() && it.backlog(ledgers.entry_ranges()) > 0)
+    }
+}

@@ -1,0 +1,551 @@
+//! A chunked message is stored once, taken or left whole, finished if possible, and else abandoned.
+
+use super::admin_ops::{assert_done, submit};
+use super::fixture::{Fixture, add_producer, at, chunk_entry, code, sized_chunk_entry, subscribe};
+use super::inbound_replication::connect_replicator;
+use bytes::Bytes;
+use hulse_events::AckKind::{Cumulative, Individual};
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::dead_letter::COPY_UUID_PREFIX;
+use hulse_events::{
+    AddConsumer, AdminOp, BacklogQuota, BacklogQuotaPolicy, Control, ErrorCode, Expiry, SeekTarget,
+    SessionEvent, TopicCommand,
+};
+use hulse_model::Position;
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
+use std::time::Duration;
+
+const NOTHING: [i64; 0] = [];
+
+fn changed(entry: &Bytes, change: impl FnOnce(&mut MessageMetadata)) -> Bytes {
+    let headers = EntryHeaders::parse(entry).unwrap();
+    let mut metadata = MessageMetadata::decode(headers.metadata).unwrap();
+    change(&mut metadata);
+    encode_entry(&metadata, headers.payload)
+}
+
+/// Publishes an entry, and returns the entry id in its receipt.
+fn send(fixture: &mut Fixture, entry: Bytes) -> Result<i64, String> {
+    fixture.publish_entry(900, 1, 0, entry);
+    match fixture.take_events_for(900).pop().unwrap() {
+        SessionEvent::Stored { position, .. } => Ok(position.entry),
+        SessionEvent::NotStored { error, .. } => Err(error.message),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Publishes chunks such as `A0` of messages that have two.
+fn publish(fixture: &mut Fixture, chunks: &str) {
+    for chunk in chunks.split(' ') {
+        send(
+            fixture,
+            chunk_entry(&chunk[..1], chunk[1..].parse().unwrap(), 2),
+        )
+        .unwrap();
+    }
+}
+
+/// A topic with the subscription `sub`, which has no consumer.
+fn with_backlog(mut fixture: Fixture, chunks: &str) -> Fixture {
+    fixture.consumer(7, 1, Exclusive);
+    fixture.close_consumer(7, 1);
+    fixture.publish_many(0);
+    publish(&mut fixture, chunks);
+    fixture
+}
+
+/// What a new consumer gets.
+fn drain(fixture: &mut Fixture) -> Vec<i64> {
+    fixture.consumer(7, 1, Exclusive);
+    fixture.flow(7, 1, 100);
+    let ids = fixture.take_entry_ids(7);
+    fixture.close_consumer(7, 1);
+    ids
+}
+
+fn reload(fixture: &mut Fixture, how: &str) {
+    match how {
+        "crash" => fixture.crash(),
+        "unload" => assert_done(fixture, AdminOp::Unload),
+        _ => fixture.send(900, TopicCommand::SessionClosed),
+    }
+    fixture.events.clear();
+}
+
+#[test]
+fn a_resent_chunk_is_stored_once_with_or_without_deduplication() {
+    for sender in ["client", "replicator", "edge"] {
+        for (deduplicates, how) in [false, true]
+            .into_iter()
+            .flat_map(|it| ["reconnect", "unload", "crash"].map(|how| (it, how)))
+        {
+            let mut fixture =
+                Fixture::with(|settings| settings.deduplication.is_enabled = deduplicates);
+            let name = if sender == "edge" {
+                "shop@1-0123abcd"
+            } else {
+                "p"
+            };
+            let connect = |fixture: &mut Fixture| match sender {
+                "replicator" => connect_replicator(fixture, 900, "east", false),
+                _ => fixture.producer(900, 1, Some(name)),
+            };
+            let chunk = |id| {
+                changed(&chunk_entry("m", id, 3), |metadata| {
+                    metadata.producer_name = Some(name.to_owned());
+                    metadata.replicated_from = (sender == "replicator").then(|| "east".to_owned());
+                })
+            };
+            let mut receipts = Vec::new();
+            for ids in [&[0, 1][..], &[1, 2], &[0, 1, 2]] {
+                connect(&mut fixture);
+                receipts.extend(ids.iter().map(|id| send(&mut fixture, chunk(*id)).unwrap()));
+                reload(&mut fixture, how);
+            }
+            let stored = Vec::from_iter(fixture.log.entries.keys().map(|it| it.entry));
+            assert_eq!(stored.len(), 3, "{sender}, {deduplicates}, {how}");
+            assert_eq!(
+                receipts,
+                [0, 1, 1, 2, 0, 1, 2].map(|id| stored[id]),
+                "{sender}, {deduplicates}, {how}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_chunk_that_is_still_being_appended_is_not_appended_again() {
+    let mut fixture = with_backlog(Fixture::new(), "A0 A1");
+    fixture.auto_complete_log = false;
+    for id in [0, 0, 1, 1, 2] {
+        fixture.publish_entry(900, 1, 0, chunk_entry("m", id, 3));
+    }
+    fixture.complete_all();
+    assert_eq!(fixture.log.entries.len(), 5);
+}
+
+/// A restarted producer with a fixed name counts from 0 again, and the uuid is made of both.
+#[test]
+fn another_message_with_the_same_uuid_is_stored() {
+    for later_ms in [0, 1] {
+        let mut fixture = with_backlog(Fixture::new(), "A0 A1");
+        for id in 0..2 {
+            let chunk = sized_chunk_entry("A", id, 2, 6 - later_ms as usize);
+            let chunk = changed(&chunk, |metadata| {
+                metadata.publish_time = Some(1 + later_ms)
+            });
+            assert_eq!(send(&mut fixture, chunk), Ok(2 + i64::from(id)));
+        }
+        assert_eq!(drain(&mut fixture), [0, 1, 2, 3]);
+    }
+}
+
+#[test]
+fn a_cumulative_ack_leaves_a_message_that_ends_later() {
+    for crashes in [false, true] {
+        let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 B1");
+        fixture.consumer(1, 1, Exclusive);
+        fixture.flow(1, 1, 3);
+        fixture.ack_with(1, 1, Some(1), Cumulative, at(2), None);
+        match crashes {
+            true => fixture.crash(),
+            false => fixture.close_consumer(1, 1),
+        }
+        assert_eq!(drain(&mut fixture), [1, 3]);
+    }
+}
+
+#[test]
+fn the_ack_of_the_last_chunk_takes_a_message_and_no_other_does() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 B1");
+        fixture.consumer(1, 1, kind);
+        fixture.flow(1, 1, 10);
+        fixture.ack(1, 1, &[at(1), at(2)]);
+        fixture.close_consumer(1, 1);
+        assert_eq!(drain(&mut fixture), [1, 3], "{kind:?}");
+    }
+}
+
+#[test]
+fn operators_take_a_message_whole() {
+    let subscription = || "sub".to_owned();
+    let skip = |position| AdminOp::Control {
+        subscription: subscription(),
+        control: Control::Skip(position, None),
+    };
+    for op in [
+        AdminOp::Skip {
+            subscription: subscription(),
+            entries: Some(1),
+        },
+        AdminOp::Expire {
+            subscription: subscription(),
+            until: Expiry::To(at(0)),
+        },
+        skip(at(0)),
+        skip(at(2)),
+    ] {
+        let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 B1");
+        assert_done(&mut fixture, op.clone());
+        assert_eq!(
+            (fixture.backlog(), drain(&mut fixture)),
+            (2, vec![1, 3]),
+            "{op:?}"
+        );
+    }
+}
+
+#[test]
+fn ttl_takes_a_message_whole() {
+    let mut fixture = Fixture::with(|settings| {
+        settings.message_ttl = Duration::from_secs(480);
+        settings.chunked_message_timeout = Duration::from_secs(3600);
+    });
+    fixture = with_backlog(fixture, "A0");
+    fixture.advance(240_000);
+    let now_ms = fixture.now().wall.0;
+    let late = |id| {
+        changed(&chunk_entry("B", id, 2), |metadata| {
+            metadata.publish_time = Some(now_ms)
+        })
+    };
+    for entry in [
+        late(0),
+        changed(&chunk_entry("A", 1, 2), |it| it.publish_time = Some(now_ms)),
+        late(1),
+    ] {
+        send(&mut fixture, entry).unwrap();
+    }
+    fixture.advance(400_000);
+    assert_eq!((fixture.backlog(), drain(&mut fixture)), (2, vec![1, 3]));
+}
+
+fn with_quota(policy: BacklogQuotaPolicy) -> Fixture {
+    let mut fixture = Fixture::with(|settings| {
+        settings.backlog_bytes = BacklogQuota {
+            limit: Some(1000),
+            policy,
+        }
+    });
+    fixture.consumer(7, 1, Exclusive);
+    fixture.close_consumer(7, 1);
+    fixture.publish_many(0);
+    send(&mut fixture, sized_chunk_entry("A", 0, 2, 1000)).unwrap();
+    fixture
+}
+
+#[test]
+fn eviction_takes_a_message_whole() {
+    let mut fixture = with_quota(BacklogQuotaPolicy::ConsumerBacklogEviction);
+    publish(&mut fixture, "B0 A1 B1");
+    fixture.advance(61_000);
+    assert_eq!((fixture.backlog(), drain(&mut fixture)), (2, vec![1, 3]));
+}
+
+#[test]
+fn an_incomplete_message_does_not_fill_the_quota() {
+    let mut fixture = with_quota(BacklogQuotaPolicy::ProducerException);
+    fixture.advance(61_000);
+    publish(&mut fixture, "A1");
+    fixture.producer(3, 1, None);
+    assert_eq!(
+        code(&fixture.take_events_for(3)[0]),
+        Some(ErrorCode::ProducerBlockedQuotaExceededException)
+    );
+}
+
+#[test]
+fn a_seek_or_a_reader_begins_with_the_messages_that_it_would_cut() {
+    let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 C0 B1 C1");
+    let target = SeekTarget::Id(at(3), None);
+    assert_done(
+        &mut fixture,
+        AdminOp::Seek {
+            subscription: "sub".to_owned(),
+            target: target.clone(),
+        },
+    );
+    assert_eq!(drain(&mut fixture), [1, 3, 4, 5]);
+    let (subscription, properties) = ("new".to_owned(), Vec::new());
+    assert_done(
+        &mut fixture,
+        AdminOp::Subscribe {
+            subscription,
+            start: target,
+            properties,
+            is_replicated: false,
+        },
+    );
+    for (session, name, durable) in [(1, "new", true), (2, "reader", false)] {
+        let start = (!durable).then_some((at(3), None));
+        fixture.subscribe(
+            session,
+            AddConsumer {
+                subscription: name.to_owned(),
+                durable,
+                start,
+                ..subscribe(1, Exclusive)
+            },
+        );
+        fixture.flow(session, 1, 10);
+        assert_eq!(fixture.take_entry_ids(session), [1, 3, 4, 5], "{name}");
+    }
+}
+
+#[test]
+fn a_filter_takes_a_message_whole() {
+    let mut fixture = Fixture::new();
+    let properties = vec![(
+        hulse_entry_filter::PROPERTY.to_owned(),
+        "properties.region == 'eu'".to_owned(),
+    )];
+    fixture.subscribe(
+        1,
+        AddConsumer {
+            properties,
+            ..subscribe(1, Shared)
+        },
+    );
+    fixture.publish_many(0);
+    // Only the first chunk decides.
+    for (uuid, id, region) in [
+        ("A", 0, "us"),
+        ("B", 0, "eu"),
+        ("A", 1, "eu"),
+        ("B", 1, "us"),
+    ] {
+        let properties = vec![KeyValue {
+            key: Some("region".to_owned()),
+            value: Some(region.to_owned()),
+        }];
+        send(
+            &mut fixture,
+            changed(&chunk_entry(uuid, id, 2), |it| it.properties = properties),
+        )
+        .unwrap();
+    }
+    fixture.flow(1, 1, 10);
+    assert_eq!(
+        (fixture.take_entry_ids(1), fixture.backlog()),
+        (vec![1, 3], 2)
+    );
+}
+
+/// Consumer 1 has A0 and permits, and the read of A1 is in flight.
+fn with_begun_message(kind: hulse_events::SubscriptionType) -> Fixture {
+    let mut fixture = Fixture::with(|settings| {
+        settings.failover_delay = Duration::ZERO;
+        settings.read_entries_max = 1;
+    });
+    fixture = with_backlog(fixture, "A0 A1 B0 B1");
+    fixture.subscribe(
+        1,
+        AddConsumer {
+            name: "z".to_owned(),
+            priority_level: 1,
+            ..subscribe(1, kind)
+        },
+    );
+    fixture.auto_complete_log = false;
+    fixture.flow(1, 1, 10);
+    fixture.complete(0);
+    assert_eq!(fixture.take_entry_ids(1), [0]);
+    fixture
+}
+
+/// The entry ids that consumer 1 gets, with -1 for being closed.
+fn until_closed(fixture: &mut Fixture) -> Vec<i64> {
+    fixture.complete_all();
+    let ids = |event| match event {
+        SessionEvent::Deliver { deliveries, .. } => {
+            Vec::from_iter(deliveries.iter().map(|it| it.position.entry))
+        }
+        SessionEvent::CloseConsumer { .. } | SessionEvent::UnloadedConsumer { .. } => vec![-1],
+        _ => Vec::new(),
+    };
+    Vec::from_iter(fixture.take_events_for(1).into_iter().flat_map(ids))
+}
+
+#[test]
+fn a_begun_message_is_finished_before_its_consumer_is_interrupted() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        let mut fixture = with_begun_message(kind);
+        fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
+        assert_eq!(until_closed(&mut fixture), [1, -1], "seek, {kind:?}");
+        fixture = with_begun_message(kind);
+        submit(&mut fixture, AdminOp::Unload);
+        assert_eq!(until_closed(&mut fixture), [1, -1], "unload, {kind:?}");
+        fixture = with_begun_message(kind);
+        submit(
+            &mut fixture,
+            AdminOp::Control {
+                subscription: "sub".to_owned(),
+                control: Control::Pause(true),
+            },
+        );
+        assert_eq!(until_closed(&mut fixture), [1], "pause, {kind:?}");
+    }
+    let mut fixture = with_begun_message(Exclusive);
+    fixture.redeliver(1, 1, &[], None);
+    assert_eq!(until_closed(&mut fixture), [1, 0, 1, 2, 3]);
+    fixture = with_begun_message(Failover);
+    fixture.consumer(2, 1, Failover);
+    fixture.flow(2, 1, 10);
+    assert_eq!(until_closed(&mut fixture), [1]);
+    assert_eq!(fixture.take_entry_ids(2), [0, 1, 2, 3]);
+}
+
+#[test]
+fn an_interruption_waits_briefly_for_permits_and_not_for_ever_for_a_read() {
+    let mut fixture;
+    for (idle_ms, waits_ms, expected) in [
+        (1000, 0, &[0, -1][..]),
+        (500, 500, &[0, -1]),
+        (500, 499, &[0, 1, -1]),
+    ] {
+        fixture = with_backlog(Fixture::new(), "A0 A1");
+        fixture.consumer(1, 1, Exclusive);
+        fixture.flow(1, 1, 1);
+        fixture.advance(idle_ms);
+        fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
+        fixture.advance(waits_ms);
+        fixture.flow(1, 1, 1);
+        assert_eq!(until_closed(&mut fixture), expected);
+    }
+    fixture = with_begun_message(Exclusive);
+    fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
+    fixture.advance(4999);
+    assert_eq!(
+        (fixture.take_events_for(1), fixture.reason(2).as_str()),
+        (Vec::new(), "finishing")
+    );
+    fixture.advance(1);
+    assert_eq!(until_closed(&mut fixture), [-1]);
+}
+
+#[test]
+fn an_abandoned_message_stays_so_and_its_producer_is_told() {
+    for how in ["reconnect", "unload", "crash"] {
+        let mut fixture = with_backlog(Fixture::new(), "A0 B0 B1");
+        fixture.advance(300_000);
+        reload(&mut fixture, how);
+        fixture.publish_many(0);
+        let error = send(&mut fixture, chunk_entry("A", 1, 2)).unwrap_err();
+        assert!(
+            error.contains("hulse.chunkedMessageTimeoutSeconds"),
+            "{error}"
+        );
+        assert_eq!(drain(&mut fixture), [1, 2], "{how}");
+        // The application sends it again.
+        publish(&mut fixture, "A0 A1");
+        assert_eq!(drain(&mut fixture).len(), 4, "{how}");
+    }
+}
+
+#[test]
+fn a_message_is_abandoned_soon_after_its_producer_has_closed_and_frees_its_ledger() {
+    let mut fixture = with_backlog(Fixture::new(), "A0");
+    fixture.consumer(1, 1, Shared);
+    fixture.send(
+        900,
+        TopicCommand::CloseProducer {
+            request_id: 3,
+            producer_id: 1,
+        },
+    );
+    fixture.advance(29_000);
+    assert_eq!(fixture.backlog(), 1);
+    fixture.advance(1000);
+    assert_eq!(fixture.backlog(), 0);
+    fixture.advance(5000);
+    assert_eq!(fixture.log.trims.last(), Some(&at(0)));
+}
+
+#[test]
+fn a_replicated_message_is_waited_for_until_its_source_has_moved_on() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Shared);
+    connect_replicator(&mut fixture, 900, "east", false);
+    let replicated = |entry, time_ms| {
+        changed(&entry, |it| {
+            (it.replicated_from, it.publish_time) = (Some("east".to_owned()), Some(time_ms))
+        })
+    };
+    send(&mut fixture, replicated(chunk_entry("A", 0, 2), 1)).unwrap();
+    fixture.advance(86_400_000);
+    assert_eq!(fixture.backlog(), 1);
+    for time_ms in [2, 700_000] {
+        send(
+            &mut fixture,
+            replicated(super::fixture::entry(time_ms, 1), time_ms),
+        )
+        .unwrap();
+    }
+    fixture.advance(300_000);
+    assert_eq!(
+        (fixture.backlog(), fixture.reason(0).as_str()),
+        (2, "abandoned")
+    );
+}
+
+#[test]
+fn dead_letters_arrive_one_after_the_other_and_only_when_complete() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Shared);
+    fixture.flow(1, 1, 100);
+    let copy = |name: &str, id| chunk_entry(&format!("{COPY_UUID_PREFIX}{name}"), id, 2);
+    for (session, name) in [(2, "A"), (3, "B"), (4, "C")] {
+        fixture.send(
+            session,
+            TopicCommand::AddProducer(Box::new(add_producer(1))),
+        );
+        fixture.publish_entry(session, 1, 0, copy(name, 0));
+    }
+    fixture.advance(120_000);
+    assert_eq!(
+        (fixture.take_entry_ids(1), fixture.log.entries.len()),
+        (NOTHING.into(), 1)
+    );
+    assert_eq!(fixture.reason(0), "copy-in-progress");
+    fixture.publish_entry(2, 1, 0, copy("A", 1));
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
+    // The copy of B is interrupted.
+    fixture.send(3, TopicCommand::SessionClosed);
+    fixture.advance(1);
+    fixture.publish_entry(4, 1, 0, copy("C", 1));
+    assert_eq!(fixture.take_entry_ids(1), [3, 4]);
+    fixture.ack(1, 1, &[at(1), at(4)]);
+    assert_eq!(fixture.backlog(), 0);
+}
+
+#[test]
+fn a_message_that_its_consumer_gave_up_waiting_for_comes_again() {
+    let mut fixture = with_backlog(Fixture::new(), "A0");
+    fixture.consumer(1, 1, Shared);
+    fixture.flow(1, 1, 10);
+    fixture.advance(60_000);
+    fixture.ack_with(1, 1, None, Individual, at(0), None);
+    publish(&mut fixture, "A1");
+    assert_eq!(fixture.take_entry_ids(1), [0, 0, 1]);
+}
+
+#[test]
+fn chunks_from_before_the_index_are_messages_too() {
+    let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 B1");
+    reload(&mut fixture, "unload");
+    assert!(
+        fixture
+            .log
+            .cursors
+            .remove(hulse_chunks::CURSOR_NAME)
+            .is_some()
+    );
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 3);
+    fixture.ack_with(1, 1, Some(1), Cumulative, at(2), None);
+    fixture.close_consumer(1, 1);
+    assert_eq!(drain(&mut fixture), [1, 3]);
+}

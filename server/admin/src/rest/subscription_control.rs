@@ -1,0 +1,195 @@
+//! Pauses a subscription, skips or releases its messages, and returns its dead letters. These are Hulse
+//! extensions.
+
+use super::message_id::MessageId;
+use super::messages::batch_size;
+use super::prelude::*;
+use hulse_events::dead_letter::{
+    DEAD_LETTER_TOPIC, RedriveRequest, default_dead_letter_topic, redrive_cursor,
+};
+use hulse_events::{AdminOp, AdminResult, Control, EntrySelector};
+use hulse_model::{Domain, TopicName};
+use std::collections::BTreeSet;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/hulse/control/{topic-domain}/{tenant}/{namespace}/{topic}/subscription/{subName}")
+        .route(POST, "/pause", OnTopic(TopicOp::ResetCursor), Forwardable, pause::<true>)
+        .route(POST, "/resume", OnTopic(TopicOp::ResetCursor), Forwardable, pause::<false>)
+        .route(POST, "/skip", OnTopic(TopicOp::Skip), Forwardable, skip)
+        .route(POST, "/release", OnTopic(TopicOp::ResetCursor), Forwardable, release)
+        .route(POST, "/redrive", OnTopic(TopicOp::ResetCursor), Forwardable, redrive);
+}
+
+/// A misspelt `message` must not release all.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MessageQuery {
+    message: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RedriveQuery {
+    from: Option<String>,
+}
+
+/// Where a redrive's progress shows: in the statistics of this subscription.
+#[derive(Serialize)]
+struct Redrive {
+    topic: TopicName,
+    subscription: String,
+}
+
+async fn pause<const IS_PAUSED: bool>(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(subscription): Subscription,
+) -> ApiResult<Empty> {
+    let control = Control::Pause(IS_PAUSED);
+    broker
+        .execute_on_partitions(
+            &topic,
+            AdminOp::Control {
+                subscription,
+                control,
+            },
+        )
+        .await?;
+    Ok(Empty::NoContent)
+}
+
+async fn find(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    id: &str,
+) -> ApiResult<(TopicName, MessageId)> {
+    let id = MessageId::parse(id)?;
+    Ok((
+        id.partition_of(topic, broker.partition_count(topic, false).await?)?,
+        id,
+    ))
+}
+
+async fn skip(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(subscription): Subscription,
+    Query(query): Query<MessageQuery>,
+) -> ApiResult<Empty> {
+    let id = query
+        .message
+        .ok_or_else(|| ApiError::new(400, "name the message to skip: ?message=LEDGER:ENTRY"))?;
+    let (
+        partition,
+        MessageId {
+            position, index, ..
+        },
+    ) = find(&broker, &topic, &id).await?;
+    let mut in_batch = None;
+    if let Some(index) = index {
+        let entry = broker.read(&partition, EntrySelector::At(position)).await?;
+        in_batch = entry
+            .as_ref()
+            .map(|entry| (index, batch_size(entry).unwrap_or(1)));
+    }
+    if let Some((index, size)) = in_batch.filter(|(index, size)| index >= size) {
+        return Err(ApiError::new(
+            404,
+            format!(
+                "Entry {position} has no message with the index {index}: its batch size is {size}"
+            ),
+        ));
+    }
+    let control = Control::Skip(position, in_batch);
+    broker
+        .execute(
+            &partition,
+            AdminOp::Control {
+                subscription,
+                control,
+            },
+        )
+        .await?;
+    Ok(Empty::NoContent)
+}
+
+async fn release(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(subscription): Subscription,
+    Query(query): Query<MessageQuery>,
+) -> ApiResult<Empty> {
+    let op = |position| AdminOp::Control {
+        subscription,
+        control: Control::Release(position),
+    };
+    match query.message {
+        Some(id) => {
+            let (partition, id) = find(&broker, &topic, &id).await?;
+            drop(broker.execute(&partition, op(Some(id.position))).await?);
+        }
+        None => drop(broker.execute_on_partitions(&topic, op(None)).await?),
+    }
+    Ok(Empty::NoContent)
+}
+
+async fn redrive(
+    broker: BrokerFacade,
+    caller: Caller,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(subscription): Subscription,
+    Query(query): Query<RedriveQuery>,
+) -> ApiResult<Json<Redrive>> {
+    if topic.partition().is_some() {
+        return Err(ApiError::new(
+            400,
+            format!("A redrive applies to all partitions: name {}", topic.base()),
+        ));
+    }
+    // This also fails without the subscription, which would get nothing.
+    let op = AdminOp::Properties {
+        subscription: subscription.clone(),
+    };
+    let named = broker
+        .execute_on_partitions(&topic, op)
+        .await?
+        .into_iter()
+        .filter_map(|(_, result)| match result {
+            AdminResult::Properties { properties, .. } => {
+                properties.into_iter().find(|it| it.0 == DEAD_LETTER_TOPIC)
+            }
+            _ => None,
+        });
+    let named = BTreeSet::from_iter(named.map(|it| it.1));
+    let from = match query.from.as_ref().or(named.first()) {
+        Some(_) if query.from.is_none() && named.len() > 1 => {
+            return Err(ApiError::new(
+                400,
+                "The partitions have different dead-letter topics: name one",
+            ));
+        }
+        Some(name) => TopicName::parse(name),
+        None => default_dead_letter_topic(&topic, &subscription),
+    };
+    let from =
+        from.map_err(|error| ApiError::new(400, format!("The dead-letter topic: {error}")))?;
+    if from.domain() != Domain::Persistent || from.base() == topic.base() {
+        return Err(ApiError::new(
+            400,
+            format!("{from} cannot be the dead-letter topic of {topic}"),
+        ));
+    }
+    let role = caller.authorize_redrive(&from, &topic, &subscription)?;
+    let cursor = redrive_cursor(&topic, &subscription);
+    let op = AdminOp::Redrive(Box::new(RedriveRequest {
+        topic,
+        subscription,
+        role,
+    }));
+    broker.execute_on_partitions(&from, op).await?;
+    Ok(Json(Redrive {
+        topic: from,
+        subscription: cursor,
+    }))
+}

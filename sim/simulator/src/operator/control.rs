@@ -1,0 +1,136 @@
+//! An operator pauses subscriptions, skips and releases single messages, and returns dead letters.
+
+use super::provisioning::logs;
+use super::topics::change;
+use crate::client::DEAD_LETTER_TOPIC;
+use crate::client::admin::{self, call};
+use crate::dice;
+use crate::model::{Effect, Log, Scope};
+use crate::switches::Switch;
+use crate::world::{World, eventually};
+use serde_json::Value;
+
+fn request(world: &World, log: Log, subscription: usize, route: &str) -> String {
+    let name = &world.model(|it| it.subscriptions())[subscription].name;
+    format!(
+        "POST /hulse/control/persistent/{}/subscription/{name}/{route}",
+        log.name()
+    )
+}
+
+async fn control(
+    world: &'static World,
+    log: Log,
+    subscription: usize,
+    effect: Effect,
+    route: &str,
+) -> Option<()> {
+    let request = request(world, log, subscription, route);
+    // The name may have become that of a partitioned topic.
+    let scope = match (effect, log.partition) {
+        (Effect::Resume | Effect::Release(None), None) => Scope::topic(log.site, log.topic),
+        _ => Scope::log(log),
+    };
+    change(world, scope.of(subscription), effect, &request, Value::Null).await
+}
+
+pub async fn pause(world: &'static World, log: Log, subscription: usize) -> Option<()> {
+    let paused = control(world, log, subscription, Effect::Pause, "pause").await;
+    dice::pause(5000).await;
+    control(world, log, subscription, Effect::Resume, "resume")
+        .await
+        .and(paused)
+}
+
+pub async fn skip(world: &'static World, log: Log, subscription: usize) -> Option<()> {
+    let delivery = world.model(|it| it.some_message(log, dice::below))?;
+    let ((ledger, entry), index) = delivery.place;
+    let route = format!("skip?message={ledger}:{entry}:-1:{index}");
+    control(
+        world,
+        log,
+        subscription,
+        Effect::SkipMessage(delivery),
+        &route,
+    )
+    .await
+}
+
+pub async fn release(world: &'static World, log: Log, subscription: usize) -> Option<()> {
+    let position = world
+        .model(|it| it.some_message(log, dice::below))
+        .map(|it| it.place.0)
+        .filter(|_| !dice::one_in(4));
+    let route = position.map_or("release".to_owned(), |(ledger, entry)| {
+        format!("release?message={ledger}:{entry}")
+    });
+    control(world, log, subscription, Effect::Release(position), &route).await
+}
+
+/// Waits for the end, or else calls it off.
+pub async fn redrive(world: &'static World, log: Log, subscription: usize) -> Option<()> {
+    let (site, asked_at) = (log.site, world.model(|it| it.begin_redrive()));
+    let request = request(
+        world,
+        Log {
+            partition: None,
+            ..log
+        },
+        subscription,
+        "redrive",
+    );
+    let started = call(world, site, &request, Value::Null).await.accept(&[]);
+    let path = format!("persistent/{DEAD_LETTER_TOPIC}");
+    let name = &world.model(|it| it.subscriptions())[subscription].name;
+    let find = async || {
+        let stats = admin::get(world, site, &format!("{path}/stats")).await?;
+        let mut all = stats["subscriptions"].as_object().into_iter().flatten();
+        let own = all.find(|it| it.0.starts_with(&format!("hulse.redrive.{name}.")));
+        Ok::<_, String>(own.map(|(cursor, it)| (cursor.clone(), it["msgBacklog"] == 0)))
+    };
+    let has_ended = async || find().await.ok().flatten().filter(|it| it.1).ok_or(());
+    if started.is_ok() && eventually(20, has_ended).await.is_ok() {
+        world.model(|it| it.see_redrive(subscription, site, asked_at));
+        return Some(());
+    }
+    let call_off = async || match find().await? {
+        Some((cursor, _)) => call(
+            world,
+            site,
+            &format!("DELETE {path}/subscription/{cursor}"),
+            Value::Null,
+        )
+        .await
+        .accept(&[404])
+        .map(drop),
+        None => Ok(()),
+    };
+    eventually(20, call_off).await.ok().and(None)
+}
+
+/// Resumes all subscriptions, and releases what is delayed beyond the run.
+pub async fn lift_holds(world: &'static World) {
+    for (number, subscription) in world.model(|it| it.subscriptions()).into_iter().enumerate() {
+        let actions = [
+            (Switch::Pause, Effect::Resume, "resume"),
+            (Switch::Release, Effect::Release(None), "release"),
+        ];
+        for (_, effect, route) in actions
+            .into_iter()
+            .filter(|it| world.has(it.0) && subscription.kind.has_consumers())
+        {
+            for site in world.model(|it| it.sites_of(number)) {
+                // Clients may be on partitions that the topic no longer has.
+                let mut all = world.model(|it| it.used_logs(site, subscription.topic));
+                all.extend(
+                    logs(world, site, subscription.topic)
+                        .await
+                        .unwrap_or_default(),
+                );
+                for log in all {
+                    control(world, log, number, effect, route).await;
+                }
+            }
+        }
+    }
+}
