@@ -201,7 +201,7 @@ fn a_redrive_returns_each_stored_dead_letter_once_and_resumes_after_a_crash() {
     fixture.consumer(1, 1, Shared);
     fixture.publish_many(2);
     (0..2).for_each(|id| fixture.publish_entry(900, 1, 0, chunk_entry("m", id, 2)));
-    // Somebody has dealt with this one.
+    // Acknowledged by every subscription, so the redrive leaves it out.
     fixture.ack_with(
         1,
         1,
