@@ -2,13 +2,15 @@
 //! bookies. A ledger's writer and its recovery both use it.
 //!
 //! A replacement starts a fragment at the first unconfirmed entry. The new bookie gets the entries
-//! at once, but its acks count only after the fragment is committed to the metadata. Until then an
-//! entry is confirmed only by bookies that are in both ensembles, which is safe whether or not the
-//! commit succeeds, and lets appends continue while the metadata store is unavailable.
+//! at once, but until the fragment is committed to the metadata an entry is confirmed only by bookies
+//! that are in both ensembles. That is safe whether or not the commit succeeds, and lets appends
+//! continue while the metadata store is unavailable. The new bookie must then confirm the rest again:
+//! if its disk was replaced meanwhile, its rebuild did not know of this ledger.
 //!
 //! A failed bookie without a replacement is skipped for as long as the ack quorum can be met.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hulse_bookkeeper_wire::{EncodedEntry, MasterKey};
@@ -34,6 +36,8 @@ pub(crate) struct PendingEntry {
     pub(crate) entry: EncodedEntry,
     pub(crate) queued_at: Instant,
     acks: Positions,
+    /// The bookies that were sent it before the metadata named them. Their acks do not count.
+    early: Positions,
 }
 
 #[derive(Debug)]
@@ -91,6 +95,31 @@ impl Replication {
         self.uncommitted = Positions::default();
     }
 
+    /// Sends these entries again to the bookies that confirmed them too early, once that would count.
+    pub(crate) fn resend_early(
+        &mut self,
+        ctx: &mut Context,
+        connections: &mut Connections,
+        entries: RangeInclusive<i64>,
+    ) {
+        let offset = |entry: i64| {
+            usize::try_from(entry.saturating_sub(self.confirmed + 1))
+                .unwrap_or(0)
+                .min(self.pending.len())
+        };
+        let range = offset(*entries.start())..offset(entries.end().saturating_add(1));
+        for pending in self.pending.range_mut(range) {
+            for position in pending.early.without(self.uncommitted).iter() {
+                if pending.acks.contains(position) {
+                    pending.acks.remove(position);
+                    pending.early.remove(position);
+                    let bookie = self.fragment.ensemble[position];
+                    connections.add(ctx, self.channel, bookie, self.master_key, &pending.entry);
+                }
+            }
+        }
+    }
+
     /// Sends the next entry.
     pub(crate) fn push(
         &mut self,
@@ -107,6 +136,7 @@ impl Replication {
             entry,
             queued_at: ctx.now.instant,
             acks: Positions::default(),
+            early: self.uncommitted,
         });
     }
 
@@ -130,7 +160,8 @@ impl Replication {
 
     /// Takes the next entry if it has its ack quorum.
     pub(crate) fn pop_confirmed(&mut self) -> Option<PendingEntry> {
-        if self.pending.front()?.acks.without(self.uncommitted).len() < self.quorum.ack {
+        let next = self.pending.front()?;
+        if next.acks.without(next.early).len() < self.quorum.ack {
             return None;
         }
         self.confirmed += 1;
@@ -188,7 +219,11 @@ impl Replication {
     fn is_stuck(&self) -> bool {
         self.pending.front().is_some_and(|next| {
             let targets = write_set(self.quorum, self.confirmed + 1);
-            prevents_ack(self.quorum, targets, self.failed.without(next.acks))
+            prevents_ack(
+                self.quorum,
+                targets,
+                self.failed.without(next.acks.without(next.early)),
+            )
         })
     }
 
@@ -207,6 +242,10 @@ impl Replication {
             self.uncommitted.insert(position);
             for pending in &mut self.pending {
                 pending.acks.remove(position);
+                // A recovery commits with its result, and confirms nothing new.
+                if self.channel == Channel::Write {
+                    pending.early.insert(position);
+                }
             }
         } else {
             let bookie = &ctx.bookies[ensemble[position]];

@@ -156,6 +156,8 @@ impl Writer {
             Err(Failure::Fenced) if !self.is_sealing() => self.fence(ctx),
             _ => {
                 self.replication.on_added(bookie, entry, result.is_ok());
+                self.replication
+                    .resend_early(ctx, connections, entry..=entry);
                 self.advance(ctx, connections);
             }
         }
@@ -311,6 +313,8 @@ impl Writer {
             tracing::info!("ledger {ledger} continues on {ids:?} from entry {first}");
             ctx.stats.ensemble_changes += 1;
             self.replication.commit_fragment();
+            self.replication
+                .resend_early(ctx, connections, first..=i64::MAX);
         }
         self.advance(ctx, connections);
     }

@@ -123,6 +123,24 @@ fn a_new_bookie_counts_only_once_the_metadata_names_it() {
 }
 
 #[test]
+fn a_new_bookie_confirms_again_what_it_may_have_lost_before_the_metadata_named_it() {
+    let mut cluster = Cluster::new(3);
+    let ledger = cluster.filled(quorum(2, 2, 2), 1);
+    let ensemble = cluster.ensemble(ledger);
+    let spare = (0..3).find(|it| !ensemble.contains(it)).unwrap();
+    cluster.conditions[ensemble[0]] = Condition::Down;
+    cluster.metadata_condition = Condition::Paused;
+    cluster.send_appends(ledger, 1..3);
+    cluster.wait(SECOND);
+    assert_eq!(cluster.stored(spare, ledger), [1, 2]);
+    cluster.bookies[spare].retain_ledgers(|_| false);
+    cluster.metadata_condition = Condition::Up;
+    cluster.wait(SECOND);
+    cluster.assert_confirmed(1..3);
+    assert_eq!(cluster.stored(spare, ledger), [1, 2]);
+}
+
+#[test]
 fn an_append_that_waits_for_the_metadata_store_times_out() {
     let mut cluster = Cluster::new(3);
     let ledger = cluster.filled(quorum(2, 2, 2), 1);
