@@ -1,5 +1,6 @@
-//! The stored index. It is a subscription's cursor with one property, so that an older version
-//! opens the topic, and takes it for an unused subscription. The property's value is base64 of:
+//! The stored index. It is a subscription's cursor with properties, so that an older version
+//! opens the topic, and takes it for an unused subscription. Three numbers `hulse.forgotten.*` say up to
+//! where messages are missing, and how long they are. The text `hulse.chunks` is base64 of:
 //!
 //! ```text
 //! byte      1
@@ -17,6 +18,7 @@
 //! Numbers are written as in `hulse_cursor::codec`.
 
 use crate::chunk::Sender;
+use crate::forgotten::Forgotten;
 use crate::message::{ChunkedMessage, State};
 use crate::messages::Messages;
 use base64::Engine;
@@ -29,10 +31,20 @@ use hulse_model::Position;
 
 const VERSION: u8 = 1;
 const PROPERTY: &str = "hulse.chunks";
+const FORGOTTEN: [&str; 3] = [
+    "hulse.forgotten.ledger",
+    "hulse.forgotten.entry",
+    "hulse.forgotten.length",
+];
 const FIELD: &str = "chunk index";
 
 /// Leaves out messages that were only partly read: their next read finds them again.
-pub(crate) fn encode(covered: Position, since_ms: u64, messages: &Messages) -> Bytes {
+pub(crate) fn encode(
+    covered: Position,
+    since_ms: u64,
+    messages: &Messages,
+    forgotten: &Forgotten,
+) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(VERSION);
     put_position(&mut out, covered);
@@ -66,12 +78,21 @@ pub(crate) fn encode(covered: Position, since_ms: u64, messages: &Messages) -> B
         }
     }
     let property = (PROPERTY.to_owned(), STANDARD.encode(out));
-    let cursor = Cursor::at(covered).with_string_properties(&[property]);
+    let mut cursor = Cursor::at(covered).with_string_properties(&[property]);
+    let (up_to, length) = forgotten.stored();
+    for (name, number) in FORGOTTEN
+        .iter()
+        .zip([up_to.ledger, up_to.entry, length.cast_signed()])
+    {
+        cursor.set_property(name, Some(number));
+    }
     cursor.snapshot_bytes()
 }
 
 /// Returns the arguments of [`encode`].
-pub(crate) fn decode(saved: &SavedCursor) -> Result<(Position, u64, Messages), CursorError> {
+pub(crate) fn decode(
+    saved: &SavedCursor,
+) -> Result<(Position, u64, Messages, Forgotten), CursorError> {
     let cursor = Cursor::restore(&saved.snapshot, &saved.deltas)?;
     let text = cursor.string_properties().get(PROPERTY);
     let bytes = text.and_then(|text| STANDARD.decode(text).ok());
@@ -87,7 +108,13 @@ pub(crate) fn decode(saved: &SavedCursor) -> Result<(Position, u64, Messages), C
         let (name, message) = read_message(&mut reader)?;
         messages.insert((name, message.first()), message);
     }
-    Ok((covered, since_ms, messages))
+    let forgotten = match FORGOTTEN.map(|name| cursor.properties().get(name).copied()) {
+        [Some(ledger), Some(entry), Some(length)] => {
+            Forgotten::new(Position::new(ledger, entry), length.unsigned_abs())
+        }
+        _ => Forgotten::new(covered, 0),
+    };
+    Ok((covered, since_ms, messages, forgotten))
 }
 
 fn read_message(reader: &mut Reader<'_>) -> Result<(u64, ChunkedMessage), CursorError> {

@@ -1,19 +1,18 @@
 //! A topic's chunked messages: which chunks it accepts, and when it stops waiting for them.
 
 use crate::chunk::{Chunk, Sender, as_relayed};
+use crate::forgotten::Forgotten;
 use crate::format;
 use crate::journal::{Journal, RETRY_AFTER};
 use crate::message::{ChunkedMessage, State};
 use crate::messages::{Key, Messages};
+use crate::reading::Reading;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::log::OpId;
 use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::{Instant, Now, Position, SessionId, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Beyond twice this many chunks, those before the latest are forgotten unless they are in use.
-const CHUNKS_KEPT: usize = 10_000;
 
 /// Beyond this many incomplete messages, the one that is closest to its timeout is given up.
 const INCOMPLETE_MAX: usize = 2_000;
@@ -33,6 +32,8 @@ pub trait Host {
     fn time(&self) -> Now;
     /// How long an open message waits for its next chunk.
     fn timeout(&self) -> Duration;
+    /// Beyond twice this many chunks, those before the latest are forgotten unless they are in use.
+    fn chunks_kept(&self) -> usize;
     /// Sends a request with a new id, and returns the id.
     fn log(&mut self, request: impl FnOnce(OpId) -> LogRequest) -> OpId;
     /// Tells the operator.
@@ -62,13 +63,6 @@ struct Waiting {
     followed_at_ms: Option<u64>,
 }
 
-/// The read of the entries after the last snapshot.
-#[derive(Debug, Default)]
-struct Replay {
-    in_flight: Option<OpId>,
-    retry_at: Option<Instant>,
-}
-
 /// The chunked messages of a topic.
 #[derive(Debug)]
 pub struct ChunkIndex {
@@ -85,9 +79,12 @@ pub struct ChunkIndex {
     covered: Position,
     /// Messages that were published earlier may have chunks that the index lacks.
     since_ms: u64,
-    chunks_max: usize,
+    /// How many chunks the last eviction has left.
+    chunks_left: usize,
+    forgotten: Forgotten,
     journal: Journal,
-    replay: Option<Replay>,
+    /// The read of the entries after the last snapshot.
+    replay: Option<Reading>,
 }
 
 impl ChunkIndex {
@@ -104,7 +101,8 @@ impl ChunkIndex {
             abandoning: (Vec::new(), 0),
             covered: end,
             since_ms: since.0,
-            chunks_max: 2 * CHUNKS_KEPT,
+            chunks_left: 0,
+            forgotten: Forgotten::new(end, 0),
             journal: Journal::default(),
             replay: None,
         }
@@ -116,7 +114,14 @@ impl ChunkIndex {
         let mut index = ChunkIndex::new(ranges.end(), host.time().wall);
         index.journal = Journal::restored(saved.lost.is_none() && saved.deltas.is_empty());
         match format::decode(saved) {
-            Ok(found) => (index.covered, index.since_ms, index.messages) = found,
+            Ok(found) => {
+                (
+                    index.covered,
+                    index.since_ms,
+                    index.messages,
+                    index.forgotten,
+                ) = found
+            }
             Err(error) => {
                 host.warn(format!("the index of chunked messages is rebuilt: {error}"));
                 index.journal.request();
@@ -232,6 +237,29 @@ impl ChunkIndex {
         !self.incomplete.is_empty() || !self.abandoning.0.is_empty()
     }
 
+    /// Whether it has every message that begins up to this position and does not end before it.
+    #[must_use]
+    pub fn knows(&self, position: Position, ranges: &EntryRanges) -> bool {
+        !self.forgotten.contains(position, ranges)
+    }
+
+    /// Starts to read what [`Self::knows`] needs, unless it is busy with another position.
+    pub fn look_around(&mut self, position: Position, ranges: &EntryRanges) {
+        if !self.forgotten.is_scanning() {
+            let reach = self.forgotten.reach(&self.messages, ranges);
+            self.forgotten.start_scan(position, reach, ranges);
+        }
+    }
+
+    /// This position if it is known, or else one before all messages that do not end before it.
+    #[must_use]
+    pub fn known_or_earlier(&self, position: Position, ranges: &EntryRanges) -> Position {
+        match self.knows(position, ranges) {
+            true => position,
+            false => ranges.back_from(position, self.forgotten.reach(&self.messages, ranges)),
+        }
+    }
+
     /// Takes a cursor that has just been placed back to the first chunks of the messages that it cuts.
     pub fn leave_whole(&self, cursor: &mut Cursor, ranges: &EntryRanges) {
         let at = cursor.mark_delete();
@@ -260,6 +288,12 @@ impl ChunkIndex {
         self.replay.is_some()
     }
 
+    /// Whether it is replaying, or looking around a position.
+    #[must_use]
+    pub fn is_reading(&self) -> bool {
+        self.is_replaying() || self.forgotten.is_scanning()
+    }
+
     /// Whether a snapshot is being written.
     #[must_use]
     pub fn is_writing(&self) -> bool {
@@ -277,8 +311,12 @@ impl ChunkIndex {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         match &self.replay {
-            Some(replay) => replay.retry_at,
-            None => Instant::earliest(&[self.timeout_at, self.journal.next_deadline()]),
+            Some(replay) => replay.retry_at(),
+            None => Instant::earliest(&[
+                self.timeout_at,
+                self.journal.next_deadline(),
+                self.forgotten.next_deadline(),
+            ]),
         }
     }
 
@@ -374,6 +412,9 @@ impl ChunkIndex {
             .messages
             .get(key)
             .map_or((State::Open, false), |it| (it.state, it.has_gap()));
+        if has_gap {
+            self.forgotten.add(position, 0);
+        }
         match state {
             // Only a replay finds these: a failed append was stored after all, or a restore has lost entries.
             State::Abandoning | State::Abandoned => {}
@@ -527,23 +568,32 @@ impl ChunkIndex {
     }
 
     /// Forgets old messages if there are too many.
-    pub fn evict(&mut self, is_in_use: impl Fn(&ChunkedMessage) -> bool) {
-        if self.messages.chunk_count() <= self.chunks_max {
+    pub fn evict(
+        &mut self,
+        ranges: &EntryRanges,
+        host: &impl Host,
+        is_in_use: impl Fn(&ChunkedMessage) -> bool,
+    ) {
+        if self.messages.chunk_count() <= 2 * self.chunks_left.max(host.chunks_kept()) {
             return;
         }
         let all = self.messages.between(Position::EARLIEST, Position::LATEST);
         let limit = all
             .rev()
-            .nth(CHUNKS_KEPT)
+            .nth(host.chunks_kept())
             .map_or(Position::EARLIEST, |it| it.0);
         self.messages.retain(|it| {
             let has_ended = matches!(
                 it.state,
                 State::Complete | State::Abandoned | State::Fragment
             );
-            !has_ended || it.last() > limit || is_in_use(it)
+            let stays = !has_ended || it.last() > limit || is_in_use(it);
+            if !stays {
+                self.forgotten.add(it.last(), it.length(ranges));
+            }
+            stays
         });
-        self.chunks_max = 2 * self.messages.chunk_count().max(CHUNKS_KEPT);
+        self.chunks_left = self.messages.chunk_count();
     }
 
     /// Gives up the messages whose time is over, and starts the reads and writes that are due. With
@@ -559,6 +609,7 @@ impl ChunkIndex {
         if self.replay.is_some() {
             return self.read_next(ranges, host);
         }
+        self.forgotten.read_next(ranges, host);
         let now = host.time().instant;
         let surplus = self.incomplete.len().saturating_sub(INCOMPLETE_MAX);
         if surplus > 0 || self.timeout_at.is_some_and(|at| at <= now) {
@@ -589,7 +640,7 @@ impl ChunkIndex {
             self.journal.flush();
         }
         if self.journal.write(host, || {
-            format::encode(self.covered, self.since_ms, &self.messages)
+            format::encode(self.covered, self.since_ms, &self.messages, &self.forgotten)
         }) {
             self.abandoning.1 = self.abandoning.0.len();
         }
@@ -623,41 +674,60 @@ impl ChunkIndex {
     }
 
     fn replay_rest(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        self.replay = ranges.next_valid(self.covered).map(|_| Replay::default());
+        self.replay = ranges.next_valid(self.covered).map(|_| Reading::default());
         self.read_next(ranges, host);
         self.refresh();
     }
 
     fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        let Some(replay) = &mut self.replay else {
-            return;
-        };
-        replay.retry_at.take_if(|at| *at <= host.time().instant);
-        if replay.in_flight.is_none() && replay.retry_at.is_none() {
-            replay.in_flight = Some(host.log(|op_id| LogRequest::Read {
-                op_id,
-                from: ranges.next_valid(self.covered).unwrap_or(ranges.end()),
-                until: ranges.end(),
-                entries_max: 1000,
-                bytes_max: 5 * 1024 * 1024,
-            }));
+        if let Some(replay) = &mut self.replay {
+            replay.read(self.covered, ranges.end(), ranges, host);
         }
     }
 
-    /// Whether this read is the replay's.
+    /// Whether this read is its own.
     #[must_use]
     pub fn awaits_read(&self, op_id: OpId) -> bool {
-        self.replay
-            .as_ref()
-            .is_some_and(|it| it.in_flight == Some(op_id))
+        self.replay.as_ref().is_some_and(|it| it.awaits(op_id)) || self.forgotten.awaits_read(op_id)
     }
 
-    /// Handles a read of the replay.
+    /// Handles a read of its own.
     ///
     /// # Errors
     ///
-    /// It failed, and will be repeated.
-    pub fn on_replayed(
+    /// A read of the replay failed, and will be repeated.
+    pub fn on_entries(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ranges: &EntryRanges,
+        host: &mut impl Host,
+    ) -> Result<(), LogError> {
+        if self.is_replaying() {
+            return self.on_replayed(result, damaged, ranges, host);
+        }
+        for (name, message) in self.forgotten.on_read(result, damaged, ranges, host) {
+            let is_abandoned = |chunk: &Position| {
+                self.messages
+                    .at(*chunk)
+                    .is_some_and(|it| matches!(it.state, State::Abandoning | State::Abandoned))
+            };
+            if !message.chunks.iter().any(is_abandoned) {
+                for key in message
+                    .chunks
+                    .iter()
+                    .filter_map(|chunk| self.messages.remove(*chunk))
+                {
+                    self.incomplete.remove(&key);
+                }
+                self.messages.insert((name, message.first()), message);
+            }
+        }
+        self.refresh();
+        Ok(())
+    }
+
+    fn on_replayed(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: &[Position],
@@ -674,11 +744,7 @@ impl ChunkIndex {
                 Vec::new()
             }
             Err(error) => {
-                let retry_at = Some(host.time().instant.after(RETRY_AFTER));
-                self.replay = Some(Replay {
-                    in_flight: None,
-                    retry_at,
-                });
+                self.replay = Some(Reading::after(host.time().instant.after(RETRY_AFTER)));
                 return Err(error);
             }
         };

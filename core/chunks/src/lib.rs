@@ -5,16 +5,19 @@
 //! publishing can tell a resent chunk, and a cursor can move by whole messages without reading.
 //!
 //! The index may lack old messages: those from before it existed, and those beyond its limit.
-//! Dispatch adds them when it reads them.
+//! Dispatch adds them when it reads them, and a cursor that moves among them has the index read the
+//! entries around its target first.
 //!
 //! The topic's tests cover this crate.
 
 mod chunk;
+mod forgotten;
 mod format;
 mod index;
 mod journal;
 mod message;
 mod messages;
+mod reading;
 
 pub use chunk::{Chunk, Sender};
 pub use index::{ChunkIndex, Host, Verdict};

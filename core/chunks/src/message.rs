@@ -1,6 +1,7 @@
 //! A message that spans entries.
 
 use crate::chunk::{Chunk, Sender};
+use hulse_cursor::EntryRanges;
 use hulse_model::Position;
 
 /// How much of a message the log has.
@@ -103,8 +104,20 @@ impl ChunkedMessage {
         self.chunks.split_at(count).1
     }
 
+    /// How many entries follow its first chunk, up to its latest.
+    pub(crate) fn length(&self, ranges: &EntryRanges) -> u64 {
+        ranges.count(self.first(), self.last())
+    }
+
+    /// Whether it lacks the chunk that a consumer begins with.
+    #[must_use]
+    pub fn lacks_start(&self) -> bool {
+        self.ids.0 > 0
+    }
+
     /// Whether it lacks a chunk before its latest.
-    pub(crate) fn has_gap(&self) -> bool {
+    #[must_use]
+    pub fn has_gap(&self) -> bool {
         self.chunks.len() <= self.ids.1 as usize
     }
 

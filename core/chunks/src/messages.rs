@@ -83,7 +83,16 @@ impl Messages {
         key
     }
 
-    pub fn retain(&mut self, keep: impl Fn(&ChunkedMessage) -> bool) {
+    /// Removes the message that has this chunk, and returns its key.
+    pub fn remove(&mut self, position: Position) -> Option<Key> {
+        let key = *self.by_position.get(&position)?;
+        for chunk in self.by_key.remove(&key)?.chunks {
+            self.by_position.remove(&chunk);
+        }
+        Some(key)
+    }
+
+    pub fn retain(&mut self, mut keep: impl FnMut(&ChunkedMessage) -> bool) {
         self.by_key.retain(|_, message| keep(message));
         self.by_position
             .retain(|_, key| self.by_key.contains_key(key));

@@ -151,6 +151,16 @@ impl Cursor {
         &self.individually_acked
     }
 
+    /// Whether an entry after this unacknowledged one is acknowledged.
+    #[must_use]
+    pub fn has_acks_after(&self, position: Position) -> bool {
+        let mut later = self
+            .individually_acked
+            .ledgers()
+            .range(position.ledger + 1..);
+        self.individually_acked.next_present(position).is_some() || later.next().is_some()
+    }
+
     /// The runs of individually acknowledged entries, in order.
     pub fn acked_runs(&self) -> impl Iterator<Item = Run> + '_ {
         self.individually_acked.runs()

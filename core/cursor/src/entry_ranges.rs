@@ -204,6 +204,14 @@ impl EntryRanges {
         Some(Position::new(range.ledger, entry))
     }
 
+    /// The position that `n` entries follow up to this one, or the start of the log.
+    #[must_use]
+    pub fn back_from(&self, position: Position, n: u64) -> Position {
+        let earlier = self.count(self.start(), position).checked_sub(n + 1);
+        let found = earlier.and_then(|earlier| self.nth_after(self.start(), earlier));
+        found.unwrap_or(self.start())
+    }
+
     /// The mark-delete position that makes this entry the first unacknowledged one. As in Pulsar,
     /// its entry id is -1 for the first entry of a ledger.
     #[must_use]

@@ -14,7 +14,9 @@ use crate::subscription::analysis::Analysis;
 use crate::subscription::recount::Recount;
 use crate::subscription::subscribe_limits::SubscribeRateLimiter;
 use crate::{TopicEffect, TopicSettings};
+use hulse_chunks::ChunkIndex;
 use hulse_collections::SmallMap;
+use hulse_cursor::EntryRanges;
 use hulse_events::{
     AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry, ToSession,
 };
@@ -94,6 +96,8 @@ pub(crate) struct SharedState {
     pub delivered_until: u64,
     /// Dispatch has stopped at this chunk until the topic's index has it.
     pub unknown_chunk: Option<Box<StoredEntry>>,
+    /// A cursor moves here once the index knows the messages around.
+    pub unknown_target: Option<Box<Position>>,
 }
 
 /// The purpose of a log operation in flight.
@@ -236,7 +240,28 @@ impl Context<'_> {
     }
 }
 
+impl Context<'_> {
+    /// Whether a cursor must not move here yet, because the index may lack a message that it would cut.
+    /// The index then looks for those, and drives the subscriptions and the admissions again.
+    pub fn must_look_around(
+        &mut self,
+        target: Position,
+        index: Option<&ChunkIndex>,
+        ranges: &EntryRanges,
+    ) -> bool {
+        let is_unknown = index.is_some_and(|it| !it.knows(target, ranges));
+        if is_unknown {
+            self.shared.unknown_target = Some(Box::new(target));
+        }
+        is_unknown
+    }
+}
+
 impl hulse_chunks::Host for Context<'_> {
+    fn chunks_kept(&self) -> usize {
+        self.config.settings.chunks_kept
+    }
+
     fn time(&self) -> Now {
         self.now
     }

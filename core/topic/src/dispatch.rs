@@ -314,6 +314,11 @@ impl Dispatcher {
         self.consumers.unacked()
     }
 
+    /// Whether the index has the messages up to here, because they have been read for a consumer.
+    pub fn has_read(&self, position: Position) -> bool {
+        !self.consumers.is_empty() && position <= self.reader.offered_to()
+    }
+
     /// Whether dispatch would miss this message if the topic's index forgot it.
     pub fn uses(&self, message: &ChunkedMessage) -> bool {
         let is_read = !self.consumers.is_empty() && message.first() <= self.reader.read_to();

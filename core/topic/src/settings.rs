@@ -81,6 +81,8 @@ pub struct TopicSettings {
     pub dead_letter_retention: Option<Duration>,
     /// `hulse.chunkedMessageTimeoutSeconds`: how long a chunked message waits for its next chunk.
     pub chunked_message_timeout: Duration,
+    /// The index of chunked messages has at least this many of the latest chunks.
+    pub chunks_kept: usize,
     /// `messageExpiryCheckIntervalInMinutes`: interval of the TTL check.
     pub expiry_check_interval: Duration,
     /// `brokerDeleteInactiveTopicsEnabled`, `...Mode` and `...MaxInactiveDurationSeconds`. Unlike
@@ -299,6 +301,7 @@ impl Default for TopicSettings {
             message_ttl: Duration::ZERO,
             dead_letter_retention: Some(Duration::from_secs(30 * 24 * 3600)),
             chunked_message_timeout: Duration::from_secs(300),
+            chunks_kept: 10_000,
             expiry_check_interval: Duration::from_secs(300),
             inactive_topics: InactiveTopicPolicy::default(),
             inactive_duration_min: Duration::from_secs(60),

@@ -253,6 +253,18 @@ impl Dispatcher {
             ctx.shared.unknown_chunk = Some(Box::new(entry.clone()));
             return false;
         }
+        if let Some(message) = message {
+            // Acknowledged chunks are not read, so only the entries around can tell whether it has any.
+            let is_unsure = message.has_gap()
+                || message.state() == Chunks::PartlyRead && self.cursor().has_acks_after(position);
+            if is_unsure && ctx.must_look_around(position, view.chunks, view.entry_ranges) {
+                return false;
+            }
+            if self.cursor.is_acked(message.end(), view) {
+                self.discard(position, view, ctx);
+                return self.reader.pop(source).is_some();
+            }
+        }
         if !is_held && self.filters.apply(view.settings) && !matches!(self.mode, Mode::Redrive(_)) {
             match self.filter(entry.clone(), view, ctx) {
                 Filtered::Unchanged => {}
@@ -273,6 +285,10 @@ impl Dispatcher {
             State::Waiting(Wait::Transaction)
         } else if is_held || is_outside || message.is_some_and(|it| self.would_be_cut(it, view)) {
             State::Unread
+        } else if message.is_some_and(ChunkedMessage::lacks_start) && self.reader.is_intact() {
+            // Its first chunk is trimmed or acknowledged, or it would have been read.
+            self.discard(position, view, ctx);
+            return self.reader.pop(source).is_some();
         } else if matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(position, &row) {
             State::Waiting(Wait::DeadLetter)
         } else {

@@ -304,7 +304,15 @@ impl Dispatcher {
                     consumer.epoch = epoch.or(consumer.epoch);
                 }
                 self.rewind(view.settings);
-                self.choose_active(view, ctx);
+                let has_changed = self.choose_active(view, ctx);
+                // The consumer that was to take over has left, so the active one starts again.
+                if let Some(active) = self
+                    .mode
+                    .active_key()
+                    .filter(|_| then == Finish::Failover && !has_changed)
+                {
+                    self.notify(active, ctx);
+                }
             }
         }
         true

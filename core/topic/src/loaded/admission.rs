@@ -20,7 +20,7 @@ impl LoadedTopic {
     ) {
         let session = pending.session;
         if !self.ensure_ready(ctx)
-            || self.is_replaying_chunks()
+            || self.awaits_chunks(&pending.request, ctx)
             || self.awaits_transactions(&pending.request)
         {
             // The unload would silently drop a client admitted now.

@@ -1,10 +1,10 @@
 //! Feeds and drives the index of chunked messages.
 
 use super::{LoadedTopic, Phase};
-use crate::admission_queue::WaitsFor;
+use crate::admission_queue::{AdmissionRequest, WaitsFor};
 use crate::context::{ClientKey, Context};
-use hulse_chunks::{Chunk, ChunkIndex, Sender};
-use hulse_events::{ErrorCode, LogError, Publish, StoredEntry};
+use hulse_chunks::{Chunk, Sender};
+use hulse_events::{AdminOp, Control, ErrorCode, LogError, Publish, SeekTarget, StoredEntry};
 use hulse_model::Position;
 
 impl LoadedTopic {
@@ -56,6 +56,9 @@ impl LoadedTopic {
             if self.subscriptions.is_terminated() {
                 index.on_terminated(ctx);
             }
+            if let Some(target) = ctx.shared.unknown_target.take() {
+                index.look_around(*target, ranges);
+            }
             let was_due = index.next_timeout().is_some_and(|at| at <= ctx.now.instant);
             index.drive(
                 ranges,
@@ -63,7 +66,7 @@ impl LoadedTopic {
                 self.publisher.pending_chunks(),
                 ctx,
             );
-            index.evict(|message| {
+            index.evict(ranges, ctx, |message| {
                 self.subscriptions
                     .iter()
                     .any(|it| it.dispatcher().uses(message))
@@ -92,11 +95,39 @@ impl LoadedTopic {
         self.backlog_manager(ctx.config).update_trim_position(ctx);
     }
 
-    pub(super) fn is_replaying_chunks(&self) -> bool {
-        self.ledgers.chunks().is_some_and(ChunkIndex::is_replaying)
+    /// Whether a request waits for the replay, or for the messages around where it puts a cursor.
+    pub(super) fn awaits_chunks(&self, request: &AdmissionRequest, ctx: &mut Context<'_>) -> bool {
+        let Some(index) = self.ledgers.chunks() else {
+            return false;
+        };
+        let mut is_unknown =
+            |target| ctx.must_look_around(target, Some(index), self.ledgers.entry_ranges());
+        index.is_replaying()
+            || match request {
+                AdmissionRequest::Consumer(add) => add
+                    .start
+                    .as_ref()
+                    .is_some_and(|it| !add.durable && is_unknown(it.0)),
+                AdmissionRequest::Admin { op, .. } => match &**op {
+                    AdminOp::Subscribe {
+                        start: SeekTarget::Id(target, _),
+                        ..
+                    }
+                    | AdminOp::Control {
+                        control: Control::Skip(target, _),
+                        ..
+                    } => is_unknown(*target),
+                    AdminOp::Transaction(_) => self.subscriptions.iter().any(|it| {
+                        let held = it.cursor().pending_acks().and_then(|all| all.cumulative());
+                        held.is_some_and(|(_, to)| !it.dispatcher().has_read(to) && is_unknown(to))
+                    }),
+                    _ => false,
+                },
+                _ => false,
+            }
     }
 
-    pub(super) fn on_chunks_replayed(
+    pub(super) fn on_chunks_read(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: &[Position],
@@ -106,14 +137,14 @@ impl LoadedTopic {
         let Some((index, ranges)) = self.ledgers.chunks_mut().filter(|_| is_open) else {
             return;
         };
-        if let Err(error) = index.on_replayed(result, damaged, ranges, ctx) {
+        if let Err(error) = index.on_entries(result, damaged, ranges, ctx) {
             let text = format!(
                 "{}: its last chunked messages cannot be read: {error}",
                 ctx.config.name
             );
             return self.reject_pending_admissions(ErrorCode::PersistenceError, &text, ctx);
         }
-        if !self.is_replaying_chunks() {
+        if !index.is_replaying() {
             self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
             self.backlog_manager(ctx.config).update_trim_position(ctx);
             self.retry_admissions(|pending| pending.waits_for == WaitsFor::Log, ctx);

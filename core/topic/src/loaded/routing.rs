@@ -165,7 +165,7 @@ impl LoadedTopic {
                 .chunks()
                 .is_some_and(|it| it.awaits_read(op_id)) =>
             {
-                self.on_chunks_replayed(result, &damaged, ctx)
+                self.on_chunks_read(result, &damaged, ctx)
             }
             LogReply::CursorSaved {
                 op_id,

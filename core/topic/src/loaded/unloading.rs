@@ -36,7 +36,7 @@ impl LoadedTopic {
             && !crate::offload::is_busy(ctx.shared)
             && !self.publisher.has_pending_appends()
             && !self.subscriptions.waits_for_readers()
-            && !self.is_replaying_chunks()
+            && !self.ledgers.chunks().is_some_and(|it| it.is_reading())
     }
 
     /// Frees the empty queues of an idle topic.
@@ -158,7 +158,7 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         self.subscriptions.stop_replicators(ctx);
-        ctx.shared.unknown_chunk = None;
+        (ctx.shared.unknown_chunk, ctx.shared.unknown_target) = (None, None);
         self.subscriptions.fail_requests(reason, ctx);
         if let Some(lookup) = &mut self.last_message_lookup {
             lookup.fail_all(reason, ctx);

@@ -394,9 +394,12 @@ impl Subscriptions {
         up_to: Position,
         ctx: &mut Context<'_>,
     ) {
-        let found = self.get(name);
+        let (found, ranges) = (self.get(name), ledgers.entry_ranges());
+        let up_to = ledgers
+            .chunks()
+            .map_or(up_to, |index| index.known_or_earlier(up_to, ranges));
         if found.is_some_and(|found| found.cursor().is_durable() && !found.is_halted())
-            && let Some(last) = ledgers.entry_ranges().at_or_before(up_to)
+            && let Some(last) = ranges.at_or_before(up_to)
             && let Some(Err(error)) = self.ack_up_to(ledgers, name, last, Cut::Leave, ctx)
         {
             let topic = &ctx.config.name;

@@ -1,6 +1,5 @@
 //! The commands of connected consumers (FLOW, ACK, REDELIVER, CLOSE_CONSUMER), and their removal.
 
-use super::cursor_persistence::AckWaiter;
 use super::state::Subscription;
 use super::{Interruptions, Subscriptions, view_of};
 use crate::admission_queue::cancel_consumer;
@@ -101,31 +100,8 @@ impl Subscriptions {
             }
             return;
         }
-        let max = ctx.config.settings.ack_waiters_max;
         self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
-            let acked = subscription.ack(client_key, kind, ids, view, ctx.now);
-            let Some(request_id) = request_id else { return };
-            match acked {
-                Ok(()) => subscription.persistence.add_waiter(
-                    AckWaiter {
-                        client_key,
-                        request_id,
-                    },
-                    max,
-                    ctx,
-                ),
-                Err(error) => {
-                    let error = Some(error);
-                    ctx.send_event(
-                        session,
-                        SessionEvent::AckDone {
-                            request_id,
-                            consumer_id,
-                            error,
-                        },
-                    );
-                }
-            }
+            subscription.ack((client_key, request_id), kind, ids, view, ctx)
         });
     }
 

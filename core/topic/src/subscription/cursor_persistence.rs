@@ -209,7 +209,7 @@ impl Subscription {
     /// Whether nothing is in flight or still to be written before the log is closed.
     pub(crate) fn is_drained(&self) -> bool {
         let to_be_saved = self.persistence.flushing && self.dispatcher.cursor().is_dirty();
-        let is_idle = self.seek.is_none() && self.deletion.is_none();
+        let is_idle = self.seek.is_none() && self.deletion.is_none() && self.waiting_ack.is_none();
         is_idle && !to_be_saved && !self.persistence.is_in_flight()
     }
 

@@ -52,32 +52,27 @@ impl Subscriptions {
             );
             return;
         }
-        let acked = self.acked_by_all();
+        let mut acked = self.acked_by_all();
         self.update_subscription(ledgers, caller, &name, ctx, |subscription, view| {
             let dispatcher = &mut subscription.dispatcher;
             dispatcher.redrive(redrive, request.role, view.settings);
             dispatcher
                 .ack_to(start, Cut::Take, view)
                 .map_err(|error| error.to_string())?;
-            acked
-                .into_iter()
-                .try_for_each(|position| dispatcher.skip(position, None, view))
+            acked.try_for_each(|position| dispatcher.skip(position, None, view))
         });
     }
 
     /// The entries after the start of the backlog that are in no subscription's backlog.
-    fn acked_by_all(&self) -> Vec<Position> {
-        let cursors = self
-            .iter()
-            .filter(|it| it.has_durable_backlog())
-            .map(|it| it.cursor());
-        let cursors = Vec::from_iter(cursors);
+    fn acked_by_all(&self) -> impl Iterator<Item = Position> + use<> {
+        let durable = self.iter().filter(|it| it.has_durable_backlog());
+        let cursors = Vec::from_iter(durable.map(|it| it.cursor().clone()));
         let slowest = cursors.iter().min_by_key(|it| it.mark_delete());
-        let runs = slowest.into_iter().flat_map(|it| it.acked_runs());
-        let acked = runs.flat_map(|run| {
+        let runs = Vec::from_iter(slowest.into_iter().flat_map(Cursor::acked_runs));
+        let acked = runs.into_iter().flat_map(|run| {
             (run.first..=run.last).map(move |entry| Position::new(run.ledger, entry))
         });
-        Vec::from_iter(acked.filter(|position| cursors.iter().all(|it| it.is_acked(*position))))
+        acked.filter(move |position| cursors.iter().all(|it| it.is_acked(*position)))
     }
 
     /// Whether dead letters are still to be returned.

@@ -246,7 +246,9 @@ impl Subscription {
         let Stage::Resetting(target, remaining) = &seek.stage else {
             return;
         };
-        if self.persistence.is_in_flight() {
+        if self.persistence.is_in_flight()
+            || ctx.must_look_around(*target, view.chunks, view.entry_ranges)
+        {
             return;
         }
         let before = Box::new(self.dispatcher.cursor().clone());

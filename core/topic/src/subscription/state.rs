@@ -1,21 +1,24 @@
 //! One subscription: its dispatcher, and the operations that persist, move or delete its cursor.
 
-use super::cursor_persistence::CursorPersistence;
+use super::cursor_persistence::{AckWaiter, CursorPersistence};
 use super::expiry::ExpiryTimer;
 use super::replicators::RunningReplicator;
 use super::seek::Seek;
 use super::unsubscribe::SubscriptionDeletion;
 use crate::Lag;
-use crate::context::{ClientKey, Context};
+use crate::context::{ClientKey, Context, broker_error};
 use crate::dispatch::consumer::Consumer;
 use crate::dispatch::{Dispatcher, TopicView};
 use crate::stats::snapshot::SubscriptionStats;
 use crate::stats::unloaded::SubscriptionCounters;
 use crate::stats::why::reason::Reason;
 use hulse_cursor::{Cursor, EntryRanges};
-use hulse_events::{AckId, AckKind, BrokerError, Rate};
-use hulse_model::{Instant, Now, Position};
+use hulse_events::{AckId, AckKind, BrokerError, ErrorCode, Rate, SessionEvent};
+use hulse_model::{Instant, Now, Position, RequestId};
 use std::sync::Arc;
+
+/// The consumer that has sent an ack, and its request if it wants a receipt.
+type AckSender = (ClientKey, Option<RequestId>);
 
 /// A subscription; one whose cursor is not durable lives as long as its consumers.
 #[derive(Debug)]
@@ -35,6 +38,8 @@ pub(crate) struct Subscription {
     pub(super) timer: Option<Instant>,
     /// The cursor counts all of the topic's aborted and abandoned entries as acknowledged.
     pub(super) has_skipped_aborted: bool,
+    /// A cumulative ack that waits for the index of chunked messages.
+    pub(super) waiting_ack: Option<Box<(AckSender, Vec<AckId>)>>,
 }
 
 impl Subscription {
@@ -54,6 +59,7 @@ impl Subscription {
             replicator: None,
             timer: None,
             has_skipped_aborted: false,
+            waiting_ack: None,
         }
     }
 
@@ -98,19 +104,65 @@ impl Subscription {
     /// Handles an ACK from one of the subscription's consumers.
     pub(super) fn ack(
         &mut self,
-        sender: ClientKey,
+        sender: AckSender,
         kind: AckKind,
         ids: &[AckId],
         view: &TopicView<'_>,
-        now: Now,
-    ) -> Result<(), BrokerError> {
-        self.dispatcher.check_ack(
-            kind,
-            ids.first().map(|id| id.position),
-            self.is_being_reset(),
-        )?;
-        self.persistence.acked_just_now = true;
-        self.dispatcher.ack(sender, kind, ids, view, now)
+        ctx: &mut Context<'_>,
+    ) {
+        let first = ids.first().map(|id| id.position);
+        let mut result = self
+            .dispatcher
+            .check_ack(kind, first, self.is_being_reset());
+        let is_unread = |at: &Position| {
+            kind == AckKind::Cumulative
+                && !self.dispatcher.has_read(*at)
+                && *at > self.cursor().mark_delete()
+        };
+        if let Some(target) = first.filter(|at| result.is_ok() && is_unread(at))
+            && ctx.must_look_around(target, view.chunks, view.entry_ranges)
+        {
+            if let Some(earlier) = self.waiting_ack.replace(Box::new((sender, ids.to_vec()))) {
+                let text = "A later cumulative ack has replaced this one";
+                self.answer_ack(
+                    earlier.0,
+                    Err(broker_error(ErrorCode::ServiceNotReady, text)),
+                    ctx,
+                );
+            }
+            return;
+        }
+        self.persistence.acked_just_now |= result.is_ok();
+        result = result.and_then(|()| self.dispatcher.ack(sender.0, kind, ids, view, ctx.now));
+        self.answer_ack(sender, result, ctx);
+    }
+
+    fn answer_ack(
+        &mut self,
+        (client_key, request_id): AckSender,
+        result: Result<(), BrokerError>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(request_id) = request_id else { return };
+        let ((session, consumer_id), max) = (client_key, ctx.config.settings.ack_waiters_max);
+        match result.err() {
+            None => self.persistence.add_waiter(
+                AckWaiter {
+                    client_key,
+                    request_id,
+                },
+                max,
+                ctx,
+            ),
+            error => ctx.send_event(
+                session,
+                SessionEvent::AckDone {
+                    request_id,
+                    consumer_id,
+                    error,
+                },
+            ),
+        }
     }
 
     /// Moves the cursor past deleted ledgers.
@@ -124,6 +176,9 @@ impl Subscription {
     /// Performs all work that a state change has enabled, such as dispatching and saving the
     /// cursor.
     pub(super) fn drive(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        if let Some(waiting) = self.waiting_ack.take() {
+            self.ack(waiting.0, AckKind::Cumulative, &waiting.1, view, ctx);
+        }
         self.maybe_reset_cursor(view, ctx);
         if !self.is_being_reset() {
             self.skip_aborted(view, ctx);

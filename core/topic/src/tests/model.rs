@@ -83,6 +83,7 @@ impl Model {
             settings.unacked_per_subscription_max = 20;
             settings.round_robin_entries_max = 2;
             settings.read_entries_max = 5;
+            settings.chunks_kept = 4;
             settings.chunked_message_timeout = CHUNK_TIMEOUT;
             settings.key_shared.look_ahead_per_subscription_max = LOOK_AHEAD_MAX;
         });

@@ -549,3 +549,149 @@ fn chunks_from_before_the_index_are_messages_too() {
     fixture.close_consumer(1, 1);
     assert_eq!(drain(&mut fixture), [1, 3]);
 }
+
+/// A topic whose index has forgotten A, B and C. A is longer than the least that a scan reads.
+fn with_forgotten(how: &str) -> Fixture {
+    let mut fixture = with_backlog(Fixture::with(|settings| settings.chunks_kept = 2), "A0");
+    fixture.publish_many(40);
+    publish(&mut fixture, "B0 C0 B1 A1 C1 D0 D1 E0 E1 F0 F1 G0 G1 H0 H1");
+    reload(&mut fixture, how);
+    fixture
+}
+
+/// What follows B's last chunk, with the first chunks of A and C.
+fn after_b() -> Vec<i64> {
+    [0, 42].into_iter().chain(44..56).collect()
+}
+
+#[test]
+fn a_cursor_is_placed_before_messages_that_the_index_has_forgotten() {
+    for how in ["reconnect", "unload", "crash"] {
+        let (subscription, target) = ("sub".to_owned(), SeekTarget::Id(at(44), None));
+        let mut fixture = with_forgotten(how);
+        assert_done(
+            &mut fixture,
+            AdminOp::Seek {
+                subscription: subscription.clone(),
+                target: target.clone(),
+            },
+        );
+        assert_eq!(drain(&mut fixture), after_b(), "seek, {how}");
+
+        fixture = with_forgotten(how);
+        assert_done(
+            &mut fixture,
+            AdminOp::Unsubscribe {
+                subscription: subscription.clone(),
+                force: false,
+            },
+        );
+        assert_done(
+            &mut fixture,
+            AdminOp::Subscribe {
+                subscription,
+                start: target,
+                properties: Vec::new(),
+                is_replicated: false,
+            },
+        );
+        assert_eq!(drain(&mut fixture), after_b(), "subscription, {how}");
+
+        fixture = with_forgotten(how);
+        fixture.subscribe(
+            1,
+            AddConsumer {
+                subscription: "reader".to_owned(),
+                durable: false,
+                start: Some((at(44), None)),
+                ..subscribe(1, Exclusive)
+            },
+        );
+        fixture.flow(1, 1, 100);
+        assert_eq!(fixture.take_entry_ids(1), after_b(), "reader, {how}");
+    }
+}
+
+#[test]
+fn a_cumulative_ack_of_an_unread_entry_leaves_forgotten_messages_whole() {
+    let mut fixture = with_forgotten("crash");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.auto_complete_log = false;
+    fixture.ack_with(1, 1, None, Cumulative, at(43), None);
+    fixture.close_consumer(1, 1);
+    fixture.auto_complete_log = true;
+    fixture.complete_all();
+    assert_eq!(drain(&mut fixture), after_b());
+}
+
+#[test]
+fn a_seek_drops_the_ack_that_waits_for_forgotten_messages() {
+    let mut fixture = with_forgotten("crash");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.auto_complete_log = false;
+    fixture.ack_with(1, 1, None, Cumulative, at(43), None);
+    fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
+    fixture.auto_complete_log = true;
+    fixture.complete_all();
+    assert_eq!(drain(&mut fixture).len(), 56);
+}
+
+#[test]
+fn operators_take_a_forgotten_message_whole() {
+    let subscription = || "sub".to_owned();
+    let skip = |position| AdminOp::Control {
+        subscription: subscription(),
+        control: Control::Skip(position, None),
+    };
+    for op in [
+        skip(at(0)),
+        skip(at(44)),
+        AdminOp::Skip {
+            subscription: subscription(),
+            entries: Some(1),
+        },
+        AdminOp::Expire {
+            subscription: subscription(),
+            until: Expiry::To(at(0)),
+        },
+    ] {
+        let mut fixture = with_forgotten("unload");
+        assert_done(&mut fixture, op.clone());
+        let expected = Vec::from_iter((1..56).filter(|id| *id != 44));
+        assert_eq!(
+            (drain(&mut fixture), fixture.backlog()),
+            (expected, 54),
+            "{op:?}"
+        );
+    }
+}
+
+#[test]
+fn a_consumer_that_starts_again_after_a_cancelled_failover_is_told_that_it_is_active() {
+    let mut fixture = with_begun_message(Failover);
+    fixture.consumer(2, 1, Failover);
+    fixture.close_consumer(2, 1);
+    fixture.complete_all();
+    let is_told = |it: &SessionEvent| {
+        matches!(
+            it,
+            SessionEvent::ActiveConsumerChanged {
+                is_active: true,
+                ..
+            }
+        )
+    };
+    assert!(fixture.take_events_for(1).iter().any(is_told));
+}
+
+#[test]
+fn the_ack_of_an_unread_last_chunk_takes_a_forgotten_message() {
+    let mut fixture = with_forgotten("crash");
+    fixture.consumer(1, 1, Shared);
+    fixture.ack(1, 1, &[at(44)]);
+    fixture.close_consumer(1, 1);
+    assert_eq!(
+        drain(&mut fixture),
+        Vec::from_iter((1..56).filter(|id| *id != 44))
+    );
+}

@@ -109,6 +109,7 @@ fn set_topics(plan: &Plan, all: &mut BrokerSettings) {
     topics.delayed_max = plan.limit("delayed", 30, 500_000);
     topics.delayed_bucket_entries = plan.limit("delayed bucket", 5, 50_000);
     topics.delayed_buckets_max = plan.limit("delayed buckets", 3, 50);
+    topics.chunks_kept = plan.limit("chunks kept", 30, 10_000);
     topics.deferred_max = plan.limit("deferred", 20, 10_000);
 }
 

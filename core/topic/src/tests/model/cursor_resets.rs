@@ -31,10 +31,12 @@ impl Model {
                 },
             );
             self.run_until_idle();
-            // It may wait for the rest of a chunked message, whose read has failed.
-            if self.seeking.is_some() {
-                self.fixture.advance(5000);
-                self.run_until_idle();
+            // It may wait for the rest of a chunked message, or for those at its target, after a failed read.
+            for _ in 0..2 {
+                if self.seeking.is_some() {
+                    self.fixture.advance(5000);
+                    self.run_until_idle();
+                }
             }
         }
         self.seeking = None;

@@ -1,0 +1,162 @@
+//! The part of the log whose messages the index may lack, and the reads that find them again.
+//!
+//! A message that a position cuts lies within the length of the longest message on either side of it.
+//! So reading those entries tells all that a cursor needs to move there.
+
+use crate::chunk::Chunk;
+use crate::index::Host;
+use crate::journal::RETRY_AFTER;
+use crate::message::{ChunkedMessage, State};
+use crate::messages::Messages;
+use crate::reading::Reading;
+use hulse_cursor::EntryRanges;
+use hulse_events::log::OpId;
+use hulse_events::{LogError, StoredEntry};
+use hulse_model::{Instant, Position};
+use std::collections::BTreeSet;
+
+/// At least this many entries are read on either side, for the messages from before the index.
+const LENGTH_MIN: u64 = 16;
+
+/// A scan ends with what it has after this many failed reads, so that no seek waits for ever.
+const FAILURES_MAX: u32 = 30;
+
+const SCANNED_MAX: usize = 1000;
+
+#[derive(Debug)]
+struct Scan {
+    around: Position,
+    read_to: Position,
+    until: Position,
+    reading: Reading,
+    failures: u32,
+    found: Messages,
+}
+
+#[derive(Debug)]
+pub(crate) struct Forgotten {
+    /// Messages that end up to here may be missing.
+    up_to: Position,
+    /// The most entries from the first to the last chunk of a message that was forgotten.
+    length: u64,
+    /// The index has the messages around these positions.
+    scanned: BTreeSet<Position>,
+    scan: Option<Box<Scan>>,
+}
+
+impl Forgotten {
+    pub fn new(up_to: Position, length: u64) -> Forgotten {
+        Forgotten {
+            up_to,
+            length,
+            scanned: BTreeSet::new(),
+            scan: None,
+        }
+    }
+
+    /// The arguments of [`Self::new`].
+    pub fn stored(&self) -> (Position, u64) {
+        (self.up_to, self.length)
+    }
+
+    /// Call when the index loses, or finds that it lacks, a message that ends here.
+    pub fn add(&mut self, end: Position, length: u64) {
+        (self.up_to, self.length) = (self.up_to.max(end), self.length.max(length));
+        self.scanned.clear();
+    }
+
+    pub fn contains(&self, position: Position, ranges: &EntryRanges) -> bool {
+        ranges.start() < position && position <= self.up_to && !self.scanned.contains(&position)
+    }
+
+    /// How far a message that is missing can reach. Those that are `known` show what to expect.
+    pub fn reach(&self, known: &Messages, ranges: &EntryRanges) -> u64 {
+        let lengths = known.iter().map(|(_, it)| it.length(ranges));
+        lengths.fold(self.length.max(LENGTH_MIN), u64::max) + 1
+    }
+
+    pub fn is_scanning(&self) -> bool {
+        self.scan.is_some()
+    }
+
+    pub fn awaits_read(&self, op_id: OpId) -> bool {
+        self.scan
+            .as_ref()
+            .is_some_and(|it| it.reading.awaits(op_id))
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.scan.as_ref()?.reading.retry_at()
+    }
+
+    pub fn start_scan(&mut self, around: Position, reach: u64, ranges: &EntryRanges) {
+        self.scan = Some(Box::new(Scan {
+            around,
+            read_to: ranges.back_from(around, reach),
+            until: ranges.nth_after(around, reach).unwrap_or(ranges.end()),
+            reading: Reading::default(),
+            failures: 0,
+            found: Messages::default(),
+        }));
+    }
+
+    pub fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
+        if let Some(scan) = &mut self.scan {
+            scan.reading.read(scan.read_to, scan.until, ranges, host);
+        }
+    }
+
+    /// Handles a read. After the last, returns the complete messages at the scan's position.
+    pub fn on_read(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ranges: &EntryRanges,
+        host: &mut impl Host,
+    ) -> Vec<(u64, ChunkedMessage)> {
+        let Some(mut scan) = self.scan.take() else {
+            return Vec::new();
+        };
+        scan.reading = Reading::default();
+        match result {
+            Ok(entries) => {
+                for StoredEntry { position, body } in &entries {
+                    if let Some(chunk) = Chunk::of(body) {
+                        let key = scan.found.add(*position, &chunk);
+                        if chunk.is_last {
+                            scan.found.set_state(key, State::Complete);
+                        }
+                    }
+                }
+                let read = entries.iter().map(|entry| &entry.position).chain(damaged);
+                scan.read_to = read.max().copied().unwrap_or(scan.until);
+            }
+            Err(error)
+                if matches!(error, LogError::Damaged(_)) || scan.failures == FAILURES_MAX =>
+            {
+                let at = scan.around;
+                host.warn(format!(
+                    "cannot find the chunked messages around {at}: {error}"
+                ));
+                scan.read_to = scan.until;
+            }
+            Err(_) => {
+                scan.failures += 1;
+                scan.reading = Reading::after(host.time().instant.after(RETRY_AFTER));
+            }
+        }
+        if ranges.count(scan.read_to, scan.until) > 0 {
+            self.scan = Some(scan);
+            return Vec::new();
+        }
+        if self.scanned.len() == SCANNED_MAX {
+            self.scanned.clear();
+        }
+        self.scanned.insert(scan.around);
+        let wanted = scan.found.iter().filter(|(_, it)| {
+            let is_whole = it.state == State::Complete && !it.has_gap();
+            is_whole && (it.first()..=it.last()).contains(&scan.around)
+        });
+        Vec::from_iter(wanted.map(|((name, _), it)| (*name, it.clone())))
+    }
+}
