@@ -6,7 +6,6 @@ use crate::compaction::stats::CompactionStats;
 use crate::config::TopicConfig;
 use crate::properties::PropertyChanges;
 use crate::rate_limiter::RateLimiter;
-use crate::replicated_subscriptions::SnapshotController;
 use crate::stats::storage::{PerMinute, StorageStats};
 use crate::stats::unloaded::TopicTotals;
 use crate::subscription::admin::AdminTimeSearch;
@@ -21,6 +20,7 @@ use hulse_events::{
     AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry, ToSession,
 };
 use hulse_model::{ConsumerId, Instant, Now, Position, RequestId, SessionId};
+use hulse_replicated_subscriptions::SnapshotController;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

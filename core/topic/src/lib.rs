@@ -40,7 +40,6 @@ mod offload;
 mod properties;
 mod publish;
 mod rate_limiter;
-mod replicated_subscriptions;
 mod replicator_settings;
 mod settings;
 mod stats;
@@ -51,9 +50,9 @@ mod transactions;
 pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
 pub use hulse_compaction::CompactionSettings;
+pub use hulse_replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};
 pub use hulse_transactions::TransactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
-pub use replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};
 pub use replicator_settings::ReplicatorSettings;
 pub use settings::{
     DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,

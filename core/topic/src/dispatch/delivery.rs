@@ -8,7 +8,6 @@ use super::reader::{ReadType, Source};
 use super::{Dispatcher, PLACEHOLDER_POSITION, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
-use crate::replicated_subscriptions::markers::Marker;
 use crate::subscription::admin::is_replicated;
 use bytes::Bytes;
 use hulse_chunks::{ChunkedMessage, State as Chunks};
@@ -16,6 +15,7 @@ use hulse_events::{Delivery, LogError, LogRequest, SessionEvent, StoredEntry};
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::replication::origin;
+use hulse_replicated_subscriptions::Marker;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -3,13 +3,13 @@
 use super::LoadedTopic;
 use crate::context::Context;
 use crate::publish::inbound::ReplicatedEntry;
-use crate::replicated_subscriptions::markers::Marker;
 use crate::subscription::admin::{is_replicated, mark_replicated};
 use crate::subscription::admission::is_reserved;
 use crate::subscription::state::Subscription;
 use hulse_events::InitialPosition;
 use hulse_model::Position;
 use hulse_model::name::NAME_BYTES_MAX;
+use hulse_replicated_subscriptions::Marker;
 use std::collections::BTreeSet;
 
 impl LoadedTopic {

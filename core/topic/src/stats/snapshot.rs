@@ -8,12 +8,12 @@ use crate::admission_queue::AdmissionQueue;
 use crate::compaction::stats::CompactionStats;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
-use crate::replicated_subscriptions::SnapshotStats;
 use hulse_events::offload::OffloadStats;
 use hulse_events::replication::remote_of_cursor;
 use hulse_events::transaction_reports::{BufferStats, CoordinatorStats};
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
+use hulse_replicated_subscriptions::SnapshotStats;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 

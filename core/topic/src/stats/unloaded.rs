@@ -11,11 +11,11 @@ use crate::config::TopicConfig;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
 use crate::dispatch::stats::SubscriptionTotals;
-use crate::replicated_subscriptions::{SnapshotController, SnapshotStats};
 use crate::subscription::Subscriptions;
 use crate::subscription::state::Subscription;
 use hulse_events::offload::OffloadStats;
 use hulse_model::{Instant, Position};
+use hulse_replicated_subscriptions::{SnapshotController, SnapshotStats};
 use serde::{Deserialize, Serialize};
 
 /// The statistics of an unloaded topic. Most values are small, so the postcard encoding takes about

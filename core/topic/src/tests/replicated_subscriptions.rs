@@ -3,13 +3,13 @@
 use super::fixture::{Fixture, at, subscribe};
 use super::inbound_replication::connect_replicator;
 use crate::TopicInput;
-use crate::replicated_subscriptions::markers::{ClusterPositions, Marker};
 use hulse_events::replication::{Remotes, ReplicatorUpdate};
 use hulse_events::{AddConsumer, SubscriptionType};
 use hulse_model::{Position, SessionId, WallTime};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::proto::MessageMetadata;
+use hulse_replicated_subscriptions::{ClusterPositions, Marker};
 
 const LOCAL: &str = "standalone";
 const CONSUMER: u64 = 1;

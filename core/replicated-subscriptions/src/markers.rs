@@ -15,11 +15,12 @@ use std::collections::BTreeMap;
 const PRODUCER_NAME: &str = "pulsar.marker";
 
 /// A position in each of several clusters.
-pub(crate) type ClusterPositions = BTreeMap<String, Position>;
+pub type ClusterPositions = BTreeMap<String, Position>;
 
 /// The content of a marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Marker {
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Marker {
     /// Asks every other cluster for its last position.
     Request { id: String, source: String },
     /// The answer to the cluster that asked.

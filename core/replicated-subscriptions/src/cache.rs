@@ -5,7 +5,7 @@ use hulse_model::Position;
 
 /// Snapshots in the order of their local position.
 #[derive(Debug, Default)]
-pub(crate) struct SnapshotCache {
+pub struct SnapshotCache {
     snapshots: Vec<CachedSnapshot>,
 }
 

@@ -9,11 +9,14 @@
 //! acknowledged everything up to the last response, an update marker tells the remotes their
 //! positions. A lost marker only leaves them behind.
 
-pub(crate) mod cache;
-pub(crate) mod markers;
+mod cache;
+mod markers;
+
+pub use cache::SnapshotCache;
+pub use markers::{ClusterPositions, Marker};
 
 use hulse_model::{Instant, Position};
-use markers::{ClusterPositions, Marker};
+
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,7 +67,7 @@ pub struct SnapshotStats {
 
 /// Takes the snapshots of one topic, and holds the updates that are not written yet.
 #[derive(Debug, Default)]
-pub(crate) struct SnapshotController {
+pub struct SnapshotController {
     /// The clusters that the pending snapshots and the announcements were made for.
     remotes: BTreeSet<String>,
     /// By the id of their current request.
@@ -101,6 +104,7 @@ impl SnapshotController {
         }
     }
 
+    /// The counters of this topic.
     pub fn stats(&self) -> SnapshotStats {
         SnapshotStats {
             pending: self.pending.len() as u64,
@@ -108,6 +112,7 @@ impl SnapshotController {
         }
     }
 
+    /// When a snapshot is due or times out.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.due
     }
@@ -240,10 +245,12 @@ impl SnapshotController {
         self.updates.insert(Arc::clone(subscription), positions);
     }
 
+    /// Whether a subscription has passed a snapshot.
     pub fn has_updates(&self) -> bool {
         !self.updates.is_empty()
     }
 
+    /// Takes the remote positions that each subscription has passed.
     pub fn take_updates(&mut self) -> BTreeMap<Arc<str>, ClusterPositions> {
         std::mem::take(&mut self.updates)
     }
