@@ -135,13 +135,24 @@ fn check_baseline(programs: &Programs) -> Result<()> {
     Ok(())
 }
 
-/// The first test that fails.
+/// The first test that fails. Those with random schedules take longest, so they run last.
 fn first_failure(program: &TestProgram, mutant: &str) -> Result<Option<String>> {
-    let mut command = program.command();
-    run_until(command.arg("--color=never"), mutant, TEST_TIMEOUT, |line| {
-        let name = line.strip_prefix("test ")?.strip_suffix(" ... FAILED")?;
-        Some(format!("`{name}`"))
-    })
+    let run = |filter: &[&str]| {
+        let mut command = program.command();
+        run_until(
+            command.arg("--color=never").args(filter),
+            mutant,
+            TEST_TIMEOUT,
+            |line| {
+                let name = line.strip_prefix("test ")?.strip_suffix(" ... FAILED")?;
+                Some(format!("`{name}`"))
+            },
+        )
+    };
+    match run(&["--skip", "random::"])? {
+        None => run(&["random::"]),
+        found => Ok(found),
+    }
 }
 
 /// The first invariant violation that the simulator reports with the mutant and its switches, in a
