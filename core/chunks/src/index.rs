@@ -543,10 +543,10 @@ impl ChunkIndex {
 
     fn refresh(&mut self) {
         let keys = self.incomplete.keys();
-        let open = keys
-            .filter_map(|key| self.messages.get(*key))
-            .filter(|it| it.state == State::Open);
-        self.has_relayed = open.clone().any(|it| matches!(it.sender, Sender::Relay(_)));
+        let incomplete = keys.filter_map(|key| self.messages.get(*key));
+        let is_relayed = |it: &ChunkedMessage| matches!(it.sender, Sender::Relay(_));
+        self.has_relayed = incomplete.clone().any(is_relayed);
+        let open = incomplete.filter(|it| it.state == State::Open);
         // Consumers would get the chunks of one that is being abandoned, but must not wait for a store.
         let abandoning = self
             .abandoning

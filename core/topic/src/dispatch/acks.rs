@@ -278,10 +278,10 @@ impl Dispatcher {
             self.cursor
                 .ack_up_to(up_to, partly, (cut, kept), self.reader.read_to(), view)?;
         for message in cut_messages.into_iter().filter(|_| cut == Cut::Take) {
-            message
-                .after(up_to)
-                .iter()
-                .try_for_each(|chunk| self.take_entry(*chunk, None, None, view).map(drop))?;
+            for chunk in message.after(up_to) {
+                // A restore may have lost its entry.
+                _ = self.take_entry(*chunk, None, None, view);
+            }
         }
         self.settle_up_to(up_to, acked.entries, view);
         Ok(acked)

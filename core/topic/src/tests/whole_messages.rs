@@ -492,6 +492,35 @@ fn a_replicated_message_is_waited_for_until_its_source_has_moved_on() {
 }
 
 #[test]
+fn a_replicated_message_from_before_the_index_is_given_up_too() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Shared);
+    connect_replicator(&mut fixture, 900, "east", false);
+    let replicated = |entry, time_ms| {
+        changed(&entry, |it| {
+            (it.replicated_from, it.publish_time) = (Some("east".to_owned()), Some(time_ms))
+        })
+    };
+    send(&mut fixture, replicated(chunk_entry("A", 0, 2), 1)).unwrap();
+    reload(&mut fixture, "unload");
+    fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+    fixture.consumer(1, 1, Shared);
+    fixture.flow(1, 1, 10);
+    connect_replicator(&mut fixture, 900, "east", false);
+    fixture.advance(86_400_000);
+    assert_eq!(fixture.backlog(), 1);
+    for time_ms in [2, 700_000] {
+        send(
+            &mut fixture,
+            replicated(super::fixture::entry(time_ms, 1), time_ms),
+        )
+        .unwrap();
+    }
+    fixture.advance(300_000);
+    assert_eq!(fixture.backlog(), 2);
+}
+
+#[test]
 fn dead_letters_arrive_one_after_the_other_and_only_when_complete() {
     let mut fixture = Fixture::new();
     fixture.consumer(1, 1, Shared);
