@@ -51,7 +51,7 @@ known! {
     UnsavedAcks []
     "Acks without a receipt, and those of dead letters and filters, are stored a second later. A fault brings their backlog back."
     SchemaAfterRestore []
-    "Apache's bookies do not know what a ledger is for, so a restore loses newer schema versions, although messages of them remain."
+    "A restore loses the schemas of newer topics, and on Apache's bookies all newer versions, although messages or clients still have them."
     SchemaDuringRestore []
     "A broker that keeps running through a rollback lacks the newer schema versions until `accept-restore`."
     ChunksAfterRestore []

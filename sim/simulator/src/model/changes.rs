@@ -176,6 +176,20 @@ impl Model {
         self.changes_of(Scope::site(site)).any(Change::is_restore)
     }
 
+    /// Whether a backup may lack the topic, because no receipt of it is older.
+    pub(super) fn is_newer_than_backup(&self, log: Log) -> bool {
+        let own = self
+            .messages
+            .iter()
+            .filter(|it| (it.log.site, it.log.topic) == (log.site, log.topic));
+        let first = own
+            .filter_map(|it| it.confirmed_at)
+            .min()
+            .unwrap_or(Duration::MAX);
+        self.changes_of(Scope::site(log.site))
+            .any(|it| it.undoes(first))
+    }
+
     /// Whether a topic has been deleted in any site.
     pub fn was_deleted(&self, topic: usize) -> bool {
         let mut sites = 0..self.plan.sites();

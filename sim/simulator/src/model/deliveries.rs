@@ -193,7 +193,9 @@ impl Model {
         ) {
             (true, true) => return,
             (true, false) => Some(Known::SchemaOfDeletedTopic),
-            (false, true) if self.plan.has(Switch::ApacheBookies) => {
+            (false, true)
+                if self.plan.has(Switch::ApacheBookies) || self.is_newer_than_backup(log) =>
+            {
                 Some(Known::SchemaAfterRestore)
             }
             (false, _) if self.is_restore_pending(log.site) => Some(Known::SchemaDuringRestore),

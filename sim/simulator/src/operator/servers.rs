@@ -9,9 +9,11 @@ use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, faults, outcome};
 use hulse_auto_recovery::{decommission, rebuild};
+use hulse_bookkeeper_wire::metadata;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_io::Disk;
 use hulse_model::paths::ledgers::ROOT;
+use hulse_model::paths::ledgers::{PathKind, path_kind};
 use hulse_sim_io::SimDisk;
 use serde_json::Value;
 use std::time::Duration;
@@ -191,6 +193,16 @@ async fn decommission(world: &'static World, site: &Site, bookie: &Machine) -> O
         None
     };
     (!bookie.is_retired()).then_some(())?;
+    // Only its ledgers tell the command that the cluster cannot do without it.
+    let left = site
+        .all(Role::Bookie)
+        .into_iter()
+        .filter(|it| !it.is_retired());
+    let mut keys = site.metadata_keys().into_iter();
+    let is_named = keys.any(|(path, value)| {
+        matches!(path_kind(&path), PathKind::Ledger(_)) && metadata::names(&value, &bookie.name)
+    });
+    (is_named || left.count() > 2).then_some(())?;
     held.iter().for_each(|_| bookie.kill());
     let run = async || {
         faults::provoke(world, site.number);
