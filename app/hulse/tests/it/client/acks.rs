@@ -118,8 +118,9 @@ fn key_ranges_select_keys_by_their_hash() {
         let is_low =
             |key: &u32| hulse_model::hash::murmur3_32(key.to_string().as_bytes()) % 65_536 < 32_768;
         let (lower, higher): (Vec<_>, Vec<_>) = (0..40).partition(is_low);
-        assert_eq!(consume(&low, lower.len()).await, lower);
-        assert_eq!(consume(&high, higher.len()).await, higher);
+        // Only messages of one key have an order, and Apache Pulsar does swap others.
+        assert_eq!(sorted(consume(&low, lower.len()).await), lower);
+        assert_eq!(sorted(consume(&high, higher.len()).await), higher);
         for invalid in [
             shared().key_ranges([]),
             shared().key_ranges([0..=5, 5..=9]),
