@@ -47,6 +47,9 @@ pub enum Command {
     Delete {
         #[command(flatten)]
         topic: Name,
+        /// Remove them from storage, also if they are unreadable. Version numbers then start again
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -91,17 +94,21 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             let report = add_table(Report::new(found.clone()), &[found]);
             Ok(report.rows(pretty.lines().map(|line| [line.to_owned()])))
         }
-        Command::Delete { topic, consent } => {
+        Command::Delete {
+            topic,
+            force,
+            consent,
+        } => {
             let topic = topic.get();
             let path = path(&topic)?;
-            if api.get(&path)?.is_null() {
+            if !force && api.get(&path)?.is_null() {
                 return Err(AdminError::new(
                     exit::NOT_FOUND,
                     format!("{topic} has no schema"),
                 ));
             }
             api.confirm(&consent, &format!("delete all schemas of {topic}"))?;
-            api.call(Method::DELETE, &path)?;
+            api.call(Method::DELETE, &format!("{path}?force={force}"))?;
             Ok(Report::done(format!("deleted the schemas of {topic}")))
         }
     }

@@ -267,8 +267,10 @@ fn offload(api: &Api, topic: &Topic) -> Result<Report> {
         let part = Topic::find(api, name)?;
         // The ledgers before this position are offloaded.
         let last = api.get(&format!("{}/internalStats", part.path))?;
-        let last = items(&last["ledgers"]).last().map(|it| &it["ledgerId"]);
-        let ledger = last.and_then(Value::as_i64).unwrap_or(0);
+        let last = items(&last["ledgers"]).last().unwrap_or(&Value::Null);
+        // An open ledger is listed without entries.
+        let is_closed = last["entries"].as_i64() > Some(0);
+        let ledger = last["ledgerId"].as_i64().unwrap_or(0) + i64::from(is_closed);
         run_task(
             api,
             &part,

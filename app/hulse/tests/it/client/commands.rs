@@ -384,6 +384,9 @@ fn json_is_encoded_and_decoded_by_the_topics_schema() {
             from
         );
         assert_eq!(json(it, "schemas list NS/t").as_array().unwrap().len(), 1);
+        ok(it, "schemas delete NS/t --force -y");
+        ok(it, "schemas create NS/t -t string");
+        assert_eq!(json(it, "schemas list NS/t")[0]["version"], 0);
     });
 }
 

@@ -136,6 +136,11 @@ fn the_command_offloads_the_closed_ledgers() {
         [&ledgers[0]["offloaded"], &ledgers[1]["offloaded"]],
         [true, false]
     );
+    // Until the next message, no ledger is open.
+    expect(&broker, 204, "PUT", &format!("{TOPIC}/unload"), "");
+    crate::support::text(crate::support::run(&mut command));
+    let ledgers = of_topic(&broker, "internalStats")["ledgers"].take();
+    assert_eq!(ledgers[1]["offloaded"], true);
 }
 
 #[test]
