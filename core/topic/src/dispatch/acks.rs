@@ -122,6 +122,9 @@ impl Dispatcher {
             self.cursor
                 .ack_compacted(position, remaining, self.reader.read_to(), view);
         }
+        if kind == AckKind::Cumulative {
+            self.give_back_passed(position, None, view, now);
+        }
         match kind {
             AckKind::Cumulative if is_ignored => {
                 self.advance(position.before(), None, Cut::Leave, view)

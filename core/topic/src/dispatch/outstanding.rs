@@ -126,6 +126,15 @@ pub(super) struct Begun {
     pub sent_at: Instant,
 }
 
+/// A message that a transaction tried to acknowledge.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Refused {
+    pub position: Position,
+    /// How many messages of its batch a cumulative ack was for, unless all.
+    pub leading: Option<u32>,
+    pub sender: ClientKey,
+}
+
 /// The rows, with an index for each state that is a queue.
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
@@ -137,8 +146,8 @@ pub(super) struct Outstanding {
     dead_letters: BTreeSet<Position>,
     /// By the chunk that was sent last.
     begun: BTreeMap<Position, Begun>,
-    /// The messages whose acks an open transaction was refused, and who sent those.
-    refused: BTreeMap<(TxnId, Position), ClientKey>,
+    /// The messages whose acks an open transaction was refused.
+    refused: BTreeMap<(TxnId, Position), Refused>,
     /// Of a batch that returns to the active consumer, the messages that an abort gave back, unless all.
     parts: BTreeMap<Position, AckSet>,
     resent: u32,
@@ -287,9 +296,9 @@ impl Outstanding {
     }
 
     /// Notes a refused ack, unless there are `max` already.
-    pub fn refuse(&mut self, id: TxnId, position: Position, sender: ClientKey, max: usize) {
+    pub fn refuse(&mut self, id: TxnId, refused: Refused, max: usize) {
         if self.refused.len() < max {
-            self.refused.insert((id, position), sender);
+            self.refused.insert((id, refused.position), refused);
         }
     }
 
@@ -300,13 +309,16 @@ impl Outstanding {
             .is_some()
     }
 
-    pub fn take_refused(&mut self, id: TxnId) -> Vec<(Position, ClientKey)> {
-        let own = self
-            .refused
-            .extract_if((id, Position::EARLIEST)..=(id, Position::LATEST), |_, _| {
-                true
-            });
-        Vec::from_iter(own.map(|((_, position), sender)| (position, sender)))
+    pub fn take_refused(&mut self, id: TxnId) -> Vec<Refused> {
+        let own = (id, Position::EARLIEST)..=(id, Position::LATEST);
+        Vec::from_iter(self.refused.extract_if(own, |_, _| true).map(|it| it.1))
+    }
+
+    /// Takes the refused acks up to a position, except those of one transaction.
+    pub fn take_refused_up_to(&mut self, up_to: Position, except: Option<TxnId>) -> Vec<Refused> {
+        let passed =
+            (self.refused).extract_if(.., |(id, at), _| *at <= up_to && Some(*id) != except);
+        Vec::from_iter(passed.map(|it| it.1))
     }
 
     /// Call when no consumer has any message.

@@ -3,14 +3,27 @@
 //! A held message is not delivered again and no longer counts as unacknowledged. It stays with its
 //! consumer until the transaction ends, and so does its key.
 
-use super::outstanding::{State, Wait};
+use super::outstanding::{Refused, State, Wait};
 use super::{Cut, Dispatcher, TopicView};
 use crate::context::{ClientKey, broker_error};
+use hulse_cursor::cursor::BATCH_MESSAGES_MAX;
 use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
 use hulse_events::{AckKind, BrokerError, ErrorCode};
-use hulse_model::{AckSet, Instant, Now, Position, WallTime};
+use hulse_model::{AckSet, Instant, Now, Position};
 use std::collections::BTreeSet;
+
+/// A message, the part of its batch that returns unless all, and who must have it unless anyone.
+type Returned = (Position, Option<AckSet>, Option<ClientKey>);
+
+fn to_return(refused: Refused) -> Returned {
+    let part = refused.leading.map(AckSet::full);
+    (refused.position, part, Some(refused.sender))
+}
+
+fn first_of(messages: &AckSet) -> Option<u32> {
+    (0..messages.length() as u32).find(|it| messages.contains(*it))
+}
 
 impl Dispatcher {
     pub fn hold_acks(
@@ -19,7 +32,7 @@ impl Dispatcher {
         ack: &TxnAck,
         is_being_reset: bool,
         view: &TopicView<'_>,
-        now: WallTime,
+        now: Now,
     ) -> Result<(), BrokerError> {
         self.check_ack(
             ack.kind,
@@ -30,9 +43,12 @@ impl Dispatcher {
             ack.transaction.id,
             view.settings.transactions.pending_acks_max,
         );
+        for (named, _) in ack.ids.iter().filter(|_| ack.kind == AckKind::Cumulative) {
+            self.give_back_passed(named.position, Some(id), view, now.instant);
+        }
         let holds = self.check_holds(sender, ack, view).inspect_err(|_| {
-            for position in self.refused_messages(sender, ack, view) {
-                self.outstanding.refuse(id, position, sender, limit);
+            for refused in self.refused_messages(sender, ack, view) {
+                self.outstanding.refuse(id, refused, limit);
             }
         })?;
         for hold in holds {
@@ -51,7 +67,7 @@ impl Dispatcher {
             }
             self.hold(id, ack.kind, hold, view);
         }
-        self.count_acks(sender, ack.ids.len() as u64, now);
+        self.count_acks(sender, ack.ids.len() as u64, now.wall);
         Ok(())
     }
 
@@ -147,9 +163,9 @@ impl Dispatcher {
         sender: ClientKey,
         ack: &TxnAck,
         view: &TopicView<'_>,
-    ) -> BTreeSet<Position> {
+    ) -> Vec<Refused> {
         let named = ack.ids.iter().map(|(id, _)| id.position);
-        match ack.kind {
+        let positions = match ack.kind {
             AckKind::Individual => named
                 .map(|position| self.row_position(position, view))
                 .collect(),
@@ -157,7 +173,17 @@ impl Dispatcher {
             AckKind::Cumulative => named
                 .flat_map(|position| self.covered_by(position, view))
                 .collect(),
-        }
+        };
+        let last = ack.ids.first().filter(|_| ack.kind == AckKind::Cumulative);
+        let leading = |position| {
+            let (id, _) = last.filter(|(id, _)| id.position == position)?;
+            first_of(id.remaining.as_ref()?).filter(|count| *count <= BATCH_MESSAGES_MAX)
+        };
+        Vec::from_iter(positions.into_iter().map(|position| Refused {
+            position,
+            leading: leading(position),
+            sender,
+        }))
     }
 
     /// The messages that a cumulative ack stands for, up to one more than transactions may hold.
@@ -191,9 +217,7 @@ impl Dispatcher {
     ) -> Vec<Position> {
         let own = || self.row_position(up_to, view);
         // The ack is for a later message of the same batch.
-        let follows = |part: &AckSet, state| match remaining
-            .and_then(|left| (0..left.length() as u32).find(|it| left.contains(*it)))
-        {
+        let follows = |part: &AckSet, state| match remaining.and_then(first_of) {
             Some(next) => !part.contains(next.wrapping_sub(1)),
             None => state == State::Ready,
         };
@@ -235,14 +259,20 @@ impl Dispatcher {
         now: Instant,
     ) {
         let refused = self.refused_messages(sender, ack, view);
-        self.return_messages(
-            refused
-                .into_iter()
-                .map(|it| (it, None, Some(sender)))
-                .collect(),
-            view,
-            now,
-        );
+        self.return_messages(refused.into_iter().map(to_return).collect(), view, now);
+    }
+
+    /// Call before a cumulative ack. What other transactions were refused before its position cannot
+    /// wait for their aborts, or the ack would cover it.
+    pub(super) fn give_back_passed(
+        &mut self,
+        up_to: Position,
+        own: Option<TxnId>,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        let passed = self.outstanding.take_refused_up_to(up_to, own);
+        self.return_messages(passed.into_iter().map(to_return).collect(), view, now);
     }
 
     /// Whether the end of this transaction concerns the subscription.
@@ -292,11 +322,7 @@ impl Dispatcher {
         match commit {
             true => self.finish_acks(mark_delete, view, now.wall),
             false => {
-                returned.extend(
-                    refused
-                        .into_iter()
-                        .map(|(position, sender)| (position, None, Some(sender))),
-                );
+                returned.extend(refused.into_iter().map(to_return));
                 self.return_messages(returned, view, now.instant);
             }
         }
@@ -304,12 +330,7 @@ impl Dispatcher {
 
     /// Delivers messages again that consumers have, or that a certain consumer has. Of a batch, all
     /// unacknowledged ones come: clients would count those that are left out as acknowledged.
-    fn return_messages(
-        &mut self,
-        returned: Vec<(Position, Option<AckSet>, Option<ClientKey>)>,
-        view: &TopicView<'_>,
-        now: Instant,
-    ) {
+    fn return_messages(&mut self, returned: Vec<Returned>, view: &TopicView<'_>, now: Instant) {
         if self.mode.is_single_active()
             && returned.len() > view.settings.transactions.pending_acks_max
         {

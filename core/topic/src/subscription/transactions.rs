@@ -47,7 +47,7 @@ impl Subscriptions {
                 ack,
                 is_being_reset,
                 view,
-                ctx.now.wall,
+                ctx.now,
             ) {
                 Ok(()) => {
                     subscription

@@ -430,9 +430,32 @@ fn a_cumulative_ack_covers_nothing_that_an_abort_has_returned_since() {
         CONFLICT
     );
     cluster.send(A, ack_up_to(sent[3]));
-    assert_eq!(cluster.backlog_of("sub"), 2);
-    cluster.send(A, ack_up_to(sent[1]));
+    assert_eq!(cluster.backlog_of("sub"), 3);
+    cluster.send(A, ack_up_to(sent[2]));
     assert_eq!(cluster.backlog_of("sub"), 0);
+}
+
+#[test]
+fn a_cumulative_ack_covers_nothing_that_another_transaction_was_refused() {
+    for is_plain in [true, false] {
+        let mut cluster = cluster();
+        let sent = cluster.publish_many(A, 3);
+        let [one, two, three] = [(); 3].map(|()| cluster.open());
+        cluster.connect(Exclusive);
+        let up_to = |cluster: &mut Cluster, id, index: usize| {
+            cluster.ack_with(id, Cumulative, &[(sent[index], None)], BatchSize::AtMost(0))
+        };
+        assert_eq!(up_to(&mut cluster, one, 0), None);
+        assert_eq!(up_to(&mut cluster, two, 1), CONFLICT);
+        cluster.end(one, true);
+        if is_plain {
+            let events = cluster.send(A, ack_up_to(sent[2]));
+            assert_eq!(positions(&events), [sent[1]]);
+            assert_eq!(cluster.backlog_of("sub"), 1);
+        } else {
+            assert_eq!(up_to(&mut cluster, three, 2), CONFLICT);
+        }
+    }
 }
 
 #[test]
