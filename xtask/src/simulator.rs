@@ -35,11 +35,10 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
     );
 }
 
-/// Runs a tier's seeds. The long tier also searches for every pin.
+/// Runs a tier's seeds.
 pub fn search(workspace: &Workspace, long: bool, report: &mut Report) {
     if long {
         step(workspace, &["run", "--seeds", "5000", "--coverage"], report);
-        step(workspace, &["pins"], report);
     } else {
         step(workspace, &["run", "--seeds", "60"], report);
     }

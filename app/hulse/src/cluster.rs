@@ -106,6 +106,9 @@ struct RestoreArguments {
     /// Go on even if bookies do not answer
     #[arg(long)]
     force: bool,
+    /// Go on if only this bookie does not answer. Can be repeated
+    #[arg(long, value_name = "BOOKIE", conflicts_with = "force")]
+    lost: Vec<String>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -238,9 +241,14 @@ async fn execute(
         &ClusterCommand::AcceptRestore(RestoreArguments {
             dry_run,
             force,
+            ref lost,
             json,
         }) => {
-            let options = restore::Options { dry_run, force };
+            let options = restore::Options {
+                dry_run,
+                force,
+                lost,
+            };
             let report = restore::run([store, brokers], &config.recovery, options).await?;
             return Ok(Output::of(report, json));
         }

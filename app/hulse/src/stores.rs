@@ -3,8 +3,8 @@
 use crate::config::{StoreSettings, store_file};
 use hulse_cluster::broker::MetadataSessions;
 use hulse_metadata_store::MetadataStore;
-use hulse_model::paths::LOCAL_POLICIES;
 use hulse_model::paths::ledgers::RACKS;
+use hulse_model::paths::{CLUSTER_MARKER, LOCAL_POLICIES};
 use hulse_remote_metadata::{
     ConnectError, Options, RemoteStore, check, connect_with_configuration_store,
 };
@@ -83,6 +83,8 @@ fn read_options(settings: &StoreSettings) -> Result<(Options, Options), ConnectE
     let url = &settings.metadata_url;
     let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
     let mut options = settings.options.clone();
+    let instance = format!("{}/INSTANCEID", settings.bookkeeper.ledgers_root);
+    options.identity_paths = vec![instance, CLUSTER_MARKER.to_owned()];
     if let Some(path) = &settings.metadata_file {
         (options.tls, options.credentials) =
             store_file::read(path, url).map_err(ConnectError::File)?;

@@ -50,6 +50,8 @@ pub enum KeyKind {
 pub struct Stat {
     /// 0 when created, one more with every write.
     pub version: i64,
+    /// Differs from that of an earlier key with this path. It is the creation time, or on etcd the revision.
+    pub incarnation: u64,
     /// Milliseconds since 1970.
     pub created_ms: u64,
     /// Milliseconds since 1970.

@@ -17,12 +17,12 @@ pub const CLUSTERS: &str = "/admin/clusters";
 /// The parent of all tenants and their namespaces.
 pub const POLICIES: &str = "/admin/policies";
 
-/// Intents of unfinished deletions and partition increases. Hulse only.
+/// The states of the topics that are being deleted or expanded. Hulse only.
 pub const DELETIONS: &str = "/hulse/deletions";
 
-/// The intent to delete or expand a topic.
-pub fn deletion(topic: &TopicName) -> String {
-    format!("{DELETIONS}/{}", url_encode(topic.as_str()))
+/// The state of a topic, which its partitions share. An active topic has no such node.
+pub fn topic_state(topic: &TopicName) -> String {
+    format!("{DELETIONS}/{}", url_encode(topic.base()))
 }
 
 /// The leases of running deletions and partition increases. Hulse only.
@@ -35,8 +35,11 @@ pub fn topic_leases(topic: &TopicName) -> String {
 
 /// The parent of the lease on a namespace's deletion. Hulse only.
 pub fn namespace_leases(namespace: &NamespaceName) -> String {
-    format!("/hulse/namespace-leases/{namespace}")
+    format!("{NAMESPACE_LEASES}/{namespace}")
 }
+
+/// The parent of those.
+pub const NAMESPACE_LEASES: &str = "/hulse/namespace-leases";
 
 /// The dynamic configuration of all brokers.
 pub const DYNAMIC_CONFIGURATION: &str = "/admin/configuration";
@@ -115,6 +118,9 @@ pub fn namespace_of_policies(path: &str) -> Option<NamespaceName> {
 /// The root of the namespaces' local policies.
 pub const LOCAL_POLICIES: &str = "/admin/local-policies";
 
+/// The format and name of a cluster, and its BookKeeper instance. The first broker writes it.
+pub const CLUSTER_MARKER: &str = "/hulse/cluster";
+
 /// The path of Pulsar's `LocalPolicies`.
 pub fn local_policies(namespace: &NamespaceName) -> String {
     format!("{LOCAL_POLICIES}/{namespace}")
@@ -178,6 +184,11 @@ pub fn topic_of(names: &str) -> Option<TopicName> {
 /// Whether Pulsar allows this as the name of a tenant, namespace or cluster.
 pub fn is_valid_name(name: &str) -> bool {
     NamespaceName::new(name, "x").is_ok()
+}
+
+/// The parent of the guards of schema versions that are being added. Hulse only.
+pub fn schema_guards(id: &str) -> String {
+    format!("/hulse/schema-guards/{id}")
 }
 
 /// The schema locator of a topic; `id` is `tenant/namespace/local`.

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::bookies::{Bookies, DECOMMISSIONING, State};
 use crate::copy::Copier;
+use crate::copy_count::mark_short_copies;
 use crate::ledger::Scan;
 use crate::marks::{self, now_ms};
 use crate::{Changes, Counters, Error, Settings, Store, switches};
@@ -209,6 +210,8 @@ async fn mark_ledgers_of_lost_bookies(
 pub(crate) struct LedgerCheck {
     store: Store,
     interval: Duration,
+    count_interval: Duration,
+    request_timeout: Duration,
     counters: Arc<Counters>,
     copier: Copier,
 }
@@ -222,17 +225,35 @@ impl LedgerCheck {
         Ok(LedgerCheck {
             store: store.clone(),
             interval: settings.ledger_check_interval,
+            count_interval: settings.count_interval,
+            request_timeout: settings.request_timeout,
             copier: Copier::new(store, settings, Arc::clone(&counters))?,
             counters,
         })
     }
 
     pub(crate) async fn run(mut self) {
+        let mut counted_at = Instant::now();
         while !self.interval.is_zero() {
-            tokio::time::sleep(self.interval.min(IDLE_PERIOD)).await;
-            if self.counters.is_auditor.load(Ordering::Relaxed)
-                && let Err(error) = self.check_if_due().await
-            {
+            tokio::time::sleep(self.interval.min(self.count_interval).min(IDLE_PERIOD)).await;
+            let check = async {
+                if !self.counters.is_auditor.load(Ordering::Relaxed) {
+                    return Ok(());
+                }
+                if counted_at.elapsed() >= self.count_interval
+                    && switches::may_run(&self.store).await?
+                {
+                    mark_short_copies(
+                        &self.store,
+                        &mut self.copier.connections,
+                        self.request_timeout,
+                    )
+                    .await?;
+                    counted_at = Instant::now();
+                }
+                self.check_if_due().await
+            };
+            if let Err(error) = check.await {
                 tracing::warn!("the check of all ledgers has failed: {error}");
             }
             self.copier.close_connections();

@@ -12,8 +12,9 @@ use tokio::time::Instant;
 
 use crate::bookies::{self, Bookies, State};
 use crate::lane::Attempt;
-use crate::ledger::{self, BATCH_LEDGERS, StoredLedger};
+use crate::ledger::{self, BATCH_LEDGERS, Scan, StoredLedger};
 use crate::marks::{self, Mark};
+use crate::problems::{probe, usual_ensemble_size};
 use crate::repair::LANES;
 use crate::worker::Worker;
 use crate::{Counters, Error, Settings, Store, switches};
@@ -50,15 +51,31 @@ pub(crate) async fn bookies_with(store: &Store, id: &str) -> Result<Bookies, Err
 /// Decommissions a bookie that is down, read-only, or one of Hulse's, which becomes read-only.
 ///
 /// # Errors
-/// Too few bookies would remain, or ledgers cannot be moved. In the second case auto-recovery goes
-/// on trying, and the call can be repeated.
+/// Too few writable bookies would remain, or ledgers cannot be moved. A bookie that was writable then
+/// becomes writable again. For another, auto-recovery goes on trying. The call can be repeated.
 pub async fn run(
     store: &Store,
     settings: &Settings,
     id: &str,
     on_progress: &mut (dyn FnMut(Progress) + Send),
 ) -> Result<(), Error> {
-    check(store, id).await?;
+    let was_writable = check(store, settings, id).await? == State::Writable;
+    let result = move_ledgers(store, settings, id, on_progress).await;
+    if result.is_err()
+        && was_writable
+        && let Err(error) = cancel(store, id).await
+    {
+        tracing::warn!("{id} stays read-only until the decommissioning is cancelled: {error}");
+    }
+    result
+}
+
+async fn move_ledgers(
+    store: &Store,
+    settings: &Settings,
+    id: &str,
+    on_progress: &mut (dyn FnMut(Progress) + Send),
+) -> Result<(), Error> {
     marks::prepare(store).await?;
     let counters = Arc::new(Counters::default());
     let mut worker = Worker::new(store, settings, "decommission", counters).await?;
@@ -68,7 +85,6 @@ pub async fn run(
     let deadline = Instant::now() + settings.request_timeout;
     while Bookies::read(store).await?.state(id) == State::Writable {
         if Instant::now() > deadline {
-            cancel(store, id).await?;
             return Err(Error::Failed(format!(
                 "{id} is still writable. An Apache bookie must be stopped or made read-only first"
             )));
@@ -154,25 +170,41 @@ pub async fn run(
     Ok(())
 }
 
-async fn check(store: &Store, id: &str) -> Result<(), Error> {
+/// Returns the state of the bookie.
+async fn check(store: &Store, settings: &Settings, id: &str) -> Result<State, Error> {
     let bookies = bookies_with(store, id).await?;
     if !switches::is_enabled(store).await? {
         let text =
             "auto-recovery is disabled; enable it with 'hulse cluster auto-recovery --enable'";
         return Err(Error::Failed(text.to_owned()));
     }
+    let (state, is_writable) = (bookies.state(id), |other| {
+        bookies.state(other) == State::Writable
+    });
     let others = bookies
         .iter()
-        .filter(|(other, _)| *other != id && !bookies.is_gone(other));
-    let others = others.count();
+        .filter(|(other, _)| *other != id && is_writable(*other) && !bookies.is_gone(other));
+    let probes = probe(store, settings, others)?.join_all().await;
+    let others = probes.iter().filter(|it| it.is_none()).count();
+    let silent = String::from_iter(
+        probes
+            .iter()
+            .flatten()
+            .map(|it| format!("; {}", it.message)),
+    );
     let ledgers = ledger::naming(store, id).await?;
-    match ledgers
-        .into_iter()
-        .find(|(_, size)| *size as usize > others)
-    {
-        None => Ok(()),
+    let mut needs = Vec::from_iter(
+        ledgers
+            .into_iter()
+            .map(|(ledger, size)| (format!("ledger {ledger}"), size as usize)),
+    );
+    if state == State::Writable && Scan::new(store).next_batch().await?.is_some() {
+        needs.push(("a new ledger".to_owned(), usual_ensemble_size(store).await?));
+    }
+    match needs.into_iter().find(|(_, size)| *size > others) {
+        None => Ok(state),
         Some((ledger, size)) => Err(Error::Failed(format!(
-            "ledger {ledger} needs {size} bookies, but only {others} others are running. Add a \
+            "{ledger} needs {size} bookies, but only {others} others are writable{silent}. Add a \
              bookie, or give {id} a new disk with 'hulse cluster rebuild'"
         ))),
     }

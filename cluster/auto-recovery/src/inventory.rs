@@ -25,7 +25,9 @@ pub(crate) struct Inventory {
     ledgers: BTreeMap<i64, Vec<(String, HeldLedger)>>,
     /// The bookies that answer but cannot list their ledgers.
     pub(crate) unlisted: Vec<String>,
-    /// Why each of the others has not answered.
+    /// The bookies that do not answer.
+    pub(crate) silent: Vec<String>,
+    /// Why each of those has not answered.
     pub(crate) failures: Vec<String>,
 }
 
@@ -38,7 +40,10 @@ impl Inventory {
                 let request = [inventory_request(first)];
                 let answers = connections.exchange(bookies, id, &request).await;
                 match answers.map(|mut all| decode_inventory(all.remove(0))) {
-                    Err(reason) => inventory.failures.push(reason),
+                    Err(reason) => {
+                        inventory.silent.push(id.to_owned());
+                        inventory.failures.push(reason);
+                    }
                     Ok(None) => inventory.unlisted.push(id.to_owned()),
                     Ok(Some(page)) => {
                         let next = page.last().and_then(|it| it.id.checked_add(1));
@@ -61,6 +66,12 @@ impl Inventory {
     /// The bookies that have a ledger, and what they have.
     pub(crate) fn copies(&self, ledger: i64) -> &[(String, HeldLedger)] {
         self.ledgers.get(&ledger).map_or(&[], Vec::as_slice)
+    }
+
+    /// How many entries of a ledger a bookie has.
+    pub(crate) fn entries(&self, ledger: i64, bookie: &str) -> u64 {
+        let held = self.copies(ledger).iter().find(|(id, _)| id == bookie);
+        held.map_or(0, |(_, held)| held.entries)
     }
 
     /// All ledgers, in ascending order.

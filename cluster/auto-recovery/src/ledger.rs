@@ -1,5 +1,6 @@
 //! Ledger metadata: reading one ledger or all of them, and which entries a bookie must have.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -9,7 +10,9 @@ use hulse_metadata_store::Expect;
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers::{PathKind, ROOT, ledger_path_under, path_kind};
 
+use crate::inventory::Held;
 use crate::{Error, Store};
+use hulse_bookkeeper_wire::DigestType;
 
 /// The ledgers that are read from the metadata store at a time.
 pub const BATCH_LEDGERS: usize = 256;
@@ -73,6 +76,13 @@ impl StoredLedger {
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.decode().is_ok_and(|ledger| ledger.is_closed())
+    }
+
+    /// Its entries and their bytes, if it is closed.
+    #[must_use]
+    pub fn size(&self) -> Option<(i64, u64)> {
+        let end = self.decode().ok()?.closed_end()?;
+        Some((end.entries, end.length))
     }
 
     /// Writes the same value again, which fails every change that is based on this version. Returns
@@ -325,27 +335,51 @@ impl Ledger {
         Some(End { entries, length })
     }
 
-    /// A ledger with this one's digest and password, and a full copy on each of `bookies`.
-    pub(crate) fn sibling(
-        &self,
-        id: i64,
-        bookies: Vec<String>,
-        created: Fingerprint,
-    ) -> StoredLedger {
-        let mut metadata = self.metadata.clone();
-        let copies = bookies.len() as i32;
-        (metadata.ensemble_size, metadata.quorum_size) = (copies, copies);
-        metadata.ack_quorum_size = Some(copies);
-        metadata.segment.truncate(1);
-        metadata.segment[0].ensemble_member = bookies;
-        metadata.custom_metadata.clear();
-        metadata.ctime = Some(created.0.max(1));
-        let value = metadata::encode(&metadata);
-        StoredLedger {
-            id,
-            version: -1,
-            value,
+    /// How many entries each bookie should have, up to the entry that `due` gives for it.
+    pub(crate) fn entry_counts(&self, due: impl Fn(&str) -> i64) -> BTreeMap<&str, u64> {
+        let (mut counts, period) = (BTreeMap::new(), i64::from(self.quorum.ensemble));
+        for replica in self.replicas() {
+            let first = self.first_entry(replica.fragment);
+            let last = self
+                .last_entry(replica.fragment)
+                .unwrap_or(i64::MAX)
+                .min(due(self.bookie(replica)));
+            let length = (last + 1 - first).max(0);
+            let rest = self.entries(replica, first + length % period - 1).count() as u64;
+            *counts.entry(self.bookie(replica)).or_default() +=
+                (length / period).unsigned_abs() * u64::from(self.quorum.write) + rest;
         }
+        counts
+    }
+
+    /// Open metadata for a ledger that only bookies have, with a full copy on each of them. It has the
+    /// digest and password of `other`, or Pulsar's defaults.
+    pub(crate) fn sibling(
+        other: Option<&Ledger>,
+        held: &Held,
+        created: Fingerprint,
+    ) -> Result<Ledger, Error> {
+        let copies = held.bookies.len() as u32;
+        let quorum = Quorum {
+            ensemble: copies,
+            write: copies,
+            ack: copies,
+        };
+        let mut metadata = metadata::open_ledger(
+            quorum,
+            held.bookies.clone(),
+            DigestType::Crc32c,
+            b"",
+            Vec::new(),
+        );
+        if let Some(other) = other {
+            (metadata.digest_type, metadata.password) =
+                (other.metadata.digest_type, other.metadata.password.clone());
+        }
+        metadata.custom_metadata = metadata::custom_of_label(&held.label);
+        metadata.ctime = Some(created.0.max(1));
+        let (id, version, value) = (held.id, -1, metadata::encode(&metadata));
+        StoredLedger { id, version, value }.decode()
     }
 
     /// Stores a [sibling](Ledger::sibling), closed at this end.

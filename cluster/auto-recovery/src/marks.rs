@@ -105,7 +105,9 @@ pub(crate) async fn among(store: &Store, ledgers: &[i64]) -> Result<Vec<i64>, Er
     Ok(found.filter_map(|(id, mark)| mark.and(Some(*id))).collect())
 }
 
-pub(crate) fn now_ms() -> u64 {
+/// The time in Unix milliseconds.
+#[must_use]
+pub fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 

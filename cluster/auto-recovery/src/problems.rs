@@ -8,7 +8,7 @@ use hulse_metadata_store::Expect;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::bookies::{Bookies, State};
+use crate::bookies::{Bookie, Bookies, State};
 use crate::connections::Connections;
 use crate::ledger::Scan;
 use crate::{Error, Settings, Store, marks, restore};
@@ -92,6 +92,76 @@ pub async fn blocking(
     Ok(found)
 }
 
+/// The problem that too few writable bookies answer this process, although enough are registered. Ends
+/// with the first `needed` answers.
+pub async fn of_connections(
+    store: &Store,
+    settings: &Settings,
+    bookies: &Bookies,
+    needed: usize,
+) -> Result<Option<Problem>, Error> {
+    let writable = bookies.iter().filter(|(_, it)| it.state == State::Writable);
+    let (mut probes, mut found, mut failures) = (probe(store, settings, writable)?, 0, Vec::new());
+    while found < needed {
+        match probes.join_next().await {
+            Some(Ok(None)) => found += 1,
+            Some(Ok(Some(failure))) => failures.push(failure.message),
+            Some(Err(error)) => failures.push(error.to_string()),
+            None => {
+                failures.sort();
+                let message = format!(
+                    "not enough bookies: a write needs {needed} writable ones, and {found} answer; {}",
+                    failures.join("; ")
+                );
+                return Ok(Some(problem("notEnoughBookies", true, message)));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Asks the registered bookies for their identities.
+pub(crate) fn probe<'a>(
+    store: &Store,
+    settings: &Settings,
+    bookies: impl Iterator<Item = (&'a str, &'a Bookie)>,
+) -> Result<JoinSet<Option<Problem>>, Error> {
+    let mut probes = JoinSet::new();
+    for (id, bookie) in bookies {
+        let Some(address) = bookie.address.clone() else {
+            continue;
+        };
+        let connections = Connections::new(store, settings)?;
+        let (id, expected) = (id.to_owned(), bookie.identity.clone());
+        probes.spawn(async move {
+            let answer =
+                tokio::time::timeout(IDENTITY_TIMEOUT, connections.identify(&address)).await;
+            let (kind, text) = match answer
+                .unwrap_or_else(|_| Err(format!("no answer within {IDENTITY_TIMEOUT:?}")))
+            {
+                Ok((_, identity)) if identity == expected => return None,
+                Ok((_, other)) => (
+                    "bookieAddressConflict",
+                    format!(
+                        "{} answers there",
+                        other.as_deref().unwrap_or("another bookie")
+                    ),
+                ),
+                Err(reason) => (
+                    "bookieUnreachable",
+                    format!("cannot be reached there from here: {reason}"),
+                ),
+            };
+            Some(problem(
+                kind,
+                false,
+                format!("bookie {id} has registered {address}, but {text}"),
+            ))
+        });
+    }
+    Ok(probes)
+}
+
 /// The problems of single bookies and ledgers. Asks every bookie for its identity.
 pub async fn others(
     store: &Store,
@@ -101,7 +171,6 @@ pub async fn others(
     let mut found = Vec::new();
     let mut add = |kind, message| found.push(problem(kind, false, message));
     let has_racks = bookies.iter().any(|(_, it)| it.rack.is_some());
-    let mut identities = JoinSet::new();
     for (id, bookie) in bookies.iter() {
         let reason = bookie
             .read_only_reason
@@ -126,26 +195,21 @@ pub async fn others(
                 format!("bookie {id} has no rack, but others have one"),
             );
         }
-        let Some(address) = bookie.address.clone() else {
+        let Some(address) = &bookie.address else {
             continue;
         };
         if let Some(rival) = bookies.rival(id).filter(|rival| id < *rival) {
             let message = format!("bookies {id} and {rival} have both registered {address}");
             add("bookieAddressConflict", message);
         }
-        let connections = Connections::new(store, settings)?;
-        let (id, expected) = (id.to_owned(), bookie.identity.clone());
-        identities.spawn(async move {
-            let answer = tokio::time::timeout(IDENTITY_TIMEOUT, connections.identify(&address));
-            // The caller may have no route or no certificate for the bookies.
-            let (_, identity) = answer.await.ok()?.ok()?;
-            let other = identity.as_deref().unwrap_or("another bookie");
-            (identity != expected)
-                .then(|| format!("bookie {id} has registered {address}, but {other} answers there"))
-        });
     }
-    for message in identities.join_all().await.into_iter().flatten() {
-        add("bookieAddressConflict", message);
+    for Problem { kind, message, .. } in probe(store, settings, bookies.iter())?
+        .join_all()
+        .await
+        .into_iter()
+        .flatten()
+    {
+        add(kind, message);
     }
     let count = marks::list(store).await?.len();
     if count > 0 {

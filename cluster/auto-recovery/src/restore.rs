@@ -3,6 +3,7 @@
 //! The process that notices it writes the restore key, which suspends brokers, bookies, garbage collection
 //! and auto-recovery. An operator then has the losses surveyed (`survey`) and accepts them.
 
+mod notes;
 mod search;
 mod survey;
 
@@ -16,6 +17,7 @@ use crate::bookies::Bookies;
 use crate::ledger::StoredLedger;
 use crate::{Error, Store, marks};
 
+pub use notes::Notes;
 pub use survey::{Loss, Lost, Salvage, Survey, survey};
 
 /// Why the cluster is suspended, if it is.
@@ -112,5 +114,8 @@ pub async fn accept(store: &Store, survey: &Survey) -> Result<i64, Error> {
         }
     }
     (store.delete(&restore_path(store.root()), Expect::Anything)).await?;
+    if let Err(error) = notes::delete_all(store).await {
+        tracing::warn!("the notes on the restore stay until the next one: {error}");
+    }
     Ok(number << 32)
 }

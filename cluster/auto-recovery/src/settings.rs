@@ -19,6 +19,8 @@ pub struct Settings {
     pub bookie_check_interval: Duration,
     /// `auditorPeriodicCheckInterval`. Zero turns the check off.
     pub ledger_check_interval: Duration,
+    /// How often the entries on each bookie are counted.
+    pub count_interval: Duration,
     /// `openLedgerRereplicationGracePeriod`.
     pub open_ledger_grace_period: Duration,
     /// `rereplicationEntryBatchSize`.
@@ -45,6 +47,7 @@ impl Default for Settings {
             settling_time: Duration::from_secs(30),
             bookie_check_interval: Duration::from_secs(86_400),
             ledger_check_interval: Duration::from_secs(604_800),
+            count_interval: Duration::from_secs(3600),
             open_ledger_grace_period: Duration::from_secs(30),
             batch_entries_max: 100,
             bytes_per_second: 64 * 1024 * 1024,

@@ -49,8 +49,10 @@ pub enum Verdict {
     Next,
     /// It has been accepted before.
     Duplicate,
-    /// Its message lacks an earlier chunk, so no consumer could ever get it.
+    /// Its message is abandoned or lacks an earlier chunk, so no consumer could ever get it.
     Orphan,
+    /// Its message has never begun, or is complete and no longer in the index.
+    Unknown,
 }
 
 /// How long an incomplete message is waited for.
@@ -127,6 +129,9 @@ impl ChunkIndex {
                 index.journal.request();
             }
         }
+        // After a restore of the metadata store, the log may lack entries for a while. They are then replayed.
+        index.covered = index.covered.min(ranges.end());
+        index.messages.retain(|it| it.first() <= ranges.end());
         let open = index
             .messages
             .iter()
@@ -365,7 +370,7 @@ impl ChunkIndex {
             Some((id, _, State::Open | State::PartlyRead)) if chunk.id == id + 1 => Verdict::Next,
             Some((.., State::Open)) => Verdict::Orphan,
             _ if chunk.published_ms < self.since_ms => Verdict::New,
-            _ => Verdict::Orphan,
+            _ => Verdict::Unknown,
         }
     }
 
@@ -563,6 +568,8 @@ impl ChunkIndex {
 
     /// Forgets the complete messages that end at or before `position`.
     pub fn on_trimmed(&mut self, position: Position) {
+        // A restore of the metadata store may bring them back.
+        self.forgotten.add(position, 0);
         self.messages
             .retain(|it| it.state != State::Complete || it.last() > position);
     }

@@ -82,6 +82,17 @@ impl Cursor {
         cursor
     }
 
+    /// The mark-delete position and the properties, without the acks after it.
+    #[must_use]
+    pub fn outline(mut self) -> Cursor {
+        self.forget_trimmed(Position::EARLIEST, Position::LATEST);
+        Cursor {
+            properties: self.properties,
+            string_properties: self.string_properties,
+            ..Cursor::at(self.mark_delete)
+        }
+    }
+
     /// Whether the cursor is persisted.
     #[must_use]
     pub fn is_durable(&self) -> bool {

@@ -118,6 +118,12 @@ fn origin_topic(properties: &[KeyValue]) -> Option<TopicName> {
     TopicName::parse(property(properties, "REAL_TOPIC")?).ok()
 }
 
+/// Whether a broker or a client has moved this entry's message from another topic.
+#[must_use]
+pub fn is_dead_letter(entry: &[u8]) -> bool {
+    metadata_of(entry).is_some_and(|it| origin_topic(&it.properties).is_some())
+}
+
 /// Whether a message is for the target. A dead letter returns only to the subscription it came from.
 ///
 /// Expectation: Python and C++ do not name the subscription. Their default dead-letter topic does, and

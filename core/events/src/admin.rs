@@ -77,6 +77,9 @@ pub enum AdminOp {
     Offload { before: Position },
     /// Disconnects all clients, persists state and closes the log. Result: `Done`.
     Unload,
+    /// Unloads a topic that is closing, so that no client can join it. Fails with `NotAllowedError` if it
+    /// has clients, or if it `must_be_inactive` and was used since it reported that. Result: `Done`.
+    UnloadUnused { must_be_inactive: bool },
     /// Terminates the topic. Result: the last entry's `Position`, once durable.
     Terminate,
     /// Starts a compaction. Result: `Done` at once, or `NotDone` if one is running.

@@ -14,6 +14,11 @@ pub const DEAD_LETTER_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscripti
 /// It is outside `hulse.dead-letter.*`, where an unknown property makes the policy invalid.
 pub const DEAD_LETTER_ROLE: &str = "hulse.dead-letter-role";
 
+/// Marks a topic that the broker has sent dead letters to, whatever its name. The value is `true`,
+/// or the position after which entries are retained (`7:3`) if a deleted subscription consumed the
+/// earlier ones.
+pub const DEAD_LETTERS_PROPERTY: &str = "hulse.dead-letters";
+
 /// Begins the uuid of a chunked message that a broker copies.
 pub const COPY_UUID_PREFIX: &str = "hulse-copy-";
 
@@ -47,6 +52,14 @@ pub fn default_dead_letter_topic(
     subscription: &str,
 ) -> Result<TopicName, NameError> {
     TopicName::parse(&format!("{}-{subscription}-DLQ", topic.base()))
+}
+
+/// Expectation: clients create dead-letter and retry topics with these suffixes and assume that
+/// they are not partitioned.
+#[must_use]
+pub fn is_dead_letter_or_retry_topic(name: &TopicName) -> bool {
+    let name = name.base();
+    name.ends_with("-DLQ") || name.ends_with("-RETRY")
 }
 
 /// A request to dead-letter an entry. Always gets a [`DeadLetterResponse`].

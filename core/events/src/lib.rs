@@ -21,6 +21,7 @@ pub mod schema;
 pub mod to_session;
 pub mod to_topic;
 pub mod topic_list;
+pub mod topic_state;
 pub mod transaction_reports;
 pub mod transactions;
 

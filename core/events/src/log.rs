@@ -110,6 +110,8 @@ pub enum LogRequest {
     /// `Terminated`, once durable. After a failure, appends are still rejected but may be accepted
     /// after reopening. Can be retried.
     Terminate,
+    /// Opens an existing log even if its topic is being deleted. Replies like `Open`.
+    OpenToDelete,
     /// Deletes and closes an open log, with its entries, cursors and properties. Reply: `Deleted`.
     /// If a crash interrupts the deletion, the next open completes it and finds no log.
     Delete,
@@ -246,6 +248,8 @@ pub struct TopicExistence {
     pub namespace_exists: bool,
     /// The partition count of a partitioned topic. For a partition, that of its parent, if known.
     pub partitions: Option<u32>,
+    /// Tells it from earlier topics of its name; 0 if it does not exist.
+    pub incarnation: u64,
     /// The number of logs in its namespace, if `FindAndCount` counted them.
     pub namespace_topics: usize,
 }
@@ -299,6 +303,12 @@ pub enum LogError {
          that it discovers them"
     )]
     IsPartitioned(String),
+    /// A partition cannot be created without its partitioned topic. The text is Pulsar's.
+    #[error("Partition metadata not found for the partitioned topic: {0}")]
+    NoParent(String),
+    /// The topic is closing or deleting.
+    #[error("Topic {0} is being deleted; try again")]
+    BeingDeleted(String),
     /// Another owner fenced the log.
     #[error("the log of {0} is fenced: this broker no longer owns the topic")]
     Fenced(String),

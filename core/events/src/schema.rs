@@ -133,7 +133,7 @@ pub enum SchemaRequest {
     Purge {
         /// A metadata path that must exist: the lease of the deletion.
         lease: String,
-        /// Metadata paths that must not exist: those of a recreated topic.
+        /// Metadata paths that must not exist: those of a persistent topic that shares the schemas.
         absent: Vec<String>,
     },
 }

@@ -28,6 +28,9 @@ pub enum SessionEvent {
         request_id: RequestId,
         /// Number of partitions, 0: not partitioned.
         partitions: u32,
+        /// Tells it from earlier topics of its name; 0 if that is unknown.
+        #[serde(default)]
+        incarnation: u64,
     },
     /// The topic does not exist and would be auto-created as a partitioned topic, which the
     /// resources layer must do. For a LOOKUP this is equivalent to `TopicFound`.
@@ -75,6 +78,9 @@ pub enum SessionEvent {
         schema_updates_disabled: bool,
         /// The topic's compatibility strategy, if it is open.
         schema_strategy: Option<CompatibilityStrategy>,
+        /// When it was open, for the `prepared_at` of the producer or consumer.
+        #[serde(default)]
+        at: Option<hulse_model::Instant>,
     },
     /// Response to an `AddProducer` without `is_schema_checked` if a policy enforces schema
     /// validation. The session checks the topic's schema and repeats the command.

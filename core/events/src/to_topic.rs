@@ -204,6 +204,10 @@ pub struct AddProducer {
     pub encrypted: bool,
     /// Whether the producer's schema, or its lack of one, was checked against the topic's.
     pub is_schema_checked: bool,
+    /// When the topic was open before the schema check. If it was unloaded since, it may have been
+    /// deleted with its schemas, and the client must try again.
+    #[serde(default)]
+    pub prepared_at: Option<hulse_model::Instant>,
     /// Client-defined metadata, for statistics.
     pub metadata: Vec<(String, String)>,
     /// A subscription to create at the earliest position before adding the producer.
@@ -339,6 +343,9 @@ pub struct AddConsumer {
     pub start_rollback_seconds: Option<u64>,
     /// Whether a missing topic may be created.
     pub force_topic_creation: bool,
+    /// As for a producer.
+    #[serde(default)]
+    pub prepared_at: Option<hulse_model::Instant>,
     /// The consumer's epoch, if it sent one (Exclusive and Failover).
     pub epoch: Option<u64>,
     /// Client-defined metadata, for statistics.

@@ -5,7 +5,11 @@ use crate::context::{Context, Effect};
 use crate::cursor_writer::{CursorOp, WriterStatus};
 use crate::state_machine::{ManagedLedger, Phase};
 use hulse_events::{LogError, LogReply};
-use hulse_model::Now;
+use hulse_model::{Instant, Now};
+use std::time::Duration;
+
+/// How soon a log that has closed with unfinished work is loaded again.
+pub(crate) const REOPEN_AFTER_FAILURE: Duration = Duration::from_secs(60);
 use std::sync::Arc;
 
 impl ManagedLedger {
@@ -57,7 +61,9 @@ impl ManagedLedger {
         self.fail_trims(error, effects);
         self.reject_late_appends(effects);
         self.fail_termination(error, effects);
-        let due = self.maintenance_due(now, effects);
+        // The next load does what is left.
+        let retry_at = now.instant.after(REOPEN_AFTER_FAILURE);
+        let due = Instant::earliest(&[self.maintenance_due(now, effects), Some(retry_at)]);
         let mut ctx = Context {
             now,
             calls: &mut self.calls,

@@ -10,6 +10,7 @@
 use crate::context::{Caller, Context, Effect};
 use crate::formats::FormatError;
 use crate::formats::compacted::{self, COMPACTED, COMPACTING};
+use crate::formats::label::{Contents, custom_metadata};
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger};
 use crate::store::{CallId, StoreError};
@@ -51,6 +52,8 @@ enum Step {
         is_written: bool,
     },
     Appending,
+    /// Appending the summary, with which the ledger describes itself.
+    Describing(CompactedSummary),
     Sealing(CallId, CompactedSummary),
     Committing {
         summary: CompactedSummary,
@@ -116,14 +119,7 @@ impl ManagedLedger {
         if !matches!(self.phase, Phase::Open) || self.is_compacting() {
             return false;
         }
-        let custom = vec![
-            ("application".to_owned(), b"pulsar".to_vec()),
-            ("component".to_owned(), b"compacted-ledger".to_vec()),
-            (
-                "pulsar/compactedTopic".to_owned(),
-                self.topic.as_str().as_bytes().to_vec(),
-            ),
-        ];
+        let custom = custom_metadata(&self.topic, Contents::Compacted, self.birth());
         let quorum = self.settings.quorum;
         let create = |op_id| LedgerRequest::Create {
             op_id,
@@ -187,9 +183,18 @@ impl ManagedLedger {
             calls,
             effects,
         };
-        let last = write.appended - 1;
-        let call_id = ctx.seal(&Caller::Compaction, write.ledger, last, write.bytes);
-        write.step = Step::Sealing(call_id, summary);
+        let (ledger, entry) = (write.ledger, write.appended);
+        let body = compacted::last_entry(&CompactedLedger { ledger, summary });
+        write.bytes += body.len() as u64;
+        ctx.append(
+            &Caller::Compaction,
+            ledger,
+            entry,
+            entry - 1,
+            write.bytes,
+            body,
+        );
+        write.step = Step::Describing(summary);
         write.pending.push_back(op_id);
         true
     }
@@ -219,6 +224,22 @@ impl ManagedLedger {
                     return write.confirm(effects);
                 }
                 result.clone().map(|()| Step::Appending)
+            }
+            (Step::Describing(summary), Ledger(LedgerReply::Appended { ledger, result, .. }))
+                if *ledger == write.ledger =>
+            {
+                if result.is_ok() {
+                    let mut ctx = Context {
+                        now,
+                        calls: &mut self.calls,
+                        effects,
+                    };
+                    let call_id =
+                        ctx.seal(&Caller::Compaction, *ledger, write.appended, write.bytes);
+                    write.step = Step::Sealing(call_id, summary);
+                    return;
+                }
+                result.clone().map(|()| write.step)
             }
             (
                 Step::Sealing(call_id, summary),
@@ -320,7 +341,10 @@ impl ManagedLedger {
 
     fn abort_compacted(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let step = write_of(&mut self.compaction).map(|write| write.step);
-        if !matches!(step, Some(Step::Sealing(..) | Step::Committing { .. })) {
+        if !matches!(
+            step,
+            Some(Step::Describing(_) | Step::Sealing(..) | Step::Committing { .. })
+        ) {
             self.end_write(now, effects);
         }
     }

@@ -9,12 +9,12 @@
 
 mod delete;
 mod in_node;
-mod replaced;
 mod replies;
 
 use crate::context::{Caller, Context};
 use crate::cursor_ledger::CursorLedger;
 use crate::formats::cursor_node::CursorNode;
+use crate::formats::label::{Birth, Contents, custom_metadata};
 use crate::node_write::NodeWrite;
 use crate::record::{Kind, State};
 use crate::settings::Settings;
@@ -44,9 +44,9 @@ pub(crate) struct CursorWriter {
     base_state: Option<State>,
     /// The cursor ledger that the node refers to.
     stored_ledger: Option<i64>,
-    /// Other ledgers that the node may refer to as a result of our own writes, or that are kept.
+    /// Other ledgers that the node may refer to as a result of our own writes.
     stale_ledgers: Vec<i64>,
-    first_data_ledger: i64,
+    birth: Birth,
     open: Option<CursorLedger>,
     /// A record was lost, so the next one must be a snapshot.
     needs_snapshot: bool,
@@ -155,6 +155,7 @@ impl CursorWriter {
         path: String,
         topic: TopicName,
         settings: Arc<Settings>,
+        birth: Birth,
     ) -> CursorWriter {
         CursorWriter {
             caller: Caller::Cursor(name.clone()),
@@ -167,7 +168,7 @@ impl CursorWriter {
             base_state: None,
             stored_ledger: None,
             stale_ledgers: Vec::new(),
-            first_data_ledger: 0,
+            birth,
             open: None,
             needs_snapshot: false,
             is_rolling_over: false,
@@ -381,7 +382,11 @@ impl CursorWriter {
     }
 
     fn create_ledger(&mut self, ctx: &mut Context, op_id: OpId, records: Records, tries: u32) {
-        let custom = self.custom_metadata();
+        let custom = custom_metadata(
+            &self.topic,
+            Contents::Cursor(self.name.to_string()),
+            self.birth,
+        );
         let pending_call = ctx.call(&self.caller, |op_id| LedgerRequest::Create {
             op_id,
             quorum: self.settings.quorum,
@@ -395,17 +400,16 @@ impl CursorWriter {
         };
     }
 
-    /// The cursor ledger's custom metadata, with Pulsar's keys.
-    fn custom_metadata(&self) -> Vec<(String, Vec<u8>)> {
-        vec![
-            ("application".to_owned(), b"pulsar".to_vec()),
-            ("component".to_owned(), b"managed-ledger".to_vec()),
-            (
-                "pulsar/managed-ledger".to_owned(),
-                self.topic.persistence_name().into_bytes(),
-            ),
-            ("pulsar/cursor".to_owned(), self.name.as_bytes().to_vec()),
-        ]
+    /// Takes the replaced ledgers in the node of a restored cursor.
+    pub(crate) fn restore_replaced(&mut self, ctx: &mut Context, ledgers: Vec<i64>) {
+        self.stale_ledgers = ledgers;
+        self.delete_replaced(ctx);
+    }
+
+    fn delete_replaced(&mut self, ctx: &mut Context) {
+        for ledger in std::mem::take(&mut self.stale_ledgers) {
+            ctx.delete_in_background(ledger, 0);
+        }
     }
 
     fn write_node(&mut self, ctx: &mut Context, node: &CursorNode) -> NodeWrite {

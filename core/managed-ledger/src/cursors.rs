@@ -17,6 +17,7 @@ impl ManagedLedger {
         op: CursorOp,
         effects: &mut Vec<Effect>,
     ) {
+        let birth = self.birth();
         let mut ctx = Context {
             now,
             calls: &mut self.calls,
@@ -41,13 +42,13 @@ impl ManagedLedger {
                 path,
                 self.topic.clone(),
                 self.settings.clone(),
+                birth,
             );
             self.cursors.insert(name, Box::new(writer));
         }
         let Some(writer) = self.cursors.get_mut(name) else {
             return;
         };
-        writer.set_first_data_ledger(self.list.ledgers.first().map(|it| it.ledger));
         let status = writer.submit(&mut ctx, op);
         self.apply_writer_status(now, name, status, effects);
     }

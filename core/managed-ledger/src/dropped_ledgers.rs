@@ -26,6 +26,11 @@ pub(crate) struct DroppedLedgers {
 }
 
 impl DroppedLedgers {
+    /// Whether some are neither deleted nor being deleted.
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Schedules a ledger for deletion after the next list write.
     pub(crate) fn push(&mut self, ledger: i64) {
         self.waiting.push(ledger);
@@ -65,6 +70,16 @@ pub(crate) fn listed_in(list: &LedgerList) -> Vec<i64> {
     let stored = list.properties.iter().find(|(key, _)| key == PROPERTY);
     let ids = stored.map_or("", |(_, value)| value).split_whitespace();
     ids.filter_map(|ledger| ledger.parse().ok()).collect()
+}
+
+/// Records one more in a stored list.
+pub(crate) fn add_to(list: &mut LedgerList, ledger: i64) {
+    let waiting = listed_in(list).into_iter().chain([ledger]).collect();
+    DroppedLedgers {
+        waiting,
+        deleting: Vec::new(),
+    }
+    .record_in(list);
 }
 
 impl ManagedLedger {

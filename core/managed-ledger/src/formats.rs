@@ -3,6 +3,7 @@
 pub(crate) mod compacted;
 pub mod compressed;
 pub mod cursor_node;
+pub mod label;
 pub mod ledger_list;
 pub mod offloaded_copy;
 mod references;

@@ -49,6 +49,7 @@ mod store;
 pub use context::Effect;
 pub use details::{LedgerDetails, LogDetails};
 pub use entry_metadata::EntryMetadata;
+pub use open::Partitioned;
 pub use range::LedgerRange;
 pub use settings::Settings;
 pub use state_machine::{Counters, ManagedLedger};

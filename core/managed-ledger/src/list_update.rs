@@ -5,7 +5,9 @@
 //! ledgers are deleted (`dropped_ledgers.rs`). In a cluster the next ledger may exist before the
 //! last is sealed (`next_ledger.rs`).
 
+use crate::close::REOPEN_AFTER_FAILURE;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
+use crate::formats::label::{Birth, Contents, custom_metadata};
 use crate::formats::ledger_list::ListedLedger;
 use crate::node_write::{NodeWrite, Progress};
 use crate::outage::Outage;
@@ -15,7 +17,7 @@ use crate::store::StoreReply::{self, Ledger};
 use crate::store::{CallId, StoreError, is_data_lost};
 use hulse_events::{LogError, LogReply};
 use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
-use hulse_model::{Now, Position};
+use hulse_model::{Instant, Now, Position};
 
 /// The step in progress.
 #[derive(Debug)]
@@ -146,7 +148,11 @@ impl ManagedLedger {
             }
             self.phase = Phase::Closed;
             self.reject_late_appends(effects);
-            let due = self.maintenance_due(now, effects);
+            let retry_at = self
+                .dropped
+                .has_waiting()
+                .then(|| now.instant.after(REOPEN_AFTER_FAILURE));
+            let due = Instant::earliest(&[self.maintenance_due(now, effects), retry_at]);
             effects.push(Effect::Reply(LogReply::Closed { due }));
         }
     }
@@ -196,6 +202,15 @@ impl ManagedLedger {
         };
     }
 
+    /// What a ledger that is created now says about the log.
+    pub(crate) fn birth(&self) -> Birth {
+        Birth {
+            log_created_ms: self.list.created_ms,
+            list_version: self.version,
+            last_sealed: self.list.last_sealed_entry(),
+        }
+    }
+
     /// Has the store create a data ledger.
     pub(crate) fn request_ledger(
         &mut self,
@@ -203,14 +218,7 @@ impl ManagedLedger {
         caller: &Caller,
         effects: &mut Vec<Effect>,
     ) -> CallId {
-        let custom = vec![
-            ("application".to_owned(), b"pulsar".to_vec()),
-            ("component".to_owned(), b"managed-ledger".to_vec()),
-            (
-                "pulsar/managed-ledger".to_owned(),
-                self.topic.persistence_name().into_bytes(),
-            ),
-        ];
+        let custom = custom_metadata(&self.topic, Contents::Entries, self.birth());
         let quorum = self.settings.quorum;
         self.call(now, caller, effects, |op_id| LedgerRequest::Create {
             op_id,

@@ -18,7 +18,7 @@ mod settings;
 mod upload;
 
 pub use crate::formats::offloaded_copy::{Driver, Location, OffloadedCopy};
-pub use requests::{LedgerObjects, OffloadError, OffloadReply, OffloadRequest};
+pub use requests::{FoundCopy, LedgerObjects, OffloadError, OffloadReply, OffloadRequest};
 pub use settings::{OffloadSettings, StoreKeys};
 
 use crate::context::Effect;
@@ -28,7 +28,9 @@ use crate::state_machine::{ManagedLedger, Phase};
 use cleanup::Cleanup;
 use hulse_events::LogReply;
 use hulse_events::offload::OffloadEvent;
+use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, Now};
+use hulse_pulsar_wire::checksum::crc32c;
 use std::time::Duration;
 use upload::Uploads;
 
@@ -189,6 +191,16 @@ impl ManagedLedger {
         let all = &mut self.list.ledgers;
         let at = all.binary_search_by_key(&ledger, |one| one.ledger).ok()?;
         all.get_mut(at)
+    }
+
+    /// The first half of the id of every copy, by which the log finds its objects after a restore.
+    /// Stored, so it must never change.
+    pub(crate) fn copy_prefix(&self) -> u64 {
+        let name = format!(
+            "{} {} {}",
+            self.settings.offload.cluster, self.topic, self.list.created_ms
+        );
+        u64::from(murmur3_32(name.as_bytes())) << 32 | u64::from(crc32c(name.as_bytes()))
     }
 
     /// What the driver needs to reach a copy.

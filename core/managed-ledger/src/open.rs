@@ -7,7 +7,11 @@
 mod bucket_recovery;
 mod cursors;
 mod fence_and_recover;
+mod find;
 mod index_recovery;
+pub(crate) mod restored;
+
+pub use find::Partitioned;
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
@@ -16,19 +20,18 @@ use crate::deletion::is_marked_deleted;
 use crate::dropped_ledgers::DroppedLedgers;
 use crate::formats::ledger_list::LedgerList;
 use crate::node_write::{NodeWrite, Progress};
+use crate::offload::{FoundCopy, Location, OffloadError};
 use crate::procedure::Procedure;
 use crate::properties::is_reserved;
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger, Metadata};
 use crate::store::{CallId, StoreError, bodies};
-use bytes::Bytes;
+use find::{Found, find};
 use hulse_events::log::{SavedBucket, SavedCursor};
 use hulse_events::{LogError, LogReply};
 use hulse_model::ledger::{LedgerError, LedgerReply};
-use hulse_model::metadata::{
-    Condition, Expect, MetadataError, MetadataReply, MetadataRequest, Stat,
-};
-use hulse_model::{Now, paths};
+use hulse_model::metadata::{Condition, MetadataReply};
+use hulse_model::{Now, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
@@ -45,8 +48,7 @@ pub(crate) struct Opening {
     restarts: u32,
     /// The log was just created, so it has no cursors.
     is_new: bool,
-    /// Paths and versions that must be unchanged when the log is created. Otherwise the namespace
-    /// could be deleted, or a partitioned topic of the same name created, in between.
+    /// What must be unchanged when the log is created.
     preconditions: Vec<Condition>,
     cursors: Vec<SavedCursor>,
     buckets: Vec<SavedBucket>,
@@ -54,12 +56,9 @@ pub(crate) struct Opening {
 
 #[derive(Debug)]
 enum OpeningStep {
-    /// Reading the list.
-    List(CallId),
-    /// Checking that the namespace exists.
-    Namespace(CallId),
-    /// Checking for a partitioned topic of the same name.
-    Partitions(CallId),
+    Find(Procedure<Result<Found, LogError>>),
+    /// Listing the offloaded copies after a restore.
+    Copies(Procedure<Result<(Location, Vec<FoundCopy>), OffloadError>>),
     /// Recovering open ledgers and deleting dropped ones.
     Ledgers(BTreeMap<CallId, i64>),
     Claim(NodeWrite),
@@ -72,12 +71,19 @@ enum OpeningStep {
 /// The path of a cursor's node, and its recovery.
 type CursorRecovery = (String, Procedure<Result<Recovery, LogError>>);
 
+impl OpeningStep {
+    fn find(ctx: &mut Context, topic: &TopicName, create: bool) -> OpeningStep {
+        OpeningStep::Find(Procedure::begin(ctx, Caller::Log, |stores| {
+            find(stores, topic.clone(), create)
+        }))
+    }
+}
+
 impl Opening {
-    pub(crate) fn begin(ctx: &mut Context, path: String, create: bool) -> Opening {
-        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
+    pub(crate) fn begin(ctx: &mut Context, topic: &TopicName, create: bool) -> Opening {
         Opening {
             create,
-            step: OpeningStep::List(pending_call),
+            step: OpeningStep::find(ctx, topic, create),
             tries: 0,
             restarts: 0,
             is_new: false,
@@ -106,21 +112,16 @@ impl ManagedLedger {
         };
         let call_id = reply.op_id();
         match (&mut opening.step, reply) {
-            (OpeningStep::List(pending_call), Metadata(MetadataReply::Got { result, .. }))
-                if call_id == Some(*pending_call) =>
-            {
-                self.on_list_read(now, result, effects);
+            (OpeningStep::Find(procedure), reply) => {
+                if let Poll::Ready(found) = procedure.handle_reply(&mut ctx, reply) {
+                    let create = opening.create;
+                    self.on_found(now, found, create, effects);
+                }
             }
-            (OpeningStep::Namespace(pending_call), Metadata(MetadataReply::Got { result, .. }))
-                if call_id == Some(*pending_call) =>
-            {
-                self.on_namespace_read(now, result, effects);
-            }
-            (
-                OpeningStep::Partitions(pending_call),
-                Metadata(MetadataReply::Got { result, .. }),
-            ) if call_id == Some(*pending_call) => {
-                self.on_partitions_read(now, result, effects);
+            (OpeningStep::Copies(procedure), reply) => {
+                if let Poll::Ready(found) = procedure.handle_reply(&mut ctx, reply) {
+                    self.on_copies_found(now, found, effects);
+                }
             }
             (OpeningStep::Ledgers(pending), Ledger(LedgerReply::Recovered { result, .. })) => {
                 if let Some(ledger) = call_id.and_then(|call_id| pending.remove(&call_id)) {
@@ -177,7 +178,7 @@ impl ManagedLedger {
             calls: &mut self.calls,
             effects,
         };
-        let opening = Opening::begin(&mut ctx, self.path.clone(), create);
+        let opening = Opening::begin(&mut ctx, &self.topic, create);
         self.phase = Phase::Opening(opening);
     }
 
@@ -187,26 +188,20 @@ impl ManagedLedger {
         }
     }
 
-    fn read_list(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let path = self.path.clone();
-        let mut ctx = Context {
-            now,
-            calls: &mut self.calls,
-            effects,
-        };
-        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
-        self.set_opening_step(OpeningStep::List(pending_call));
-    }
-
-    fn on_list_read(
+    fn on_found(
         &mut self,
         now: Now,
-        result: Result<Option<(Bytes, Stat)>, MetadataError>,
+        found: Result<Found, LogError>,
+        create: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let create = matches!(&self.phase, Phase::Opening(opening) if opening.create);
-        match result {
-            Ok(Some((value, stat))) => {
+        match found {
+            Ok(Found::List {
+                is_closed: true, ..
+            }) if !self.is_opened_to_delete => {
+                self.fail_to_open(LogError::BeingDeleted(self.topic.to_string()), effects)
+            }
+            Ok(Found::List { value, stat, .. }) => {
                 let list = match LedgerList::decode(&value) {
                     Ok(list) => list,
                     // Deletion can proceed without the list, but the ledgers in it are not
@@ -221,13 +216,16 @@ impl ManagedLedger {
                 self.list = list;
                 self.version = stat.version;
                 if self.list.created_ms == 0 {
-                    self.list.created_ms = stat.created_ms;
+                    // etcd has no times.
+                    self.list.created_ms = Some(stat.created_ms)
+                        .filter(|it| *it > 0)
+                        .unwrap_or(now.wall.0);
                 }
                 match (is_marked_deleted(&self.list), self.delete_requested) {
                     (_, true) => self.start_deletion(now, None, effects),
                     (true, false) => self.start_deletion(now, Some(create), effects),
                     (false, false) => match self.restore_compaction() {
-                        Ok(()) => self.recover_ledgers(now, effects),
+                        Ok(()) => self.find_copies(now, effects),
                         Err(error) => {
                             let error = LogError::Damaged(format!("{}: {error}", self.path));
                             self.fail_to_open(error, effects)
@@ -235,97 +233,14 @@ impl ManagedLedger {
                     },
                 }
             }
-            Ok(None) if create => self.read_namespace(now, effects),
-            Ok(None) => self.fail_to_open(LogError::NoSuchTopic(self.topic.to_string()), effects),
-            Err(_) if self.may_retry() => self.read_list(now, effects),
-            Err(error) => self.fail_to_open(error.to_log_error(self.topic.as_str()), effects),
+            Ok(Found::Missing(preconditions)) => self.create_log(now, preconditions, effects),
+            Err(error) => self.fail_to_open(error, effects),
         }
     }
 
-    fn read_namespace(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let path = paths::policies(self.topic.namespace());
-        let mut ctx = Context {
-            now,
-            calls: &mut self.calls,
-            effects,
-        };
-        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
-        self.set_opening_step(OpeningStep::Namespace(pending_call));
-    }
-
-    /// Records a node version that creating the log depends on.
-    fn add_precondition(&mut self, path: String, expect: Expect) {
+    fn create_log(&mut self, now: Now, preconditions: Vec<Condition>, effects: &mut Vec<Effect>) {
         if let Phase::Opening(opening) = &mut self.phase {
-            opening.preconditions.push(Condition::Key(path, expect));
-        }
-    }
-
-    fn on_namespace_read(
-        &mut self,
-        now: Now,
-        result: Result<Option<(Bytes, Stat)>, MetadataError>,
-        effects: &mut Vec<Effect>,
-    ) {
-        match result {
-            Ok(Some((_, stat))) => {
-                self.add_precondition(
-                    paths::policies(self.topic.namespace()),
-                    Expect::Version(stat.version),
-                );
-                match self.topic.partition() {
-                    // A partition's parent topic has already been checked.
-                    Some(_) => self.create_log(now, effects),
-                    None => self.read_partitions(now, effects),
-                }
-            }
-            Ok(None) => {
-                self.fail_to_open(
-                    LogError::NoSuchNamespace(self.topic.namespace().to_string()),
-                    effects,
-                );
-            }
-            Err(_) if self.may_retry() => self.read_namespace(now, effects),
-            Err(error) => self.fail_to_open(error.to_log_error(self.topic.as_str()), effects),
-        }
-    }
-
-    /// A client that looked up the topic before it was partitioned would use it as non-partitioned,
-    /// and its messages would reach no consumer.
-    fn read_partitions(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let path = paths::partitioned(&self.topic);
-        let mut ctx = Context {
-            now,
-            calls: &mut self.calls,
-            effects,
-        };
-        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
-        self.set_opening_step(OpeningStep::Partitions(pending_call));
-    }
-
-    fn on_partitions_read(
-        &mut self,
-        now: Now,
-        result: Result<Option<(Bytes, Stat)>, MetadataError>,
-        effects: &mut Vec<Effect>,
-    ) {
-        match result {
-            Ok(None) => {
-                self.add_precondition(paths::partitioned(&self.topic), Expect::Absent);
-                self.create_log(now, effects);
-            }
-            // Also while the partitioned topic is being deleted: that would remove the new topic's
-            // schemas and policies too.
-            Ok(Some(_)) => {
-                self.fail_to_open(LogError::IsPartitioned(self.topic.to_string()), effects);
-            }
-            Err(_) if self.may_retry() => self.read_partitions(now, effects),
-            Err(error) => self.fail_to_open(error.to_log_error(self.topic.as_str()), effects),
-        }
-    }
-
-    fn create_log(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if let Phase::Opening(opening) = &mut self.phase {
-            opening.is_new = true;
+            (opening.is_new, opening.preconditions) = (true, preconditions);
         }
         self.compaction = None;
         self.list.created_ms = now.wall.0;
@@ -370,7 +285,12 @@ impl ManagedLedger {
                         effects,
                     );
                 }
-                self.read_list(now, effects);
+                let mut ctx = Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                };
+                opening.step = OpeningStep::find(&mut ctx, &self.topic, opening.create);
             }
             Progress::Stalled(error) => {
                 self.fail_to_open(error.to_log_error(self.topic.as_str()), effects)

@@ -24,6 +24,7 @@ pub(crate) fn is_reserved(key: &str) -> bool {
         compacted::COMPACTED,
         compacted::COMPACTING,
         dropped_ledgers::PROPERTY,
+        crate::open::restored::PROPERTY,
     ]
     .contains(&key)
 }

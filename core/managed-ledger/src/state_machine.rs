@@ -83,6 +83,8 @@ pub struct ManagedLedger {
     pub(crate) delete_requested: bool,
     /// The log is being deleted because it cannot be opened.
     pub(crate) is_unopened: bool,
+    /// The log opens even if its topic is being deleted.
+    pub(crate) is_opened_to_delete: bool,
 }
 
 /// The lifecycle of a log.
@@ -120,6 +122,7 @@ impl ManagedLedger {
         ManagedLedger {
             delete_requested: true,
             is_unopened: true,
+            is_opened_to_delete: true,
             ..ManagedLedger::open(now, topic, false, settings, first_op_id, effects)
         }
     }
@@ -145,7 +148,7 @@ impl ManagedLedger {
             calls: &mut calls,
             effects,
         };
-        let opening = Opening::begin(&mut ctx, path.clone(), create);
+        let opening = Opening::begin(&mut ctx, topic, create);
         ManagedLedger {
             topic: topic.clone(),
             path,
@@ -178,6 +181,7 @@ impl ManagedLedger {
             counters: Counters::default(),
             delete_requested: false,
             is_unopened: false,
+            is_opened_to_delete: false,
         }
     }
 
@@ -187,6 +191,15 @@ impl ManagedLedger {
     pub fn with_owner(self, owner: &str) -> ManagedLedger {
         let owner = Some(owner.to_owned());
         ManagedLedger { owner, ..self }
+    }
+
+    /// Lets the log open even if its topic is being deleted. Call right after [`ManagedLedger::open`].
+    #[must_use]
+    pub fn opened_to_delete(self) -> ManagedLedger {
+        ManagedLedger {
+            is_opened_to_delete: true,
+            ..self
+        }
     }
 
     /// Whether the log is closed, deleted, lost or failed to open.
@@ -248,7 +261,7 @@ impl ManagedLedger {
         }
     }
 
-    /// Handles a request from the topic. `Find`, `Open`, `DeleteUnopened` and reads are the driver's.
+    /// Handles a request from the topic. `Find`, opening, `DeleteUnopened` and reads are the driver's.
     pub fn handle(&mut self, now: Now, request: LogRequest, effects: &mut Vec<Effect>) {
         match request {
             LogRequest::Append {
@@ -325,6 +338,7 @@ impl ManagedLedger {
             LogRequest::Find { .. }
             | LogRequest::FindAndCount { .. }
             | LogRequest::Open { .. }
+            | LogRequest::OpenToDelete
             | LogRequest::DeleteUnopened
             | LogRequest::Read { .. }
             | LogRequest::ReadAt { .. } => unreachable!("the driver handles {request:?}"),

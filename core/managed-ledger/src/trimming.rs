@@ -57,8 +57,21 @@ impl ManagedLedger {
             (None, Some(mark_delete)) => mark_delete,
             (None, None) => return TrimDecision::default(),
         };
-        // The last ledger of a terminated log is kept, because it holds the last position.
-        let is_last_kept = self.current.is_some() || self.list.terminated.is_some();
+        // The last ledger of a terminated log stays for as long as an open one may.
+        let last = self
+            .list
+            .ledgers
+            .last()
+            .filter(|_| self.list.terminated.is_some() && request.is_none());
+        let kept_for = last.and_then(|it| {
+            let age =
+                Duration::from_millis(now.wall.0.saturating_sub(it.closed_at_ms.unsigned_abs()));
+            self.settings
+                .rollover_age_max
+                .checked_sub(age)
+                .filter(|it| !it.is_zero())
+        });
+        let is_last_kept = self.current.is_some() || kept_for.is_some();
         let sealed = self
             .list
             .ledgers
@@ -79,7 +92,8 @@ impl ManagedLedger {
             .then(|| retention_without_subscription(&self.settings));
         let settings = extended.as_ref().unwrap_or(&self.settings);
         let trim = retention::decide(sealed, bytes_open, consumed, settings, now.wall);
-        self.trim_again_at = trim.recheck_after.map(|pause| now.instant.after(pause));
+        let pause = trim.recheck_after.into_iter().chain(kept_for).min();
+        self.trim_again_at = pause.map(|pause| now.instant.after(pause));
         trim
     }
 

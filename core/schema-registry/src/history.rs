@@ -2,6 +2,10 @@
 //!
 //! A new version is written in this order: create a ledger, append, seal, then add it to the
 //! locator by compare-and-set. A crash in between leaves an unreferenced ledger.
+//!
+//! A locator that is deleted and created again repeats its node's versions, so compare-and-set alone
+//! would let a paused broker overwrite it. On shared stores, a writer therefore creates a *guard* key,
+//! reads the locator once more, and writes only while its guard exists. A purge deletes all guards.
 
 use crate::evolution::{Decision, Evaluation, Progress, TURN_WORK_MAX, Version};
 use crate::formats::{Locator, StoredSchema, VersionLocation};
@@ -66,8 +70,14 @@ enum Step {
     Creating,
     Appending(i64),
     Sealing(i64),
+    /// Creating the guard of the version in this ledger.
+    Guarding(i64),
+    /// Confirming that the locator has not changed before the guard was created.
+    Confirming(i64),
     /// Adding the new version to the locator.
     WritingLocator(VersionLocation, StoredSchema),
+    /// Listing the guards before a purge, and deleting them one by one.
+    RemovingGuards(Vec<String>),
     /// Deleting the locator and all versions.
     Purging,
     Done,
@@ -113,6 +123,7 @@ impl SchemaHistory {
                 Err(error) => self.on_write_failed(Some(ledger), &error, ctx),
             },
             (Step::Sealing(ledger), LedgerReply::Sealed { result, .. }) => match result {
+                Ok(()) if self.needs_guard(ctx) => self.guard(ledger, ctx),
                 Ok(()) => self.write_locator(ledger, ctx),
                 Err(error) => self.on_write_failed(Some(ledger), &error, ctx),
             },
@@ -125,7 +136,38 @@ impl SchemaHistory {
             (Step::ReadingLocator, MetadataReply::Got { result, .. }) => {
                 self.on_locator_read(result, ctx)
             }
+            (Step::Guarding(ledger), MetadataReply::Put { result: Ok(_), .. }) => {
+                self.step = Step::Confirming(ledger);
+                let path = self.path();
+                ctx.call_metadata(&self.id, |op_id| MetadataRequest::Get { op_id, path });
+            }
+            (
+                Step::Guarding(ledger),
+                MetadataReply::Put {
+                    result: Err(error), ..
+                },
+            ) => self.start_again(ledger, &error, ctx),
+            (Step::Confirming(ledger), MetadataReply::Got { result, .. }) => match result {
+                Ok(Some((value, _))) if Locator::decode(&value).as_ref() == Ok(&self.locator) => {
+                    self.write_locator(ledger, ctx)
+                }
+                Ok(_) => self.start_again(
+                    ledger,
+                    &MetadataError::BadVersion(self.path(), "it has changed".to_owned()),
+                    ctx,
+                ),
+                Err(error) => self.start_again(ledger, &error, ctx),
+            },
+            (Step::RemovingGuards(_), MetadataReply::Children { result, .. }) => {
+                self.remove_guards(result, ctx)
+            }
+            (Step::RemovingGuards(rest), MetadataReply::Deleted { result, .. }) => {
+                self.remove_guards(result.map(|()| rest), ctx)
+            }
             (Step::WritingLocator(location, stored), MetadataReply::Put { result, .. }) => {
+                if self.needs_guard(ctx) {
+                    ctx.delete_key_in_background(self.guard_path(location.ledger));
+                }
                 match result {
                     Ok((_, stat)) => {
                         self.tries = 0;
@@ -245,9 +287,9 @@ impl SchemaHistory {
             use SchemaRequest::{Delete, Purge};
             matches!(pending.request, Delete { force: true } | Purge { .. })
         };
-        let Some(expect) = self.node_version else {
+        if self.node_version.is_none() {
             return false;
-        };
+        }
         let found = self.waiting.iter().position(is_purge);
         let Some(pending) = found.and_then(|at| self.waiting.remove(at)) else {
             return false;
@@ -256,7 +298,7 @@ impl SchemaHistory {
             overtaken.progress = Progress::default();
         }
         self.waiting.push_front(pending);
-        self.purge(expect, ctx);
+        self.start_purge(ctx);
         true
     }
 
@@ -332,9 +374,9 @@ impl SchemaHistory {
                 SchemaRequest::Delete { force: true } | SchemaRequest::Purge { .. } => {
                     match self.node_version {
                         None => Ok(None),
-                        Some(expect) => {
+                        Some(_) => {
                             self.waiting.push_front(pending);
-                            return self.purge(expect, ctx);
+                            return self.start_purge(ctx);
                         }
                     }
                 }
@@ -476,28 +518,103 @@ impl SchemaHistory {
         }
     }
 
-    fn purge(&mut self, expect: i64, ctx: &mut Context<'_>) {
+    fn needs_guard(&self, ctx: &Context<'_>) -> bool {
+        ctx.has_shared_stores && self.node_version.is_some()
+    }
+
+    fn guard_path(&self, ledger: i64) -> String {
+        format!("{}/{ledger}", paths::schema_guards(&self.id))
+    }
+
+    fn guard(&mut self, ledger: i64, ctx: &mut Context<'_>) {
+        self.step = Step::Guarding(ledger);
+        let (path, value, kind) = (self.guard_path(ledger), Bytes::new(), KeyKind::Ephemeral);
+        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Put {
+            op_id,
+            path,
+            value,
+            expect: Expect::Absent,
+            kind,
+        });
+    }
+
+    /// Gives up a version that no locator lists, and decides again.
+    fn start_again(&mut self, ledger: i64, error: &MetadataError, ctx: &mut Context<'_>) {
+        ctx.delete_key_in_background(self.guard_path(ledger));
+        ctx.delete_in_background(ledger);
+        self.retry_or_fail(
+            ErrorCode::MetadataError,
+            error,
+            ctx,
+            SchemaHistory::read_locator,
+        );
+    }
+
+    fn start_purge(&mut self, ctx: &mut Context<'_>) {
+        if !ctx.has_shared_stores {
+            return self.purge(ctx);
+        }
+        self.step = Step::RemovingGuards(Vec::new());
+        let path = paths::schema_guards(&self.id);
+        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Children { op_id, path });
+    }
+
+    fn remove_guards(&mut self, rest: Result<Vec<String>, MetadataError>, ctx: &mut Context<'_>) {
+        let mut rest = match rest {
+            Ok(rest) => rest,
+            Err(error) => {
+                return self.retry_or_fail(
+                    ErrorCode::MetadataError,
+                    &error,
+                    ctx,
+                    SchemaHistory::read_locator,
+                );
+            }
+        };
+        let Some(name) = rest.pop() else {
+            return self.purge(ctx);
+        };
+        self.step = Step::RemovingGuards(rest);
+        let (path, expect) = (
+            format!("{}/{name}", paths::schema_guards(&self.id)),
+            Expect::Anything,
+        );
+        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Delete {
+            op_id,
+            path,
+            expect,
+        });
+    }
+
+    fn purge(&mut self, ctx: &mut Context<'_>) {
         self.step = Step::Purging;
-        let path = self.path();
-        let request = self.waiting.front().map(|pending| &pending.request);
-        ctx.call_metadata(&self.id, |op_id| {
-            let expect = Expect::Version(expect);
-            let delete = MetadataRequest::Delete {
-                op_id,
-                path,
-                expect,
-            };
-            let Some(SchemaRequest::Purge { lease, absent }) = request else {
-                return delete;
-            };
+        let (path, expect) = (self.path(), self.expected());
+        let mut conditions = Vec::new();
+        if let Some(SchemaRequest::Purge { lease, absent }) =
+            self.waiting.front().map(|it| &it.request)
+        {
             let absent = absent.iter().map(|path| (path, Expect::Absent));
             let keys = absent.chain([(lease, Expect::Version(0))]);
-            let conditions = keys.map(|(path, expect)| Condition::Key(path.clone(), expect));
-            MetadataRequest::OnlyIf {
-                conditions: conditions.collect(),
-                change: Box::new(delete),
-            }
+            conditions.extend(keys.map(|(path, expect)| Condition::Key(path.clone(), expect)));
+        }
+        conditions.extend(
+            ctx.has_shared_stores
+                .then(|| Condition::NoChildren(paths::schema_guards(&self.id))),
+        );
+        ctx.call_metadata(&self.id, |op_id| {
+            only_if(
+                conditions,
+                MetadataRequest::Delete {
+                    op_id,
+                    path,
+                    expect,
+                },
+            )
         });
+    }
+
+    fn expected(&self) -> Expect {
+        self.node_version.map_or(Expect::Absent, Expect::Version)
     }
 
     /// Deletes the ledgers, which are unreferenced now that the locator is gone.
@@ -562,13 +679,26 @@ impl SchemaHistory {
         locator.locations.push(location.clone());
         let stored_ms = i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX);
         self.step = Step::WritingLocator(location, StoredSchema { schema, stored_ms });
-        let (path, value, expect) = (self.path(), locator.encode(), self.node_version);
-        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Put {
-            op_id,
-            path,
-            value,
-            expect: expect.map_or(Expect::Absent, Expect::Version),
-            kind: KeyKind::Persistent,
+        let (path, value, expect, kind) = (
+            self.path(),
+            locator.encode(),
+            self.expected(),
+            KeyKind::Persistent,
+        );
+        let guard = self
+            .needs_guard(ctx)
+            .then(|| Condition::Key(self.guard_path(ledger), Expect::Version(0)));
+        ctx.call_metadata(&self.id, |op_id| {
+            only_if(
+                Vec::from_iter(guard),
+                MetadataRequest::Put {
+                    op_id,
+                    path,
+                    value,
+                    expect,
+                    kind,
+                },
+            )
         });
     }
 
@@ -607,5 +737,15 @@ impl SchemaHistory {
             ctx.respond(&pending, Err(BrokerError::new(code, text)));
         }
         self.step = Step::Done;
+    }
+}
+
+fn only_if(conditions: Vec<Condition>, change: MetadataRequest) -> MetadataRequest {
+    match conditions.is_empty() {
+        true => change,
+        false => MetadataRequest::OnlyIf {
+            conditions,
+            change: Box::new(change),
+        },
     }
 }

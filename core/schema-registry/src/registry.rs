@@ -10,7 +10,7 @@ use crate::history::{PendingRequest, SchemaHistory};
 use crate::metrics::{Metrics, NamespaceMetrics};
 use hulse_events::{BrokerError, ErrorCode, SchemaRequest, VersionedSchema};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
-use hulse_model::metadata::{MetadataReply, MetadataRequest};
+use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest};
 use hulse_model::name::url_encode;
 use hulse_model::{NamespaceName, Now, OpId, RequestId, SessionId, TopicName};
 use std::collections::BTreeMap;
@@ -83,6 +83,7 @@ impl PendingCalls {
 /// The context for handling one input.
 pub(crate) struct Context<'a> {
     pub now: Now,
+    pub has_shared_stores: bool,
     pub calls: &'a mut PendingCalls,
     pub effects: &'a mut Vec<Effect>,
     metrics: &'a mut Metrics,
@@ -115,6 +116,16 @@ impl Context<'_> {
         let op_id = self.calls.next_op_id();
         self.effects
             .push(Effect::Ledger(LedgerRequest::Delete { op_id, ledger }));
+    }
+
+    /// Deletes a key and ignores the reply.
+    pub fn delete_key_in_background(&mut self, path: String) {
+        let (op_id, expect) = (self.calls.next_op_id(), Expect::Anything);
+        self.effects.push(Effect::Metadata(MetadataRequest::Delete {
+            op_id,
+            path,
+            expect,
+        }));
     }
 
     pub fn count_verdict(&mut self, namespace: &NamespaceName, is_compatible: bool) {
@@ -237,6 +248,7 @@ impl Registry {
         };
         let ctx = &mut Context {
             now,
+            has_shared_stores: self.has_shared_stores,
             calls: &mut self.calls,
             metrics: &mut self.metrics,
             effects,
@@ -293,6 +305,7 @@ impl Registry {
         };
         let ctx = &mut Context {
             now,
+            has_shared_stores: self.has_shared_stores,
             calls: &mut self.calls,
             metrics: &mut self.metrics,
             effects,

@@ -16,7 +16,11 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
         SessionEvent::TopicFound {
             request_id,
             partitions,
-        } => on_topic_found(session, ctx, request_id, Ok(partitions)),
+            incarnation,
+        } => {
+            scalable_topics::on_incarnation(session, request_id, incarnation);
+            on_topic_found(session, ctx, request_id, Ok(partitions))
+        }
         SessionEvent::TopicNeedsCreation {
             request_id,
             partitions,
@@ -38,10 +42,11 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             schema_updates_disabled,
             schema_validation_enforced,
             schema_strategy,
+            at,
         } => schema::on_prepared(
             session,
             ctx,
-            request_id,
+            (request_id, at),
             is_unused,
             !schema_updates_disabled,
             schema_validation_enforced,

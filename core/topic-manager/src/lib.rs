@@ -23,6 +23,7 @@ pub use stats_registry::TopicStatsEntry;
 
 use hulse_collections::SegmentedMap;
 use hulse_events::replication::{ReplicatorRequest, ReplicatorUpdate};
+use hulse_events::transactions::coordinator_of;
 use hulse_events::transactions::{TxnCall, TxnResult};
 use hulse_events::{
     DeadLetterRequest, DeadLetterResponse, LogReply, LogRequest, Policies, ToSession, ToTopic,
@@ -35,12 +36,20 @@ use policy_hierarchy::PolicyHierarchy;
 use publish_latency::LatencyRecorder;
 use shutdown::reject_at_shutdown;
 use stats_registry::StatsRegistry;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use timers::TimerQueue;
 
 /// Maximum topic timers handled per [`ManagerInput::Timeout`]. 100,000 can expire together and
 /// would delay commands for other topics.
 const TIMEOUT_BATCH_SIZE: usize = 16;
+
+/// Further topics that cannot be loaded are only logged.
+const UNLOADABLE_MAX: usize = 100;
+
+/// How soon those are tried again, so that a problem ends with its cause.
+const UNLOADABLE_RETRY_AFTER: Duration = Duration::from_secs(15);
 
 /// An input to the topic manager.
 #[derive(Clone, Debug, PartialEq)]
@@ -142,9 +151,9 @@ pub enum ManagerEffect {
         /// The source topic.
         topic: TopicName,
     },
-    /// Delete the policies of a topic that was deleted for inactivity.
-    DeleteTopicPolicies {
-        /// The deleted topic. Never a partition, whose policies are those of its parent.
+    /// Delete a topic for inactivity.
+    Inactive {
+        /// Never a partition.
         topic: TopicName,
     },
     /// Write a message for the operator to the broker log.
@@ -186,6 +195,8 @@ pub struct TopicManager {
     /// Timers of loaded topics.
     timers: TimerQueue,
     maintenance: MaintenanceSchedule,
+    /// Why and when the last load of a topic has failed.
+    unloadable: BTreeMap<TopicName, (String, Instant)>,
     topic_effects: Vec<TopicEffect>,
     unloaded_traffic: Vec<(TopicName, Traffic)>,
     disk_is_full: bool,
@@ -205,6 +216,7 @@ impl TopicManager {
             publish_latency: LatencyRecorder::default(),
             timers: TimerQueue::default(),
             maintenance: MaintenanceSchedule::default(),
+            unloadable: BTreeMap::new(),
             topic_effects: Vec::new(),
             unloaded_traffic: Vec::new(),
             disk_is_full: false,
@@ -417,6 +429,11 @@ impl TopicManager {
         });
     }
 
+    /// The topics whose last load has failed, each with the reason.
+    pub fn unloadable(&self) -> impl Iterator<Item = (&TopicName, &String)> {
+        self.unloadable.iter().map(|(name, it)| (name, &it.0))
+    }
+
     fn load(&mut self, now: Now, name: &TopicName) {
         let settings = self.hierarchy.settings_for(name);
         let mut topic = Topic::new(name.clone(), settings, Arc::clone(&self.names));
@@ -485,11 +502,17 @@ impl TopicManager {
                     topic: name.clone(),
                     text,
                 }),
-                TopicEffect::DeletedAsInactive if name.partition().is_some() => {}
-                TopicEffect::DeletedAsInactive => {
-                    effects.push(ManagerEffect::DeleteTopicPolicies {
-                        topic: name.clone(),
-                    })
+                TopicEffect::Inactive => effects.push(ManagerEffect::Inactive {
+                    topic: name.clone(),
+                }),
+                TopicEffect::LoadEnded(None) => _ = self.unloadable.remove(name),
+                TopicEffect::LoadEnded(Some((reason, at))) => {
+                    if self.unloadable.len() < UNLOADABLE_MAX
+                        || self.unloadable.contains_key(name)
+                        || coordinator_of(name).is_some()
+                    {
+                        self.unloadable.insert(name.clone(), (reason, at));
+                    }
                 }
                 TopicEffect::Unloaded { due } => unloaded = Some(due),
             }
@@ -508,7 +531,9 @@ impl TopicManager {
         }
         let unloaded_stats = loaded.and_then(|mut loaded| loaded.topic.take_unloaded_stats());
         self.registry.mark_unloaded(name, unloaded_stats);
-        if let Some(due) = due {
+        let failed_at = self.unloadable.get(name).map(|it| it.1);
+        let retry_at = failed_at.map(|at| at.after(UNLOADABLE_RETRY_AFTER));
+        if let Some(due) = Instant::earliest(&[due, retry_at]) {
             self.maintenance.set(name, due);
         }
     }

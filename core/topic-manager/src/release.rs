@@ -26,6 +26,7 @@ impl TopicManager {
     /// about to change.
     pub fn forget(&mut self, predicate: impl Fn(&TopicName) -> bool) {
         self.maintenance.cancel_all(&predicate);
+        self.unloadable.retain(|name, _| !predicate(name));
         self.registry.forget_unloaded(predicate);
     }
 }

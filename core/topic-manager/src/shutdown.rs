@@ -36,6 +36,7 @@ pub fn rejection(command: &TopicCommand, error: BrokerError) -> Option<SessionEv
             schema_updates_disabled: false,
             schema_validation_enforced: false,
             schema_strategy: None,
+            at: None,
             is_unused: Err(error),
         },
         TopicCommand::Admin { request_id, .. } => SessionEvent::AdminDone {

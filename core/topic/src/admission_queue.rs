@@ -179,6 +179,7 @@ impl PendingAdmission {
                 schema_updates_disabled: false,
                 schema_validation_enforced: false,
                 schema_strategy: None,
+                at: None,
             },
             AdmissionRequest::Admin { request_id, .. } => SessionEvent::AdminDone {
                 request_id,

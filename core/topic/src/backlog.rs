@@ -11,10 +11,11 @@ mod unloaded;
 
 use crate::config::TopicConfig;
 use crate::ledgers::Ledgers;
-use crate::lifecycle::lookup::is_dead_letter_or_retry_topic;
 use crate::publish::Publisher;
 use crate::subscription::Subscriptions;
+use crate::subscription::state::Subscription;
 use hulse_cursor::Cursor;
+use hulse_events::dead_letter::is_dead_letter_or_retry_topic;
 use hulse_model::{Instant, Position, TopicName};
 use quota::BacklogCheck;
 use std::sync::Arc;
@@ -132,16 +133,21 @@ impl BacklogView<'_> {
     /// Like [`Self::backlog_start`], past the chunks of incomplete messages. No consumer can
     /// acknowledge those, so a quota that they fill would keep their producers from finishing.
     fn quota_start(&self) -> Option<Position> {
-        let Some(index) = self.ledgers.chunks().filter(|index| index.has_incomplete()) else {
-            return self.backlog_start();
-        };
+        self.quota_start_of(|_| true)
+    }
+
+    fn quota_start_of(&self, counts: fn(&Subscription) -> bool) -> Option<Position> {
+        let index = self.ledgers.chunks().filter(|index| index.has_incomplete());
         let ranges = self.ledgers.entry_ranges();
         let is_incomplete = |position: &Position| {
             index
-                .message(*position)
+                .and_then(|index| index.message(*position))
                 .is_some_and(|it| it.end() == Position::LATEST)
         };
         let start = |cursor: &Cursor| {
+            if index.is_none() {
+                return cursor.mark_delete();
+            }
             let mut unacked = std::iter::successors(Some(cursor.mark_delete()), |after| {
                 cursor.next_unacked(ranges, *after)
             })
@@ -153,7 +159,7 @@ impl BacklogView<'_> {
         let durable = self
             .subscriptions
             .iter()
-            .filter(|it| it.has_durable_backlog() && it.is_ready());
+            .filter(|it| it.has_durable_backlog() && it.is_ready() && counts(it));
         durable
             .map(|it| start(it.cursor()))
             .chain(

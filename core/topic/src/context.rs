@@ -234,6 +234,12 @@ impl Context<'_> {
         self.shared.snapshots.get_or_insert_default()
     }
 
+    /// Says whether the topic can be served, and if not, why.
+    pub fn end_load(&mut self, problem: Option<String>) {
+        let failure = problem.map(|it| (it, self.now.instant));
+        self.effects.push(TopicEffect::LoadEnded(failure));
+    }
+
     /// Logs a message for the operator.
     pub fn report(&mut self, text: String) {
         self.effects.push(TopicEffect::Report { text });

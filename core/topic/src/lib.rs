@@ -19,7 +19,6 @@
 //! | `dispatch/` | one subscription's dispatcher: the four types, permits, acks, redelivery |
 //! | `backlog/` | backlog quota, message TTL, trimming, dead-letter retention |
 //! | `compaction/` | starts compactions and runs their rounds |
-//! | `replicated_subscriptions/` | the snapshots and markers by which other clusters follow a subscription |
 //! | `transactions` | the requests that wait for a coordinator, or for an outcome to be stored |
 //! | `ledgers/` | which entries exist, with their sizes, message counts and times |
 //! | `stats/` | read-only views: statistics, lag, `why` |

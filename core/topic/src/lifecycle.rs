@@ -40,6 +40,8 @@ pub(crate) struct Lifecycle {
     state: State,
     /// A deletion request. It may have to wait for the log to open or close.
     deletion: Option<Box<TopicDeletion>>,
+    /// When the log was last opened.
+    loaded_at: Option<Instant>,
     lookups: Lookups,
     idle: IdleTimer,
     /// When the log next needs maintenance. Replaced when the log is closed.

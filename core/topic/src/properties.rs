@@ -1,9 +1,9 @@
 //! User-defined topic properties. They are stored in the log's metadata next to internal ones such
 //! as the epoch.
 
-use crate::backlog::dead_letter_retention::DEAD_LETTERS_PROPERTY;
 use crate::context::{Caller, Context, PendingOp};
 use crate::publish::fencing::EPOCH_PROPERTY;
+use hulse_events::dead_letter::DEAD_LETTERS_PROPERTY;
 use hulse_events::{AdminResult, ErrorCode, LogError, LogRequest};
 use std::collections::BTreeMap;
 

@@ -58,6 +58,8 @@ pub enum TopicEffect {
     DeadLetterRequest(Box<DeadLetterRequest>),
     /// Cancel this topic's unsent dead letters, because the log is about to be closed.
     CancelDeadLetters,
+    /// A load has ended, with the reason and the time if the topic exists and cannot be served.
+    LoadEnded(Option<(String, Instant)>),
     /// Send a request to a transaction coordinator or participant.
     Call(Box<TxnCall>),
     /// No client is connected, nothing is pending and the log is closed. The topic can be dropped
@@ -66,8 +68,8 @@ pub enum TopicEffect {
         /// When to call [`Topic::open_for_maintenance`], unless the topic is loaded earlier.
         due: Option<Instant>,
     },
-    /// The topic deleted itself for inactivity. Its topic-level policies are left to delete.
-    DeletedAsInactive,
+    /// The topic is due for deletion by the inactive topic policy. Repeated every minute.
+    Inactive,
     /// Log a message for the operator.
     Report {
         /// The message: event, subject and consequence.

@@ -1,7 +1,7 @@
 //! Which entries of a topic belong to open transactions, and which were aborted.
 //!
-//! The log has no markers. A record covers the entries up to a position, and those after it are
-//! replayed when the topic is loaded. A delta has only what is new, and a snapshot everything:
+//! The log has the commits (`outcomes.rs`), so the records only save reading it. One covers the entries
+//! up to a position, and those after it are replayed when the topic is loaded. A delta has only what is new, and a snapshot everything:
 //!
 //! ```text
 //! position   the last entry covered
@@ -10,14 +10,19 @@
 //! positions  aborted entries
 //! ```
 
+mod commit_log;
 mod entries;
+mod outcomes;
 mod replay;
 mod reports;
 
+pub use outcomes::is_outcome_entry;
 pub use replay::abort_marker;
 
 use crate::Host;
 use crate::journal::{Journal, RecordNumber};
+use bytes::Bytes;
+use commit_log::CommitLog;
 use entries::Entries;
 use hulse_cursor::{EntryRanges, PositionSet};
 use hulse_events::log::OpId;
@@ -25,7 +30,7 @@ use hulse_events::transaction_reports::BufferStats;
 use hulse_events::transactions::{Outcome, TxnId, TxnInfo};
 use hulse_events::{BrokerError, LogError, SavedCursor};
 use hulse_model::{Instant, Position};
-use replay::Replay;
+use replay::{Rebuild, Replay};
 
 /// A record is written after this many bytes of entries, which bounds the replay.
 const UNSAVED_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -49,7 +54,9 @@ pub struct OpenTransaction<'a> {
 pub struct Buffer {
     entries: Entries,
     journal: Journal,
+    commit_log: CommitLog,
     replay: Option<Replay>,
+    rebuild: Option<Box<Rebuild>>,
     /// The last entry that the record in flight covers.
     saving_to: Position,
     saved_to: Position,
@@ -67,23 +74,47 @@ impl Buffer {
         Buffer::new(Entries::after(ranges.end()), journal)
     }
 
-    /// Restores the records. [`Self::drive`] then replays the entries after them.
+    /// The record of a log that has no transactions up to this entry.
+    #[must_use]
+    pub fn first_record(last: Position) -> Bytes {
+        Journal::record(|out| Entries::after(last).encode(true, out))
+    }
+
+    /// Restores the records. [`Self::drive`] then replays the entries after them, or all if a restore of
+    /// the metadata has brought back some that the records have forgotten.
     ///
     /// # Errors
     ///
-    /// The records are of a newer version, or some are lost and `skip_lost` is off.
+    /// The records are of a newer version.
     pub fn restore(
         saved: &SavedCursor,
         ranges: &EntryRanges,
-        skip_lost: bool,
         host: &mut impl Host,
     ) -> Result<Buffer, String> {
-        let mut entries = Entries::after(Position::EARLIEST);
-        let journal = Journal::restore(saved, skip_lost, host, |record| entries.decode(record))?;
+        let mut entries = Entries::undecoded();
+        let (journal, lost) = Journal::restore(saved, |record| entries.decode(record))?;
+        if let Some(reason) = &lost {
+            host.warn(format!("records of its transactions are lost ({reason}); reading their outcomes from the log"));
+        }
+        let has_returned = ranges
+            .first()
+            .is_some_and(|first| first <= entries.forgotten_to());
+        let rebuild = Rebuild {
+            recorded: has_returned.then(|| entries.summary(entries.forgotten_to())),
+            may_lack_commits: lost.is_some() && !entries.is_derived(),
+        };
+        if has_returned {
+            entries = Entries::after(Position::EARLIEST);
+        }
         entries.retain_existing(ranges);
-        let replay = (ranges.last() > Some(entries.last())).then(Replay::default);
+        entries.limit_to(ranges.end());
+        let rebuild =
+            (has_returned || lost.is_some() && !ranges.is_empty()).then(|| Box::new(rebuild));
+        let replay =
+            (rebuild.is_some() || ranges.last() > Some(entries.last())).then(Replay::default);
         Ok(Buffer {
             replay,
+            rebuild,
             ..Buffer::new(entries, journal)
         })
     }
@@ -94,7 +125,9 @@ impl Buffer {
             saved_to: entries.last(),
             entries,
             journal,
+            commit_log: CommitLog::default(),
             replay: None,
+            rebuild: None,
             unsaved_bytes: 0,
             save_at: None,
             counters: BufferStats::default(),
@@ -133,6 +166,12 @@ impl Buffer {
     #[must_use]
     pub fn trim_limit(&self) -> Position {
         self.saved_to.min(self.max_read_position())
+    }
+
+    /// Whether the records lack some entries.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.saved_to < self.entries.last()
     }
 
     /// The open transactions, in the order of their first entries.
@@ -195,7 +234,11 @@ impl Buffer {
     /// Asks for a record even if nothing has changed. Pass the result to [`Self::has_saved`].
     pub fn save(&mut self) -> RecordNumber {
         self.save_at = None;
-        self.journal.request()
+        let record = self.journal.request();
+        if !self.entries.is_derived() || self.entries.unlogged().next().is_some() {
+            self.commit_log.want(record);
+        }
+        record
     }
 
     /// Asks for a record if anything has changed.
@@ -205,10 +248,10 @@ impl Buffer {
         }
     }
 
-    /// Whether this record or a later one is durable.
+    /// Whether this record or a later one is durable, and the log has the commits before it.
     #[must_use]
     pub fn has_saved(&self, record: RecordNumber) -> bool {
-        record <= self.journal.stored()
+        record <= self.journal.stored() && self.commit_log.has_logged(record)
     }
 
     /// Handles the result of a write.
@@ -233,6 +276,9 @@ impl Buffer {
     pub fn drive(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
         self.read_next(ranges, host);
         self.time_recovery(host.time().wall);
+        if self.rebuild.is_some() {
+            return;
+        }
         if self.unsaved_bytes >= UNSAVED_BYTES_MAX
             || self.save_at.is_some_and(|at| at <= host.time().instant)
         {
@@ -248,8 +294,9 @@ impl Buffer {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         Instant::earliest(&[
-            self.save_at,
+            self.save_at.filter(|_| self.rebuild.is_none()),
             self.journal.next_deadline(),
+            self.commit_log.next_deadline(),
             self.replay.as_ref().and_then(Replay::next_deadline),
         ])
     }

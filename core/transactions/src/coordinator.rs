@@ -72,7 +72,21 @@ impl Coordinator {
         host: &mut impl Host,
     ) -> Result<Coordinator, String> {
         let mut own = Coordinator::new(id);
-        own.journal = Journal::restore(saved, skip_lost, host, |record| own.table.decode(record))?;
+        let lost;
+        (own.journal, lost) = Journal::restore(saved, |record| own.table.decode(record))?;
+        // An unfinished transaction may have been committed on some of its topics.
+        if let Some(reason) = lost {
+            let text = format!("records of its transactions are lost ({reason})");
+            if !skip_lost {
+                return Err(format!(
+                    "{text}. To go on, and treat transactions with an unknown outcome as aborted, \
+                     set autoSkipNonRecoverableData=true"
+                ));
+            }
+            host.warn(format!(
+                "{text}; going on (autoSkipNonRecoverableData=true)"
+            ));
+        }
         for (id, _) in own.table.iter().filter(|(_, it)| it.outcome.is_some()) {
             own.notifier.expect(id);
             own.decisions.push_back((0, id));

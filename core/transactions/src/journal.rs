@@ -2,7 +2,7 @@
 //! and all changes made meanwhile share the next.
 
 use crate::Host;
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use hulse_cursor::CursorError;
 use hulse_cursor::codec::Reader;
 use hulse_events::log::{CursorRecord, OpId};
@@ -38,14 +38,11 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Passes each record to `apply`. Lost records could reverse an outcome, so they are an error
-    /// unless `skip_lost`.
+    /// Passes each record to `apply`. Also returns why the latest are lost, if they are.
     pub fn restore(
         saved: &SavedCursor,
-        skip_lost: bool,
-        host: &mut impl Host,
         mut apply: impl FnMut(&mut Reader<'_>) -> Result<(), CursorError>,
-    ) -> Result<Journal, String> {
+    ) -> Result<(Journal, Option<String>), String> {
         let applied = std::iter::once(&saved.snapshot)
             .chain(&saved.deltas)
             .try_for_each(|record| {
@@ -65,26 +62,29 @@ impl Journal {
             .lost
             .clone()
             .or(applied.err().map(|error| error.to_string()));
-        if let Some(reason) = &lost {
-            let text = format!("records of its transactions are lost ({reason})");
-            if !skip_lost {
-                return Err(format!(
-                    "{text}. To go on, and treat transactions with an unknown outcome as aborted, \
-                     set autoSkipNonRecoverableData=true"
-                ));
-            }
-            host.warn(format!(
-                "{text}; going on (autoSkipNonRecoverableData=true)"
-            ));
-        }
-        Ok(Journal {
+        let journal = Journal {
             is_created: true,
             needs_reset: lost.is_some(),
             wanted: lost.is_some().into(),
             snapshot_bytes: saved.snapshot.len(),
             deltas_bytes: saved.deltas.iter().map(|delta| delta.len()).sum(),
             ..Journal::default()
-        })
+        };
+        Ok((journal, lost))
+    }
+
+    /// The bytes of a record.
+    pub fn record(encode: impl FnOnce(&mut BytesMut)) -> Bytes {
+        let mut out = BytesMut::with_capacity(256);
+        out.put_u8(VERSION);
+        encode(&mut out);
+        out.freeze()
+    }
+
+    /// Asks for a snapshot that replaces all records.
+    pub fn reset(&mut self) {
+        self.needs_reset = true;
+        self.request();
     }
 
     pub fn is_created(&self) -> bool {
@@ -119,14 +119,12 @@ impl Journal {
         let is_snapshot = !self.is_created
             || self.needs_reset
             || self.deltas_bytes > self.snapshot_bytes.max(host.settings().deltas_bytes_min);
-        let mut out = BytesMut::with_capacity(256);
-        out.put_u8(VERSION);
-        encode(is_snapshot, &mut out);
+        let bytes = Journal::record(|out| encode(is_snapshot, out));
         match is_snapshot {
-            true => (self.snapshot_bytes, self.deltas_bytes) = (out.len(), 0),
-            false => self.deltas_bytes += out.len(),
+            true => (self.snapshot_bytes, self.deltas_bytes) = (bytes.len(), 0),
+            false => self.deltas_bytes += bytes.len(),
         }
-        let (name, bytes) = (CURSOR_NAME.to_owned(), out.freeze());
+        let name = CURSOR_NAME.to_owned();
         if !self.is_created && self.needs_reset {
             // The failed creation may have left the cursor behind. Nothing relies on it yet.
             let name = name.clone();

@@ -10,7 +10,7 @@ mod journal;
 mod resolver;
 mod settings;
 
-pub use buffer::{Buffer, OpenTransaction, abort_marker};
+pub use buffer::{Buffer, OpenTransaction, abort_marker, is_outcome_entry};
 pub use coordinator::Coordinator;
 pub use resolver::{Resolver, Verdict};
 pub use settings::TransactionSettings;

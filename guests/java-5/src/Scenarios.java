@@ -31,6 +31,7 @@ public final class Scenarios {
         all.put("stream", api::stream);
         all.put("stream-group", api::streamGroup);
         all.put("added-partitions", api::addedPartitions);
+        all.put("recreated", api::recreated);
         all.put("refusals", api::refusals);
         all.put("external-schema", additions::externalSchema);
         all.put("times", additions::times);

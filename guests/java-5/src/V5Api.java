@@ -128,6 +128,20 @@ final class V5Api {
         }
     }
 
+    void recreated(String topic) throws Exception {
+        admin.topics().createPartitionedTopic(topic, 2);
+        try (var stream = streamOf(client, topic, "a")) {
+            for (int first : List.of(0, 100)) {
+                try (var producer = producer(topic)) {
+                    publish(producer, first, first + 100);
+                }
+                expect(() -> stream.receive(WAIT), stream::acknowledgeCumulative, first, first + 100);
+                admin.topics().deletePartitionedTopic(topic, true);
+                admin.topics().createPartitionedTopic(topic, 2);
+            }
+        }
+    }
+
     void refusals(String topic) {
         String scalable = topic.replace("persistent://", "topic://");
         Scenarios.fails(() -> producer(scalable), "topic://");

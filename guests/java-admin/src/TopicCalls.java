@@ -82,7 +82,6 @@ final class TopicCalls {
                 s.run(domain + " partitioned over " + existing, () -> s.create(prefix + "-" + existing, 3));
             }
             s.run(domain + " partition without its topic", () -> s.create(prefix + "-alone-partition-0", 0));
-            // A producer recreates the partitions of a deleted topic in the same way.
             String orphan = prefix + "-orphan";
             s.run(domain + " producer on a partition without its topic", () -> s.publish(orphan + "-partition-3", 1));
             s.run(domain + " partitioned over a leftover partition", () -> s.create(orphan, 2));

@@ -8,6 +8,7 @@
 //! | `facade` | the handlers' only access to topics, shards, metadata and other brokers |
 //! | `workflows` | topic deletion and partition expansion, which resume after a crash |
 //! | `policies`, `stats`, `metrics` | Pulsar's formats and rules |
+//! | `problems` | what the health check and `hulse cluster status` report |
 //! | [`overview`] | the tables of `hulse top` and the console |
 
 pub mod authorization;
@@ -17,6 +18,7 @@ mod metrics;
 pub mod overview;
 mod ownership;
 mod policies;
+mod problems;
 mod rest;
 mod stats;
 mod workflows;
@@ -83,7 +85,7 @@ async fn start_api(
     authorizer: Arc<dyn Authorizer>,
     ownership: Option<Arc<dyn Ownership>>,
 ) -> Api {
-    let stage = broker.stage.clone();
+    let (stage, inactive) = (broker.stage.clone(), broker.context.inactive_topics.take());
     let gateway = Gateway::new(Arc::clone(&broker.context), stage.clone());
     let broker = BrokerFacade::new(broker);
     let api = Api {
@@ -102,13 +104,20 @@ async fn start_api(
     };
     let workflows = Arc::clone(&api.workflows);
     api.broker.share_non_persistent_topics();
-    if api.broker.cluster().is_some() {
-        tokio::spawn(async move { workflows.resume_continuously().await });
-    } else {
+    if api.broker.cluster().is_none() {
         let recovery = tokio::spawn(async move { workflows.resume_interrupted().await });
-        // Recover first, or reconnecting clients could recreate a topic that is being deleted.
-        // After the timeout, recovery continues in the background.
+        // Clients of these topics would be refused. After the timeout, recovery goes on in the background.
         drop(timeout(RECOVERY_TIMEOUT, recovery).await);
+    } else {
+        tokio::spawn(problems::report_continuously(api.broker.clone()));
+    }
+    let workflows = Arc::clone(&api.workflows);
+    tokio::spawn(async move { workflows.resume_continuously().await });
+    let workflows = Arc::clone(&api.workflows);
+    tokio::spawn(async move { workflows.reopen_continuously().await });
+    if let Some(topics) = inactive {
+        let workflows = Arc::clone(&api.workflows);
+        tokio::spawn(async move { workflows.delete_reported(topics).await });
     }
     let workflows = Arc::clone(&api.workflows);
     tokio::spawn(async move { workflows.delete_inactive_continuously().await });

@@ -4,7 +4,7 @@
 mod sample;
 mod table;
 
-pub(crate) use sample::{STALLED_AFTER, is_stalled, sample};
+pub(crate) use sample::{STALLED_AFTER, full_disk, is_stalled, sample, unloadable};
 pub use table::{Figures, Key, Row, Sort, Table};
 
 use serde::{Deserialize, Serialize};

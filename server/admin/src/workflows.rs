@@ -1,5 +1,5 @@
-//! Topic operations that take several metadata updates. Each holds the topic's lease and stores an
-//! intent record while it runs. Any broker completes an intent that has no lease.
+//! Topic operations that take several metadata updates. Each holds the topic's lease and stores its
+//! `TopicState` while it runs. Any broker completes one that has lost its lease.
 
 mod deletion;
 mod expansion;
@@ -8,6 +8,7 @@ mod lease;
 mod namespace_deletion;
 mod recovery;
 
+pub(crate) use deletion::Condition;
 pub(crate) use lease::LeasedTopic;
 
 use crate::facade::BrokerFacade;

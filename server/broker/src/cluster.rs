@@ -86,6 +86,7 @@ impl Default for ClusterSettings {
 }
 
 /// Checks that the cluster exists, and returns a number that no other start of a broker has had.
+/// A restore of the metadata store takes its counter back, so the number also has the time.
 pub(crate) async fn next_instance(
     metadata: &MetadataClient,
     cluster: &str,
@@ -105,7 +106,14 @@ pub(crate) async fn next_instance(
         MetadataReply::Put { result, .. } => result?,
         other => unreachable!("{other:?} in reply to a Put"),
     };
-    let number = path.strip_prefix(&prefix).and_then(|it| it.parse().ok());
+    let number = path
+        .strip_prefix(&prefix)
+        .and_then(|it| it.parse::<u64>().ok());
+    let now_ms = std::time::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_millis() as u64;
+    let number = number.map(|it| now_ms * 1000 + it % 1000);
     Ok(number.ok_or_else(|| MetadataError::Io(path, "not a sequence number".to_owned()))?)
 }
 

@@ -9,7 +9,6 @@ use hulse_offload::Offloader;
 use hulse_session::{Listeners, SessionSettings};
 use hulse_shard::{Shard, ShardSettings};
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,8 +116,7 @@ pub fn new_shard(
                 entry_metadata: settings.entry_metadata,
                 skip_missing_entries: settings.topics.skip_unreadable_entries,
                 offload: Arc::new(OffloadSettings {
-                    // The operating system provides the hasher's keys.
-                    seed: RandomState::new().hash_one(instance),
+                    cluster: settings.cluster.clone(),
                     ..OffloadSettings::clone(&settings.ledgers.offload)
                 }),
                 ..settings.ledgers.clone()

@@ -79,6 +79,8 @@ pub struct BrokerContext {
     pub memory: Arc<MemoryManager>,
     /// The answer to an HTTP `OPTIONS` request on a binary port.
     pub(crate) ports_response: String,
+    /// The topics that are due for deletion.
+    pub inactive_topics: crate::inactive_topics::InactiveTopics,
     /// Notified when an admin asks the broker to stop.
     pub shutdown_request: tokio::sync::Notify,
     /// I/O layer metrics.

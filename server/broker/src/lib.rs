@@ -36,6 +36,7 @@ mod consumer_groups;
 pub mod dynamic_configuration;
 pub mod handle;
 mod idle_memory;
+mod inactive_topics;
 mod memory_manager;
 mod remote_calls;
 mod replication;

@@ -7,7 +7,7 @@ use crate::metadata::topic_watch::TopicWatchManager;
 use hulse_events::{
     BrokerError, ErrorCode, SessionEvent, TOO_MANY_TOPICS, ToSession, TopicListRequest,
 };
-use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
+use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{NamespaceName, SessionId, TopicName, paths};
 use hulse_resources::pattern::TopicPattern;
 use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
@@ -125,6 +125,39 @@ impl ResourcesClient {
         Ok(found
             .map_err(|error| error.to_string())?
             .map(|(value, _)| value))
+    }
+
+    /// Writes an ephemeral key, or deletes it.
+    pub async fn set_ephemeral(
+        &self,
+        path: String,
+        value: Option<bytes::Bytes>,
+    ) -> Result<(), String> {
+        let (op_id, expect) = (0, Expect::Anything);
+        let request = match value {
+            Some(value) => MetadataRequest::Put {
+                op_id,
+                path,
+                value,
+                expect,
+                kind: KeyKind::Ephemeral,
+            },
+            None => MetadataRequest::Delete {
+                op_id,
+                path,
+                expect,
+            },
+        };
+        let mut replies = self.execute(vec![request]).await.map_err(|it| it.message)?;
+        match replies.remove(0) {
+            MetadataReply::Put {
+                result: Err(error), ..
+            }
+            | MetadataReply::Deleted {
+                result: Err(error), ..
+            } => Err(error.to_string()),
+            _ => Ok(()),
+        }
     }
 
     /// The names and values of a key's children. A child without a value has an empty one.

@@ -234,6 +234,7 @@ impl Broker {
             remotes,
             current_settings: watch::Sender::new(Arc::new(settings.clone())),
             ports_response: addresses::ports_response([&urls.0, &urls.1]),
+            inactive_topics: crate::inactive_topics::InactiveTopics::new(),
             shutdown_request: Default::default(),
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
@@ -411,6 +412,7 @@ fn start_shards(
         let shard_context = ShardContext {
             remote_dead_letters,
             remote_calls: remote_calls.clone(),
+            inactive: context.inactive_topics.sender.clone(),
             replication: replication::start(Arc::clone(&context.remotes), Arc::clone(inbox)),
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),

@@ -74,6 +74,7 @@ impl ShardClient {
             | ShardResponse::PublishLatency { id, .. }
             | ShardResponse::SchemaMetrics { id, .. }
             | ShardResponse::LoadedTopics { id, .. }
+            | ShardResponse::Unloadable { id, .. }
             | ShardResponse::Topic { id, .. }
             | ShardResponse::NonPersistentTopics { id, .. }
             | ShardResponse::BundleLoad { id, .. }

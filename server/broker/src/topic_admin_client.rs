@@ -228,6 +228,7 @@ impl TopicAdminClient {
                     SessionEvent::TopicFound {
                         request_id,
                         partitions,
+                        ..
                     } => (request_id, TopicResponse::Topic(Ok(partitions))),
                     SessionEvent::TopicNeedsCreation {
                         request_id,

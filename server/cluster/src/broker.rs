@@ -55,7 +55,7 @@ pub async fn start<F: Future<Output = ()>>(
     cluster.ensemble_size = client.default_quorum.ensemble.into();
     cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;
     let (metadata, bookkeeper) = (connected.pulsar(), connected.bookkeeper());
-    let ensemble_size = client.default_quorum.ensemble as usize;
+    let quorum = client.default_quorum;
     let ledgers =
         hulse_bookkeeper_client::start_with_tls(Arc::clone(&bookkeeper), client, tls.as_ref())
             .await?;
@@ -77,7 +77,7 @@ pub async fn start<F: Future<Output = ()>>(
             tls,
             ..Default::default()
         },
-        ensemble_size,
+        quorum,
     };
     let runtime = tokio::runtime::Handle::current();
     let stores = ClusterStores {

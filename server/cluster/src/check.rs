@@ -1,7 +1,7 @@
 //! `hulse cluster check`: compares the topics with the ledgers, and the ledgers with the bookies.
 
 use super::references::References;
-use super::{Report, ledger_name};
+use super::{Report, ledger_name, subject};
 use hulse_auto_recovery::check::{self, Damage, Progress};
 use hulse_auto_recovery::ledger::StoredLedger;
 use hulse_auto_recovery::{Error, Settings, Store};
@@ -64,9 +64,9 @@ pub async fn run(
         "damaged": Vec::from_iter(found.damaged.iter().map(damage_json)),
         "repaired": Vec::from_iter(found.repaired.iter().map(damage_json)),
         "missing": Vec::from_iter(missing.iter().map(|(id, key)| json!({"id": id, "key": key}))),
-        "unreferenced": Vec::from_iter(unreferenced.iter().map(|(id, label)| json!({"id": id, "label": label}))),
+        "unreferenced": Vec::from_iter(unreferenced.iter().map(|(id, label)| json!({"id": id, "label": subject(label)}))),
         "orphanedOnBookies": Vec::from_iter(found.orphans.iter().map(|it| {
-            json!({"id": it.id, "label": it.label, "entries": it.entries, "bookies": it.bookies})
+            json!({"id": it.id, "label": subject(&it.label), "entries": it.entries, "bookies": it.bookies})
         })),
         "unlistedBookies": found.unlisted_bookies,
     });
@@ -109,7 +109,7 @@ fn damage_json(damage: &Damage) -> Value {
     let bookie = |(id, (entries, reason))| json!({"id": id, "entries": entries, "reason": reason});
     json!({
         "id": damage.ledger,
-        "label": damage.label,
+        "label": subject(&damage.label),
         "bookies": Vec::from_iter(damage.bookies.iter().map(|(id, it)| bookie((id, it.clone())))),
         "unreadableEntries": damage.unreadable_entries,
         "error": damage.error,

@@ -6,9 +6,11 @@
 
 pub mod broker;
 pub mod check;
+mod new_topics;
 mod reconcile;
 mod references;
 pub mod restore;
+mod roll_forward;
 pub mod startup;
 pub mod status;
 
@@ -22,8 +24,13 @@ pub struct Report {
     pub is_success: bool,
 }
 
+/// What a label says that its ledger is for.
+fn subject(label: &str) -> &str {
+    label.rsplit_once(", birth ").map_or(label, |it| it.0)
+}
+
 fn ledger_name(ledger: i64, label: &str) -> String {
-    match label {
+    match subject(label) {
         "" => format!("ledger {ledger}"),
         label => format!("ledger {ledger} ({label})"),
     }

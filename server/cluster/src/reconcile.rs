@@ -4,15 +4,19 @@ use super::references::{Kind, References};
 use bytes::Bytes;
 use hulse_auto_recovery::restore::Survey;
 use hulse_auto_recovery::{Error, Store};
+use hulse_events::transactions::{CURSOR_NAME as TRANSACTIONS_CURSOR, coordinator_of};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_metadata_store::Expect;
-use hulse_model::{WallTime, paths};
+use hulse_model::{Position, WallTime, paths};
 use hulse_schema_registry::formats::Locator;
+use hulse_transactions::Buffer;
 use std::collections::BTreeSet;
 
 /// The label of a schema's ledger is this and the schema's id.
 pub const SCHEMA_LABEL: &str = "schemaId ";
+
+pub const DEDUPLICATION_CURSOR: &str = "pulsar.dedup";
 
 /// Puts back the schema versions that topics got after the backup, and returns their ledgers.
 /// Messages that survive have these version numbers, which other schemas would otherwise get.
@@ -33,7 +37,9 @@ pub async fn keep_newer_schemas(
     let ledgers = |it: &Locator| Vec::from_iter(it.locations.iter().map(|at| at.ledger));
     // The newest version lists all others.
     for (&ledger, newest) in survey.salvage.iter().rev() {
-        let id = &newest.label[SCHEMA_LABEL.len()..];
+        let Some(id) = newest.label.strip_prefix(SCHEMA_LABEL) else {
+            continue;
+        };
         let (true, Ok(locator)) = (ids.contains(id), Locator::up_to(ledger, &newest.body)) else {
             continue;
         };
@@ -69,7 +75,60 @@ fn schema_id(path: &str) -> Option<String> {
     Some(format!("{tenant}/{namespace}/{name}"))
 }
 
-/// Makes topics and schemas go on without what is lost. A cursor falls back by itself.
+/// Has each topic compare itself with what is newer than the backup when it next loads: with its object
+/// store, and with its entries for transactions that it did not know. `extends` tells if it gets newer ledgers.
+pub async fn mark_topics(
+    pulsar: &Store,
+    references: &References,
+    may_have_transactions: bool,
+    extends: impl Fn(&str) -> bool,
+) -> Result<(), Error> {
+    for (path, _) in references.of_kind(Kind::Topic) {
+        let found = pulsar.get(path).await?;
+        let Some(list) = found.and_then(|(value, _)| LedgerList::decode(&value).ok()) else {
+            continue;
+        };
+        let has_grown = extends(path) || list.ledgers.iter().any(|it| it.entries == 0);
+        if may_have_transactions && has_grown && !is_coordinator(path) {
+            let snapshot =
+                Buffer::first_record(list.last_sealed_entry().unwrap_or(Position::EARLIEST));
+            let node = CursorNode::Inline {
+                snapshot,
+                previous: Vec::new(),
+            }
+            .encode(WallTime(0));
+            pulsar
+                .write(
+                    &format!("{path}/{TRANSACTIONS_CURSOR}"),
+                    node,
+                    Expect::Absent,
+                )
+                .await?;
+        }
+        let mark = |value: Bytes| {
+            let Ok(mut list) = LedgerList::decode(&value) else {
+                return Some(value);
+            };
+            list.mark_restored();
+            Some(list.encode())
+        };
+        update(pulsar, path, mark).await?;
+    }
+    Ok(())
+}
+
+/// Whether this is the key of a transaction coordinator's topic, or of its cursor.
+pub fn is_coordinator(path: &str) -> bool {
+    let log = path
+        .trim_end_matches(TRANSACTIONS_CURSOR)
+        .trim_end_matches('/');
+    let topic = log
+        .find(paths::MANAGED_LEDGERS)
+        .and_then(|at| paths::topic_of_log(&log[at..]));
+    topic.is_some_and(|topic| coordinator_of(&topic).is_some())
+}
+
+/// Makes topics, cursors and schemas go on without what is lost.
 pub async fn remove_lost(
     pulsar: &Store,
     survey: &Survey,
@@ -80,7 +139,7 @@ pub async fn remove_lost(
     let is_affected = |ledger: &i64| lost.contains(ledger) || is_shortened(ledger);
     for (path, ledgers) in references.of_kind(Kind::Topic) {
         let is_incomplete = ledgers.iter().any(is_shortened);
-        let cursor = format!("{path}/pulsar.dedup");
+        let cursor = format!("{path}/{DEDUPLICATION_CURSOR}");
         update(pulsar, &cursor, |value| {
             rewind_deduplication(value).filter(|_| !is_incomplete)
         })
@@ -102,6 +161,15 @@ pub async fn remove_lost(
             update(pulsar, path, change).await?;
         }
     }
+    for (path, ledgers) in references.of_kind(Kind::Cursor) {
+        // A broker that ran through the restore may have created it for a topic that the backup lacks.
+        let topic = path.rsplit_once('/').map_or(path, |it| it.0);
+        if !references.has(topic) && pulsar.get(topic).await?.is_none() {
+            update(pulsar, path, |_| None).await?;
+        } else if ledgers.iter().any(|it| lost.contains(it)) {
+            update(pulsar, path, |value| fall_back(path, value, &lost)).await?;
+        }
+    }
     for (path, ledgers) in references.of_kind(Kind::Schema) {
         if ledgers.iter().any(is_affected) {
             let change = |value: Bytes| {
@@ -117,6 +185,28 @@ pub async fn remove_lost(
         }
     }
     Ok(())
+}
+
+/// Gives a cursor whose ledger is lost the older state in its node, so that it opens as an intact one.
+fn fall_back(path: &str, value: Bytes, lost: &BTreeSet<i64>) -> Option<Bytes> {
+    let (fallback, previous) = match CursorNode::decode(&value) {
+        Ok(CursorNode::InLedger {
+            ledger,
+            fallback,
+            previous,
+        }) if lost.contains(&ledger) => (fallback, previous),
+        _ => return Some(value),
+    };
+    let snapshot = match fallback {
+        Some(snapshot) => snapshot,
+        None if is_coordinator(path) => return None,
+        None if path.ends_with(&format!("/{TRANSACTIONS_CURSOR}")) => {
+            Buffer::first_record(Position::EARLIEST)
+        }
+        // A subscription starts again at the first entry.
+        None => return Some(value),
+    };
+    Some(CursorNode::Inline { snapshot, previous }.encode(WallTime(0)))
 }
 
 /// The cursor's ledger may have the sequence ids of lost messages, whose replay would be confirmed
@@ -136,7 +226,7 @@ fn rewind_deduplication(value: Bytes) -> Option<Bytes> {
 }
 
 /// Changes a key if it exists, or deletes it if `change` returns `None`.
-async fn update(
+pub async fn update(
     store: &Store,
     path: &str,
     change: impl Fn(Bytes) -> Option<Bytes>,

@@ -3,8 +3,11 @@
 use bytes::Bytes;
 use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::{Error, Store};
+use hulse_events::transactions;
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
+use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
+use hulse_model::name::url_encode;
 use hulse_model::paths::MANAGED_LEDGERS;
 use hulse_schema_registry::formats::Locator;
 use std::collections::BTreeSet;
@@ -24,13 +27,21 @@ pub struct Reference {
     /// The ledgers that must exist.
     required: Vec<i64>,
     all: Vec<i64>,
+    /// For a topic: when it was created, and its latest ledger of entries and compacted one.
+    created_ms: u64,
+    latest: [Option<i64>; 2],
 }
 
 impl Reference {
     fn parse(kind: Kind, path: &str, value: &Bytes) -> Option<Reference> {
+        let (mut created_ms, mut latest) = (0, [None; 2]);
         let (required, mut all) = match kind {
             Kind::Topic => {
                 let list = LedgerList::decode(value).ok()?;
+                (created_ms, latest) = (
+                    list.created_ms,
+                    [list.highest_ledger(), list.compacted_ledger()],
+                );
                 (list.required_ledgers(), list.all_ledgers())
             }
             Kind::Cursor => match CursorNode::decode(value).ok()? {
@@ -51,6 +62,8 @@ impl Reference {
             path: path.to_owned(),
             required,
             all,
+            created_ms,
+            latest,
         })
     }
 
@@ -60,7 +73,7 @@ impl Reference {
     }
 }
 
-/// All references of a cluster.
+/// All references of a cluster, sorted by path.
 pub struct References(Vec<Reference>);
 
 impl References {
@@ -81,7 +94,95 @@ impl References {
                 references.extend(parsed.flatten());
             }
         }
+        references.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(References(references))
+    }
+
+    fn get(&self, path: &str) -> Option<&Reference> {
+        self.0.get(
+            self.0
+                .binary_search_by(|it| it.path.as_str().cmp(path))
+                .ok()?,
+        )
+    }
+
+    pub fn has(&self, path: &str) -> bool {
+        self.get(path).is_some()
+    }
+
+    /// Whether any key has the same parent.
+    pub fn has_sibling(&self, path: &str) -> bool {
+        let parent = path.trim_end_matches(|it| it != '/');
+        let next = self.0.partition_point(|it| it.path.as_str() < parent);
+        self.0
+            .get(next)
+            .is_some_and(|it| it.path.starts_with(parent))
+    }
+
+    pub fn add_topic(&mut self, path: &str, value: &Bytes) {
+        let at = self.0.partition_point(|it| it.path.as_str() < path);
+        self.0
+            .splice(at..at, Reference::parse(Kind::Topic, path, value));
+    }
+
+    /// The key that a ledger continues, if that is a topic of the backup or one of its cursors.
+    /// `is_current`: the ledger was not deleted before the backup.
+    pub fn continued_by(
+        &self,
+        pulsar: &Store,
+        ledger: i64,
+        label: &Label,
+        is_current: bool,
+    ) -> Option<String> {
+        let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
+        // A topic gets its creation time when it is first loaded.
+        let is_same = |it: &&Reference| {
+            it.created_ms == label.birth.log_created_ms || it.created_ms == 0 && is_current
+        };
+        let topic = self.get(&path).filter(is_same)?;
+        // The topic may be about to delete one whose entries were never confirmed.
+        let is_later = |latest| Some(ledger) > latest && !topic.all.contains(&ledger);
+        let [entries, compacted] = topic.latest.map(is_later);
+        match &label.contents {
+            Contents::Entries => entries.then_some(path),
+            Contents::Compacted => (compacted && is_current).then_some(path),
+            Contents::Cursor(name) => {
+                let path = format!("{path}/{}", url_encode(name));
+                let is_later = match self.get(&path) {
+                    Some(cursor) => {
+                        cursor.all.iter().all(|it| *it < ledger)
+                            && (is_current || !cursor.required.is_empty())
+                    }
+                    None => is_current && name == transactions::CURSOR_NAME,
+                };
+                is_later.then_some(path)
+            }
+        }
+    }
+
+    /// Whether the backup has the topic or cursor that a label names, and that had given the ledger up.
+    pub fn has_replaced(&self, pulsar: &Store, ledger: i64, label: &str) -> bool {
+        let Some(label) = Label::parse(label) else {
+            return false;
+        };
+        let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
+        let is_same = |topic: &Reference| topic.created_ms == label.birth.log_created_ms;
+        let has_owner = match &label.contents {
+            Contents::Cursor(name) => self.has(&format!("{path}/{}", url_encode(name))),
+            _ => true,
+        };
+        self.get(&path).is_some_and(is_same)
+            && has_owner
+            && self.continued_by(pulsar, ledger, &label, true).is_none()
+    }
+
+    /// The ledger of a cursor, or the compacted ledger of a topic.
+    pub fn current_ledger(&self, path: &str) -> Option<i64> {
+        let found = self.get(path)?;
+        match found.kind {
+            Kind::Cursor => found.required.first().copied(),
+            _ => found.latest[1],
+        }
     }
 
     /// Every ledger that is referred to.

@@ -1,26 +1,34 @@
 //! `hulse cluster accept-restore`: says what a restore has lost, and resumes the cluster.
 
-use super::reconcile;
-use super::references::References;
-use super::{Report, ledger_name};
-use hulse_auto_recovery::restore::{self, Loss, Lost};
-use hulse_auto_recovery::{Error, Settings, Store, ledger};
-use serde_json::json;
+use super::references::{Kind, References};
+use super::roll_forward::{self, Plan};
+use super::{Report, ledger_name, subject};
+use super::{new_topics, reconcile};
+use hulse_auto_recovery::restore::{self, Loss, Lost, Notes};
+use hulse_auto_recovery::{Error, Settings, Store, ledger, marks};
+use hulse_events::transactions;
+use hulse_model::paths;
+use serde_json::{Value, json};
+
+const SILENT_BOOKIES: &str = "Start them. If they are lost, or were decommissioned after the backup, \
+                              name them with --lost, or use --force";
 
 /// How to accept a restore.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
+pub struct Options<'a> {
     /// Only report.
     pub dry_run: bool,
     /// Go on even if bookies do not answer.
     pub force: bool,
+    /// Go on if only these do not.
+    pub lost: &'a [String],
 }
 
 /// Runs the command. `pulsar` is the store of the topics.
 pub async fn run(
     [store, pulsar]: [&Store; 2],
     settings: &Settings,
-    options: Options,
+    options: Options<'_>,
 ) -> Result<Report, Error> {
     let evidence = restore::evidence(store).await?;
     if evidence.is_none() && !options.dry_run {
@@ -28,27 +36,75 @@ pub async fn run(
                     'hulse cluster begin-restore' first";
         return Err(Error::Failed(text.to_owned()));
     }
-    let may_close = |failures: &[String]| {
-        if options.dry_run {
-            return Ok(false);
-        }
-        if !failures.is_empty() && !options.force {
-            return Err(Error::Failed(format!(
-                "not all bookies answer ({}). Start them. If they are lost, or were \
-                 decommissioned after the backup, use --force",
-                failures.join("; ")
-            )));
-        }
-        Ok(true)
+    let is_about = |failure: &String, id: &String| {
+        let rest = failure.strip_prefix(id);
+        rest.is_some_and(|it| it.starts_with(": ") || it.starts_with(' '))
     };
-    let mut survey = restore::survey(store, settings, reconcile::SCHEMA_LABEL, may_close).await?;
-    let (listed, references) = (ledger::ids(store).await?, References::read(pulsar).await?);
+    let is_lost =
+        |failure: &String| options.force || options.lost.iter().any(|id| is_about(failure, id));
+    let gives_up = |failures: &[String]| match failures.iter().all(is_lost) {
+        false if !options.dry_run => Err(Error::Failed(format!(
+            "not all bookies answer ({}). {SILENT_BOOKIES}",
+            failures.join("; ")
+        ))),
+        are_lost => Ok(are_lost),
+    };
+    let mut references = References::read(pulsar).await?;
+    let referred = references.ledgers();
+    let is_wanted =
+        |ledger, label: &str, is_current| match label.starts_with(reconcile::SCHEMA_LABEL) {
+            true => is_current && !referred.contains(&ledger),
+            false => {
+                roll_forward::target(pulsar, &references, (ledger, label), is_current).is_some()
+                    || is_current && new_topics::candidate(pulsar, &references, label).is_some()
+            }
+        };
+    let mut survey = restore::survey(store, settings, options.dry_run, is_wanted, gives_up).await?;
+    new_topics::keep(pulsar, &mut references, &survey, options.dry_run).await?;
+    let (listed, plan) = (
+        ledger::ids(store).await?,
+        Plan::new(pulsar, &references, &survey),
+    );
     let (stores, is_dry_run) = ([store, pulsar], options.dry_run);
-    let kept =
+    let mut kept =
         reconcile::keep_newer_schemas(stores, &survey, &references, &listed, is_dry_run).await?;
-    survey.lost.retain(|it| !kept.contains(&it.ledger));
+    kept.extend(plan.kept());
+    kept.retain(|it| survey.salvage.contains_key(it));
+    let may_have_transactions = !survey.unlisted_bookies.is_empty()
+        || references
+            .of_kind(Kind::Topic)
+            .any(|(path, _)| reconcile::is_coordinator(path))
+        || survey
+            .lost
+            .iter()
+            .any(|it| it.label.contains(transactions::CURSOR_NAME));
+    survey.lost.retain_mut(|it| {
+        let Some(salvage) = survey
+            .salvage
+            .get(&it.ledger)
+            .filter(|_| it.loss == Loss::Newer && kept.contains(&it.ledger))
+        else {
+            return true;
+        };
+        (it.loss, it.entries) = (
+            Loss::Shortened,
+            it.entries.map(|all| all - salvage.end.entries),
+        );
+        it.entries > Some(0)
+    });
     // BookKeeper's metadata may be in another store, which was not restored or from a later backup.
-    let missing = references.missing(stores, &listed).await?;
+    let mut missing = references.missing(stores, &listed).await?;
+    // An open ledger that was deleted looks empty. Any other is so only briefly.
+    let topics = references.of_kind(Kind::Topic);
+    let unusable = survey.unusable();
+    for (path, ledgers) in references.of_kind(Kind::Cursor).chain(topics) {
+        let emptied = ledgers
+            .iter()
+            .filter(|it| survey.empty.contains(it) && !unusable.contains(it));
+        missing.extend(emptied.map(|ledger| (*ledger, path.to_owned())));
+    }
+    missing.sort_unstable();
+    missing.dedup();
     survey
         .lost
         .extend(missing.into_iter().map(|(ledger, label)| Lost {
@@ -57,43 +113,89 @@ pub async fn run(
             loss: Loss::Deleted,
             entries: None,
         }));
+    // Bookies keep a ledger for a while after its deletion, so it can look newer.
+    let was_deleted = |it: &Lost| {
+        it.loss == Loss::Newer
+            && listed.binary_search(&it.ledger).is_err()
+            && references.has_replaced(pulsar, it.ledger, &it.label)
+    };
+    let lost = survey
+        .lost
+        .iter()
+        .filter(|it| !plan.replaces(it.ledger) && !is_derived(&it.label) && !was_deleted(it));
+    let lost = lost.map(|it| {
+        let (kind, message) = describe(it);
+        json!({"id": it.ledger, "label": subject(&it.label), "kind": kind, "entries": it.entries, "message": message})
+    });
+    let kept = kept.iter().map(|id| {
+        let salvage = &survey.salvage[id];
+        json!({"id": id, "label": subject(&salvage.label), "entries": salvage.end.entries})
+    });
+    let (mut all_lost, mut all_kept) = (
+        Notes::read(store, "lost").await?,
+        Notes::read(store, "kept").await?,
+    );
+    all_lost
+        .add(store, Vec::from_iter(lost), is_dry_run)
+        .await?;
+    all_kept
+        .add(store, Vec::from_iter(kept), is_dry_run)
+        .await?;
     let mut next_ledger = None;
     if !options.dry_run {
+        reconcile::mark_topics(pulsar, &references, may_have_transactions, |path| {
+            plan.extends(path)
+        })
+        .await?;
+        plan.apply(stores, &survey, hulse_model::WallTime(marks::now_ms()))
+            .await?;
         reconcile::remove_lost(pulsar, &survey, &references).await?;
         next_ledger = Some(restore::accept(store, &survey).await?);
     }
 
+    let (lost, kept) = (all_lost.all(), all_kept.all());
     let mut lines = Vec::from_iter(
         evidence
             .iter()
             .map(|it| format!("the cluster was suspended: {it}")),
     );
-    lines.push(format!("affected ledgers: {}", survey.lost.len()));
-    for lost in &survey.lost {
-        let entries = lost
-            .entries
-            .map_or(String::new(), |count| format!("{count} entries, "));
-        let (name, (_, text)) = (ledger_name(lost.ledger, &lost.label), describe(lost));
-        lines.push(format!("  {name}: {entries}{text}"));
+    if !kept.is_empty() {
+        lines.push(format!(
+            "kept ledgers that are newer than the backup: {}",
+            kept.len()
+        ));
     }
+    lines.push(format!("affected ledgers: {}", lost.len()));
+    lines.extend(lost.iter().map(line));
     let unlisted = survey.unlisted_bookies.iter();
     lines.extend(unlisted.map(|bookie| format!("{bookie} cannot list its newer ledgers")));
     lines.extend((survey.failures.iter()).map(|reason| format!("not examined: {reason}")));
+    let needless = options
+        .lost
+        .iter()
+        .filter(|id| !survey.failures.iter().any(|it| is_about(it, id)));
+    lines.extend(
+        needless.map(|id| {
+            format!("--lost {id} has no effect: it answers, or is no bookie of the backup")
+        }),
+    );
+    if !survey.failures.iter().all(is_lost) {
+        lines.push(format!(
+            "without --dry-run, these bookies prevent the acceptance. {SILENT_BOOKIES}"
+        ));
+    }
     lines.push(match next_ledger {
         Some(next) => format!(
             "the restore is accepted: the cluster resumes with ledger {next}, and the bookies \
              delete the ledgers that the metadata lacks"
         ),
-        None => "nothing was changed, and open ledgers were not examined".to_owned(),
-    });
-    let lost = survey.lost.iter().map(|it| {
-        let (kind, message) = describe(it);
-        json!({"id": it.ledger, "label": it.label, "kind": kind, "entries": it.entries, "message": message})
+        None => "nothing was changed, and the ends of open ledgers were not examined".to_owned(),
     });
     let json = json!({
         "accepted": next_ledger.is_some(),
         "evidence": evidence,
-        "ledgers": Vec::from_iter(lost),
+        "ledgers": lost,
+        "kept": kept,
         "unlistedBookies": survey.unlisted_bookies,
         "failedBookies": survey.failures,
         "nextLedgerId": next_ledger,
@@ -105,10 +207,33 @@ pub async fn run(
     })
 }
 
+fn line(lost: &Value) -> String {
+    let text = |field| lost[field].as_str().unwrap_or_default();
+    let name = ledger_name(lost["id"].as_i64().unwrap_or(-1), text("label"));
+    let entries = lost["entries"].as_i64();
+    let entries = entries.map_or(String::new(), |count| format!("{count} entries, "));
+    format!("  {name}: {entries}{}", text("message"))
+}
+
+/// Whether this is the label of a cursor that is rebuilt from the entries.
+fn is_derived(label: &str) -> bool {
+    let cursor = subject(label).rsplit([' ', '/']).next();
+    let derived = [reconcile::DEDUPLICATION_CURSOR, hulse_chunks::CURSOR_NAME];
+    !is_entries(label) && cursor.is_some_and(|it| derived.contains(&it))
+}
+
 /// A name for programs, and a text.
 fn describe(lost: &Lost) -> (&'static str, String) {
     let (kind, text) = match &lost.loss {
         Loss::Newer => ("newer", "lost: written after the backup"),
+        Loss::Deleted if is_entries(&lost.label) && lost.entries.is_none() => (
+            "deleted",
+            "skipped: deleted after the backup, unless it never had an entry. If it was offloaded, its topic finds it in the object store",
+        ),
+        Loss::Deleted if is_entries(&lost.label) => (
+            "deleted",
+            "skipped: deleted after the backup. If it was offloaded, its topic finds it in the object store",
+        ),
         Loss::Deleted => ("deleted", "skipped: deleted after the backup"),
         Loss::Reused => ("reused", "lost: created after the restore with a used id"),
         Loss::Shortened if lost.label.starts_with("compactedTopic ") => (
@@ -117,7 +242,7 @@ fn describe(lost: &Lost) -> (&'static str, String) {
         ),
         Loss::Shortened => (
             "shortened",
-            "lost from its end: no bookie has the first of them",
+            "lost from its end, which moves before the first entry that no bookie has",
         ),
         Loss::EndUnknown => (
             "endUnknown",
@@ -126,4 +251,12 @@ fn describe(lost: &Lost) -> (&'static str, String) {
         Loss::StillOpen(reason) => return ("stillOpen", format!("stays open for now: {reason}")),
     };
     (kind, text.to_owned())
+}
+
+/// Whether a label, or the key that has stood in for it, is that of a topic's entries.
+fn is_entries(label: &str) -> bool {
+    match label.find(paths::MANAGED_LEDGERS) {
+        Some(at) => label[at..].matches('/').count() == 5,
+        None => label.starts_with("managed-ledger ") && !label.contains(", cursor "),
+    }
 }

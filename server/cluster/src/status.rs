@@ -5,7 +5,7 @@ use hulse_auto_recovery::ledger::{Scan, StoredLedger};
 use hulse_auto_recovery::marks::{self, Mark};
 use hulse_auto_recovery::problems::{self, Problem};
 use hulse_auto_recovery::{Election, Error, Settings, Store, switches};
-use hulse_model::paths::cluster::{BROKERS, LEADER};
+use hulse_model::paths::cluster::{BROKERS, LEADER, PROBLEMS};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -44,6 +44,24 @@ pub async fn read(
     let ensemble_size = problems::usual_ensemble_size(store).await?;
     let mut found = problems::blocking([store, pulsar], &known, ensemble_size).await?;
     found.extend(problems::others(store, settings, &known).await?);
+    let mut found = Vec::from_iter(found.iter().map(Problem::to_json));
+    // If too few bookies are registered, every broker says so too.
+    let lacks_bookies = |it: &Value| it["kind"] == "notEnoughBookies";
+    let (parent, is_known) = (
+        pulsar.pulsar_path(PROBLEMS),
+        found.iter().any(lacks_bookies),
+    );
+    for id in pulsar.children(&parent).await? {
+        let report = parse(pulsar.get(&format!("{parent}/{id}")).await?);
+        let all = report.as_array().into_iter().flatten();
+        found.extend(all.filter(|it| !is_known || !lacks_bookies(it)).map(|it| {
+            let message = format!(
+                "broker {id}: {}",
+                it["message"].as_str().unwrap_or_default()
+            );
+            json!({"kind": it["kind"], "blocksWrites": it["blocksWrites"], "message": message})
+        }));
+    }
     for (id, bookie) in known.iter() {
         bookies.push(json!({
             "id": id,
@@ -69,7 +87,7 @@ pub async fn read(
         "bookies": bookies,
         "autoRecovery": auto_recovery(store).await?,
         "underReplicated": {"count": marked.len(), "ledgers": ledgers},
-        "problems": Vec::from_iter(found.iter().map(Problem::to_json)),
+        "problems": found,
     }))
 }
 

@@ -36,6 +36,11 @@ impl SchemaVersions {
         self.requested.is_some()
     }
 
+    /// Forgets the registered versions.
+    pub fn forget(&mut self) {
+        self.known.clear();
+    }
+
     /// Forgets the requested version, so that it is requested again.
     pub fn cancel(&mut self) {
         self.requested = None;

@@ -79,9 +79,7 @@ impl Shard {
         for (bundle, release) in &mut self.releases {
             let is_unloaded = |topic: &mut TopicName| self.manager.topic(topic).is_none();
             while release.topics.pop_if(is_unloaded).is_some() {}
-            let mut deletions = self.schema_deletions.values();
-            let is_deleting = deletions.any(|topic| bundle.contains(topic));
-            if (release.topics.is_empty() && !is_deleting) || release.deadline <= now.instant {
+            if release.topics.is_empty() || release.deadline <= now.instant {
                 finished.push(bundle.clone());
             }
         }
@@ -184,7 +182,7 @@ impl Shard {
         outputs: &mut ShardOutputs,
     ) -> Option<(TopicName, LogRequest)> {
         let needs_policies = match request {
-            LogRequest::Open { .. } => true,
+            LogRequest::Open { .. } | LogRequest::OpenToDelete => true,
             // This is the last resort for a topic that cannot be opened.
             LogRequest::DeleteUnopened => false,
             // A non-persistent topic has no log, and loads as soon as it is found.
@@ -228,8 +226,9 @@ impl Shard {
         }
         let effects = &mut self.log_effects;
         match request {
-            LogRequest::Open { create } => {
-                self.logs.open_as(now, &topic, create, &lease.path, effects)
+            LogRequest::Open { .. } | LogRequest::OpenToDelete => {
+                self.logs
+                    .open_as(now, &topic, &request, &lease.path, effects)
             }
             request => self.logs.handle_request(now, &topic, request, effects),
         }

@@ -40,14 +40,13 @@ use hulse_events::{LogReply, Policies, SessionEvent, ToSession, ToTopic, TopicCo
 use hulse_managed_ledger::offload::{OffloadReply, OffloadRequest};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
-use hulse_model::{Bundle, Instant, NamespaceName, Now, ProducerId, RequestId, ShardId, TopicName};
+use hulse_model::{Bundle, Instant, NamespaceName, Now, ProducerId, ShardId, TopicName};
 use hulse_replicator::{NetworkRequest, Replication, ReplicationInput};
 use hulse_schema_registry::Registry;
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use hulse_topic_log::{Effect as TopicLogEffect, Settings as TopicLogSettings, TopicLogs};
 use hulse_topic_manager::{ManagerEffect, ManagerInput, TopicManager};
 use leases::Leases;
-use policies::delete_topic_policies;
 use policy_loader::{PolicyChange, PolicyLoader};
 use retention_policies::RetentionTracker;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -158,6 +157,8 @@ pub struct ShardOutputs {
     pub metadata: Vec<MetadataRequest>,
     /// For the driver of the object stores, in order.
     pub offload: Vec<OffloadRequest>,
+    /// Topics to delete for inactivity. Each is reported again until that is done.
+    pub inactive: Vec<TopicName>,
     /// Log messages for the operator, with their topic.
     pub reports: Vec<(TopicName, String)>,
     /// Topics that were `"loaded"` or `"deleted"`, for the operator's log.
@@ -197,8 +198,6 @@ pub struct Shard {
     manager: TopicManager,
     logs: TopicLogs,
     schemas: Registry,
-    /// Deleted topics whose schemas are being deleted, by request id.
-    schema_deletions: BTreeMap<RequestId, TopicName>,
     requires_leases: bool,
     leases: Leases,
     releases: BTreeMap<Bundle, Release>,
@@ -226,8 +225,6 @@ enum Work {
     CallResult(u64, TxnResult),
     Replication(ReplicationInput),
     Log(TopicName, hulse_events::LogRequest),
-    /// Delete the schemas of a deleted topic.
-    DeleteSchemas(TopicName),
 }
 
 impl Shard {
@@ -242,7 +239,6 @@ impl Shard {
             manager: TopicManager::new(settings.topic, settings.names),
             logs: TopicLogs::new(settings.log),
             schemas: schemas.with_shared_stores(settings.requires_leases),
-            schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             dead_letter_authorizer: None,
             calls: calls::Calls::default(),
@@ -472,7 +468,6 @@ impl Shard {
                         .handle_request(now, &topic, request, &mut self.log_effects);
                     self.route_log_effects(outputs);
                 }
-                Work::DeleteSchemas(topic) => self.delete_schemas(now, topic, outputs),
             }
         }
     }
@@ -497,9 +492,7 @@ impl Shard {
                 ManagerEffect::Log { topic, request } => {
                     self.work.push_back(Work::Log(topic, request))
                 }
-                ManagerEffect::DeleteTopicPolicies { topic } => outputs
-                    .metadata
-                    .push(delete_topic_policies(&self.leases, &topic)),
+                ManagerEffect::Inactive { topic } => outputs.inactive.push(topic),
                 ManagerEffect::Replicator { topic, request } => {
                     let input = ReplicationInput::Request(topic, *request);
                     self.work.push_back(Work::Replication(input));
@@ -525,9 +518,6 @@ impl Shard {
                     }
                     if matches!(reply, LogReply::Deleted { result: Ok(()) }) {
                         outputs.notices.push((topic.clone(), "deleted"));
-                        // Must be queued before the topic sees the reply and accepts new clients,
-                        // which register their own schemas.
-                        self.work.push_back(Work::DeleteSchemas(topic.clone()));
                     }
                     self.work
                         .push_back(Work::Manager(ManagerInput::LogReply { topic, reply }));

@@ -1,31 +1,12 @@
 //! Passes namespace and topic policies to the topics, their logs and the scan.
 
-use crate::leases::{Leases, under_lease};
 use crate::policy_loader::{Load, PolicyChange, PolicyLoader, refresh};
 use crate::{Shard, ShardOutputs, Work};
-use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest};
+use hulse_model::metadata::MetadataReply;
 use hulse_model::{BundleRange, NamespaceName, Now, TopicName, paths};
 use hulse_topic::TopicSettings;
 use hulse_topic_log::RetentionScope;
 use hulse_topic_manager::ManagerInput;
-
-/// The upper 32 bits of the op id of a request whose reply is ignored. No log has this number.
-const UNANSWERED_LOG_NUMBER: u64 = 0x7FFF_FFF0;
-const _: () = assert!(UNANSWERED_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
-
-/// Keeps the policies of a deleted topic from applying to a new one of the same name.
-/// In a cluster the write needs the lease, because the next owner may have created the topic again.
-pub(crate) fn delete_topic_policies(leases: &Leases, topic: &TopicName) -> MetadataRequest {
-    let delete = MetadataRequest::Delete {
-        op_id: UNANSWERED_LOG_NUMBER << 32,
-        path: paths::topic_policies(topic),
-        expect: Expect::Anything,
-    };
-    match leases.of(topic) {
-        Some(lease) => under_lease(&lease.path, delete),
-        None => delete,
-    }
-}
 
 impl Shard {
     /// Handles policies that the broker has sent. In a cluster they may be older than those that a

@@ -35,6 +35,8 @@ pub enum ShardRequest {
     SchemaMetrics { id: u64 },
     /// The names of all loaded topics. Response: `LoadedTopics`.
     LoadedTopics { id: u64 },
+    /// The topics whose last load has failed. Response: `Unloadable`.
+    Unloadable { id: u64 },
     /// Detailed statistics of one topic. Response: `Topic`.
     Topic { id: u64, topic: TopicName },
     /// The namespace's non-persistent topics that have producers or consumers. Response:
@@ -81,6 +83,11 @@ pub enum ShardResponse {
     },
     /// Response to `LoadedTopics`, sorted.
     LoadedTopics { id: u64, topics: Vec<TopicName> },
+    /// Response to `Unloadable`, with the reasons.
+    Unloadable {
+        id: u64,
+        topics: Vec<(TopicName, String)>,
+    },
     /// Response to `Topic`; `None` if the topic is not loaded.
     Topic {
         id: u64,
@@ -174,6 +181,14 @@ impl Shard {
                 outputs
                     .responses
                     .push(ShardResponse::LoadedTopics { id, topics });
+            }
+            ShardRequest::Unloadable { id } => {
+                let all = self.manager.unloadable();
+                let topics =
+                    Vec::from_iter(all.map(|(topic, reason)| (topic.clone(), reason.clone())));
+                outputs
+                    .responses
+                    .push(ShardResponse::Unloadable { id, topics });
             }
             ShardRequest::Topic { id, topic } => {
                 let stats = self.manager.topic(&topic).map(|found| {

@@ -10,10 +10,6 @@ use hulse_model::metadata::MetadataReply;
 use hulse_model::{Now, RequestId, SessionId, TopicName};
 use hulse_schema_registry::Effect;
 
-/// The session id of the shard's own requests. Those of connections count up from 1, and those of
-/// dead-letter producers down from `u64::MAX`.
-const INTERNAL_SESSION: SessionId = SessionId(u64::MAX / 4);
-
 /// Above any real log's number ([`hulse_topic_log::LOG_NUMBER_MAX`]).
 pub(crate) const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
 const _: () = assert!(REGISTRY_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
@@ -39,30 +35,6 @@ impl Shard {
         self.schemas
             .handle_request(now, owner, session, request_id, request, &mut effects);
         self.route_schema_effects(effects, outputs);
-    }
-
-    /// Deletes a deleted topic's schemas. Partitions share theirs, which are deleted with the
-    /// partitioned topic.
-    pub(crate) fn delete_schemas(
-        &mut self,
-        now: Now,
-        topic: TopicName,
-        outputs: &mut ShardOutputs,
-    ) {
-        if topic.partition().is_none() {
-            let last = self.schema_deletions.last_key_value();
-            let number = last.map_or(0, |(last, _)| last + 1);
-            self.schema_deletions.insert(number, topic.clone());
-            let request = match self.leases.of(&topic) {
-                // Once the lease has ended, the topic may exist again, with new schemas.
-                Some(lease) => SchemaRequest::Purge {
-                    lease: lease.path.clone(),
-                    absent: Vec::new(),
-                },
-                None => SchemaRequest::Delete { force: true },
-            };
-            self.handle_schema_request(now, &topic, INTERNAL_SESSION, number, request, outputs);
-        }
     }
 
     /// Whether a reply of the ledger store is for the registry.
@@ -110,20 +82,6 @@ impl Shard {
                 Effect::Ledger(request) => outputs.ledger.push(request),
                 Effect::Metadata(request) => outputs.metadata.push(request),
                 Effect::Respond {
-                    session: INTERNAL_SESSION,
-                    request_id,
-                    result,
-                } => {
-                    let topic = self.schema_deletions.remove(&request_id);
-                    if let (Some(topic), Err(error)) = (topic, result) {
-                        let text = format!(
-                            "failed to delete the schemas of the deleted topic: {}",
-                            error.message
-                        );
-                        outputs.reports.push((topic, text));
-                    }
-                }
-                Effect::Respond {
                     session,
                     request_id,
                     result,
@@ -153,6 +111,3 @@ impl Shard {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -10,7 +10,6 @@ use node::{Node, Stores};
 mod cluster;
 mod node;
 mod runs;
-mod schemas;
 mod stats;
 mod unloaded;
 mod unloaded_policies;
@@ -20,6 +19,8 @@ struct Fixture {
     node: Node,
     stores: Stores,
     millis: u64,
+    /// The topics that the shard has reported as inactive.
+    inactive: Vec<TopicName>,
 }
 
 impl Fixture {
@@ -28,6 +29,7 @@ impl Fixture {
             node: Node::default(),
             stores: Stores::new(),
             millis: 0,
+            inactive: Vec::new(),
         };
         fixture.restart();
         fixture
@@ -62,6 +64,7 @@ impl Fixture {
             while self.stores.step_bookie(node, now) {}
             if node.inputs[0].is_empty() {
                 let outputs = std::mem::take(&mut node.outputs);
+                self.inactive.extend(outputs.inactive);
                 let events = outputs.events.into_iter().map(|to| to.event);
                 return (events.collect(), outputs.responses);
             }

@@ -35,6 +35,9 @@ const NAME_BATCH_DELAY: Duration = Duration::from_millis(1);
 
 const READ_BATCH_DELAY: Duration = Duration::from_millis(100);
 
+/// The pause after a failed listing.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Delays the scan so that it does not compete with startup.
 const START_DELAY: Duration = Duration::from_secs(1);
 
@@ -207,7 +210,7 @@ impl TopicScan {
     }
 
     /// Returns the topic if the reply shows that it has ledgers, or if it or its subscriptions
-    /// `may_expire`. Read errors are ignored; they surface when the topic is opened.
+    /// `may_expire`. So it does if the read has failed, because a load is repeated until it succeeds.
     pub(crate) fn handle_reply(
         &mut self,
         now: Now,
@@ -219,8 +222,19 @@ impl TopicScan {
             self.due = Some(now.instant.after(READ_BATCH_DELAY));
         }
         match reply {
-            MetadataReply::Children { path, result, .. } => {
-                let names = result.unwrap_or_default();
+            MetadataReply::Children { result: Err(_), .. } => {
+                let directory = std::mem::take(&mut self.directory);
+                // Without ranges, its bundles were released meanwhile.
+                self.directories
+                    .splice(..0, Some(directory).filter(|it| !it.ranges.is_empty()));
+                self.due = Some(now.instant.after(RETRY_DELAY));
+                None
+            }
+            MetadataReply::Children {
+                path,
+                result: Ok(names),
+                ..
+            } => {
                 match path
                     .strip_prefix(MANAGED_LEDGERS)
                     .map(|below| below.matches('/').count())
@@ -240,6 +254,11 @@ impl TopicScan {
             } => {
                 paths::topic_of_log(&path).filter(|topic| has_ledgers(&value) || may_expire(topic))
             }
+            MetadataReply::Got {
+                path,
+                result: Err(_),
+                ..
+            } => paths::topic_of_log(&path),
             _ => None,
         }
     }

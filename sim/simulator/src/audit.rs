@@ -12,7 +12,7 @@ pub use topics::{check_drain, check_statistics, check_topics};
 
 use crate::client::{Transaction, admin, coordinator_topic};
 use crate::exceptions::Known;
-use crate::model::{Log, TOPICS, topic_name};
+use crate::model::{TOPICS, topic_name};
 use crate::outcome;
 use crate::switches::Switch;
 use crate::world::{Activity, World};
@@ -70,36 +70,12 @@ pub async fn stuck(world: &World, check: &str, mut text: String) -> ! {
     outcome::stuck(check, text.clone(), explain(world, &text))
 }
 
-/// The known fault that leaves a run stuck in this way.
+/// The exception that leaves a run stuck in this way.
 fn explain(world: &World, text: &str) -> Option<Known> {
-    let is_restored = world.model(|it| it.was_restored(0));
     // The edge broker pulls the second topic.
     let is_edge_terminated =
         (world.plan.edge()).is_some_and(|edge| world.model(|it| it.may_be_terminated(edge, 1)));
-    let is_orphan = |(site, topic)| {
-        world.model(|it| {
-            it.may_be_orphan(Log {
-                site,
-                topic,
-                partition: None,
-            })
-        })
-    };
-    if is_restored && text.contains("the object store does not have") {
-        Some(Known::OffloadAfterRestore)
-    } else if is_restored && text.contains("records of its transactions are lost") {
-        Some(Known::CoordinatorsAfterRestore)
-    } else if is_restored && text.contains("Namespace sim/ns is deleted") {
-        Some(Known::NamespaceStaysDeleted)
-    } else if names_revived_ledgers(world, text) {
-        Some(Known::DeletedLedgerAfterRestore)
-    } else if is_restored && world.has(Switch::Decommissioning) && text.contains("no such entry") {
-        Some(Known::DecommissionedAfterRestore)
-    } else if world.plan.sites() > 1
-        && text.contains("refused the producer: Cannot create producer on topic with backlog quota")
-    {
-        Some(Known::QuotasBlockEachOther)
-    } else if world.plan.sites() > 1
+    if world.plan.sites() > 1
         && text.contains("whose producer has not sent the rest")
         && all_topics(world)
             .any(|(site, topic)| world.model(|it| it.may_be_terminated(site, topic)))
@@ -110,22 +86,9 @@ fn explain(world: &World, text: &str) -> Option<Known> {
         || is_edge_terminated && text.contains("producers are rejected until subscription 'edge'")
     {
         Some(Known::TerminatedDestination)
-    } else if all_topics(world).any(is_orphan)
-        && (text.contains("its creation gets 409") || text.contains("on an orphan"))
-    {
-        Some(Known::OrphanPartition)
     } else {
         None
     }
-}
-
-/// Whether a text says that ledgers cannot be read, and all of them were deleted after the backup.
-fn names_revived_ledgers(world: &World, text: &str) -> bool {
-    let after = |prefix| text.split(prefix).skip(1);
-    let named = after("no bookie supplied entry ").chain(after(";   ledger "));
-    let ledgers = Vec::from_iter(named.filter_map(|it| it.split([':', ' ']).next()?.parse().ok()));
-    let store = world.sites[0].metadata.as_ref();
-    !ledgers.is_empty() && store.is_some_and(|store| ledgers.iter().all(|it| store.is_revived(*it)))
 }
 
 fn all_topics(world: &World) -> impl Iterator<Item = (usize, usize)> + use<> {

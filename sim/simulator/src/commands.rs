@@ -19,8 +19,6 @@ use std::process::ExitCode;
 enum Command {
     /// Run seeds, and shrink the first that fails
     Run(Options),
-    /// Check that the search still finds every pinned fault
-    Pins(Options),
     /// Cut the power of a standalone broker ten times in each seed
     Cuts {
         #[command(flatten)]
@@ -140,7 +138,6 @@ impl Options {
 pub fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Run(options) => options.search(|seed| options.plan(seed)),
-        Command::Pins(options) => Ok(proofs::pins(&options)),
         Command::Cuts { options, without } => {
             options.search(|seed| proofs::cuts(&options, seed, without.clone()))
         }

@@ -30,10 +30,10 @@ pub use subscriptions::{Subscription, SubscriptionKind};
 
 use crate::exceptions::Known;
 use crate::plan::Plan;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A violation, with the known fault that explains it.
+/// A violation, with the exception that explains it.
 #[derive(Debug, PartialEq)]
 pub struct Finding {
     pub check: &'static str,
@@ -46,8 +46,6 @@ pub struct Model {
     now: Duration,
     messages: Vec<messages::Message>,
     logs: BTreeMap<Log, messages::LogState>,
-    /// Logs that have given receipts although their topic does not have them.
-    orphans: BTreeSet<Log>,
     subscriptions: Vec<subscriptions::SubscriptionState>,
     changes: Vec<changes::Change>,
     transactions: Vec<transactions::Transaction>,
@@ -62,7 +60,6 @@ impl Model {
             now: Duration::ZERO,
             messages: Vec::new(),
             logs: BTreeMap::new(),
-            orphans: BTreeSet::new(),
             subscriptions: Vec::new(),
             changes: Vec::new(),
             transactions: Vec::new(),

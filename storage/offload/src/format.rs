@@ -239,6 +239,12 @@ impl Index {
         end == (0, 0)
     }
 
+    /// The entries, and the bytes of their bodies.
+    pub(crate) fn size(&self) -> (i64, u64) {
+        let framing = 128 * self.blocks.len() as u64 + 12 * self.entries.unsigned_abs();
+        (self.entries, self.data_bytes.saturating_sub(framing))
+    }
+
     pub(crate) fn block_count(&self) -> usize {
         self.blocks.len()
     }

@@ -12,6 +12,7 @@ mod counters;
 mod deletion;
 mod download;
 mod errors;
+mod find;
 mod format;
 mod http;
 mod ledger_reader;

@@ -4,7 +4,7 @@ use crate::counters::{Counters, add};
 use crate::ledger_reader::LedgerReader;
 use crate::read::{self, Caches};
 use crate::stores::{Settings, Stores};
-use crate::{deletion, upload};
+use crate::{deletion, find, upload};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use hulse_ledger_store::LedgerStore;
 use hulse_managed_ledger::offload::{
@@ -110,6 +110,15 @@ impl Offloader {
             } => {
                 let verify = async move { read::verify(&shared, &objects, entries).await };
                 reply_when_done(op_id, verify, on_reply);
+            }
+            OffloadRequest::Find { op_id, like } => {
+                let task = tokio::spawn(async move { find::find(&shared, &like).await });
+                tokio::spawn(async move {
+                    on_reply(OffloadReply::Found {
+                        op_id,
+                        result: joined(task.await),
+                    })
+                });
             }
             OffloadRequest::Delete { op_id, objects } => {
                 reply_when_done(op_id, cancel_and_delete(shared, objects), on_reply);

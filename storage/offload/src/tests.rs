@@ -129,6 +129,7 @@ fn run(offloader: &Offloader, request: OffloadRequest) -> Result<Vec<Entry>, Off
     match start(offloader, request).recv().unwrap() {
         OffloadReply::Done { result, .. } => result.map(|()| Vec::new()),
         OffloadReply::Read { result, .. } => result,
+        OffloadReply::Found { .. } => panic!("it has no entries"),
     }
 }
 
@@ -479,4 +480,35 @@ fn a_store_is_verified_against_the_trust_file() {
         let error = run(&on_s3(&url, tls), request).unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
     }
+}
+
+#[test]
+fn the_copies_of_a_log_are_found_by_their_prefix() {
+    let directory = tempfile::tempdir().unwrap();
+    let offloader = on_directory(directory.path(), &ledger([10, 20, 30]));
+    run(&offloader, upload(3)).unwrap();
+    let (mut incomplete, mut foreign) = (files(), files());
+    (incomplete.copy.id.1, foreign.copy.id.0) = (5, 5);
+    for key in [
+        incomplete.data_key(),
+        foreign.data_key(),
+        foreign.index_key(),
+    ] {
+        std::fs::write(directory.path().join(key), "").unwrap();
+    }
+    let find = OffloadRequest::Find {
+        op_id: 5,
+        like: files(),
+    };
+    let OffloadReply::Found { result, .. } = start(&offloader, find).recv().unwrap() else {
+        panic!()
+    };
+    let found = Vec::from_iter(result.unwrap().iter().map(|it| (it.ledger, it.id, it.size)));
+    assert_eq!(
+        found,
+        [
+            (LEDGER, incomplete.copy.id, None),
+            (LEDGER, files().copy.id, Some((3, 60)))
+        ]
+    );
 }

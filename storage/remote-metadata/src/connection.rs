@@ -2,6 +2,7 @@
 
 use crate::address::Provider;
 use crate::change::{Change, Written};
+use crate::servers::Target;
 use crate::tls::Tls;
 use crate::{Credentials, etcd, zookeeper};
 use bytes::Bytes;
@@ -26,8 +27,7 @@ pub(crate) enum Failure {
 /// One server of a store.
 #[derive(Clone, Copy)]
 pub(crate) struct Server<'a> {
-    /// `host:port`.
-    pub address: &'a str,
+    pub target: &'a Target,
     pub tls: Option<&'a Tls>,
     pub credentials: Option<&'a Credentials>,
     pub batch_operations_max: usize,

@@ -198,6 +198,7 @@ fn first_key_below(path: &str) -> RangeRequest {
 fn stat(kv: &KeyValue) -> Stat {
     Stat {
         version: kv.version - 1,
+        incarnation: kv.create_revision.unsigned_abs(),
         created_ms: 0,
         modified_ms: 0,
         ephemeral: kv.lease != 0,

@@ -5,6 +5,8 @@
 //! `connection`, and `session` keeps the session alive and replaces a broken connection. A
 //! connection joins concurrent requests with `batcher`.
 //!
+//! A session uses only servers that have its store's `identity`.
+//!
 //! Reads are linearizable. A watch is active before any request that is submitted after it. A
 //! change whose connection breaks fails with `Timeout`; a read is retried. When the session is
 //! lost, all pending requests fail with `Timeout`, so none of them runs in the next session.
@@ -16,8 +18,10 @@ mod client;
 mod connection;
 mod driver;
 mod etcd;
+mod identity;
 mod order;
 mod routing;
+mod servers;
 mod session;
 mod store;
 mod tls;

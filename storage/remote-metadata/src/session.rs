@@ -1,20 +1,21 @@
 //! Keeps a session alive: heartbeats, reconnects, watches, and a new session after a loss.
 
-use crate::Credentials;
 use crate::address::Address;
 use crate::client::{Client, Link, from_server_path, to_server_path};
 use crate::connection::{Changes, Connection, Failure, Server, SessionId};
+use crate::identity::Identity;
+use crate::servers::{Servers, Target};
 use crate::tls::Tls;
+use crate::{Credentials, Options};
 use futures_util::StreamExt;
-use futures_util::stream::SelectAll;
+use futures_util::stream::{FuturesUnordered, SelectAll};
 use hulse_metadata_store::{MetadataError, MetadataReply, Watches};
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
-use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 /// The pause after a failed attempt to connect.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -22,6 +23,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 /// The least time allowed for one attempt to connect, however short the session timeout is.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// At the start, how long the other servers may take to show their identity after the first has.
+const SURVEY_GRACE: Duration = Duration::from_secs(1);
 const HEARTBEATS_PER_TIMEOUT: u32 = 10;
 
 /// How to reach one store.
@@ -40,8 +43,9 @@ pub(crate) struct Session {
     batch_operations_max: usize,
     requested_timeout: Duration,
     granted_timeout: Cell<Duration>,
-    /// Modulo the number of servers, the server in use.
-    server: Cell<usize>,
+    servers: Servers,
+    identity_paths: Vec<String>,
+    identity: RefCell<Identity>,
     id: RefCell<Option<SessionId>>,
     /// The server cannot expire the session before this time, because it is measured from when
     /// the last acknowledged heartbeat was sent.
@@ -53,18 +57,20 @@ pub(crate) struct Session {
 impl Session {
     pub fn new(
         access: Access,
-        timeout: Duration,
+        options: &Options,
         prefixes: watch::Receiver<Vec<String>>,
     ) -> Session {
+        let timeout = options.session_timeout;
         Session {
+            servers: Servers::new(access.address.servers.clone(), options.resolver),
             address: access.address,
             tls: access.tls,
             credentials: access.credentials,
             batch_operations_max: access.batch_operations_max,
             requested_timeout: timeout,
             granted_timeout: Cell::new(timeout),
-            // Spreads brokers over the servers.
-            server: Cell::new(usize::from(RandomState::new().hash_one(0) as u16)),
+            identity_paths: options.identity_paths.clone(),
+            identity: RefCell::default(),
             id: RefCell::new(None),
             deadline: Cell::new(Instant::now()),
             link: watch::Sender::default(),
@@ -83,19 +89,96 @@ impl Session {
     /// Opens the first session. Returns a refusal at once, and any other failure after `limit`.
     pub async fn open_within(&self, limit: Duration) -> Result<Connection, Failure> {
         let (deadline, mut failures) = (Instant::now() + limit, 0);
+        self.servers.resolve().await;
         loop {
-            match self.open().await {
+            let opened = match failures % self.servers.all().len() {
+                0 => {
+                    async {
+                        self.survey().await?;
+                        self.open().await
+                    }
+                    .await
+                }
+                _ => self.open().await,
+            };
+            match opened {
                 Err(reason @ (Failure::Unavailable(_) | Failure::Expired))
                     if Instant::now() < deadline =>
                 {
                     failures += 1;
-                    if failures == self.address.servers.len() {
+                    if failures == self.servers.all().len() {
                         tracing::warn!("waiting for the metadata store at {reason}");
                     }
                 }
                 result => return result,
             }
         }
+    }
+
+    /// Finds the store's identity among the servers that answer.
+    async fn survey(&self) -> Result<(), Failure> {
+        let (targets, mut found) = (self.servers.all(), Vec::new());
+        if targets.len() == 1 || self.identity_paths.is_empty() {
+            return Ok(());
+        }
+        let probes = targets
+            .iter()
+            .map(async |target| (target, self.probe(target).await));
+        let (mut probes, mut until) = (
+            FuturesUnordered::from_iter(probes),
+            Instant::now() + self.attempt_timeout(),
+        );
+        while let Ok(Some((target, result))) = timeout_at(until, probes.next()).await {
+            if let Ok(identity) = result {
+                until = until.min(Instant::now() + SURVEY_GRACE);
+                found.push((target.to_string(), identity));
+            }
+        }
+        match Identity::common(found.iter().map(|it| &it.1)) {
+            Some(identity) => _ = self.identity.replace(identity.clone()),
+            None if found.is_empty() => {}
+            None => {
+                sleep(REFUSAL_DELAY).await;
+                let names = Vec::from_iter(found.into_iter().map(|it| it.0)).join(", ");
+                let keys = self.identity_paths.join(" or ");
+                return Err(Failure::Unavailable(format!(
+                    "{names}: these servers do not belong to one store, as they differ in {keys}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a server's identity in a session of its own.
+    async fn probe(&self, target: &Target) -> Result<Identity, Failure> {
+        let (server, timeout) = (self.server(target), self.requested_timeout);
+        let connection = Connection::open(self.address.provider, server, timeout).await?;
+        let (found, id) = (
+            self.read_identity(&connection).await,
+            connection.session_id(),
+        );
+        drop(connection);
+        // It has no keys, and expires otherwise.
+        _ = id.end(server, timeout).await;
+        found
+    }
+
+    async fn read_identity(&self, connection: &Connection) -> Result<Identity, Failure> {
+        Identity::read(connection, &self.address.root, &self.identity_paths).await
+    }
+
+    /// Fails for a server of another store.
+    async fn recognize(&self, target: &Target, found: Identity) -> Result<(), Failure> {
+        let difference = self.identity.borrow().difference(&found);
+        let Some(difference) = difference else {
+            self.identity.replace(found);
+            return Ok(());
+        };
+        let reason =
+            format!("it belongs to another metadata store than this process does: {difference}");
+        tracing::error!("refusing the server {target}: {reason}");
+        sleep(REFUSAL_DELAY).await;
+        Err(Failure::Unavailable(reason))
     }
 
     /// Serves `connection` and its successors, and passes notifications to `notify`.
@@ -114,7 +197,7 @@ impl Session {
                 () = restart.notified() => "this process ended it",
                 () = self.keep(connection, is_first, notify) => "the server expired it",
             };
-            tracing::warn!(servers = ?self.address.servers, "lost the metadata session: {reason}");
+            tracing::warn!(servers = ?self.servers.names(), "lost the metadata session: {reason}");
             self.link.send_replace(Link::default());
             notify(MetadataReply::SessionLost);
             // The server may still hold the lost session, for example after its own restart.
@@ -131,13 +214,13 @@ impl Session {
     /// Ends the session, trying each server once.
     pub async fn end(&self) {
         self.link.send_replace(Link::default());
-        for _ in &self.address.servers {
+        for _ in self.servers.all() {
             if self.end_once().await.is_ok() {
                 return;
             }
         }
         tracing::warn!(
-            servers = ?self.address.servers,
+            servers = ?self.servers.names(),
             "could not end the metadata session; its ephemeral keys remain until it times out"
         );
     }
@@ -145,7 +228,8 @@ impl Session {
     async fn end_once(&self) -> Result<(), Failure> {
         let id = self.id.borrow().clone();
         if let Some(id) = id {
-            self.attempt(id.end(self.target(), self.requested_timeout))
+            let target = self.servers.current();
+            self.attempt(id.end(self.server(&target), self.requested_timeout))
                 .await?;
         }
         self.id.replace(None);
@@ -154,12 +238,19 @@ impl Session {
 
     async fn open(&self) -> Result<Connection, Failure> {
         let (started, requested) = (Instant::now(), self.requested_timeout);
-        let open = Connection::open(self.address.provider, self.target(), requested);
+        let target = self.servers.current();
+        let open = async {
+            let connection =
+                Connection::open(self.address.provider, self.server(&target), requested).await?;
+            self.recognize(&target, self.read_identity(&connection).await?)
+                .await?;
+            Ok(connection)
+        };
         let connection = self.attempt(open).await?;
         let granted = connection.session_timeout();
         if granted != requested {
             tracing::warn!(
-                server = self.server(),
+                server = %self.servers.current(),
                 "the metadata store granted a session timeout of {granted:?} instead of {requested:?}"
             );
         }
@@ -169,17 +260,30 @@ impl Session {
         Ok(connection)
     }
 
-    fn target(&self) -> Server<'_> {
+    async fn resume(&self, id: &SessionId) -> Result<Connection, Failure> {
+        let target = self.servers.current();
+        let resumed = Connection::resume(id, self.server(&target), self.requested_timeout).await;
+        let found = match &resumed {
+            Ok(connection) => self.read_identity(connection).await?,
+            // Another store does not know the session either.
+            Err(Failure::Expired) if !self.identity_paths.is_empty() => self.probe(&target).await?,
+            Err(_) => return resumed,
+        };
+        self.recognize(&target, found).await?;
+        resumed
+    }
+
+    fn server<'a>(&'a self, target: &'a Target) -> Server<'a> {
         Server {
-            address: self.server(),
+            target,
             tls: self.tls.as_ref(),
             credentials: self.credentials.as_ref(),
             batch_operations_max: self.batch_operations_max,
         }
     }
 
-    fn server(&self) -> &str {
-        &self.address.servers[self.server.get() % self.address.servers.len()]
+    fn attempt_timeout(&self) -> Duration {
+        (self.granted_timeout() / 4).max(MIN_ATTEMPT_TIMEOUT)
     }
 
     /// Limits the time of a call that connects, and moves to the next server if it fails.
@@ -187,14 +291,13 @@ impl Session {
         &self,
         call: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let limit = (self.granted_timeout() / 4).max(MIN_ATTEMPT_TIMEOUT);
-        match within(limit, call).await {
+        match within(self.attempt_timeout(), call).await {
             Err(Failure::Expired) => Err(Failure::Expired),
             Err(failure) => {
-                let server = self.server().to_owned();
+                let server = self.servers.current().to_string();
                 let reason = format!("{server}: {failure}");
                 tracing::debug!("cannot connect to the metadata store at {reason}");
-                self.server.update(|server| server + 1);
+                self.servers.advance().await;
                 let Failure::Rejected(MetadataError::Io(_, cause)) = failure else {
                     sleep(RETRY_DELAY).await;
                     return Err(Failure::Unavailable(reason));
@@ -223,6 +326,7 @@ impl Session {
                 biased;
                 result = self.send_heartbeats(&connection) => result,
                 result = self.serve(&connection, announce, notify) => result,
+                result = self.learn_identity(&connection) => result,
             };
             self.link.send_replace(Link::default());
             drop(connection);
@@ -230,15 +334,14 @@ impl Session {
                 return;
             }
             tracing::warn!(
-                server = self.server(),
+                server = %self.servers.current(),
                 "disconnected from the metadata store: {failure}"
             );
-            self.server.update(|server| server + 1);
+            self.servers.advance().await;
             sleep(RETRY_DELAY).await;
             connection = loop {
                 let started = Instant::now();
-                let resume = Connection::resume(&id, self.target(), self.requested_timeout);
-                match self.attempt(resume).await {
+                match self.attempt(self.resume(&id)).await {
                     Ok(connection) => {
                         self.deadline.set(started + connection.session_timeout());
                         break Rc::new(connection);
@@ -259,6 +362,16 @@ impl Session {
             within(session_timeout / 2, connection.heartbeat()).await?;
             self.deadline.set(sent + session_timeout);
             sleep_until(sent + session_timeout / HEARTBEATS_PER_TIMEOUT).await;
+        }
+    }
+
+    /// The keys are written when the cluster first starts, which may be after this connection was made.
+    async fn learn_identity(&self, connection: &Connection) -> Result<Infallible, Failure> {
+        loop {
+            sleep(connection.session_timeout() / HEARTBEATS_PER_TIMEOUT).await;
+            if let Ok(found) = self.read_identity(connection).await {
+                self.identity.replace(found);
+            }
         }
     }
 
@@ -286,7 +399,7 @@ impl Session {
                 watches: wanted.len(),
             });
             if std::mem::take(&mut announce) {
-                tracing::info!(server = self.server(), "connected to the metadata store");
+                tracing::info!(server = %self.servers.current(), "connected to the metadata store");
                 notify(MetadataReply::SessionEstablished);
             }
             loop {

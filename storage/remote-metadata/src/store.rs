@@ -35,6 +35,10 @@ impl std::fmt::Debug for Credentials {
 
 /// The timeouts, TLS settings and credentials of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    unpredictable_function_pointer_comparisons,
+    reason = "only tests compare options"
+)]
 pub struct Options {
     /// `metadataStoreSessionTimeoutMillis`. The server may grant another value.
     pub session_timeout: Duration,
@@ -53,6 +57,11 @@ pub struct Options {
     pub configuration_credentials: Option<Credentials>,
     /// The subtrees that are in the configuration store; by default Pulsar's.
     pub configuration_paths: &'static [&'static str],
+    /// Keys that never change. A server that lacks one, or has another value than the others had,
+    /// belongs to another store and is not used.
+    pub identity_paths: Vec<String>,
+    /// Finds all addresses of a server's name.
+    pub resolver: crate::servers::Resolver,
 }
 
 impl Default for Options {
@@ -66,6 +75,8 @@ impl Default for Options {
             credentials: None,
             configuration_credentials: None,
             configuration_paths: &CONFIGURATION_PATHS,
+            identity_paths: Vec::new(),
+            resolver: crate::servers::look_up,
         }
     }
 }
@@ -234,7 +245,7 @@ async fn run(
     on_connected: oneshot::Sender<Result<Duration, ConnectError>>,
 ) {
     let prefixes = watch::Sender::default();
-    let new_session = |access| Session::new(access, options.session_timeout, prefixes.subscribe());
+    let new_session = |access| Session::new(access, &options, prefixes.subscribe());
     let (local, configuration) = (new_session(local), configuration.map(new_session));
     // The local session is opened last, so that it cannot time out while the other is opened.
     let limit = options.operation_timeout;

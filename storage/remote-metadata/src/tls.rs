@@ -60,9 +60,20 @@ impl Tls {
         Some(loaded.borrow().clone())
     }
 
-    pub fn etcd(&self) -> Option<EtcdConnector> {
+    /// Whether the connection must be made by name, because ZooKeeper's client library verifies the
+    /// certificate against what it connects to.
+    pub fn needs_name(&self) -> bool {
+        matches!(self, Tls::ZooKeeper(settings, _) if settings.verify_hostname)
+    }
+
+    /// A connector to any address of the server `name`.
+    pub fn etcd(&self, name: &str) -> Option<EtcdConnector> {
+        let host = || name.rsplit_once(':').map(|(host, _)| host.to_owned());
         match self {
-            Tls::Etcd(connector) => Some(connector.clone()),
+            Tls::Etcd(connector) => Some(EtcdConnector {
+                authority: connector.authority.clone().or_else(host),
+                ..connector.clone()
+            }),
             Tls::ZooKeeper(..) => None,
         }
     }

@@ -71,7 +71,10 @@ async fn connect(connector: zk::Connector, server: Server<'_>) -> Result<Connect
         None => (connector, "no ZooKeeper server accepted the connection"),
     };
     let (is_tls, operations_max) = (server.tls.is_some(), server.batch_operations_max);
-    let server = server.address.to_owned();
+    let server = match server.tls.is_some_and(Tls::needs_name) {
+        true => server.target.name.clone(),
+        false => server.target.address(),
+    };
     spawn_thread("zookeeper", async move || {
         let serve = async {
             let connector = connector.with_fail_eagerly();
@@ -276,6 +279,7 @@ fn may_be_placeholder(node: &zk::Stat) -> bool {
 fn stat(node: &zk::Stat) -> Stat {
     Stat {
         version: node.version.into(),
+        incarnation: node.ctime.unsigned_abs(),
         created_ms: node.ctime.try_into().unwrap_or(0),
         modified_ms: node.mtime.try_into().unwrap_or(0),
         ephemeral: node.ephemeral_owner != 0,

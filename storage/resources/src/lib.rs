@@ -24,7 +24,6 @@ pub mod grants;
 mod bundles;
 mod clusters;
 mod dynamic_configuration;
-mod intents;
 mod leases;
 mod topic_index;
 pub mod watchers;
@@ -37,6 +36,7 @@ mod placement;
 mod policies;
 mod tenants;
 mod topic_policies;
+mod topic_state;
 mod topics;
 
 pub use hulse_topic_pattern as pattern;
@@ -146,9 +146,6 @@ pub enum ResourceRequest {
     },
     /// Deletes all topic-level policies.
     DeleteTopicPolicies { topic: TopicName },
-    /// Deletes the policies of a deleted topic. If the topic has been recreated, they are deleted
-    /// only if they still equal `previous`, the result of `TopicPolicies` before the deletion.
-    DeleteOrphanPolicies { topic: TopicName, previous: Value },
     /// The permitted actions by role, for a namespace or one of its topics.
     Permissions {
         namespace: NamespaceName,
@@ -189,8 +186,6 @@ pub enum ResourceRequest {
     },
     /// The non-persistent topics of a namespace that were created explicitly.
     NonPersistentTopics { namespace: NamespaceName },
-    /// Undoes the explicit creation of a non-persistent topic. Returns whether there was one.
-    DeleteNonPersistent { topic: TopicName },
     /// The partitioned topics of a namespace.
     PartitionedTopics {
         namespace: NamespaceName,
@@ -222,13 +217,19 @@ pub enum ResourceRequest {
         topic: TopicName,
         changes: Vec<(String, Option<String>)>,
     },
-    /// Checks that a topic can be deleted as non-partitioned. Changes nothing.
-    CheckNonPartitioned { topic: TopicName },
-    /// Sets or clears a partitioned topic's `deleted` flag, which prevents its partitions from
-    /// being recreated. Returns `{"partitions": count, "wasMarked": previous flag}`.
+    /// Checks that a topic is of the kind that a deletion expects. Changes nothing.
+    CheckKind {
+        topic: TopicName,
+        is_partitioned: bool,
+    },
+    /// The partition count, including that of an unfinished expansion. 0 without a partitioned topic.
+    AllPartitions { topic: TopicName },
+    /// Whether the topic or one of its partitions has a log.
+    HasLogs { topic: TopicName },
+    /// Sets or clears Pulsar's `deleted` flag, if the topic is partitioned.
     MarkPartitionedDeleted { topic: TopicName, deleted: bool },
-    /// Deletes the metadata of a marked partitioned topic whose partitions are already deleted.
-    DeletePartitioned { topic: TopicName },
+    /// Deletes the node of a partitioned or non-persistent topic, if it has one.
+    DeleteTopicNode { topic: TopicName },
     /// Whether a topic exists in the store, partitioned or not.
     TopicExists { topic: TopicName },
     /// Takes the exclusive lease on a deletion or a partition increase. `lease` is a path that is
@@ -243,21 +244,22 @@ pub enum ResourceRequest {
         lease: String,
         request: Box<ResourceRequest>,
     },
-    /// The intents that have no lease, each as `{"topic": name}`.
-    Intents,
-    /// A topic's unfinished deletion or partition increase, or null: `{"topic": name, "isMarked":
-    /// …, "partitions": …}`. `isMarked` is the partitioned topic's `deleted` flag and `partitions`
-    /// its current or target count. Both are null for a non-partitioned topic, whose log records
-    /// the deletion.
-    Intent { topic: TopicName },
-    /// Records that a topic is about to be deleted. Returns `false` if an intent already exists: an
-    /// interrupted operation then still has to be finished.
-    RecordIntent { topic: TopicName },
-    /// The same for a partitioned topic that is kept if it has a partition. `Intent` then adds
-    /// `"isInactive": true`.
-    RecordInactiveIntent { topic: TopicName },
-    /// Removes the intent of an operation that finished or never started.
-    ClearIntent { topic: TopicName },
+    /// The names of the topics that are not active, and have no lease.
+    InterruptedTopics,
+    /// A topic's `TopicState`, or null if it is active.
+    TopicState { topic: TopicName },
+    /// Makes a topic closing, or with `force` deleting. Returns its `TopicState`.
+    BeginDeletion {
+        topic: TopicName,
+        force: bool,
+        inactive: bool,
+    },
+    /// Makes a topic deleting.
+    DecideDeletion { topic: TopicName },
+    /// Reopens a topic that is closing.
+    CancelDeletion { topic: TopicName },
+    /// Removes the state after a deletion or expansion.
+    ClearTopicState { topic: TopicName },
     /// Creates a topic's new partitions and records the target count. They stay unused until
     /// `UpdatePartitions`.
     PreparePartitions {

@@ -2,8 +2,8 @@
 
 use crate::view::{Halt, Outcome, ResourceError, ResourceErrorKind, View, Write, respond};
 use crate::{
-    ResourceRequest, bundles, clusters, dynamic_configuration, intents, leases, namespaces,
-    partitioned, permissions, placement, policies, tenants, topic_policies, topics,
+    ResourceRequest, bundles, clusters, dynamic_configuration, leases, namespaces, partitioned,
+    permissions, placement, policies, tenants, topic_policies, topic_state, topics,
 };
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 use serde_json::Value;
@@ -85,8 +85,7 @@ impl ResourceOp {
     fn record_reply(&mut self, reply: MetadataReply) -> Result<(), MetadataError> {
         match reply {
             MetadataReply::Got { path, result, .. } => {
-                let node = result?.map(|(value, stat)| (value, stat.version));
-                self.view.insert_node(path, node);
+                self.view.insert_node(path, result?);
             }
             MetadataReply::Children { path, result, .. } => {
                 self.view.insert_children(path, result?);
@@ -260,9 +259,6 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             value,
         } => topic_policies::set(view, topic, *is_global, (field, key.as_deref()), value),
         ResourceRequest::DeleteTopicPolicies { topic } => topic_policies::delete(view, topic),
-        ResourceRequest::DeleteOrphanPolicies { topic, previous } => {
-            topic_policies::delete_orphan(view, topic, previous)
-        }
         ResourceRequest::Permissions { namespace, topic } => {
             permissions::list(view, namespace, topic.as_deref())
         }
@@ -294,9 +290,6 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         ResourceRequest::NonPersistentTopics { namespace } => {
             topics::list_non_persistent(view, namespace)
         }
-        ResourceRequest::DeleteNonPersistent { topic } => {
-            topics::delete_non_persistent(view, topic)
-        }
         ResourceRequest::PartitionedTopics {
             namespace,
             persistent,
@@ -318,13 +311,16 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         ResourceRequest::ChangePartitionedProperties { topic, changes } => {
             partitioned::change_properties(view, topic, changes)
         }
-        ResourceRequest::CheckNonPartitioned { topic } => {
-            topics::check_non_partitioned(view, topic)
-        }
+        ResourceRequest::CheckKind {
+            topic,
+            is_partitioned,
+        } => topics::check_kind(view, topic, *is_partitioned),
+        ResourceRequest::AllPartitions { topic } => respond(topics::all_partitions(view, topic)?),
+        ResourceRequest::HasLogs { topic } => topics::has_logs(view, topic),
         ResourceRequest::MarkPartitionedDeleted { topic, deleted } => {
             topics::mark_partitioned_deleted(view, topic, *deleted)
         }
-        ResourceRequest::DeletePartitioned { topic } => topics::delete_partitioned(view, topic),
+        ResourceRequest::DeleteTopicNode { topic } => topics::delete_node(view, topic),
         ResourceRequest::TopicExists { topic } => topics::exists(view, topic),
         ResourceRequest::AcquireLease { lease } => leases::acquire(view, lease),
         ResourceRequest::ReleaseLease { lease } => leases::release(lease),
@@ -333,13 +329,16 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             leases::check(view, lease)?;
             Ok(leases::guard(lease, evaluate(request, view)?))
         }
-        ResourceRequest::Intents => intents::list_unleased(view),
-        ResourceRequest::Intent { topic } => intents::get(view, topic),
-        ResourceRequest::RecordIntent { topic } => intents::record_deletion(view, topic, ""),
-        ResourceRequest::RecordInactiveIntent { topic } => {
-            intents::record_deletion(view, topic, intents::INACTIVE)
-        }
-        ResourceRequest::ClearIntent { topic } => intents::clear(view, topic),
+        ResourceRequest::InterruptedTopics => topic_state::list_interrupted(view),
+        ResourceRequest::TopicState { topic } => topic_state::get(view, topic),
+        ResourceRequest::BeginDeletion {
+            topic,
+            force,
+            inactive,
+        } => topic_state::begin_deletion(view, topic, *force, *inactive),
+        ResourceRequest::DecideDeletion { topic } => topic_state::decide_deletion(view, topic),
+        ResourceRequest::CancelDeletion { topic } => topic_state::cancel_deletion(view, topic),
+        ResourceRequest::ClearTopicState { topic } => topic_state::clear(view, topic),
         ResourceRequest::PreparePartitions {
             topic,
             partitions,

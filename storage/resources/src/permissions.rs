@@ -66,10 +66,30 @@ pub(crate) fn set(
             put(roles, role, checked(actions)?);
             Ok(())
         }),
-        Some(topic) => update(view, namespace, TOPICS, |topics| {
-            put_on_topic(topics, topic, role, actions)
-        }),
+        Some(topic) => {
+            let granted = TopicName::parse(topic).ok().filter(|_| !actions.is_empty());
+            let outcome = update(view, namespace, TOPICS, |topics| {
+                put_on_topic(topics, topic, role, actions)
+            })?;
+            while_open(view, granted.iter(), outcome)
+        }
     }
+}
+
+/// A grant that came after a deletion's cleanup would pass to the next topic of that name.
+fn while_open<'a>(
+    view: &mut View,
+    topics: impl Iterator<Item = &'a TopicName>,
+    mut outcome: Outcome,
+) -> Result<Outcome, Halt> {
+    for topic in topics {
+        let condition = crate::topic_state::check_open(view, topic)?;
+        outcome
+            .writes
+            .iter_mut()
+            .for_each(|write| write.only_if.push(condition.clone()));
+    }
+    Ok(outcome)
 }
 
 pub(crate) fn set_on_topics(
@@ -77,7 +97,7 @@ pub(crate) fn set_on_topics(
     namespace: &NamespaceName,
     grants: &[TopicGrant],
 ) -> Result<Outcome, Halt> {
-    update(view, namespace, TOPICS, |topics| {
+    let outcome = update(view, namespace, TOPICS, |topics| {
         grants.iter().try_for_each(|grant| {
             put_on_topic(
                 topics,
@@ -86,7 +106,9 @@ pub(crate) fn set_on_topics(
                 grant.actions.clone(),
             )
         })
-    })
+    })?;
+    let granted = grants.iter().filter(|it| !it.actions.is_empty());
+    while_open(view, granted.map(|it| &it.topic), outcome)
 }
 
 /// Writes nothing if there is no such grant, or the namespace is missing or unreadable.

@@ -419,18 +419,16 @@ fn prepared_partitions_are_tracked_until_committed() {
         ResourceErrorKind::Unprocessable
     );
     let topic = topic("p");
-    let intent = fixture.run(ResourceRequest::Intent {
+    let intent = fixture.run(ResourceRequest::TopicState {
         topic: topic.clone(),
     });
-    let expected = json!({"topic": topic.as_str(), "isMarked": false, "partitions": 4});
+    let expected = json!({"partitions": 4});
     assert_eq!(intent.unwrap(), expected);
     // Deleting the topic includes the prepared partitions.
-    let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
+    let all = ResourceRequest::AllPartitions {
         topic: topic.clone(),
-        deleted,
     };
-    assert_eq!(fixture.run(mark(true)).unwrap()["partitions"], json!(4));
-    fixture.run(mark(false)).unwrap();
+    assert_eq!(fixture.run(all).unwrap(), json!(4));
     let update = ResourceRequest::UpdatePartitions {
         topic: topic.clone(),
         partitions: 4,
@@ -440,16 +438,16 @@ fn prepared_partitions_are_tracked_until_committed() {
 }
 
 #[test]
-fn a_damaged_partition_record_does_not_hide_other_intents() {
+fn a_damaged_partition_record_does_not_hide_other_interrupted_topics() {
     let mut fixture = Fixture::new();
     for name in ["a", "b"] {
         fixture.run(partitioned(name, 2)).unwrap();
         fixture.run(prepare(name, 4)).unwrap();
     }
     fixture.put("/admin/partitioned-topics/public/default/persistent/a", "{");
-    let expected = ["a", "b"].map(|name| json!({ "topic": topic(name).as_str() }));
+    let expected = ["a", "b"].map(|name| topic(name).to_string());
     assert_eq!(
-        fixture.run(ResourceRequest::Intents).unwrap(),
+        fixture.run(ResourceRequest::InterruptedTopics).unwrap(),
         json!(expected)
     );
 }
@@ -902,7 +900,7 @@ fn a_write_whose_lease_ends_after_the_reads_has_no_effect() {
         topic: topic("t"),
         deleted: true,
     };
-    let request = Box::new(mark.clone());
+    let request = Box::new(mark);
     let leased = ResourceRequest::Leased {
         lease: lease("a"),
         request,
@@ -914,5 +912,6 @@ fn a_write_whose_lease_ends_after_the_reads_has_no_effect() {
         assert_eq!(fixture.run(acquire("b")), Ok(json!(true)));
     });
     assert_eq!(stale.unwrap_err().kind, ResourceErrorKind::Unavailable);
-    assert_eq!(fixture.run(mark).unwrap()["wasMarked"], false);
+    // A marked topic could not grow.
+    fixture.run(prepare("t", 2)).unwrap();
 }

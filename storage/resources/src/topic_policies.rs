@@ -70,10 +70,12 @@ pub(crate) fn set(
         return reject(ResourceErrorKind::Precondition, text);
     }
     let stored = Bytes::from(stored);
-    change(vec![match version {
+    let write = match version {
         Some(version) => Write::update(path, version, stored),
         None => Write::new(path, stored),
-    }])
+    };
+    let only_if = vec![crate::topic_state::check_open(view, topic)?];
+    change(vec![Write { only_if, ..write }])
 }
 
 pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
@@ -82,27 +84,6 @@ pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
         Some((_, version)) => change(vec![Write::delete(path, version)]),
         None => respond(Value::Null),
     }
-}
-
-pub(crate) fn delete_orphan(
-    view: &mut View,
-    topic: &TopicName,
-    previous: &Value,
-) -> Result<Outcome, Halt> {
-    let path = paths::topic_policies(topic);
-    let Some((stored, version)) = view.node(&path)? else {
-        return respond(Value::Null);
-    };
-    let mut write = Write::delete(path, version);
-    if !serde_json::from_slice(&stored).is_ok_and(|stored: Value| stored == *previous) {
-        for path in [paths::log(topic), paths::partitioned(topic)] {
-            if view.node(&path)?.is_some() {
-                return respond(Value::Null);
-            }
-            write.only_if.push(view.unchanged(path)?);
-        }
-    }
-    change(vec![write])
 }
 
 /// The writes that delete all topic-level policies in a namespace.

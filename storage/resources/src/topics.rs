@@ -1,8 +1,8 @@
 //! Lists and creates topics and manages their partitions.
 
-use crate::intents;
 use crate::namespaces;
 use crate::paths;
+use crate::topic_state;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use hulse_events::TOO_MANY_TOPICS;
@@ -55,17 +55,6 @@ pub(crate) fn list_non_persistent(
     let names = leaves.iter().filter_map(|leaf| url_decode(leaf));
     let topics = names.map(|local| format!("non-persistent://{namespace}/{local}"));
     respond(topics.collect::<Vec<String>>())
-}
-
-pub(crate) fn delete_non_persistent(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    let path = paths::log(topic);
-    match view.node(&path)? {
-        Some((_, version)) if topic.domain() == Domain::NonPersistent => Ok(Outcome {
-            response: true.into(),
-            ..change(vec![Write::delete(path, version)])?
-        }),
-        _ => respond(false),
-    }
 }
 
 /// Whether a local name is that of a system topic.
@@ -134,6 +123,7 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
         only_if: vec![
             view.unchanged(paths::policies(topic.namespace()))?,
             view.unchanged(paths::partitioned(topic))?,
+            topic_state::check_open(view, topic)?,
         ],
         ..Write::new(paths::log(topic), Bytes::new())
     }])
@@ -190,6 +180,7 @@ fn write_partitioned(
     let only_if = vec![
         view.unchanged(paths::policies(topic.namespace()))?,
         view.unchanged(paths::log(topic))?,
+        topic_state::check_open(view, topic)?,
     ];
     let mut writes = vec![Write {
         only_if: only_if.clone(),
@@ -209,6 +200,7 @@ pub(crate) fn auto_create_partitioned(
     partitions: u32,
     limit: u32,
 ) -> Result<Outcome, Halt> {
+    topic_state::check_open(view, topic)?;
     if let Some(found) = partitioned(view, topic)? {
         return respond(found.partitions);
     }
@@ -241,7 +233,7 @@ pub(crate) fn prepare_partitions(
         let text = format!("Topic {topic} is not the partitioned topic.");
         return reject(ResourceErrorKind::Conflict, text);
     };
-    if is_marked(&found.record) {
+    if is_deleted(view, topic, &found)? {
         return reject(
             ResourceErrorKind::Conflict,
             format!("Topic {topic} is being deleted."),
@@ -250,7 +242,7 @@ pub(crate) fn prepare_partitions(
     // An interrupted increase may already have created more partitions.
     let current = found
         .partitions
-        .max(intents::target_partitions(view, topic)?);
+        .max(topic_state::target_partitions(view, topic)?);
     if partitions < current {
         let text = format!(
             "Desired partitions {partitions} can't be less than the current partitions {current}."
@@ -266,7 +258,7 @@ pub(crate) fn prepare_partitions(
     }
     check_partition_names(topic, partitions)?;
     // This also recreates partitions that were deleted individually.
-    let mut writes = vec![intents::record_partitions(view, topic, partitions)?];
+    let mut writes = topic_state::write(view, topic, |state| state.partitions = Some(partitions))?;
     writes.extend(logs(topic, 0..partitions));
     change(writes)
 }
@@ -276,8 +268,11 @@ pub(crate) fn create_missed_partitions(
     topic: &TopicName,
 ) -> Result<Outcome, Halt> {
     match partitioned(view, topic)? {
-        Some(found) if !is_marked(&found.record) => {
-            let only_if = vec![view.unchanged(paths::partitioned(topic))?];
+        Some(found) if !is_deleted(view, topic, &found)? => {
+            let only_if = vec![
+                view.unchanged(paths::partitioned(topic))?,
+                topic_state::check_open(view, topic)?,
+            ];
             let guard = |log| Write {
                 only_if: only_if.clone(),
                 ..log
@@ -306,8 +301,14 @@ pub(crate) fn update_partitions(
     )])
 }
 
-pub(crate) fn check_non_partitioned(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    if view.node(&paths::partitioned(topic))?.is_some() {
+pub(crate) fn check_kind(
+    view: &mut View,
+    topic: &TopicName,
+    is_partitioned: bool,
+) -> Result<Outcome, Halt> {
+    if is_partitioned {
+        require_partitioned(view, topic)?;
+    } else if view.node(&paths::partitioned(topic))?.is_some() {
         let text = format!(
             "{topic} is a partitioned topic, instead of calling delete topic, please call delete-partitioned-topic."
         );
@@ -316,43 +317,57 @@ pub(crate) fn check_non_partitioned(view: &mut View, topic: &TopicName) -> Resul
     respond(Value::Null)
 }
 
+pub(crate) fn all_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
+    Ok(match partitioned(view, topic)? {
+        Some(found) => found
+            .partitions
+            .max(topic_state::target_partitions(view, topic)?),
+        None => 0,
+    })
+}
+
+pub(crate) fn has_logs(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let partitions = all_partitions(view, topic)?;
+    let mut logs = std::iter::once(topic.clone()).chain(topic.partitions(partitions));
+    // Evaluating all before the first result lets one batch read them.
+    let nodes = Vec::from_iter(logs.by_ref().map(|log| view.node(&paths::log(&log))));
+    let nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
+    respond(nodes.iter().any(Option::is_some))
+}
+
 pub(crate) fn mark_partitioned_deleted(
     view: &mut View,
     topic: &TopicName,
     deleted: bool,
 ) -> Result<Outcome, Halt> {
-    let found = require_partitioned(view, topic)?;
-    let mut record = found.record;
-    let was_marked = is_marked(&record);
-    let partitions = found
-        .partitions
-        .max(intents::target_partitions(view, topic)?);
-    let response = json!({"partitions": partitions, "wasMarked": was_marked});
-    if was_marked == deleted {
-        return respond(response);
-    }
-    crate::policies::put_field(&mut record, "deleted", json!(deleted));
-    Ok(Outcome {
-        writes: vec![Write::update(
-            paths::partitioned(topic),
-            found.version,
-            Bytes::from(record.to_string()),
-        )],
-        response,
-        ..Outcome::default()
-    })
-}
-
-pub(crate) fn delete_partitioned(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    let found = require_partitioned(view, topic)?;
-    if !is_marked(&found.record) {
-        let text = format!("{topic} is no longer marked as deleted: it was modified concurrently");
-        return reject(ResourceErrorKind::Conflict, text);
-    }
-    change(vec![Write::delete(
+    let Some(mut found) = partitioned(view, topic)?.filter(|it| is_marked(&it.record) != deleted)
+    else {
+        return respond(Value::Null);
+    };
+    crate::policies::put_field(&mut found.record, "deleted", json!(deleted));
+    let value = Bytes::from(found.record.to_string());
+    change(vec![Write::update(
         paths::partitioned(topic),
         found.version,
+        value,
     )])
+}
+
+pub(crate) fn delete_node(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let log = (topic.domain() == Domain::NonPersistent).then(|| paths::log(topic));
+    let mut writes = Vec::new();
+    for path in log.into_iter().chain([paths::partitioned(topic)]) {
+        writes.extend(
+            view.node(&path)?
+                .map(|(_, version)| Write::delete(path, version)),
+        );
+    }
+    change(writes)
+}
+
+fn is_deleted(view: &mut View, topic: &TopicName, found: &Partitioned) -> Result<bool, Halt> {
+    let state = topic_state::read(view, topic)?;
+    Ok(is_marked(&found.record) || state.is_some_and(|(state, _)| state.deletion.is_some()))
 }
 
 pub(crate) fn require_partitioned(view: &mut View, topic: &TopicName) -> Result<Partitioned, Halt> {
@@ -388,7 +403,7 @@ pub(crate) struct Partitioned {
     pub version: i64,
 }
 
-fn partitioned(view: &mut View, topic: &TopicName) -> Result<Option<Partitioned>, Halt> {
+pub(crate) fn partitioned(view: &mut View, topic: &TopicName) -> Result<Option<Partitioned>, Halt> {
     let path = paths::partitioned(topic);
     let Some((record, version)) = view.json(&path)? else {
         return Ok(None);
@@ -506,7 +521,7 @@ fn logs(topic: &TopicName, indexes: std::ops::Range<u32>) -> impl Iterator<Item 
 }
 
 /// The name of a partition's partitioned topic.
-fn parent_of(topic: &TopicName) -> Option<TopicName> {
+pub(crate) fn parent_of(topic: &TopicName) -> Option<TopicName> {
     topic.partition()?;
     TopicName::parse(topic.base()).ok()
 }

@@ -5,7 +5,7 @@
 //! the same way, with fresh reads.
 
 use bytes::Bytes;
-use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataRequest};
+use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataRequest, Stat};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -176,7 +176,7 @@ pub(crate) fn reject<T>(kind: ResourceErrorKind, text: impl Into<String>) -> Res
 /// The values read so far and the reads needed next.
 #[derive(Debug, Default)]
 pub(crate) struct View {
-    nodes: BTreeMap<String, Node>,
+    nodes: BTreeMap<String, Option<(Bytes, Stat)>>,
     children: BTreeMap<String, Vec<String>>,
     pub pending_reads: Vec<MetadataRequest>,
     /// The broker's `maxTopicsPerNamespace`.
@@ -186,6 +186,12 @@ pub(crate) struct View {
 impl View {
     /// A key's value.
     pub fn node(&mut self, path: &str) -> Result<Node, Halt> {
+        Ok(self
+            .with_stat(path)?
+            .map(|(value, stat)| (value, stat.version)))
+    }
+
+    pub fn with_stat(&mut self, path: &str) -> Result<Option<(Bytes, Stat)>, Halt> {
         match self.nodes.get(path) {
             Some(node) => Ok(node.clone()),
             None => {
@@ -251,7 +257,7 @@ impl View {
         }
     }
 
-    pub fn insert_node(&mut self, path: String, node: Node) {
+    pub fn insert_node(&mut self, path: String, node: Option<(Bytes, Stat)>) {
         self.nodes.insert(path, node);
     }
 

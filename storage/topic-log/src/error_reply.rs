@@ -13,7 +13,7 @@ pub fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
             op_id,
             result: Err(error),
         },
-        LogRequest::Open { .. } => LogReply::OpenFailed { error },
+        LogRequest::Open { .. } | LogRequest::OpenToDelete => LogReply::OpenFailed { error },
         LogRequest::Append { op_id, .. } => LogReply::NotStored { op_id, error },
         LogRequest::Read { op_id, .. } | LogRequest::ReadAt { op_id, .. } => LogReply::Read {
             op_id,

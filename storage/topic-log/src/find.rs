@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use hulse_events::log::{OpId, TopicExistence};
 use hulse_events::{LogError, LogReply};
-use hulse_managed_ledger::StoreError;
+use hulse_managed_ledger::{Partitioned, StoreError};
 use hulse_metadata_store::{MetadataError, Stat};
 use hulse_model::{TopicName, paths};
-use serde::Deserialize;
 
 /// The nodes to read, in request order.
 pub(crate) fn paths(topic: &TopicName) -> [String; 3] {
@@ -30,14 +29,6 @@ pub(crate) struct Find {
     counts: bool,
     existence: TopicExistence,
     error: Option<LogError>,
-}
-
-/// The part of Pulsar's `PartitionedTopicMetadata` that matters here.
-#[derive(Deserialize)]
-struct Partitioned {
-    partitions: u32,
-    #[serde(default)]
-    deleted: bool,
 }
 
 impl Find {
@@ -64,9 +55,9 @@ impl Find {
         match result {
             Err(error) => self.error = Some(error.to_log_error(self.topic.as_str())),
             Ok(None) => {}
-            Ok(Some((value, _))) => match index {
-                0 => self.existence.exists = true,
-                1 => self.partitions(path, &value),
+            Ok(Some((value, stat))) => match index {
+                0 => (self.existence.exists, self.existence.incarnation) = (true, stat.incarnation),
+                1 => self.partitions(path, &value, stat),
                 _ => self.existence.namespace_exists = true,
             },
         }
@@ -103,14 +94,16 @@ impl Find {
         LogReply::Found { op_id, result }
     }
 
-    fn partitions(&mut self, path: &str, value: &[u8]) {
-        match serde_json::from_slice::<Partitioned>(value) {
-            // Partitions of a topic that is being deleted must not be recreated.
-            Ok(found) if found.deleted => {
-                self.existence.partitions = self.topic.partition().map(|_| 0);
+    fn partitions(&mut self, path: &str, value: &[u8], stat: Stat) {
+        match Partitioned::decode(path, value) {
+            Ok(found) if found.deleted => {}
+            Ok(found) => {
+                self.existence.partitions = Some(found.partitions);
+                if self.topic.partition().is_none() {
+                    self.existence.incarnation = stat.incarnation;
+                }
             }
-            Ok(found) => self.existence.partitions = Some(found.partitions),
-            Err(error) => self.error = Some(LogError::Damaged(format!("{path}: {error}"))),
+            Err(error) => self.error = Some(error),
         }
     }
 }

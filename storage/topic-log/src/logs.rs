@@ -127,7 +127,9 @@ impl TopicLogs {
         match request {
             LogRequest::Find { op_id } => self.find(topic, op_id, false, effects),
             LogRequest::FindAndCount { op_id } => self.find(topic, op_id, true, effects),
-            LogRequest::Open { create } => self.open(now, topic, create, None, effects),
+            LogRequest::Open { .. } | LogRequest::OpenToDelete => {
+                self.open(now, topic, &request, None, effects)
+            }
             LogRequest::DeleteUnopened => self.delete_unopened(now, topic, effects),
             request => match self.numbers.get(topic).copied() {
                 Some(number) => self.handle_log_request(now, number, request, effects),
@@ -310,24 +312,24 @@ impl TopicLogs {
         Some(log.machine.details())
     }
 
-    /// Like [`LogRequest::Open`], in a cluster. `owner` is unique to this broker's ownership of the
+    /// Handles `Open` or `OpenToDelete` in a cluster. `owner` is unique to this broker's ownership of the
     /// topic.
     pub fn open_as(
         &mut self,
         now: Now,
         topic: &TopicName,
-        create: bool,
+        request: &LogRequest,
         owner: &str,
         effects: &mut Vec<Effect>,
     ) {
-        self.open(now, topic, create, Some(owner), effects);
+        self.open(now, topic, request, Some(owner), effects);
     }
 
     fn open(
         &mut self,
         now: Now,
         topic: &TopicName,
-        create: bool,
+        request: &LogRequest,
         owner: Option<&str>,
         effects: &mut Vec<Effect>,
     ) {
@@ -341,11 +343,14 @@ impl TopicLogs {
         let mut machine = ManagedLedger::open(
             now,
             topic,
-            create,
+            matches!(request, LogRequest::Open { create: true }),
             settings,
             first_op_id,
             &mut self.ledger_effects,
         );
+        if matches!(request, LogRequest::OpenToDelete) {
+            machine = machine.opened_to_delete();
+        }
         if let Some(owner) = owner {
             machine = machine.with_owner(owner);
         }

@@ -14,7 +14,7 @@
 //! The broker's PINGs are answered and not recorded.
 //!
 //! Connection 0 is the admin API: `> 0 POST persistent/public/default/t/terminate` is a request
-//! under `/admin/v2/`, and only its effect on the other connections is compared. Transcripts must
+//! under `/admin/v2/`, which a body may follow. Only its effect on the other connections is compared. Transcripts must
 //! not share topics.
 
 use crate::http::call;
@@ -251,7 +251,8 @@ impl Player {
 
     fn call(&self, request: &str) -> io::Result<()> {
         let (method, path) = request.split_once(' ').unwrap_or((request, ""));
-        let done = call(&self.web, method, &format!("/admin/v2/{path}"), "")?;
+        let (path, body) = path.split_once(' ').unwrap_or((path, ""));
+        let done = call(&self.web, method, &format!("/admin/v2/{path}"), body)?;
         match done.status {
             200..300 => Ok(()),
             status => Err(io::Error::other(format!("{request} returned {status}"))),

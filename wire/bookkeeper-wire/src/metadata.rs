@@ -53,6 +53,19 @@ pub fn label(metadata: &LedgerMetadataFormat) -> String {
     label
 }
 
+/// The pairs of custom metadata that gave this label, as far as it tells them apart.
+#[must_use]
+pub fn custom_of_label(label: &str) -> Vec<CMetadataMapEntry> {
+    let pair = |part: &str| {
+        let (key, value) = part.split_once(' ')?;
+        Some(CMetadataMapEntry {
+            key: Some(format!("pulsar/{key}")),
+            value: Some(value.into()),
+        })
+    };
+    label.split(", ").filter_map(pair).collect()
+}
+
 /// The metadata of a new, open ledger.
 pub fn open_ledger(
     quorum: Quorum,

@@ -34,7 +34,7 @@ fn is_listed(command: &str) -> bool {
     let words = words.filter(|word| !["--long", "--release"].contains(word));
     match &Vec::from_iter(words.take_while(is_name))[..] {
         [] | ["test", "mutants", ..] => true,
-        ["sim", "run" | "pins" | "cuts" | "syncs"] => true,
+        ["sim", "run" | "cuts" | "syncs"] => true,
         ["test", stages @ ..] => stages.iter().all(|stage| contains(&STAGES, stage)),
         ["bench", name] => contains(&BENCHMARKS, name),
         ["generate", what, ..] => Generate::has_subcommand(what),

@@ -34,6 +34,7 @@ impl Stat {
     pub fn created(now: WallTime, ephemeral: bool) -> Stat {
         Stat {
             version: 0,
+            incarnation: now.0,
             created_ms: now.0,
             modified_ms: now.0,
             ephemeral,

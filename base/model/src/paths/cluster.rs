@@ -18,3 +18,6 @@ pub const ASSIGNMENTS: &str = "/hulse/assignments";
 
 /// The parent of the sequential keys that number the starts of brokers.
 pub const PRODUCER_NAME_COUNTER: &str = "/counters/producer-name";
+
+/// The parent of the ephemeral lists of problems that only their broker sees, by its id. Hulse only.
+pub const PROBLEMS: &str = "/hulse/problems";

@@ -1,11 +1,11 @@
 //! Looks for a ledger's entries wherever they are: restored metadata may name other bookies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use crate::bookies::Bookies;
-use crate::copy::Copier;
+use crate::copy::{BadCopy, Copier};
 use crate::inventory::Inventory;
 use crate::ledger::{End, Ledger};
 
@@ -23,6 +23,8 @@ pub(super) struct Search<'a> {
     pub(super) copier: &'a mut Copier,
     pub(super) bookies: &'a Bookies,
     pub(super) inventory: &'a Inventory,
+    /// The operator has said that the bookies which do not answer are lost.
+    pub(super) is_final: bool,
 }
 
 impl Search<'_> {
@@ -50,7 +52,11 @@ impl Search<'_> {
                     }
                     let faults = || copies().filter_map(|copy| copy.as_ref().err());
                     let is_absent = faults().all(|it| it.is_absent());
-                    if is_absent || last.is_none() {
+                    let is_lost = |(bookie, copies): (&String, &Vec<Result<Bytes, BadCopy>>)| {
+                        self.is_final && self.inventory.silent.contains(bookie)
+                            || copies[at].as_ref().is_err_and(BadCopy::is_absent)
+                    };
+                    if sources.iter().zip(&answers).all(is_lost) || last.is_none() {
                         return Some(Gap {
                             end: End { entries, length },
                             is_absent,
@@ -64,14 +70,32 @@ impl Search<'_> {
         None
     }
 
-    /// The body of a ledger's first entry.
-    pub(super) async fn first_body(&mut self, ledger: &Ledger) -> Option<Bytes> {
-        for bookie in ledger.ensemble(0) {
-            let mut copies = (self.copier)
-                .read_or_skip(self.bookies, bookie, ledger, &[0])
+    /// Where a ledger ends, and the body of its last entry. `None` if it has none.
+    pub(super) async fn last_entry(&mut self, ledger: &Ledger) -> Option<(End, Bytes)> {
+        let (copies, held) = (
+            self.inventory.copies(ledger.id),
+            self.inventory.summary(ledger.id).entries,
+        );
+        let entries = match ledger.closed_end() {
+            Some(end) => end.entries,
+            // Saves reading all of it.
+            None if copies
+                .iter()
+                .any(|(_, it)| it.entries.cast_signed() == held) =>
+            {
+                held
+            }
+            None => self.gap(ledger).await?.end.entries,
+        };
+        let last = [Some(entries - 1).filter(|it| *it >= 0)?];
+        for (bookie, _) in copies {
+            let mut read = self
+                .copier
+                .read_or_skip(self.bookies, bookie, ledger, &last)
                 .await;
-            if let Ok(stored) = copies.remove(0) {
-                return ledger.body(stored);
+            if let Ok(stored) = read.remove(0) {
+                let length = ledger.verify(&stored)?.length;
+                return Some((End { entries, length }, ledger.body(stored)?));
             }
         }
         None
@@ -98,29 +122,35 @@ impl Search<'_> {
         }
     }
 
-    /// Whether each bookie has as many entries as it should, or else its first and last ones. One
-    /// that is down cannot deny any.
+    /// Whether each bookie has as many entries as it should, or else its first and last ones.
     pub(super) async fn seems_complete(&mut self, ledger: &Ledger) -> bool {
-        let mut expected = BTreeMap::<&str, u64>::new();
-        for replica in ledger.replicas() {
-            let bookie = ledger.bookie(replica);
+        let is_unlisted = |bookie: &str| self.inventory.unlisted.iter().any(|it| it == bookie);
+        for replica in ledger
+            .replicas()
+            .into_iter()
+            .filter(|it| is_unlisted(ledger.bookie(*it)))
+        {
             let last = ledger.last_entry(replica.fragment).unwrap_or(-1);
-            if !self.inventory.unlisted.iter().any(|it| it == bookie) {
-                *expected.entry(bookie).or_default() +=
-                    ledger.entries(replica, last).count() as u64;
-            } else if !(self.copier)
+            if !self
+                .copier
                 .has_ends(self.bookies, ledger, replica, last)
                 .await
             {
                 return false;
             }
         }
-        expected.into_iter().all(|(bookie, count)| {
-            let mut copies = self.inventory.copies(ledger.id).iter();
-            let held = copies.find(|(id, _)| id == bookie);
-            (self.bookies.get(bookie)).is_none_or(|it| it.address.is_none())
-                || held.map_or(0, |(_, held)| held.entries) >= count
-        })
+        let is_up = |bookie| {
+            self.bookies
+                .get(bookie)
+                .is_some_and(|it| it.address.is_some())
+        };
+        let counts = ledger.entry_counts(|_| ledger.end().unwrap_or(-1));
+        let has_all = |(bookie, count): (&&str, &u64)| {
+            is_unlisted(bookie) || self.inventory.entries(ledger.id, bookie) >= *count
+        };
+        counts
+            .iter()
+            .all(|it| has_all(it) || !self.is_final && !is_up(it.0))
     }
 
     fn sources(&self, ledger: &Ledger, fragment: usize) -> BTreeSet<String> {

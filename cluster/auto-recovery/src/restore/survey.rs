@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde_json::json;
 
+use super::Notes;
 use super::search::Search;
 use crate::bookies::Bookies;
 use crate::copy::Copier;
 use crate::inventory::Inventory;
 use crate::ledger::{self, BATCH_LEDGERS, End, Ledger, StoredLedger};
 use crate::repair::Repairer;
-use crate::{Error, Settings, Store};
+use crate::{Error, Settings, Store, marks};
 
 /// How a ledger differs from the restored metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,21 +45,23 @@ pub struct Lost {
     pub entries: Option<i64>,
 }
 
-/// A newer ledger of one entry, which can be put back into the metadata store.
+/// A ledger that is newer than the backup, and that can be put back into the metadata store.
 #[derive(Debug)]
 pub struct Salvage {
     /// What Pulsar used it for.
     pub label: String,
-    /// Its entry.
+    /// The body of its last entry.
     pub body: Bytes,
+    /// Where it ends.
+    pub end: End,
     ledger: Ledger,
 }
 
 impl Salvage {
-    /// Gives it metadata.
+    /// Gives it metadata, unless it has some. Auto-recovery then completes the copies.
     pub async fn keep(&self, store: &Store) -> Result<(), Error> {
-        let length = self.body.len() as u64;
-        self.ledger.create(store, End { entries: 1, length }).await
+        self.ledger.create(store, self.end).await?;
+        marks::mark(store, self.ledger.id, self.ledger.ensemble(0)).await
     }
 }
 
@@ -70,6 +74,8 @@ pub struct Survey {
     pub ends: BTreeMap<i64, End>,
     /// The newer ledgers that were asked for.
     pub salvage: BTreeMap<i64, Salvage>,
+    /// The ledgers without an entry. One that was open, and has been deleted, looks like this.
+    pub empty: BTreeSet<i64>,
     /// Why bookies have not answered.
     pub failures: Vec<String>,
     /// The bookies that cannot list their ledgers, whose newer ones are therefore not reported.
@@ -130,6 +136,7 @@ impl Survey {
                 (self.incomplete).push((id, stored.members().unwrap_or_default()));
             }
         }
+        self.empty.extend((end.entries == 0).then_some(id));
         let (loss, entries) = match expected - end.entries {
             0 if was_open == Some(false) => (Loss::EndUnknown, None),
             0 => return,
@@ -140,17 +147,19 @@ impl Survey {
     }
 }
 
-/// Surveys all ledgers. `may_close` is asked, given why bookies have not answered, whether open
-/// ledgers may be closed, which needs a suspended cluster. Otherwise their losses are not found.
-/// Newer ledgers of one entry are read if their label starts with `salvaged`.
+/// Surveys all ledgers. It closes the open ones, which needs a suspended cluster. A dry run does not, and
+/// misses most of their losses. `gives_up` is asked, given why bookies have not answered, whether they are lost.
+/// `is_wanted` chooses the ledgers to salvage, given the id, the label, and whether the ledger cannot
+/// be one that was deleted before the backup.
 ///
 /// # Errors
-/// The metadata store has failed, or `may_close` has.
+/// The metadata store has failed, or `gives_up` has.
 pub async fn survey(
     store: &Store,
     settings: &Settings,
-    salvaged: &str,
-    may_close: impl FnOnce(&[String]) -> Result<bool, Error>,
+    is_dry_run: bool,
+    is_wanted: impl Fn(i64, &str, bool) -> bool,
+    gives_up: impl FnOnce(&[String]) -> Result<bool, Error>,
 ) -> Result<Survey, Error> {
     let settings = &Settings {
         accepts_restore: true,
@@ -161,17 +170,25 @@ pub async fn survey(
     let copier = &mut Copier::new(store, settings, Arc::default())?;
     let bookies = &Bookies::read(store).await?;
     let inventory = &Inventory::read(&mut copier.connections, bookies).await;
-    let closes = may_close(&inventory.failures)?;
+    let is_final = gives_up(&inventory.failures)? && !inventory.silent.is_empty();
     let search = &mut Search {
         copier,
         bookies,
         inventory,
+        is_final,
     };
     let (listed, mut survey) = (ledger::ids(store).await?, Survey::default());
     let (mut newest_intact, mut template) = (-1, None);
+    let mut notes = Notes::read(store, "open").await?;
+    let were_open = notes.ledgers();
+    let is_all_known = inventory.unlisted.is_empty() && (is_final || inventory.silent.is_empty());
     for batch in listed.chunks(BATCH_LEDGERS) {
         let (mut open, mut reused, mut unmoved) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
-        for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
+        let found = StoredLedger::read_all(store, batch).await?;
+        let unclosed = found.iter().flatten().filter(|it| !it.is_closed());
+        let unclosed = Vec::from_iter(unclosed.map(|it| json!({"id": it.id})));
+        notes.add(store, unclosed, is_dry_run).await?;
+        for stored in found.iter().flatten() {
             let (id, mut copies) = (stored.id, inventory.copies(stored.id).iter());
             if copies.any(|(_, held)| held.fingerprint.conflicts_with(stored.fingerprint())) {
                 let held = inventory.summary(id);
@@ -185,13 +202,20 @@ pub async fn survey(
                 continue;
             };
             let ledger = template.insert(ledger);
-            if ledger.is_closed() || !closes {
+            if ledger.is_closed() && !were_open.contains(&id) {
+                continue;
+            } else if !ledger.is_closed() && is_dry_run {
+                let is_empty = is_all_known && inventory.copies(id).is_empty();
+                survey.empty.extend(is_empty.then_some(id));
                 continue;
             }
             let last = ledger.ensemble(ledger.fragments().end - 1);
             let is_rebuilding = |id: &String| bookies.get(id).is_some_and(|it| it.is_rebuilding);
             let mut is_certain = !last.iter().all(is_rebuilding);
-            if !search.has_moved(ledger) {
+            if ledger.is_closed() {
+                // An earlier attempt has closed it.
+                is_certain &= inventory.silent.is_empty() || !search.has_moved(ledger);
+            } else if !search.has_moved(ledger) {
                 unmoved.push(id);
             } else {
                 // Recovery would ask only the bookies that the metadata names.
@@ -215,32 +239,45 @@ pub async fn survey(
             }
         }
     }
-    // Unlisted ledgers with lower ids were deleted before the backup.
-    let is_newer = |id: &i64| *id > newest_intact && listed.binary_search(id).is_err();
+    let unusable = survey.unusable();
     for held in inventory
         .ids()
-        .filter(is_newer)
+        .filter(|id| !unusable.contains(id))
         .map(|id| inventory.summary(id))
     {
-        if let Some(template) = template
-            .as_ref()
-            .filter(|_| held.entries == 1 && held.label.starts_with(salvaged))
+        let is_listed = listed.binary_search(&held.id).is_ok();
+        // Unlisted ledgers with lower ids were deleted before the backup.
+        let is_newer = !is_listed && held.id > newest_intact;
+        // A bookie that has only fenced it has no fingerprint.
+        let fingerprints = || inventory.copies(held.id).iter().map(|it| it.1.fingerprint);
+        let created = fingerprints()
+            .max_by_key(|it| it.0)
+            .filter(|own| fingerprints().all(|it| !it.conflicts_with(*own)));
+        if let Some(created) =
+            created.filter(|_| is_wanted(held.id, &held.label, is_listed || is_newer))
         {
-            let created = inventory.copies(held.id)[0].1.fingerprint;
-            let ledger = template.sibling(held.id, held.bookies, created).decode()?;
-            if let Some(body) = search.first_body(&ledger).await {
+            let ledger = match StoredLedger::read(store, held.id).await? {
+                Some(stored) => stored.decode()?,
+                None => Ledger::sibling(template.as_ref(), &held, created)?,
+            };
+            if !is_dry_run && !is_listed {
+                search.fence(&ledger).await;
+            }
+            let found = search.last_entry(&ledger).await;
+            if let Some((end, body)) = found.filter(|_| !survey.ends.contains_key(&held.id)) {
                 let label = held.label.clone();
                 survey.salvage.insert(
                     held.id,
                     Salvage {
                         label,
                         body,
+                        end,
                         ledger,
                     },
                 );
             }
         }
-        if held.entries > 0 {
+        if is_newer && held.entries > 0 {
             survey.report(held.id, held.label, Loss::Newer, Some(held.entries));
         }
     }

@@ -69,6 +69,41 @@ async fn a_bookie_keeps_its_cookie_while_a_ledger_names_it() {
 }
 
 #[tokio::test]
+async fn a_read_only_bookie_is_no_replacement() {
+    let cluster = Cluster::start(3).await;
+    cluster.write_closed(1, &[(&[0, 1], 5)]);
+    cluster.register(1, "available/readonly");
+    let before = Bookies::read(&cluster.store).await;
+    for (id, ledger) in [("b0", "ledger 1"), ("b2", "a new ledger")] {
+        let error = decommission(&cluster, id).await.unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("{ledger} needs 2 bookies, but only 1")),
+            "{error}"
+        );
+    }
+    assert_eq!(Bookies::read(&cluster.store).await, before);
+}
+
+#[tokio::test]
+async fn a_failed_decommissioning_makes_its_bookie_writable_again() {
+    let cluster = Cluster::start(3).await;
+    let unmovable = "BookieMetadataFormatVersion\t2\nsegment { ensembleMember: \"b0\" }";
+    cluster.keys.set(&ledger_path(1), Some(unmovable.into()));
+    let key = crate::bookies::decommissioning_path(&cluster.store, "b0");
+    let obey = async {
+        while cluster.keys.get(&key).is_none() {
+            tokio::task::yield_now().await;
+        }
+        cluster.register(0, "available/readonly");
+    };
+    let error = tokio::join!(decommission(&cluster, "b0"), obey)
+        .0
+        .unwrap_err();
+    assert!(error.to_string().contains("cannot be moved"), "{error}");
+    assert_eq!(cluster.keys.get(&key), None);
+}
+
+#[tokio::test]
 async fn impossible_requests_are_refused_and_change_nothing() {
     let mut cluster = Cluster::start(3).await;
     cluster.settings.request_timeout = cluster.settings.retry_delay;

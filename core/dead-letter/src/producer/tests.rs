@@ -99,6 +99,7 @@ impl Fixture {
 
     fn found(&mut self, partitions: u32) {
         self.send_event(SessionEvent::TopicFound {
+            incarnation: 0,
             request_id: self.request_id,
             partitions,
         });

@@ -8,8 +8,12 @@ use crate::node_write::Progress;
 use crate::store::StoreError;
 use crate::store::StoreReply::{self, Ledger};
 use bytes::Bytes;
+use hulse_cursor::Cursor;
 use hulse_events::log::OpId;
 use hulse_model::ledger::{LedgerError, LedgerReply};
+
+/// A quarter of what a metadata store takes.
+const OUTLINE_BYTES_MAX: usize = 256 * 1024;
 
 impl CursorWriter {
     pub(super) fn handle_step_reply(
@@ -142,10 +146,14 @@ impl CursorWriter {
         }
     }
 
-    /// The ledger's first snapshot, if it is small enough for the node.
+    /// The ledger's first snapshot, or else its outline, if that is small enough for the node.
     fn fallback_of(&self, records: &Records) -> Option<Bytes> {
         let (_, first) = records.first()?;
-        (first.len() <= self.settings.node_snapshot_bytes_max).then(|| first.clone())
+        if first.len() <= self.settings.node_snapshot_bytes_max {
+            return Some(first.clone());
+        }
+        let outline = Cursor::restore(first, &[]).ok()?.outline().snapshot_bytes();
+        (outline.len() <= OUTLINE_BYTES_MAX).then_some(outline)
     }
 
     pub(super) fn on_appended(

@@ -5,6 +5,8 @@
 //! hulse.compacted    ledger:version:blocks:entries:bytes:horizon ledger:horizon entry
 //!                    and, if it has a message, :ledger:entry:batch index or -1:publish time
 //! ```
+//!
+//! The ledger's last entry, after its blocks, is `hulse.compacted=` and the same value.
 
 use super::FormatError;
 use super::ledger_list::LedgerList;
@@ -29,6 +31,20 @@ pub(crate) fn encode(CompactedLedger { ledger, summary }: &CompactedLedger) -> S
         format!(":{}:{index}:{}", last.position, last.publish_time_ms)
     });
     format!("{ledger}:{VERSION}:{blocks}:{entries}:{bytes}:{horizon}{last}")
+}
+
+pub(crate) fn last_entry(compacted: &CompactedLedger) -> bytes::Bytes {
+    format!("{COMPACTED}={}", encode(compacted)).into()
+}
+
+/// `None` if the ledger is incomplete.
+pub(crate) fn of_last_entry(body: &[u8]) -> Option<CompactedLedger> {
+    parse(
+        str::from_utf8(body)
+            .ok()?
+            .strip_prefix(COMPACTED)?
+            .strip_prefix('=')?,
+    )
 }
 
 /// The compacted ledger of a list, if it has one.

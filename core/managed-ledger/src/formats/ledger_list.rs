@@ -185,7 +185,9 @@ impl LedgerList {
         self.last_removed = self.last_removed.max(self.last_sealed_entry());
     }
 
-    fn last_sealed_entry(&self) -> Option<Position> {
+    /// The last entry of the ledgers that are not open.
+    #[must_use]
+    pub fn last_sealed_entry(&self) -> Option<Position> {
         let last = self.ledgers.iter().rfind(|it| it.entries > 0)?;
         Some(Position::new(last.ledger, last.last_entry()))
     }

@@ -1,9 +1,10 @@
 //! The ledgers that a ledger list refers to, for tools that compare topics with the ledger store.
 
-use super::compacted::{self, COMPACTED};
-use super::ledger_list::LedgerList;
+use super::compacted::{self, COMPACTED, COMPACTING};
+use super::ledger_list::{LedgerList, ListedLedger};
 use crate::buckets::Buckets;
 use crate::dropped_ledgers;
+use crate::open::restored;
 use std::collections::BTreeSet;
 
 impl LedgerList {
@@ -26,6 +27,65 @@ impl LedgerList {
         all.extend(Buckets::from_list(self).ledgers());
         all.extend(dropped_ledgers::listed_in(self));
         all
+    }
+
+    /// Has the next load look for offloaded copies that are newer than this list.
+    pub fn mark_restored(&mut self) {
+        let next = self.highest_ledger().map_or(0, |last| last + 1);
+        let first = self.ledgers.first().map_or(next, |it| it.ledger);
+        if compacted::ledger_in(self, restored::PROPERTY).is_none() {
+            compacted::set(self, restored::PROPERTY, Some(first.to_string()));
+        }
+    }
+
+    /// Adds a ledger that is newer than all. The next load finds its end.
+    pub fn add_newer(&mut self, ledger: i64) {
+        if self.highest_ledger() < Some(ledger) {
+            self.ledgers.push(ListedLedger::open(ledger));
+        }
+    }
+
+    /// Sets the end of a ledger that is listed as open.
+    pub fn close(&mut self, ledger: i64, entries: i64, size: i64, now_ms: i64) {
+        if let Some(listed) = self
+            .ledgers
+            .iter_mut()
+            .find(|it| it.ledger == ledger && it.entries == 0)
+        {
+            (listed.entries, listed.size, listed.closed_at_ms) = (entries, size, now_ms);
+        }
+    }
+
+    /// Takes a newer compacted ledger, given its last entry. Returns false if it is incomplete.
+    pub fn replace_compacted(&mut self, ledger: i64, last_entry: &[u8]) -> bool {
+        let Some(found) = compacted::of_last_entry(last_entry).filter(|it| it.ledger == ledger)
+        else {
+            return false;
+        };
+        if compacted::ledger_in(self, COMPACTING) == Some(ledger) {
+            compacted::set(self, COMPACTING, None);
+        }
+        if let Some(old) = compacted::ledger_in(self, COMPACTED).filter(|old| *old != ledger) {
+            dropped_ledgers::add_to(self, old);
+        }
+        compacted::set(self, COMPACTED, Some(compacted::encode(&found)));
+        // The ledgers up to its horizon may be gone.
+        let horizon = found.summary.horizon;
+        if self
+            .ledgers
+            .last()
+            .is_none_or(|last| last.ledger < horizon.ledger)
+        {
+            self.highest_removed = self.highest_removed.max(Some(horizon.ledger));
+            self.last_removed = self.last_removed.max(Some(horizon));
+        }
+        true
+    }
+
+    /// The id of the compacted ledger.
+    #[must_use]
+    pub fn compacted_ledger(&self) -> Option<i64> {
+        compacted::ledger_in(self, COMPACTED)
     }
 
     /// Lets the topic go on without these ledgers. One that was offloaded is read from its copy.

@@ -42,6 +42,17 @@ impl LedgerObjects {
     }
 }
 
+/// A copy that has objects in a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundCopy {
+    /// The ledger id.
+    pub ledger: i64,
+    /// The copy's id.
+    pub id: (u64, u64),
+    /// Its entries and their bytes, if it is complete.
+    pub size: Option<(i64, u64)>,
+}
+
 /// A request to the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
@@ -61,6 +72,11 @@ pub enum OffloadRequest {
         op_id: OpId,
         objects: Box<LedgerObjects>,
         entries: i64,
+    },
+    /// Lists the copies in the same store whose id has the same first half. Reply: `Found`.
+    Find {
+        op_id: OpId,
+        like: Box<LedgerObjects>,
     },
     /// Cancels the uploads of these copies, and deletes whatever exists of them. Reply: `Done`.
     Delete {
@@ -87,6 +103,11 @@ pub enum OffloadReply {
         op_id: OpId,
         result: Result<(), OffloadError>,
     },
+    /// Reply to `Find`.
+    Found {
+        op_id: OpId,
+        result: Result<Vec<FoundCopy>, OffloadError>,
+    },
     /// Reply to `Read`.
     Read {
         op_id: OpId,
@@ -100,6 +121,10 @@ impl OffloadRequest {
     pub fn failed(&self, error: OffloadError) -> OffloadReply {
         match *self {
             OffloadRequest::Read { op_id, .. } => OffloadReply::Read {
+                op_id,
+                result: Err(error),
+            },
+            OffloadRequest::Find { op_id, .. } => OffloadReply::Found {
                 op_id,
                 result: Err(error),
             },
@@ -118,7 +143,9 @@ impl OffloadReply {
     #[must_use]
     pub fn op_id(&self) -> OpId {
         match self {
-            OffloadReply::Done { op_id, .. } | OffloadReply::Read { op_id, .. } => *op_id,
+            OffloadReply::Done { op_id, .. }
+            | OffloadReply::Found { op_id, .. }
+            | OffloadReply::Read { op_id, .. } => *op_id,
         }
     }
 }

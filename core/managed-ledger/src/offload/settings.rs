@@ -44,8 +44,8 @@ pub struct OffloadSettings {
     pub policy: OffloadPolicy,
     /// The topic's policy and the namespace's, as they were set. Older ledgers may need their keys.
     pub separate_policies: Vec<OffloadPolicy>,
-    /// Random for each start of a broker, so that brokers which share a bucket use different keys.
-    pub seed: u64,
+    /// `clusterName`, so that clusters which share a bucket use different keys.
+    pub cluster: String,
 }
 
 impl Default for OffloadSettings {
@@ -63,7 +63,7 @@ impl Default for OffloadSettings {
             reads_local_first: false,
             policy: OffloadPolicy::default(),
             separate_policies: Vec::new(),
-            seed: 0,
+            cluster: String::new(),
         }
     }
 }

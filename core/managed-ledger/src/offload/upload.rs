@@ -200,10 +200,10 @@ impl ManagedLedger {
             };
         }
         self.check_list_size(0).map_err(|error| error.to_string())?;
-        // The seed tells brokers and their starts apart, and the version the attempts on one ledger.
+        // The version tells owners and their attempts on one ledger apart.
         let attempt = (now.wall.0 << 20) | (self.version.unsigned_abs() & 0xF_FFFF);
         let copy = OffloadedCopy {
-            id: (self.settings.offload.seed, attempt),
+            id: (self.copy_prefix(), attempt),
             location,
             is_complete: false,
             is_local_deleted: false,

@@ -75,6 +75,7 @@ impl ManagedLedger {
         result: Result<Recovery, LogError>,
         effects: &mut Vec<Effect>,
     ) {
+        let birth = self.birth();
         let Phase::Opening(opening) = &mut self.phase else {
             return;
         };
@@ -85,7 +86,7 @@ impl ManagedLedger {
             return;
         };
         let (topic, settings) = (self.topic.clone(), self.settings.clone());
-        let writer = CursorWriter::new(name.clone(), path, topic, settings);
+        let writer = CursorWriter::new(name.clone(), path, topic, settings, birth);
         match result {
             Err(error) => return self.fail_to_open(error, effects),
             Ok(Recovery::Absent) => {}
@@ -115,7 +116,6 @@ impl ManagedLedger {
                     (Some(_), Some(ledger)) => writer.restored_unreadable(version, ledger),
                     _ => writer.restored(state, version, ledger),
                 };
-                writer.set_first_data_ledger(self.list.ledgers.first().map(|it| it.ledger));
                 writer.restore_replaced(&mut ctx, previous);
                 self.cursors.insert(name.clone(), Box::new(writer));
             }

@@ -146,5 +146,5 @@ fn an_unreadable_bucket_does_not_prevent_open() {
     fixture.crash(owner);
     fixture.storage.unreadable.push(bucket);
     let (_, buckets) = reopen(&mut fixture);
-    assert_eq!(buckets, []);
+    assert!(buckets.is_empty());
 }

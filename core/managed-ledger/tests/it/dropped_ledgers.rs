@@ -75,7 +75,7 @@ fn a_crash_during_trim_leaves_no_orphan() {
         }
         fixture.crash(owner);
         let owner = opened(&mut fixture);
-        assert_eq!(orphans(&fixture, owner), [], "after {steps} replies");
+        assert_eq!(orphans(&fixture, owner), [0; 0], "after {steps} replies");
     }
 }
 
@@ -95,7 +95,7 @@ fn a_failed_delete_is_retried_at_the_next_list_write() {
     let (mut fixture, owner) = with_failed_delete();
     trim(&mut fixture, owner, Position::new(2, 0));
     fixture.settle();
-    assert_eq!(orphans(&fixture, owner), []);
+    assert_eq!(orphans(&fixture, owner), [0; 0]);
 }
 
 /// The delete fails while an empty ledger list is being written.
@@ -238,7 +238,7 @@ fn a_crash_during_unsubscribe_leaves_no_orphan() {
         let owner = opened(&mut fixture);
         let replies = fixture.take_replies();
         assert!(replies.is_empty(), "unexpected replies: {replies:?}");
-        assert_eq!(orphans(&fixture, owner), [], "after {steps} replies");
+        assert_eq!(orphans(&fixture, owner), [0; 0], "after {steps} replies");
         let exists = !fixture.owners[&owner].details().cursor_ledgers.is_empty();
         assert!(
             !(was_confirmed && exists),
@@ -286,7 +286,7 @@ fn cursor_cleanup_is_retried_on_resubscribe_or_open() {
             fixture.crash(owner);
             owner = opened(&mut fixture);
         }
-        assert_eq!(orphans(&fixture, owner), []);
+        assert_eq!(orphans(&fixture, owner), [0; 0]);
         unsubscribe(&mut fixture, owner, 5);
         fixture.settle();
         assert!(fixture.storage.ledgers.is_empty());
@@ -317,5 +317,5 @@ fn cursor_cleanup_is_retried_at_the_next_list_write() {
     // The first entry creates a ledger, which forces a list write.
     append(&mut fixture, owner, 4);
     fixture.settle();
-    assert_eq!(orphans(&fixture, owner), []);
+    assert_eq!(orphans(&fixture, owner), [0; 0]);
 }

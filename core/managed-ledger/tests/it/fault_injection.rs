@@ -490,7 +490,7 @@ impl Scenario {
 fn no_confirmed_data_is_lost_under_faults() {
     let mut lost = 0;
     let mut confirmed = 0;
-    for seed in 0..1500 {
+    for seed in 0..1800 {
         let mut scenario = Scenario::new(seed);
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| scenario.run()));
         if let Err(panic) = outcome {

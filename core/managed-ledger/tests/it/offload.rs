@@ -130,6 +130,7 @@ impl World {
                 }
             }
             OffloadRequest::Read { .. } => panic!("reads are the driver's"),
+            OffloadRequest::Find { .. } => panic!("the simulator covers restores"),
         }
         let reply = StoreReply::Offload(OffloadReply::Done { op_id, result });
         self.fixture.deliver(owner, reply);

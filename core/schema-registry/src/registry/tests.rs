@@ -193,6 +193,15 @@ impl Fixture {
             ..Stat::created(WallTime(0), false)
         };
         match request {
+            MetadataRequest::OnlyIf { conditions, change } => {
+                for condition in conditions {
+                    let hulse_model::metadata::Condition::Key(path, expect) = condition else {
+                        panic!("{condition:?}")
+                    };
+                    check_expect(path, *expect, self.nodes.get(path).map(|it| it.1))?;
+                }
+                self.execute_metadata(change, false)
+            }
             MetadataRequest::Get { .. } => {
                 let found = self.nodes.get(&path).cloned();
                 let result = Ok(found.map(|(value, version)| (value, stat(version))));

@@ -1,5 +1,5 @@
-//! Markers of replicated subscriptions in SEND. They create subscriptions and acknowledge their
-//! messages, so the permission to produce is not enough.
+//! Markers in SEND. Those of replicated subscriptions create subscriptions and acknowledge their
+//! messages, so the permission to produce is not enough. Only a topic itself records commits.
 
 use crate::authorization::{Action, Resource};
 use crate::session::Session;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hulse_model::ProducerId;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::peek::MetadataPeek;
-use hulse_pulsar_wire::proto::MessageMetadata;
+use hulse_pulsar_wire::proto::{MarkerType, MessageMetadata};
 use hulse_pulsar_wire::replication::{is_replication_marker, origin};
 
 /// The `replicate_to` value with which clients keep a message in its cluster.
@@ -21,12 +21,16 @@ pub(super) fn replace_if_forbidden(
     metadata: &MetadataPeek<'_>,
     encoded: &[u8],
 ) -> Option<Bytes> {
-    metadata
-        .marker_type
-        .filter(|kind| is_replication_marker(*kind))?;
-    let topic = &session.producers.get(producer_id)?.topic;
-    let allowed = session.authorize(Action::WriteMarkers, Resource::Topic(topic));
-    allowed.err()?;
+    let kind = metadata.marker_type?;
+    if kind != MarkerType::TxnCommit as i32 {
+        let producer = session
+            .producers
+            .get(producer_id)
+            .filter(|_| is_replication_marker(kind))?;
+        session
+            .authorize(Action::WriteMarkers, Resource::Topic(&producer.topic))
+            .err()?;
+    }
     let empty = MessageMetadata {
         producer_name: Some(metadata.producer_name.to_owned()),
         sequence_id: Some(metadata.sequence_id),

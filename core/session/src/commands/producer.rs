@@ -168,6 +168,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
             .filter(|_| access_mode != AccessMode::Shared),
         encrypted: command.encrypted(),
         is_schema_checked: carries_dead_letters,
+        prepared_at: None,
         is_redrive: command
             .metadata
             .iter()

@@ -52,6 +52,10 @@ struct Watch {
     /// Whether the topic may be created, until it has been found.
     may_create: bool,
     partitions: Option<u32>,
+    /// 0 until the topic is known to exist.
+    incarnation: u64,
+    /// The topic was deleted and created again, so the client may have given up its segments.
+    is_recreated: bool,
     /// A stream consumer's rank, and the size of its group.
     rank: Option<(u32, u32)>,
     /// The client has not been told of the last change.
@@ -122,6 +126,8 @@ fn new_watch(
         finding: None,
         may_create: true,
         partitions: None,
+        incarnation: 0,
+        is_recreated: false,
         rank: None,
         is_stale: true,
     };
@@ -217,6 +223,18 @@ fn find_partitions(session: &mut Session, ctx: &mut Context<'_>, id: WatchId) {
     );
 }
 
+/// Call before [`on_partitions`], for any topic that was found.
+pub(crate) fn on_incarnation(session: &mut Session, op_id: OpId, incarnation: u64) {
+    if let Some(PendingRequest::Segments { id, .. }) = session.pending.get(op_id)
+        && let Some(watch) = session.segment_watches.by_id.get_mut(id)
+        && incarnation != 0
+    {
+        watch.is_recreated |= ![0, incarnation].contains(&watch.incarnation);
+        watch.is_stale |= watch.is_recreated;
+        watch.incarnation = incarnation;
+    }
+}
+
 pub(crate) fn on_partitions(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -285,6 +303,13 @@ fn notify(session: &mut Session, ctx: &mut Context<'_>, id: WatchId) {
     else {
         return;
     };
+    let update = |id, assignment| {
+        Cmd::ScalableTopicAssignmentUpdate(CommandScalableTopicAssignmentUpdate {
+            consumer_id: Some(id),
+            assignment,
+        })
+    };
+    let mut revocation = None;
     let command = match (id, watch.partitions, watch.rank) {
         (WatchId::Layout(id), Some(count), _) => {
             segments::layout(id, &watch.topic, count, ctx.now.wall)
@@ -292,10 +317,13 @@ fn notify(session: &mut Session, ctx: &mut Context<'_>, id: WatchId) {
         (WatchId::Consumer(id), Some(count), Some(rank)) => {
             let assignment = Some(segments::assignment(&watch.topic, count, rank));
             match watch.request_id.take() {
-                None => Cmd::ScalableTopicAssignmentUpdate(CommandScalableTopicAssignmentUpdate {
-                    consumer_id: Some(id),
-                    assignment,
-                }),
+                None => {
+                    // Expectation: the client subscribes only to segments that it did not have.
+                    revocation = watch
+                        .is_recreated
+                        .then(|| update(id, Some(segments::none())));
+                    update(id, assignment)
+                }
                 request_id => {
                     Cmd::ScalableTopicSubscribeResponse(CommandScalableTopicSubscribeResponse {
                         request_id,
@@ -307,8 +335,10 @@ fn notify(session: &mut Session, ctx: &mut Context<'_>, id: WatchId) {
         }
         _ => return,
     };
-    watch.is_stale = false;
-    session.send(ctx, command);
+    (watch.is_stale, watch.is_recreated) = (false, false);
+    for command in revocation.into_iter().chain([command]) {
+        session.send(ctx, command);
+    }
 }
 
 pub(crate) fn refresh_if_due(session: &mut Session, ctx: &mut Context<'_>) {

@@ -16,7 +16,7 @@ use hulse_events::{
     AddConsumer, AddProducer, BrokerError, CompatibilityStrategy, ErrorCode, SchemaData,
     SchemaPurpose, SchemaRequest, TopicCommand, VersionedSchema, schema_owner,
 };
-use hulse_model::TopicName;
+use hulse_model::{Instant, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     CommandGetOrCreateSchema, CommandGetOrCreateSchemaResponse, CommandGetSchema,
@@ -112,15 +112,20 @@ pub(crate) fn on_check_required(
 pub(crate) fn on_prepared(
     session: &mut Session,
     ctx: &mut Context<'_>,
-    op_id: OpId,
+    (op_id, at): (OpId, Option<Instant>),
     is_unused: Result<bool, BrokerError>,
     may_register: bool,
     is_enforced: bool,
     strategy: Option<CompatibilityStrategy>,
 ) {
-    let Some(check) = session.schema_checks.get(&op_id) else {
+    let Some(check) = session.schema_checks.get_mut(&op_id) else {
         return session.counters.events_dropped += 1;
     };
+    match check {
+        SchemaCheck::Producer(_, add, _) => add.prepared_at = at,
+        SchemaCheck::Consumer(_, add, _) => add.prepared_at = at,
+        SchemaCheck::Create(..) => {}
+    }
     let is_enforced = is_enforced || session.settings.schema_validation_enforced;
     if matches!(check, SchemaCheck::Create(_, None)) && !is_enforced {
         return respond_to_get_or_create(session, ctx, op_id, is_unused.map(|_| None));

@@ -231,6 +231,7 @@ fn add_consumer(
             .start_message_rollback_duration_sec
             .filter(|seconds| *seconds > 0 && i64::try_from(*seconds).is_ok()),
         force_topic_creation: command.force_topic_creation(),
+        prepared_at: None,
         // -1 means no epoch.
         epoch: command
             .consumer_epoch

@@ -66,7 +66,7 @@ impl Fixture {
 
     fn reply_to(&mut self, request: LogRequest) -> Option<LogReply> {
         Some(match request {
-            LogRequest::Open { .. } => LogReply::Opened {
+            LogRequest::Open { .. } | LogRequest::OpenToDelete => LogReply::Opened {
                 entry_ranges: (self.entries > 0)
                     .then_some((1, self.entries - 1))
                     .into_iter()

@@ -8,13 +8,9 @@ use crate::dispatch::resume_point::ResumePoint;
 use crate::properties::TopicProperties;
 use hulse_cursor::Cursor;
 use hulse_events::InitialPosition;
+use hulse_events::dead_letter::DEAD_LETTERS_PROPERTY;
 use hulse_model::Position;
 use std::time::Duration;
-
-/// Marks a topic that the broker has sent dead letters to, whatever its name. The value is `true`,
-/// or the position after which entries are retained (`7:3`) if a deleted subscription consumed the
-/// earlier ones.
-pub(crate) const DEAD_LETTERS_PROPERTY: &str = "hulse.dead-letters";
 
 impl Backlog {
     /// Restores the dead-letter mark and the retention position after the log is opened.

@@ -9,6 +9,7 @@ use super::{BacklogManager, BacklogView};
 use crate::context::{Context, PendingOp};
 use crate::dispatch::Cut;
 use crate::ledgers::time_search::publish_time;
+use crate::subscription::admin::is_replicated;
 use hulse_events::{
     BacklogQuota, BacklogQuotaPolicy, ErrorCode, LogError, LogRequest, StoredEntry,
 };
@@ -69,6 +70,32 @@ impl BacklogView<'_> {
             Some(true) => exceeded(age),
             Some(false) => QuotaStatus::Within,
             None => QuotaStatus::Unknown,
+        }
+    }
+
+    /// Like [`Self::quota_status`], for the entries of another site. A backlog that only other sites
+    /// may drain does not count, or two of them could refuse each other for good. Neither does one
+    /// that begins with a message which they must finish: later ones with its key can wait for it.
+    pub(crate) fn quota_status_for_relay(&self, now: WallTime) -> QuotaStatus {
+        let first = self
+            .backlog_start()
+            .and_then(|it| self.ledgers.entry_ranges().next_valid(it));
+        let message = first.and_then(|first| self.ledgers.chunks()?.message(first));
+        if message.is_some_and(|it| it.awaits_relay()) {
+            return QuotaStatus::Within;
+        }
+        let (local, quota) = (
+            self.quota_start_of(|it| !it.is_replicator() && !is_replicated(it.cursor())),
+            &self.config.settings.backlog_bytes,
+        );
+        let bytes = local.map_or(0, |start| {
+            self.ledgers
+                .sizes()
+                .bytes_after(start, self.ledgers.entry_ranges())
+        });
+        match local == self.quota_start() || quota.limit.is_some_and(|limit| bytes >= limit) {
+            true => self.quota_status(now),
+            false => QuotaStatus::Within,
         }
     }
 

@@ -428,11 +428,12 @@ impl Dispatcher {
 
     /// What is left although everything is acknowledged.
     pub fn find_leak(&self) -> Option<Leak> {
+        // A backlog that nobody consumes keeps its redelivery counts.
+        let (rows, cursor) = (self.outstanding.iter(), self.cursor());
+        let acked = rows.filter(|(position, _)| cursor.is_acked(*position));
+        let by_key = self.replay_entries() - self.outstanding.ready_count();
         let all = [
-            (
-                "outstanding messages",
-                self.outstanding.iter().count() + self.replay_entries(),
-            ),
+            ("outstanding messages", acked.count() + by_key),
             // A reader may be within one that the subscriptions have skipped.
             (
                 "begun messages",

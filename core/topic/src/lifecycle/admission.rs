@@ -9,7 +9,7 @@ use crate::context::{Caller, Context, broker_error};
 use crate::publish::admission::validate_producer;
 use crate::subscription::admission::{adapt_for_non_persistent, validate_consumer};
 use hulse_events::{AddConsumer, AddProducer, AdminOp, BrokerError, ErrorCode};
-use hulse_model::{RequestId, SessionId};
+use hulse_model::{Instant, RequestId, SessionId};
 
 impl Lifecycle {
     /// Handles PARTITIONED_METADATA and LOOKUP, which do not load the topic.
@@ -32,8 +32,7 @@ impl Lifecycle {
         may_create: bool,
         ctx: &mut Context<'_>,
     ) {
-        // A deletion before the client is added would also delete its schema.
-        self.retained.set_inactive_since(None);
+        self.retained.set_inactivity(None);
         let request = AdmissionRequest::Open {
             request_id,
             may_create,
@@ -55,9 +54,11 @@ impl Lifecycle {
             .is_some_and(|loaded| loaded.is_granting_to(client_key));
         let checked = match ctx.admissions.has_producer(client_key) || is_granting {
             true => Err(already_pending("Producer", add.producer_id)),
-            false => self.check_available(ctx.config).and_then(|()| {
-                validate_producer(&add).map_err(|(code, text)| broker_error(code, text))
-            }),
+            false => self
+                .check_prepared(add.prepared_at, ctx.config)
+                .and_then(|()| {
+                    validate_producer(&add).map_err(|(code, text)| broker_error(code, text))
+                }),
         };
         self.submit(session, AdmissionRequest::Producer(add), checked, ctx);
     }
@@ -73,7 +74,7 @@ impl Lifecycle {
         let checked = match ctx.admissions.has_consumer((session, add.consumer_id)) {
             true => Err(already_pending("Consumer", add.consumer_id)),
             false => self
-                .check_available(ctx.config)
+                .check_prepared(add.prepared_at, ctx.config)
                 .and_then(|()| validate_consumer(&add, ctx)),
         };
         self.submit(session, AdmissionRequest::Consumer(add), checked, ctx);
@@ -90,6 +91,9 @@ impl Lifecycle {
         let caller = Caller::admin(session, request_id);
         if let Err(error) = self.check_available(ctx.config) {
             return caller.respond(Err(error), ctx);
+        }
+        if let AdminOp::UnloadUnused { must_be_inactive } = *op {
+            return self.unload_unused(session, request_id, must_be_inactive, ctx);
         }
         let is_ready = self
             .loaded_mut()
@@ -117,6 +121,24 @@ impl Lifecycle {
             Ok(()),
             ctx,
         );
+    }
+
+    /// Also fails if the client's schema may have been checked against a topic that was deleted since.
+    fn check_prepared(
+        &self,
+        prepared_at: Option<Instant>,
+        config: &TopicConfig,
+    ) -> Result<(), BrokerError> {
+        self.check_available(config)?;
+        let is_reloaded = !self.is_open() || self.loaded_at > prepared_at;
+        if prepared_at.is_some() && is_reloaded && !config.is_non_persistent() {
+            let text = format!(
+                "{} was unloaded during the schema check; try again",
+                config.name
+            );
+            return Err(broker_error(ErrorCode::ServiceNotReady, text));
+        }
+        Ok(())
     }
 
     /// Fails if the topic's domain is disabled or the topic is being deleted.

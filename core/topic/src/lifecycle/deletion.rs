@@ -1,18 +1,19 @@
 //! Topic deletion: rejects new clients, disconnects existing ones and deletes the log.
 
+use super::loading::MAINTENANCE_RETRY_AFTER;
 use super::{Lifecycle, SHUTTING_DOWN_MESSAGE, State};
-use crate::TopicEffect;
-use crate::admission_queue::AdmissionQueue;
+use crate::admission_queue::{AdmissionQueue, AdmissionRequest};
 use crate::config::TopicConfig;
-use crate::context::{Context, broker_error};
-use crate::loaded::LoadedTopic;
-use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, SessionEvent};
+use crate::context::{Caller, Context, broker_error};
+use hulse_events::{
+    AdminOp, AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent,
+};
 use hulse_model::{RequestId, SessionId};
 
 /// A pending deletion request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicDeletion {
-    /// The admin request; `None` if the topic is deleted for inactivity.
+    /// The admin request; `None` if a partition is deleted for inactivity.
     caller: Option<(SessionId, RequestId)>,
     /// Delete even if the topic is in use or unreadable.
     force: bool,
@@ -45,7 +46,54 @@ impl Lifecycle {
         }
     }
 
-    /// Deletes a topic that is ready and has no clients.
+    /// Handles `UnloadUnused`. The next load sees that the topic is closing.
+    pub(super) fn unload_unused(
+        &mut self,
+        session: SessionId,
+        request_id: RequestId,
+        must_be_inactive: bool,
+        ctx: &mut Context<'_>,
+    ) {
+        let caller = Caller::admin(session, request_id);
+        if let Err(error) = self.check_deletable(ctx.config, ctx.admissions, false) {
+            return caller.respond(Err(error), ctx);
+        }
+        if must_be_inactive
+            && self
+                .retained
+                .inactivity()
+                .is_none_or(|it| it.reported_at.is_none())
+        {
+            return caller.reject(
+                ErrorCode::NotAllowedError,
+                "The topic is no longer inactive",
+                ctx,
+            );
+        }
+        match self.state {
+            State::Unloaded => caller.respond(Ok(AdminResult::Done), ctx),
+            State::Loaded(_) if self.is_open() => {
+                let (op, since) = (Box::new(AdminOp::Unload), ctx.now.instant);
+                self.submit(
+                    session,
+                    AdmissionRequest::Admin {
+                        request_id,
+                        op,
+                        since,
+                    },
+                    Ok(()),
+                    ctx,
+                );
+            }
+            _ => caller.reject(
+                ErrorCode::ServiceNotReady,
+                "The topic is being loaded or unloaded; try again",
+                ctx,
+            ),
+        }
+    }
+
+    /// Deletes a partition that is ready and has no clients.
     pub(super) fn delete_as_inactive(&mut self, ctx: &mut Context<'_>) {
         self.deletion = Some(Box::new(TopicDeletion {
             caller: None,
@@ -62,7 +110,6 @@ impl Lifecycle {
             return ctx.report(format!("{name}: cannot delete the inactive topic: {error}"));
         }
         ctx.report(format!("{name}: deleted by the inactive topic policy"));
-        ctx.effects.push(TopicEffect::DeletedAsInactive);
     }
 
     fn check_deletable(
@@ -86,7 +133,10 @@ impl Lifecycle {
             let text = "A transaction coordinator cannot be deleted while transactions are enabled";
             return Err(broker_error(ErrorCode::NotAllowedError, text));
         }
-        let clients = self.loaded().map_or(0, LoadedTopic::client_count) + admissions.len();
+        // Clients that wait for the log may be about to hear that the topic is being deleted.
+        let clients = self
+            .loaded()
+            .map_or(0, |it| it.client_count() + admissions.len());
         if clients > 0 && !force {
             let text = format!("Topic has {clients} connected producers/consumers");
             return Err(broker_error(ErrorCode::NotAllowedError, text));
@@ -114,6 +164,10 @@ impl Lifecycle {
     /// Handles a failure to open the log for deletion. The failure may be permanent, so `force`
     /// deletes the log without opening it.
     pub(super) fn on_open_for_deletion_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
+        // The load had begun before the deletion.
+        if matches!(error, LogError::BeingDeleted(_) | LogError::NoParent(_)) {
+            return self.open_for_deletion(ctx);
+        }
         let is_unreadable = matches!(error, LogError::Damaged(_) | LogError::Io(_));
         if is_unreadable
             && self
@@ -147,9 +201,13 @@ impl Lifecycle {
             return;
         }
         self.state = State::Unloaded;
+        // After a failure, a load completes a deletion that has begun.
+        self.maintenance_due = result
+            .is_err()
+            .then(|| ctx.now.instant.after(MAINTENANCE_RETRY_AFTER));
         if result.is_ok() {
             self.retained.reset_stats(ctx.shared);
-            self.maintenance_due = None;
+            ctx.end_load(None);
         }
         self.finish_deletion(result, ctx);
     }

@@ -4,8 +4,11 @@
 //! deleted. It is not stored: after a restart or a change of owner the whole period starts over.
 
 use super::Lifecycle;
+use super::loading::MAINTENANCE_RETRY_AFTER;
+use crate::TopicEffect;
 use crate::config::TopicConfig;
 use crate::context::Context;
+use crate::stats::unloaded::Inactivity;
 use hulse_model::Instant;
 
 impl Lifecycle {
@@ -18,15 +21,19 @@ impl Lifecycle {
             && !ctx.config.is_non_persistent()
             && ctx.admissions.is_empty()
             && loaded.is_inactive(ctx.config);
-        let since = self.retained.inactive_since().unwrap_or(ctx.now.instant);
+        let new = Inactivity {
+            since: ctx.now.instant,
+            reported_at: None,
+        };
+        let inactivity = self.retained.inactivity().unwrap_or(new);
         self.retained
-            .set_inactive_since(is_inactive.then_some(since));
+            .set_inactivity(is_inactive.then_some(inactivity));
     }
 
     /// When the topic will have been inactive for too long. As in Pulsar, one with entries is also
     /// kept for the retention time.
     pub(super) fn inactivity_end(&self, config: &TopicConfig) -> Option<Instant> {
-        let since = self.retained.inactive_since()?;
+        let Inactivity { since, reported_at } = self.retained.inactivity()?;
         let settings = &config.settings;
         let mut duration = settings
             .inactive_topics
@@ -35,7 +42,7 @@ impl Lifecycle {
         if !self.loaded()?.ledgers().entry_ranges().is_empty() {
             duration = duration.max(settings.retention_age?);
         }
-        Some(since.after(duration))
+        Some(since.after(duration)).max(reported_at.map(|at| at.after(MAINTENANCE_RETRY_AFTER)))
     }
 
     /// When to delete the topic. Operations in progress complete first.
@@ -50,8 +57,18 @@ impl Lifecycle {
             .deletion_deadline(ctx.config)
             .is_some_and(|at| at <= ctx.now.instant)
         {
-            self.retained.set_inactive_since(None);
-            self.delete_as_inactive(ctx);
+            // A partition is only its log. A topic also has schemas and policies, so the broker deletes it.
+            if ctx.config.name.partition().is_some() {
+                self.retained.set_inactivity(None);
+                return self.delete_as_inactive(ctx);
+            }
+            let reported_at = Some(ctx.now.instant);
+            let inactivity = self
+                .retained
+                .inactivity()
+                .map(|it| Inactivity { reported_at, ..it });
+            self.retained.set_inactivity(inactivity);
+            ctx.effects.push(TopicEffect::Inactive);
         }
     }
 }

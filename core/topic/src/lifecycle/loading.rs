@@ -57,7 +57,10 @@ impl Lifecycle {
             since: ctx.now.instant,
             existence_check: None,
         };
-        ctx.send_log_request(LogRequest::Open { create: false });
+        ctx.send_log_request(match self.deletion {
+            Some(_) => LogRequest::OpenToDelete,
+            None => LogRequest::Open { create: false },
+        });
     }
 
     /// Records when the log next needs maintenance, unless it is needed earlier.
@@ -155,8 +158,7 @@ impl Lifecycle {
     }
 
     /// A partition may be created exactly if its index is below the partition count. Without
-    /// partition metadata it is treated like any topic, except that a non-persistent one is never
-    /// created (both as in Pulsar).
+    /// partition metadata, the log refuses to create it.
     fn may_be_created(
         &self,
         config: &TopicConfig,
@@ -186,9 +188,9 @@ impl Lifecycle {
         loaded.restore(log, &mut self.retained, ctx);
         if !loaded.is_open() {
             // The stored state is invalid, so nothing is known about the subscriptions.
-            self.retained.set_inactive_since(None);
+            self.retained.set_inactivity(None);
         }
-        self.state = State::Loaded(loaded);
+        (self.state, self.loaded_at) = (State::Loaded(loaded), Some(ctx.now.instant));
     }
 
     pub(crate) fn on_open_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
@@ -202,6 +204,7 @@ impl Lifecycle {
         ) {
             self.retained.reset_stats(ctx.shared);
             self.maintenance_due = None;
+            ctx.end_load(None);
         }
         if self.deletion.is_some() {
             return self.on_open_for_deletion_failed(error, ctx);
@@ -220,8 +223,10 @@ impl Lifecycle {
         }
         let code = match error {
             LogError::NoSuchTopic(_) | LogError::NoSuchNamespace(_) => ErrorCode::TopicNotFound,
-            LogError::IsPartitioned(_) => ErrorCode::NotAllowedError,
-            LogError::Fenced(_) | LogError::Timeout(_) => ErrorCode::ServiceNotReady,
+            LogError::IsPartitioned(_) | LogError::NoParent(_) => ErrorCode::NotAllowedError,
+            LogError::BeingDeleted(_) | LogError::Fenced(_) | LogError::Timeout(_) => {
+                ErrorCode::ServiceNotReady
+            }
             LogError::Full(_)
             | LogError::SnapshotNeeded(_)
             | LogError::CursorTooLarge(_)
@@ -229,9 +234,13 @@ impl Lifecycle {
             | LogError::Io(_)
             | LogError::Terminated(_) => ErrorCode::PersistenceError,
         };
-        if !matches!(code, ErrorCode::TopicNotFound | ErrorCode::NotAllowedError) {
+        if !matches!(code, ErrorCode::TopicNotFound | ErrorCode::NotAllowedError)
+            && !matches!(error, LogError::BeingDeleted(_))
+        {
             ctx.report(format!("{}: cannot be opened: {error}", ctx.config.name));
         }
+        let problem = (code == ErrorCode::PersistenceError).then(|| error.to_string());
+        ctx.end_load(problem);
         self.reject_pending_admissions(code, &error.to_string(), ctx);
     }
 }

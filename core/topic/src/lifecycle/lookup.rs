@@ -2,9 +2,10 @@
 
 use crate::config::TopicConfig;
 use crate::context::{Context, broker_error};
+use hulse_events::dead_letter::is_dead_letter_or_retry_topic;
 use hulse_events::log::TopicExistence;
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, SessionEvent};
-use hulse_model::{RequestId, SessionId, TopicName};
+use hulse_model::{RequestId, SessionId};
 use std::collections::BTreeMap;
 
 /// A lookup waiting for the log's reply.
@@ -79,6 +80,7 @@ impl Lookups {
         else {
             return;
         };
+        let incarnation = result.as_ref().map_or(0, |it| it.incarnation);
         let event = match self.resolve_lookup(ctx.config, result, may_create, is_live) {
             Ok(LookupResult::ToCreate(partitions)) => SessionEvent::TopicNeedsCreation {
                 request_id,
@@ -87,6 +89,7 @@ impl Lookups {
             Ok(LookupResult::Exists(partitions)) => SessionEvent::TopicFound {
                 request_id,
                 partitions,
+                incarnation,
             },
             Err(error) => SessionEvent::TopicRejected { request_id, error },
         };
@@ -146,11 +149,4 @@ impl Lookups {
             format!("Topic {} not found", config.name),
         ))
     }
-}
-
-/// Expectation: clients create dead-letter and retry topics with these suffixes and assume that
-/// they are not partitioned.
-pub(crate) fn is_dead_letter_or_retry_topic(name: &TopicName) -> bool {
-    let name = name.base();
-    name.ends_with("-DLQ") || name.ends_with("-RETRY")
 }

@@ -89,7 +89,7 @@ impl LoadedTopic {
                     .report_transactions(&query, ctx.now.wall);
                 caller.respond(Ok(AdminResult::TxnReport(report)), ctx);
             }
-            AdminOp::Unload => self.unload(caller, ctx),
+            AdminOp::Unload | AdminOp::UnloadUnused { .. } => self.unload(caller, ctx),
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
             AdminOp::Compact => self.admin_compact(caller, ctx),
             AdminOp::Trim { ignore_retention } => {

@@ -58,6 +58,7 @@ impl LoadedTopic {
                 schema_validation_enforced: ctx.config.settings.schema_validation_enforced,
                 schema_updates_disabled: !ctx.config.settings.schema_updates_allowed,
                 schema_strategy: Some(ctx.config.settings.schema_strategy),
+                at: Some(ctx.now.instant),
             },
         );
     }

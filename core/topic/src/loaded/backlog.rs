@@ -2,6 +2,7 @@
 
 use super::LoadedTopic;
 use crate::admission_queue::WaitsFor;
+use crate::backlog::quota::QuotaStatus;
 use crate::context::Context;
 use hulse_events::{LogError, StoredEntry};
 use hulse_model::Position;
@@ -41,7 +42,14 @@ impl LoadedTopic {
     /// Closes producers once their pending publishes complete. They are rejected when they
     /// reconnect.
     fn disconnect_producers_for_quota(&mut self, reason: &str, ctx: &mut Context<'_>) {
-        let count = self.publisher.producer_count();
+        let for_relays = self
+            .backlog(ctx.config)
+            .quota_status_for_relay(ctx.now.wall);
+        let keys = match for_relays {
+            QuotaStatus::Within => self.publisher.local_producers(),
+            _ => self.publisher.producer_keys(),
+        };
+        let count = keys.len();
         if count == 0 {
             return;
         }
@@ -52,7 +60,7 @@ impl LoadedTopic {
         // Otherwise a producer waiting for exclusive access would be promoted and publish until the
         // next check.
         self.retry_admissions(|pending| pending.waits_for == WaitsFor::Exclusive, ctx);
-        self.disconnect_producers_gracefully(ctx);
+        self.disconnect_gracefully(keys, ctx);
     }
 
     /// Disconnects producers when the disk becomes nearly full, and admits waiting exclusive

@@ -10,6 +10,7 @@ use crate::lifecycle::termination::{TERMINATED_MESSAGE, reject_producers_as_term
 use crate::publish::admission::ProducerAdmission;
 use crate::publish::deduplication::DeduplicationChange;
 use crate::publish::failure::check_writes;
+use crate::publish::inbound::{is_puller, is_replicator};
 use hulse_events::{AddProducer, ErrorCode, InitialPosition, LogError, Publish, SessionEvent};
 use hulse_model::{Position, RequestId, SessionId};
 
@@ -45,7 +46,12 @@ impl LoadedTopic {
             enqueue_admission(session, request, WaitsFor::Subscription(name), ctx);
             return;
         }
-        let quota = self.backlog(ctx.config).quota_status(ctx.now.wall);
+        let quota = match is_replicator(&add) || add.name.as_deref().is_some_and(is_puller) {
+            true => self
+                .backlog(ctx.config)
+                .quota_status_for_relay(ctx.now.wall),
+            false => self.backlog(ctx.config).quota_status(ctx.now.wall),
+        };
         match self.publisher.evaluate_producer(
             &self.subscriptions,
             session,
@@ -202,7 +208,10 @@ impl LoadedTopic {
             self.admit_successor(&name, ctx);
         }
         match marker {
-            Some(entry) => self.on_marker_stored(&entry, position, ctx),
+            Some(entry) => {
+                self.on_outcomes_appended(&entry, Some(position), ctx);
+                self.on_marker_stored(&entry, position, ctx)
+            }
             None => Self::want_snapshot(ctx),
         }
         if !ctx.run_continues {
@@ -214,6 +223,10 @@ impl LoadedTopic {
     pub(super) fn on_append_failed(&mut self, op_id: u64, error: &LogError, ctx: &mut Context<'_>) {
         if let Some(append) = self.publisher.pop_pending_append(op_id, ctx) {
             self.record_append(append.transaction(), None, ctx);
+            append
+                .marker
+                .iter()
+                .for_each(|it| self.on_outcomes_appended(it, None, ctx));
             self.publisher.fail_append(&append, error, ctx);
             self.after_append_reply(ctx);
         }
@@ -264,8 +277,14 @@ impl LoadedTopic {
 
     /// Closes each producer once its pending appends complete.
     pub(super) fn disconnect_producers_gracefully(&mut self, ctx: &mut Context<'_>) {
-        self.publisher.drop_throttled(ctx);
-        for client_key in self.publisher.producer_keys() {
+        self.disconnect_gracefully(self.publisher.producer_keys(), ctx);
+    }
+
+    pub(super) fn disconnect_gracefully(&mut self, keys: Vec<ClientKey>, ctx: &mut Context<'_>) {
+        let closed = std::collections::BTreeSet::from_iter(&keys);
+        self.publisher
+            .drop_throttled_of(|key| closed.contains(&key), ctx);
+        for client_key in keys {
             self.publisher.begin_disconnect(client_key);
             self.finish_close_if_drained(client_key, ctx);
         }

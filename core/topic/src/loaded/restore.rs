@@ -33,6 +33,7 @@ impl LoadedTopic {
         retained: &mut RetainedStats,
         ctx: &mut Context<'_>,
     ) {
+        ctx.end_load(None);
         self.ledgers = log.ledgers;
         self.subscriptions.update_delivery_cutoff(ctx);
         self.subscriptions
@@ -86,7 +87,7 @@ impl LoadedTopic {
             dedup_cursors.first(),
             ctx,
         );
-        if retained.inactive_since().is_some() {
+        if retained.inactivity().is_some() {
             // They would create the remote topics again.
             self.replicator_pause = super::replicators::Pause::Paused;
         }
@@ -109,6 +110,7 @@ impl LoadedTopic {
 
         self.reject_pending_admissions(ErrorCode::PersistenceError, &text, ctx);
         ctx.report(text);
+        ctx.end_load(Some(problem.to_owned()));
         self.phase = Phase::Closing;
         ctx.send_log_request(LogRequest::Close);
     }

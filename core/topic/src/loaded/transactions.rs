@@ -12,7 +12,7 @@ use hulse_events::{
     AdminOp, AdminResult, ErrorCode, LogError, SavedCursor, SessionEvent, StoredEntry,
 };
 use hulse_model::{Instant, Position, SessionId};
-use hulse_transactions::{Buffer, Coordinator};
+use hulse_transactions::{Buffer, Coordinator, is_outcome_entry};
 use std::time::Duration;
 
 /// How soon an unloaded coordinator with transactions is loaded again.
@@ -33,7 +33,7 @@ impl LoadedTopic {
         if let Some(id) = coordinator_of(&ctx.config.name) {
             self.coordinator = Some(Box::new(Coordinator::restore(id, saved, skip_lost, ctx)?));
         } else {
-            let buffer = Buffer::restore(saved, self.ledgers.entry_ranges(), skip_lost, ctx)?;
+            let buffer = Buffer::restore(saved, self.ledgers.entry_ranges(), ctx)?;
             self.ledgers.set_buffer(buffer);
             self.participation();
         }
@@ -84,13 +84,13 @@ impl LoadedTopic {
             return;
         };
         if let Err(text) = buffer.on_read(result, damaged, skip, ranges, ctx) {
+            ctx.end_load(Some(text.clone()));
             let text = format!("{}: {text}", ctx.config.name);
             return self.reject_pending_admissions(ErrorCode::PersistenceError, &text, ctx);
         }
-        if !damaged.is_empty() {
-            self.subscriptions.skip_aborted_again();
-        }
         if !self.is_replaying() {
+            ctx.end_load(None);
+            self.subscriptions.skip_aborted_again();
             self.recover_transactions(ctx);
             self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
             self.retry_admissions(|pending| pending.waits_for == WaitsFor::Log, ctx);
@@ -167,6 +167,25 @@ impl LoadedTopic {
         }
     }
 
+    /// Handles the result of appending a marker, if that records outcomes.
+    pub(super) fn on_outcomes_appended(
+        &mut self,
+        marker: &[u8],
+        position: Option<Position>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some((buffer, _)) = self
+            .ledgers
+            .buffer_mut()
+            .filter(|_| is_outcome_entry(marker))
+        {
+            buffer.on_logged(position.is_some(), ctx);
+            position
+                .into_iter()
+                .for_each(|it| self.subscriptions.skip_marker(it, &self.ledgers));
+        }
+    }
+
     /// Call after each input while the log is open.
     pub(super) fn drive_transactions(&mut self, ctx: &mut Context<'_>) {
         if let Some(coordinator) = &mut self.coordinator {
@@ -189,6 +208,14 @@ impl LoadedTopic {
                 buffer.flush();
             }
             buffer.drive(ranges, ctx);
+            while let Some(entry) = buffer.next_outcome_entry(ranges, ctx) {
+                let is_blocked = self.publisher.is_fenced() || ctx.config.disk_is_full;
+                match (self.subscriptions.is_terminated(), is_blocked) {
+                    (false, false) => self.publisher.append_marker(entry, ctx),
+                    // A terminated log takes no entry, so only the records have its last commits.
+                    (is_terminated, _) => buffer.on_logged(is_terminated, ctx),
+                }
+            }
             participation.reply_if_stored(
                 |record, cursors| buffer.has_saved(record) && self.subscriptions.has_saved(cursors),
                 ctx,

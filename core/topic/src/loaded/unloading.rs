@@ -7,7 +7,8 @@ use crate::dispatch::dead_letters::{cancel_unsent_dead_letters, report_unconfirm
 use crate::stats::unloaded::RetainedStats;
 use crate::subscription::state::Subscription;
 use hulse_events::{AdminResult, ErrorCode, SessionEvent};
-use hulse_model::Instant;
+use hulse_model::{Instant, Position};
+use hulse_transactions::Buffer;
 
 impl LoadedTopic {
     /// Returns whether clients can be admitted now. Cancels an idle unload that is still draining.
@@ -50,10 +51,15 @@ impl LoadedTopic {
     }
 
     /// When the topic must be loaded again so that messages or subscriptions expire, or entries
-    /// are replicated, returned or abandoned.
+    /// are replicated, returned, abandoned or trimmed.
     pub(crate) fn next_check_while_unloaded(&self, ctx: &Context<'_>) -> Option<Instant> {
         let soon = ctx.now.instant.after(ctx.config.settings.idle_timeout);
+        // If their last writes have failed, these keep ledgers from being trimmed.
+        let is_behind = self.ledgers.buffer().is_some_and(Buffer::is_behind)
+            || (self.ledgers.chunks()).is_some_and(|it| it.trim_limit() < Position::LATEST)
+            || self.publisher.deduplication().is_behind();
         Instant::earliest(&[
+            is_behind.then_some(soon),
             self.backlog(ctx.config).next_check_while_unloaded(ctx),
             self.subscriptions.next_expiry(ctx),
             self.coordinator_due(ctx),

@@ -32,7 +32,7 @@ pub(crate) struct PendingAppend {
     skipped: Option<SkipReason>,
     /// What deduplication records once the entry is stored.
     identity: Option<EntryIdentity>,
-    /// The entry, if it is a marker of replicated subscriptions from a replicator or this broker.
+    /// The entry, if it is a marker of this broker, or one of replicated subscriptions.
     pub marker: Option<Box<Bytes>>,
     transaction: Option<Box<TxnUse>>,
     pub chunk: Option<Box<Chunk>>,
@@ -133,7 +133,7 @@ impl Publisher {
         self.enqueue(append, publish.entry, ctx)
     }
 
-    /// Appends a marker of replicated subscriptions that this broker has written.
+    /// Appends a marker that this broker has written.
     pub(crate) fn append_marker(&mut self, entry: Bytes, ctx: &mut Context<'_>) {
         let publish = Publish {
             is_chunk: false,
@@ -200,17 +200,19 @@ impl Publisher {
                     .as_ref()
                     .is_some_and(|it| matches!(it.sender(), Sender::Relay(_)))
             };
+            // Later messages may have overtaken an orphan, so its sequence id proves nothing.
+            let was_stored = verdict == Verdict::Unknown
+                && self.deduplication.has_accepted(&producer.name, publish);
             return match (error, verdict) {
                 (Some(error), _) => Err(error),
-                (None, Verdict::Orphan)
-                    if !is_relayed()
-                        && !self.deduplication.has_accepted(&producer.name, publish) =>
-                {
+                (None, Verdict::Orphan | Verdict::Unknown) if !is_relayed() && !was_stored => {
                     let text = "The chunk's message lacks an earlier chunk, or was abandoned because its chunks \
                                 came too far apart (hulse.chunkedMessageTimeoutSeconds); send it again";
                     Err(BrokerError::new(ErrorCode::NotAllowedError, text))
                 }
-                (None, Verdict::Duplicate | Verdict::Orphan) => Ok(DuplicateStatus::Duplicate),
+                (None, Verdict::Duplicate | Verdict::Orphan | Verdict::Unknown) => {
+                    Ok(DuplicateStatus::Duplicate)
+                }
                 (None, Verdict::New | Verdict::Next) => {
                     Ok(self.deduplication.check_duplicate(&producer.name, publish))
                 }
@@ -223,7 +225,7 @@ impl Publisher {
         if let Some((first, second)) = replicator.receipt_ids(&replicated, publish.sequence_id) {
             (append.sequence_id, append.highest_sequence_id) = (first, Some(second));
         }
-        if matches!(verdict, Verdict::Duplicate | Verdict::Orphan) {
+        if !matches!(verdict, Verdict::New | Verdict::Next) {
             return Ok(DuplicateStatus::Duplicate);
         }
         append.marker = replicated.is_marker().then(|| Box::new(entry.clone()));

@@ -70,6 +70,14 @@ impl Publisher {
         unencrypted.map(|producer| producer.client_key).collect()
     }
 
+    /// The producers that relay no entries of another site.
+    pub(crate) fn local_producers(&self) -> Vec<ClientKey> {
+        let local = self.producers.iter().filter(|it| {
+            !it.held.is_empty() || it.replicator.is_none() && !super::inbound::is_puller(&it.name)
+        });
+        local.map(|producer| producer.client_key).collect()
+    }
+
     /// The producers without pending publishes.
     pub(crate) fn idle_producers(&self) -> Vec<ClientKey> {
         let idle = self

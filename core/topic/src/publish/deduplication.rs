@@ -16,7 +16,7 @@ mod sequences;
 mod snapshots;
 pub(super) mod sources;
 
-use super::inbound::ReplicatedEntry;
+use super::inbound::{ReplicatedEntry, is_puller};
 use crate::admission_queue::WaitsFor;
 use crate::config::TopicConfig;
 use crate::context::Context;
@@ -130,6 +130,22 @@ impl Deduplication {
         if self.state == State::Disabled {
             return DuplicateStatus::New(None);
         }
+        let pulled = is_puller(name)
+            .then(|| ReplicatedEntry::parse(&publish.entry))
+            .flatten();
+        if let Some((source, mark)) = pulled
+            .filter(ReplicatedEntry::is_pulled)
+            .and_then(|it| it.source())
+        {
+            // Older versions tracked it like any producer.
+            let is_known =
+                !self.sequences.sources_mut().contains(source) && self.has_accepted(name, publish);
+            return if is_known {
+                DuplicateStatus::Duplicate
+            } else {
+                self.check_source(source, mark)
+            };
+        }
         let ids = (publish.sequence_id, publish.highest_sequence_id);
         self.check_sequence(name, ids, &publish.entry)
     }
@@ -148,12 +164,7 @@ impl Deduplication {
             return DuplicateStatus::New(None);
         }
         if let Some((cluster, mark)) = replicated.source() {
-            return match self.sequences.sources_mut().try_push(cluster, mark) {
-                Some(cluster) => {
-                    DuplicateStatus::New(Some(EntryIdentity::Source(Box::new((cluster, mark)))))
-                }
-                None => DuplicateStatus::Duplicate,
-            };
+            return self.check_source(cluster, mark);
         }
         let ids = (metadata.sequence_id, metadata.highest_sequence_id);
         let status = self.check_sequence(metadata.producer_name, ids, entry);
@@ -161,6 +172,13 @@ impl Deduplication {
             self.on_producer_removed(metadata.producer_name, now);
         }
         status
+    }
+
+    fn check_source(&mut self, source: &str, mark: SourceMark) -> DuplicateStatus {
+        match self.sequences.sources_mut().try_push(source, mark) {
+            Some(name) => DuplicateStatus::New(Some(EntryIdentity::Source(Box::new((name, mark))))),
+            None => DuplicateStatus::Duplicate,
+        }
     }
 
     fn check_sequence(

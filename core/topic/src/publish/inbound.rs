@@ -2,6 +2,7 @@
 //! `pulsar.repl.`.
 
 use super::deduplication::sources::SourceMark;
+use hulse_events::replication::EDGE_REMOTE;
 use hulse_events::{AddProducer, BrokerError, ErrorCode};
 use hulse_model::Instant;
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -18,6 +19,11 @@ const HOLD_AFTER_REJECTION: Duration = Duration::from_secs(30);
 /// Whether a producer is the replicator of another cluster.
 pub(crate) fn is_replicator(add: &AddProducer) -> bool {
     add.name.as_deref().and_then(source_cluster).is_some()
+}
+
+/// Whether a producer has a name like the edge link's for pulling: `EDGE@TOPIC`.
+pub(crate) fn is_puller(name: &str) -> bool {
+    name.contains("@persistent://")
 }
 
 /// The metadata of a replicated entry.
@@ -42,11 +48,23 @@ impl<'a> ReplicatedEntry<'a> {
 
     /// The source cluster and the entry's place there, if the entry states both.
     pub fn source(&self) -> Option<(&'a str, SourceMark)> {
-        let mark = SourceMark {
-            position: self.origin.position?,
-            published_ms: self.metadata.publish_time_ms,
+        let (source, position) = match self.is_pulled() {
+            true => (self.metadata.producer_name, (0, self.metadata.sequence_id)),
+            false => (self.origin.cluster?, self.origin.position?),
         };
-        Some((self.origin.cluster?, mark))
+        let published_ms = self.metadata.publish_time_ms;
+        Some((
+            source,
+            SourceMark {
+                position,
+                published_ms,
+            },
+        ))
+    }
+
+    /// The edge link names its producer after the service's topic, and numbers entries by their positions.
+    pub fn is_pulled(&self) -> bool {
+        self.origin.cluster == Some(EDGE_REMOTE) && is_puller(self.metadata.producer_name)
     }
 }
 

@@ -67,8 +67,22 @@ impl Publisher {
 
     /// Drops all throttled and held publishes. Their producers must be disconnected.
     pub(crate) fn drop_throttled(&mut self, ctx: &mut Context<'_>) {
+        self.drop_throttled_of(|_| true, ctx);
+    }
+
+    /// The same for some producers, which must include all that use transactions.
+    pub(crate) fn drop_throttled_of(
+        &mut self,
+        is_closed: impl Fn(ClientKey) -> bool,
+        ctx: &mut Context<'_>,
+    ) {
         self.drop_held(ctx);
-        for ThrottledPublish { client_key, .. } in std::mem::take(&mut self.producers.throttled) {
+        for throttled in std::mem::take(&mut self.producers.throttled) {
+            let client_key = throttled.client_key;
+            if !is_closed(client_key) {
+                self.producers.throttled.push_back(throttled);
+                continue;
+            }
             let (session, producer_id) = client_key;
             ctx.send_event(session, SessionEvent::Dropped { producer_id });
             if let Some(producer) = self.producers.get_mut(client_key) {

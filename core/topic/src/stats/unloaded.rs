@@ -28,8 +28,16 @@ pub struct UnloadedStats {
     compaction: Option<Box<CompactionStats>>,
     snapshots: Option<Box<SnapshotStats>>,
     bytes_stored: u64,
-    inactive_since: Option<Instant>,
+    inactivity: Option<Inactivity>,
     subscriptions: Option<Box<UnloadedSubscriptions>>,
+}
+
+/// A period in which the inactive topic policy has applied.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Inactivity {
+    pub since: Instant,
+    /// When the topic last asked for its deletion.
+    pub reported_at: Option<Instant>,
 }
 
 /// The durable subscriptions as of the last time the log was open.
@@ -80,8 +88,7 @@ pub(crate) struct TopicTotals {
 #[derive(Debug, Default)]
 pub(crate) struct RetainedStats {
     bytes_stored: u64,
-    /// Since when the inactive topic policy has applied.
-    inactive_since: Option<Instant>,
+    inactivity: Option<Inactivity>,
     /// `None` once the subscriptions are restored.
     subscriptions: Option<Box<UnloadedSubscriptions>>,
 }
@@ -100,12 +107,12 @@ impl RetainedStats {
         self.bytes_stored = bytes;
     }
 
-    pub(crate) fn inactive_since(&self) -> Option<Instant> {
-        self.inactive_since
+    pub(crate) fn inactivity(&self) -> Option<Inactivity> {
+        self.inactivity
     }
 
-    pub(crate) fn set_inactive_since(&mut self, since: Option<Instant>) {
-        self.inactive_since = since;
+    pub(crate) fn set_inactivity(&mut self, inactivity: Option<Inactivity>) {
+        self.inactivity = inactivity;
     }
 
     /// Call when the topic is unloaded. Returns `None` if all values are zero or the topic is
@@ -127,7 +134,7 @@ impl RetainedStats {
                 })
             }),
             bytes_stored: self.bytes_stored,
-            inactive_since: self.inactive_since,
+            inactivity: self.inactivity,
             subscriptions: self.subscriptions.take(),
         };
         let has_data = unloaded_stats.totals != TopicTotals::default()
@@ -135,7 +142,7 @@ impl RetainedStats {
             || unloaded_stats.offload.is_some()
             || unloaded_stats.compaction.is_some()
             || unloaded_stats.bytes_stored > 0
-            || unloaded_stats.inactive_since.is_some()
+            || unloaded_stats.inactivity.is_some()
             || unloaded_stats
                 .subscriptions
                 .as_ref()
@@ -159,7 +166,7 @@ impl RetainedStats {
         shared.snapshots =
             (unloaded_stats.snapshots).map(|stats| Box::new(SnapshotController::restored(*stats)));
         self.bytes_stored = unloaded_stats.bytes_stored;
-        self.inactive_since = unloaded_stats.inactive_since;
+        self.inactivity = unloaded_stats.inactivity;
         self.subscriptions = unloaded_stats.subscriptions;
     }
 

@@ -12,7 +12,7 @@ use crate::ledgers::Ledgers;
 use crate::transactions::refuse_ack;
 use hulse_cursor::PositionSet;
 use hulse_events::transactions::{TxnAck, TxnId};
-use hulse_model::SessionId;
+use hulse_model::{Position, SessionId};
 use std::sync::Arc;
 
 /// The number of writes after which each cursor has stored its present state.
@@ -115,6 +115,19 @@ impl Subscriptions {
             });
         }
         self.drive_subscriptions(ledgers, ctx);
+    }
+
+    /// Keeps an entry that is no message out of the backlogs.
+    pub(crate) fn skip_marker(&mut self, position: Position, ledgers: &Ledgers) {
+        for subscription in self.by_name.values_mut().filter(|it| !it.is_halted()) {
+            // It has just been stored.
+            _ = subscription.dispatcher.cursor_mut().ack(
+                ledgers.entry_ranges(),
+                position,
+                None,
+                None,
+            );
+        }
     }
 
     /// Call when entries are abandoned, or count as aborted for another reason than an outcome.

@@ -25,6 +25,7 @@ pub struct Fixture {
     /// Pending requests to the dead-letter producer.
     pub dead_letter_requests: Vec<DeadLetterRequest>,
     /// How often the topic cancelled its unsent dead letters.
+    pub inactive_reports: u32,
     pub dead_letter_cancels: u32,
     pub reports: Vec<String>,
     pub replicator_requests: Vec<hulse_events::replication::ReplicatorRequest>,
@@ -63,6 +64,7 @@ impl Fixture {
             next_deadline: None,
             unload_count: 0,
             dead_letter_requests: Vec::new(),
+            inactive_reports: 0,
             dead_letter_cancels: 0,
             reports: Vec::new(),
             replicator_requests: Vec::new(),
@@ -162,7 +164,8 @@ impl Fixture {
                 TopicEffect::DeadLetterRequest(request) => self.dead_letter_requests.push(*request),
                 TopicEffect::CancelDeadLetters => self.dead_letter_cancels += 1,
                 TopicEffect::Unloaded { .. } => self.unload_count += 1,
-                TopicEffect::DeletedAsInactive => {}
+                TopicEffect::LoadEnded(_) => {}
+                TopicEffect::Inactive => self.inactive_reports += 1,
                 TopicEffect::Replicator(request) => self.replicator_requests.push(*request),
                 TopicEffect::Call(_) => unreachable!("the shard's tests cover transactions"),
                 TopicEffect::Report { text } => self.reports.push(text),

@@ -1,7 +1,7 @@
 //! Inactive topics and expiring subscriptions while the topic is loaded. The shard's tests cover
 //! unloaded topics.
 
-use super::admin_ops::assert_done;
+use super::admin_ops::{assert_done, outcome, submit};
 use super::fixture::{Fixture, at};
 use crate::TopicSettings;
 use hulse_events::InactiveTopicMode::{NoSubscriptions, SubscriptionsCaughtUp};
@@ -41,15 +41,21 @@ fn publish_and_leave(fixture: &mut Fixture, count: u64) {
 #[track_caller]
 fn assert_deleted_after(fixture: &mut Fixture, millis: u64) {
     fixture.advance(millis - 1);
-    assert!(fixture.log.existence.exists, "deleted too early");
+    assert_eq!(fixture.inactive_reports, 0, "reported too early");
     fixture.advance(1);
-    assert!(!fixture.log.existence.exists, "not deleted");
+    assert_eq!(fixture.inactive_reports, 1);
+    assert_done(
+        fixture,
+        AdminOp::UnloadUnused {
+            must_be_inactive: true,
+        },
+    );
 }
 
 #[track_caller]
 fn assert_kept(fixture: &mut Fixture) {
     fixture.advance(60 * MINUTE);
-    assert!(fixture.log.existence.exists);
+    assert_eq!(fixture.inactive_reports, 0);
 }
 
 #[test]
@@ -74,10 +80,6 @@ fn a_topic_is_deleted_once_it_has_had_no_producer_or_subscription() {
     fixture.advance(MINUTE);
     publish_and_leave(&mut fixture, 0);
     assert_deleted_after(&mut fixture, 2 * MINUTE);
-    assert_eq!(
-        fixture.reports,
-        ["persistent://public/default/t: deleted by the inactive topic policy"]
-    );
 }
 
 #[test]
@@ -139,6 +141,36 @@ fn a_client_has_time_to_connect_after_its_schema_check() {
         },
     );
     assert_deleted_after(&mut fixture, MINUTE);
+}
+
+#[test]
+fn a_topic_that_was_used_since_its_report_is_not_closed() {
+    let mut fixture = deleting(NoSubscriptions);
+    publish_and_leave(&mut fixture, 0);
+    fixture.advance(2 * MINUTE);
+    assert_eq!(fixture.inactive_reports, 1);
+    publish_and_leave(&mut fixture, 1);
+    submit(
+        &mut fixture,
+        AdminOp::UnloadUnused {
+            must_be_inactive: true,
+        },
+    );
+    assert_eq!(
+        outcome(&mut fixture),
+        Err(hulse_events::ErrorCode::NotAllowedError)
+    );
+}
+
+#[test]
+fn an_inactive_partition_deletes_its_log() {
+    let mut fixture = staying_loaded("t-partition-0", |settings| {
+        settings.inactive_topics = after_two_minutes(NoSubscriptions)
+    });
+    fixture.log.existence.partitions = Some(1);
+    publish_and_leave(&mut fixture, 0);
+    fixture.advance(2 * MINUTE);
+    assert!(!fixture.log.existence.exists);
 }
 
 #[test]

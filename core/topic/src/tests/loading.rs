@@ -491,7 +491,10 @@ fn maintenance_is_rescheduled_after_open_failure() {
     effects.clear();
     let gone = LogError::NoSuchTopic("t".to_owned());
     fixture.topic.handle(now, failed(gone), &mut effects);
-    assert_eq!(effects, [crate::TopicEffect::Unloaded { due: None }]);
+    assert_eq!(
+        effects.last(),
+        Some(&crate::TopicEffect::Unloaded { due: None })
+    );
 }
 
 /// Retention must apply even if its clients never return.

@@ -103,6 +103,7 @@ impl MemoryLog {
                 LogReply::Found { op_id, result }
             }
             LogRequest::Open { create } => self.open(create),
+            LogRequest::OpenToDelete => self.open(false),
             LogRequest::Append {
                 op_id,
                 body,

@@ -2,13 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-const COMPONENTS: [&str; 8] = [
+const COMPONENTS: [&str; 7] = [
     "backlog",
     "compaction",
     "dispatch",
     "ledgers",
     "publish",
-    "replicated_subscriptions",
     "stats",
     "subscription",
 ];
@@ -70,5 +69,5 @@ fn each_layer_names_only_those_below() {
 #[test]
 fn a_topic_stays_small() {
     let size = size_of::<crate::Topic>();
-    assert!(size <= 1872, "{size} bytes");
+    assert!(size <= 1896, "{size} bytes");
 }

@@ -17,6 +17,7 @@ fn find(fixture: &mut Fixture, may_create: bool) -> SessionEvent {
 
 fn found(partitions: u32) -> SessionEvent {
     SessionEvent::TopicFound {
+        incarnation: 0,
         request_id: 5,
         partitions,
     }

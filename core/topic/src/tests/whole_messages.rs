@@ -258,6 +258,33 @@ fn an_incomplete_message_does_not_fill_the_quota() {
 }
 
 #[test]
+fn a_full_quota_admits_the_replicator_of_an_incomplete_message_that_is_next() {
+    let mut fixture = Fixture::with(|settings| {
+        settings.backlog_bytes = BacklogQuota {
+            limit: Some(1000),
+            policy: BacklogQuotaPolicy::ProducerException,
+        }
+    });
+    fixture.consumer(7, 1, KeyShared);
+    connect_replicator(&mut fixture, 900, "east", false);
+    for entry in [
+        chunk_entry("A", 0, 2),
+        sized_chunk_entry("B", 0, 2, 5000),
+        chunk_entry("B", 1, 2),
+    ] {
+        let entry = changed(&entry, |it| it.replicated_from = Some("east".to_owned()));
+        send(&mut fixture, entry).unwrap();
+    }
+    fixture.send(900, TopicCommand::SessionClosed);
+    fixture.producer(3, 1, None);
+    assert_eq!(
+        code(&fixture.take_events_for(3)[0]),
+        Some(ErrorCode::ProducerBlockedQuotaExceededException)
+    );
+    connect_replicator(&mut fixture, 901, "east", false);
+}
+
+#[test]
 fn a_seek_or_a_reader_begins_with_the_messages_that_it_would_cut() {
     let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 C0 B1 C1");
     let target = SeekTarget::Id(at(3), None);
@@ -443,6 +470,17 @@ fn an_abandoned_message_stays_so_and_its_producer_is_told() {
         publish(&mut fixture, "A0 A1");
         assert_eq!(drain(&mut fixture).len(), 4, "{how}");
     }
+}
+
+#[test]
+fn a_chunk_of_an_abandoned_message_is_no_duplicate_of_later_messages() {
+    let mut fixture = Fixture::with(|settings| settings.deduplication.is_enabled = true);
+    fixture.producer(900, 1, Some("p"));
+    publish(&mut fixture, "A0");
+    fixture.advance(300_000);
+    fixture.publish(900, 1, 1);
+    let error = send(&mut fixture, chunk_entry("A", 1, 2)).unwrap_err();
+    assert!(error.contains("abandoned"), "{error}");
 }
 
 #[test]

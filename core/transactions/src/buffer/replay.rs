@@ -1,6 +1,7 @@
 //! Reads the entries after a buffer's last record, and hides aborted ones from other reads.
 
 use super::Buffer;
+use super::outcomes::{Outcomes, Summary};
 use crate::Host;
 use hulse_cursor::EntryRanges;
 use hulse_events::log::OpId;
@@ -21,6 +22,15 @@ pub(super) struct Replay {
     read: Option<OpId>,
     retry_at: Option<Instant>,
     has_failed: bool,
+}
+
+/// A replay that replaces the records. None is written until it ends.
+#[derive(Debug)]
+pub(super) struct Rebuild {
+    /// What the records say, if the replay has started before them.
+    pub recorded: Option<Summary>,
+    /// Lost records may be an older version's, which were the only ones with the commits.
+    pub may_lack_commits: bool,
 }
 
 impl Replay {
@@ -76,18 +86,22 @@ impl Buffer {
                 format!("entry {first} is damaged. To skip it, set autoSkipNonRecoverableData=true")
             }
             (Ok(entries), _) => {
-                for entry in &entries {
-                    self.entries.add(entry.position, transaction_of(entry));
-                }
+                entries
+                    .iter()
+                    .for_each(|entry| self.replay_entry(entry, ranges));
                 for position in damaged {
                     host.warn(format!("entry {position} is damaged and counts as aborted"));
                     self.entries.add_damaged(*position);
                 }
                 let has_more =
                     entries.len() + damaged.len() > 0 && ranges.last() > Some(self.entries.last());
-                self.replay = has_more.then(Replay::default);
-                self.save_later(host);
-                return Ok(());
+                if has_more || self.finish_rebuild(skip_damaged, ranges) {
+                    self.replay = has_more.then(Replay::default);
+                    self.save_later(host);
+                    return Ok(());
+                }
+                "an older version has kept their outcomes in a ledger that is lost. To go on, and treat \
+                 transactions with an unknown outcome as aborted, set autoSkipNonRecoverableData=true".to_owned()
             }
         };
         let text = format!("transactions cannot be recovered: {cause}");
@@ -101,6 +115,40 @@ impl Buffer {
             host.warn(text.clone());
         }
         Err(text)
+    }
+
+    fn replay_entry(&mut self, entry: &StoredEntry, ranges: &EntryRanges) {
+        if entry.position <= self.entries.last() {
+            return;
+        }
+        self.entries.add(entry.position, transaction_of(entry));
+        if let Some(outcomes) = Outcomes::decode(&entry.body) {
+            self.entries.replay(outcomes, ranges);
+            self.rebuild
+                .iter_mut()
+                .for_each(|it| it.may_lack_commits = false);
+        }
+    }
+
+    /// Returns false if that could drop committed entries.
+    fn finish_rebuild(&mut self, skip_lost: bool, ranges: &EntryRanges) -> bool {
+        let Some(rebuild) = &mut self.rebuild else {
+            return true;
+        };
+        let summary = rebuild.recorded.take();
+        self.entries.replay(
+            Outcomes {
+                summary,
+                ..Outcomes::default()
+            },
+            ranges,
+        );
+        if rebuild.may_lack_commits && self.entries.open().len() > 0 && !skip_lost {
+            return false;
+        }
+        self.rebuild = None;
+        self.journal.reset();
+        true
     }
 
     /// Replaces aborted entries by empty markers, which every reader skips. The outcome of an entry

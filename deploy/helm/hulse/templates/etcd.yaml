@@ -2,6 +2,10 @@
 {{- $etcd := list . "etcd" }}
 {{- $name := include "hulse.name" $etcd }}
 {{- $domain := include "hulse.domain" $etcd }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $installed (ne (int $installed.spec.replicas) (int .Values.etcd.replicas)) }}
+{{- fail (printf "etcd.replicas is %d and cannot be changed: new members would form a second, empty etcd cluster" (int $installed.spec.replicas)) }}
+{{- end }}
 {{- $members := list }}
 {{- range until (int .Values.etcd.replicas) }}
 {{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . $domain) }}

@@ -78,7 +78,7 @@ pub enum Answer {
 impl BrokerFacade {
     /// Executes a request on the topic's owner.
     pub(super) async fn call_owner(&self, call: TopicCall) -> Result<TopicReply, BrokerError> {
-        if self.cluster().is_none() {
+        if self.cluster().is_none() && call.lease.is_none() {
             return self.call_locally(&call).await;
         }
         // Boxed, so that the futures of a standalone broker's handlers stay small.

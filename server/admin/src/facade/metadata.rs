@@ -55,6 +55,12 @@ impl BrokerFacade {
         children.map_err(|reason| ApiError::new(503, reason))
     }
 
+    /// Writes an ephemeral metadata key, or deletes it.
+    pub async fn set_ephemeral(&self, path: String, value: Option<bytes::Bytes>) -> ApiResult<()> {
+        let result = self.0.context.resources.set_ephemeral(path, value).await;
+        result.map_err(|reason| ApiError::new(503, reason))
+    }
+
     /// Reports the changes at and below a metadata path.
     pub fn watch_metadata(&self, prefix: &str) -> ApiResult<Arc<ChangeFeed>> {
         let feed = self.0.context.resources.watch(prefix);

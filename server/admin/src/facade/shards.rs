@@ -115,6 +115,21 @@ impl BrokerFacade {
         Ok(all)
     }
 
+    /// The topics of this broker whose last load has failed, each with the reason.
+    pub async fn unloadable_topics(&self) -> ApiResult<Vec<(TopicName, String)>> {
+        let mut all = Vec::new();
+        for shard in 0..self.shard_count() {
+            match self
+                .ask(shard, |id| ShardRequest::Unloadable { id })
+                .await?
+            {
+                ShardResponse::Unloadable { topics, .. } => all.extend(topics),
+                _ => return Err(no_response(shard)),
+            }
+        }
+        Ok(all)
+    }
+
     /// The names of the topics that are loaded or have retained stats, by namespace.
     pub async fn known_topics(&self) -> ApiResult<BTreeMap<NamespaceName, Vec<TopicName>>> {
         let mut all: BTreeMap<NamespaceName, Vec<TopicName>> = BTreeMap::new();

@@ -241,6 +241,39 @@ impl BrokerFacade {
         Ok(())
     }
 
+    /// The operation that deletes a subscription on each of these topics. Without `force` it must
+    /// have no consumer on any. One that connects after this check is disconnected, because a refusal
+    /// must not follow a deletion.
+    pub async fn unsubscription(
+        &self,
+        topics: &[TopicName],
+        subscription: String,
+        mut force: bool,
+    ) -> ApiResult<AdminOp> {
+        if !force && topics.len() > 1 {
+            let name = &subscription;
+            let check = |topic| async move {
+                let subscriptions = match self.stats(topic).await {
+                    Err(error) if error.is_missing_topic() => return Ok(()),
+                    stats => stats?.stats.subscriptions,
+                };
+                match subscriptions.iter().find(|it| it.name == *name) {
+                    Some(found) if !found.consumers.is_empty() => Err(ApiError::new(
+                        412,
+                        "Subscription has active connected consumers",
+                    )),
+                    _ => Ok(()),
+                }
+            };
+            self.try_each(topics, check).await?;
+            force = true;
+        }
+        Ok(AdminOp::Unsubscribe {
+            subscription,
+            force,
+        })
+    }
+
     /// Runs an operation, unless its topic or subscription does not exist.
     pub async fn execute_if_exists(&self, topic: &TopicName, op: AdminOp) -> ApiResult<()> {
         match self

@@ -105,20 +105,49 @@ pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<O
             rate_in: overview.total.rate_in,
             rate_out: overview.total.rate_out,
         };
-        let is_full = get(&broker.counters().is_disk_full) > 0;
-        overview.problems.extend(shortages(&resources, is_full));
+        overview
+            .problems
+            .extend(shortages(&resources, full_disk(broker)));
+        overview.problems.extend(unloadable(broker).await?);
         overview.brokers.push(resources);
     }
     overview.keep_first(selection, ROWS_KEPT);
     Ok(overview)
 }
 
-fn shortages(resources: &Resources, is_disk_full: bool) -> Vec<Problem> {
+/// The topics that this broker cannot load. Without a coordinator, transactions fail.
+pub async fn unloadable(broker: &BrokerFacade) -> ApiResult<Vec<Problem>> {
+    let problem = |(topic, reason): (TopicName, String)| {
+        let text = format!("{topic} cannot be loaded: {reason}");
+        match is_coordinator(topic.as_str()) {
+            true => Problem::new("coordinatorUnavailable", true, text),
+            false => Problem::new("topicUnavailable", false, text),
+        }
+    };
+    Ok(broker
+        .unloadable_topics()
+        .await?
+        .into_iter()
+        .map(problem)
+        .collect())
+}
+
+/// The problem that a standalone broker's disk takes no messages.
+pub fn full_disk(broker: &BrokerFacade) -> Option<Problem> {
+    (get(&broker.counters().is_disk_full) > 0).then(|| {
+        let text = format!(
+            "the disk of {} is full; consume or delete messages, or enlarge it",
+            broker.id()
+        );
+        Problem::new("diskFull", true, text)
+    })
+}
+
+fn shortages(resources: &Resources, full_disk: Option<Problem>) -> Vec<Problem> {
     let percent = |part: Option<u64>, whole: Option<u64>| (part? * 100).checked_div(whole?);
     let (id, mut found) = (&resources.id, Vec::new());
-    if is_disk_full {
-        let text = format!("the disk of {id} is full; consume or delete messages, or enlarge it");
-        found.push(Problem::new("diskFull", true, text));
+    if let Some(problem) = full_disk {
+        found.push(problem);
     } else if let Some(free @ ..10) = percent(resources.disk_free_bytes, resources.disk_total_bytes)
     {
         let text = format!("only {free}% of the disk of {id} is free");

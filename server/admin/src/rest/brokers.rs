@@ -168,9 +168,9 @@ async fn health(
         let other = broker.find_broker(&id).await?.ok_or_else(|| unknown(&id))?;
         return redirect::to(&Urls::web_of(&other), over_tls, &uri, false);
     }
-    let problems = broker.storage_problems(query.details).await;
-    let blocking = problems.iter().filter(|it| it["blocksWrites"] == true);
-    let reasons: Vec<&str> = blocking.filter_map(|it| it["message"].as_str()).collect();
+    let problems = crate::problems::all(&broker, query.details).await?;
+    let blocking = problems.iter().filter(|it| it.blocks_writes);
+    let reasons = Vec::from_iter(blocking.map(|it| it.message.as_str()));
     if reasons.is_empty() {
         broker.check_health().await?;
     }

@@ -2,7 +2,6 @@
 //! does not stop the others.
 
 use super::prelude::*;
-use hulse_events::AdminOp;
 use hulse_model::bundle::topic_hash;
 use hulse_model::{NamespaceName, TopicName};
 
@@ -37,11 +36,8 @@ async fn unsubscribe(
     Subscription(subscription): Subscription,
     target: Target,
 ) -> ApiResult<Empty> {
-    let op = AdminOp::Unsubscribe {
-        subscription,
-        force: false,
-    };
     let topics = topics(&broker, &namespace, target.bundle()).await?;
+    let op = broker.unsubscription(&topics, subscription, false).await?;
     let unsubscribe = |topic| broker.execute_if_exists(topic, op.clone());
     let results = broker.each(&topics, unsubscribe).await;
     results.into_iter().collect::<ApiResult<()>>()?;

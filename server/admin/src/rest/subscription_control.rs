@@ -26,12 +26,18 @@ pub fn declare(routes: &mut Routes) {
 #[serde(deny_unknown_fields)]
 struct MessageQuery {
     message: Option<String>,
+    /// A redirect adds it.
+    #[serde(rename = "authoritative")]
+    _authoritative: Option<bool>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RedriveQuery {
     from: Option<String>,
+    /// A redirect adds it.
+    #[serde(rename = "authoritative")]
+    _authoritative: Option<bool>,
 }
 
 /// Where a redrive's progress shows: in the statistics of this subscription.

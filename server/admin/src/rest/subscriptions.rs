@@ -111,10 +111,8 @@ async fn delete(
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Empty> {
     let partitions = broker.partitions(&topic).await?;
-    let op = AdminOp::Unsubscribe {
-        subscription,
-        force: query.force.is_true(),
-    };
+    let op =
+        (broker.unsubscription(&partitions.names, subscription, query.force.is_true())).await?;
     let (mut is_deleted, mut is_missing, mut first_error) = (false, false, None);
     // Continue after a partition fails or lacks the subscription, or the remaining ones could
     // never be deleted.

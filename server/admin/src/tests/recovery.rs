@@ -1,5 +1,5 @@
 use crate::authorization::AllowAll;
-use crate::workflows::LeasedTopic;
+use crate::workflows::{Condition, LeasedTopic};
 use bytes::{Bytes, BytesMut};
 use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -275,7 +275,7 @@ async fn cleanup_keeps_policies_and_schemas_of_a_recreated_topic() {
     // Simulate the delayed cleanup of a deletion that found no topic.
     let topic = TopicName::parse("public/default/anew").unwrap();
     let leased = LeasedTopic::acquire(&api.broker, &topic).await.unwrap();
-    leased.delete_policies_and_schemas().await.unwrap();
+    assert!(!leased.delete_if(Condition::Empty).await.unwrap());
     let response = call_admin(&broker, "GET", path, "").await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let response = call(&broker, "GET", "anew/maxConsumers", "").await;
@@ -343,7 +343,7 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
 }
 
 #[tokio::test]
-async fn an_interrupted_deletion_for_inactivity_spares_a_topic_with_a_new_partition() {
+async fn an_interrupted_deletion_for_inactivity_is_taken_back() {
     let folder = tempfile::tempdir().unwrap();
     start_and_stop(folder.path()).await;
     let mut left = vec![(log_path("back-partition-1"), "")];
@@ -361,15 +361,39 @@ async fn an_interrupted_deletion_for_inactivity_spares_a_topic_with_a_new_partit
     };
     run_metadata(folder.path(), left.into_iter().map(put).collect());
     let broker = start(folder.path()).await;
-    assert!(
-        call(&broker, "GET", "partitioned", "")
-            .await
-            .ends_with(r#"["persistent://public/default/back"]"#)
-    );
-    assert!(
-        call(&broker, "GET", "back/partitions", "")
-            .await
-            .contains(r#""partitions":2"#)
-    );
+    for name in ["back", "gone"] {
+        let response = call(&broker, "GET", &format!("{name}/partitions"), "").await;
+        assert!(response.contains(r#""partitions":2"#), "{response}");
+    }
+    assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
+}
+
+/// Older releases let clients create those.
+#[tokio::test]
+async fn a_partition_without_its_topic_opens_and_only_a_remote_cluster_takes_it_over() {
+    let folder = tempfile::tempdir().unwrap();
+    start_and_stop(folder.path()).await;
+    let orphan = MetadataRequest::Put {
+        op_id: 0,
+        path: log_path("t-partition-1"),
+        value: Bytes::new(),
+        expect: Expect::Absent,
+        kind: KeyKind::Persistent,
+    };
+    run_metadata(folder.path(), vec![orphan]);
+    let broker = start(folder.path()).await;
+    assert!(consumer(&broker, "t-partition-1").await.is_ok());
+    let local = "t/partitions?createLocalTopicOnly=true";
+    for (path, count, status) in [
+        ("t/partitions", "2", 409),
+        (local, "1", 409),
+        (local, "2", 204),
+    ] {
+        let response = call(&broker, "PUT", path, count).await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")),
+            "{response}"
+        );
+    }
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
 }

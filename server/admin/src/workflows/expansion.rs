@@ -34,8 +34,8 @@ impl Workflows {
 }
 
 impl LeasedTopic {
-    /// Creates the partitions, then their subscriptions, and only then publishes the new count. An
-    /// intent record lets a retry or the recovery resume after an interruption.
+    /// Creates the partitions, then their subscriptions, and only then publishes the new count. The
+    /// topic's state lets a retry or the recovery resume after an interruption.
     pub(crate) async fn expand(&self, partitions: u32, max: u32) -> ApiResult<()> {
         let topic = &self.topic;
         let prepare = ResourceRequest::PreparePartitions {
@@ -52,7 +52,14 @@ impl LeasedTopic {
             self.copy_subscriptions(partitions).await?;
         }
         self.lease.update_metadata(update).await?;
-        self.clear_intent().await;
+        // A leftover state only costs a repetition.
+        drop(
+            self.lease
+                .update_metadata(ResourceRequest::ClearTopicState {
+                    topic: topic.clone(),
+                })
+                .await,
+        );
         Ok(())
     }
 

@@ -1,18 +1,33 @@
-//! Deletes the partitioned topics whose partitions an inactive topic policy has deleted.
+//! Deletes the topics that report their inactivity, and the partitioned topics whose partitions have
+//! deleted themselves.
 
-use super::deletion::{DeleteError, Marked};
-use super::{LeasedTopic, Workflows};
+use super::{Condition, LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
 use crate::policies::applied::applied_field;
-use hulse_events::AdminOp;
+use futures_util::StreamExt;
 use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::{NamespaceName, TopicName};
 use hulse_resources::ResourceRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
+/// How many reported topics are deleted at a time.
+const CONCURRENCY: usize = 16;
+
 impl Workflows {
+    /// A topic reports again if its deletion fails.
+    pub async fn delete_reported(&self, mut topics: Receiver<TopicName>) {
+        let delete = |topic| async move {
+            if let Err(error) = self.delete_unless_used(&topic, Condition::Inactive).await {
+                tracing::warn!("cannot delete the inactive topic {topic}: {error}");
+            }
+        };
+        let topics = futures_util::stream::poll_fn(|task| topics.poll_recv(task));
+        topics.for_each_concurrent(CONCURRENCY, delete).await;
+    }
+
     /// The leader looks for them periodically. A topic must be found twice, because a new one may not
     /// have its partitions yet.
     pub async fn delete_inactive_continuously(&self) {
@@ -82,42 +97,21 @@ impl Workflows {
         if policy["deleteWhileInactive"] != true || empty_for.as_secs() < seconds {
             return Ok(());
         }
-        let leased = LeasedTopic::acquire(&self.broker, topic).await?;
-        let topic = topic.clone();
-        if leased
-            .lease
-            .metadata(ResourceRequest::RecordInactiveIntent { topic })
-            .await?
-        {
-            leased.delete_unless_recreated().await?;
-            leased.clear_intent().await;
+        // Without its partition count, a client could create it unpartitioned, which stops replication.
+        let clusters = applied_field(&self.broker, topic, "replication_clusters").await?;
+        if clusters.as_array().is_some_and(|all| all.len() > 1) {
+            return Ok(());
         }
-        leased.release().await;
-        Ok(())
+        self.delete_unless_used(topic, Condition::Empty).await
     }
-}
 
-impl LeasedTopic {
-    /// The marker stops new partitions, and opening one waits for a creation that is under way.
-    pub(super) async fn delete_unless_recreated(&self) -> ApiResult<()> {
-        let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
-            topic: self.topic.clone(),
-            deleted,
-        };
-        let marked: Marked = self.lease.metadata(mark(true)).await?;
-        for partition in self.topic.partitions(marked.partitions) {
-            let opened = self
-                .broker
-                .execute_leased(&partition, AdminOp::Open, self.lease.path())
-                .await;
-            if !opened.is_err_and(|error| error.is_missing_topic()) {
-                return self.lease.update_metadata(mark(false)).await;
-            }
+    async fn delete_unless_used(&self, topic: &TopicName, condition: Condition) -> ApiResult<()> {
+        let leased = LeasedTopic::acquire(&self.broker, topic).await?;
+        let is_deleted = leased.delete_if(condition).await;
+        leased.release().await;
+        if is_deleted? {
+            tracing::warn!("{topic}: deleted by the inactive topic policy");
         }
-        self.delete_partitioned(false)
-            .await
-            .map_err(DeleteError::into_inner)?;
-        tracing::info!("{}: deleted by the inactive topic policy", self.topic);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Deletes a namespace, by force with all that it contains.
 
 use super::lease::Lease;
-use super::{LeasedTopic, Workflows};
+use super::{Condition, LeasedTopic, Workflows};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
@@ -66,14 +66,46 @@ impl Workflows {
         result
     }
 
+    /// Opens the namespaces again whose forced deletion has lost its lease. Its caller got no success, and a
+    /// restored backup must not delete anything.
+    pub(super) async fn reopen_namespaces(&self) -> ApiResult<()> {
+        let tenants: Vec<String> = self.broker.metadata(ResourceRequest::Tenants).await?;
+        for tenant in tenants {
+            for namespace in self.broker.namespaces(tenant).await? {
+                // Another cluster may be deleting one that is not this cluster's alone.
+                let is_marked = async || {
+                    let clusters = self
+                        .broker
+                        .namespace_policy::<Vec<String>>(&namespace, "replication_clusters")
+                        .await;
+                    matches!(
+                        self.broker.namespace_policy(&namespace, "deleted").await,
+                        Ok(true)
+                    ) && clusters.is_ok_and(|all| {
+                        all.iter()
+                            .all(|it| *it == self.broker.current_settings().cluster)
+                    })
+                };
+                let parent = paths::namespace_leases(&namespace);
+                if is_marked().await
+                    && let Ok(lease) =
+                        Lease::acquire(&self.broker, &parent, None, String::new()).await
+                {
+                    if is_marked().await {
+                        mark_deleted(&namespace, false, &lease).await?;
+                        tracing::warn!(
+                            "the deletion of the namespace {namespace} was interrupted; what is left of it is open again"
+                        );
+                    }
+                    lease.release().await;
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn delete_by_force(&self, namespace: &NamespaceName, lease: &Lease) -> ApiResult<()> {
-        let mark = |deleted: bool| {
-            lease.update_metadata(ResourceRequest::SetPolicy {
-                namespace: namespace.clone(),
-                field: "deleted",
-                value: deleted.into(),
-            })
-        };
+        let mark = |deleted| mark_deleted(namespace, deleted, lease);
         mark(true).await?;
         tracing::info!("deleting the namespace {namespace} with all its topics");
         let mut attempts = 1..ATTEMPTS;
@@ -117,7 +149,7 @@ impl Workflows {
     ) -> ApiResult<()> {
         let delete = |topic| async move {
             let leased = LeasedTopic::acquire_within(&self.broker, topic, Some(lease)).await?;
-            let result = leased.delete(are_partitioned, true).await;
+            let result = leased.delete_on_request(are_partitioned, true).await;
             leased.release().await;
             match result {
                 Err(error) if error.is_not_found() => Ok(()),
@@ -163,10 +195,21 @@ impl Workflows {
         broker.update_metadata(is_empty).await?;
         let delete = |topic| async move {
             let leased = LeasedTopic::acquire_within(broker, topic, Some(lease)).await?;
-            let result = leased.delete_policies_and_schemas().await;
+            let result = leased.delete_if(Condition::Empty).await;
             leased.release().await;
-            result.map_err(|failure| ApiError::new(503, failure))
+            result
         };
         broker.try_each(&topics, delete).await.map(drop)
     }
+}
+
+async fn mark_deleted(namespace: &NamespaceName, deleted: bool, lease: &Lease) -> ApiResult<()> {
+    let (namespace, field, value) = (namespace.clone(), "deleted", deleted.into());
+    lease
+        .update_metadata(ResourceRequest::SetPolicy {
+            namespace,
+            field,
+            value,
+        })
+        .await
 }

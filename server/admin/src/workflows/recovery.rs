@@ -1,36 +1,22 @@
-//! Intent records, and the completion of the operations that left one without a lease.
+//! Completes the deletions and expansions that have lost their lease.
 
-use super::deletion::DeleteError;
-use super::{LeasedTopic, Workflows};
+use super::{Condition, LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
 use hulse_broker::handle::Changes;
 use hulse_events::AdminOp;
+use hulse_events::topic_state::{Deletion, TopicState};
 use hulse_model::{TopicName, paths};
 use hulse_resources::ResourceRequest;
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long a broker of a cluster leaves an operation alone that it could not complete. Its own
+/// How long a broker leaves an operation alone that it could not complete. Its own
 /// attempt releases a lease, which would otherwise start the next one at once.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// The pause between listings of the intents while many leases change.
+/// The pause between listings of the states while many leases change.
 const LISTING_DELAY: Duration = Duration::from_millis(200);
-
-/// An unfinished deletion or partition expansion.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Intent {
-    topic: TopicName,
-    /// Whether a partitioned topic is marked as deleted. `None` for a non-partitioned topic.
-    is_marked: Option<bool>,
-    partitions: Option<u32>,
-    /// Whether the topic is deleted only if it has no partition.
-    #[serde(default)]
-    is_inactive: bool,
-}
 
 impl Workflows {
     /// Completes the operations that a previous process left unfinished.
@@ -53,14 +39,34 @@ impl Workflows {
         }
     }
 
+    /// Reopens namespaces now, and whenever one's lease or the metadata session changes.
+    pub async fn reopen_continuously(&self) {
+        let leases = match self.broker.watch_metadata(paths::NAMESPACE_LEASES) {
+            Ok(leases) => leases,
+            Err(error) => return tracing::error!("cannot watch namespace deletions: {error}"),
+        };
+        loop {
+            while let Err(error) = self.reopen_namespaces().await {
+                tracing::warn!("cannot look for interrupted namespace deletions: {error}");
+                sleep(Duration::from_secs(5)).await;
+            }
+            // Its own attempt on a lease is a change too.
+            sleep(Duration::from_secs(1)).await;
+            leases.next(Changes::default()).await;
+        }
+    }
+
     /// Skips the topics in `failed`, and adds those that stay unfinished.
     async fn resume_except(&self, failed: &mut BTreeMap<TopicName, Instant>) {
-        let intents = self.broker.metadata(ResourceRequest::Intents).await;
-        let intents: Vec<Intent> = intents.unwrap_or_else(|error| {
+        let topics = self
+            .broker
+            .metadata(ResourceRequest::InterruptedTopics)
+            .await;
+        let topics: Vec<TopicName> = topics.unwrap_or_else(|error| {
             tracing::warn!("cannot resume interrupted topic deletions: {error}");
             Vec::new()
         });
-        for Intent { topic, .. } in intents {
+        for topic in topics {
             if failed.contains_key(&topic) {
                 continue;
             }
@@ -68,12 +74,11 @@ impl Workflows {
             let Ok(leased) = LeasedTopic::acquire(&self.broker, &topic).await else {
                 continue;
             };
-            match leased.resume().await {
-                Ok(()) => leased.clear_intent().await,
-                Err(failure) => {
-                    tracing::warn!("{failure}; this will be retried");
-                    failed.insert(topic, Instant::now());
-                }
+            if let Err(error) = leased.resume().await {
+                tracing::warn!(
+                    "cannot complete the deletion or expansion of {topic}: {error}; this will be retried"
+                );
+                failed.insert(topic, Instant::now());
             }
             leased.release().await;
         }
@@ -81,82 +86,47 @@ impl Workflows {
 }
 
 impl LeasedTopic {
-    async fn resume(&self) -> Result<(), String> {
-        let topic = &self.topic;
-        // Read again under the lease: the operation may have completed, and the topic may have been
-        // recreated.
-        let intent = self
-            .lease
-            .metadata(ResourceRequest::Intent {
-                topic: topic.clone(),
-            })
-            .await;
-        let intent =
-            intent.map_err(|error| format!("cannot read the intent of {topic}: {error}"))?;
-        let Some(Intent {
-            is_marked,
-            is_inactive,
-            partitions,
-            ..
-        }) = intent
-        else {
+    async fn resume(&self) -> ApiResult<()> {
+        let topic = || self.topic.clone();
+        // Read again under the lease: the operation may have completed.
+        let state = ResourceRequest::TopicState { topic: topic() };
+        let Some(state) = self.lease.metadata::<Option<TopicState>>(state).await? else {
             return Ok(());
         };
-        let not_deleted = |error| format!("cannot complete the deletion of {topic}: {error}");
-        match is_marked {
-            // Completing a possible expansion gives all partitions the first one's subscriptions.
-            Some(false) => {
-                return self
-                    .expand(partitions.unwrap_or_default(), 0)
-                    .await
-                    .map_err(|error| {
-                        format!(
-                            "cannot create all partitions and subscriptions of {topic}: {error}"
-                        )
-                    });
+        match (state.deletion, state.partitions) {
+            (Some(Deletion::Deleting), _) => {
+                // An older release may have begun it.
+                self.lease
+                    .update_metadata(ResourceRequest::DecideDeletion { topic: topic() })
+                    .await?;
+                self.clean_up(state).await?;
+                tracing::info!("completed the interrupted deletion of {}", self.topic);
+                Ok(())
             }
-            Some(true) if is_inactive => {
-                return self.delete_unless_recreated().await.map_err(not_deleted);
-            }
-            Some(true) => match self.delete_partitioned(false).await {
-                Ok(()) | Err(DeleteError::NotFound(_)) => {}
-                // The topic is still marked, so its intent must stay.
-                Err(DeleteError::NotStarted(error) | DeleteError::Incomplete(error)) => {
-                    return Err(not_deleted(error));
+            // Its caller got no answer, and the topic may have been needed since.
+            (Some(Deletion::Closing), _) => {
+                let unmark = ResourceRequest::MarkPartitionedDeleted {
+                    topic: topic(),
+                    deleted: false,
+                };
+                if state.inactive {
+                    self.lease.update_metadata(unmark).await?;
                 }
-            },
-            None => match self
+                self.cancel_deletion().await
+            }
+            (None, Some(partitions)) => self.expand(partitions, 0).await,
+            // An older release was deleting it. Opening a log that it has marked completes that.
+            (None, None) => match self
                 .broker
-                .execute_leased(topic, AdminOp::Open, self.lease.path())
+                .execute_leased(&self.topic, AdminOp::Open, self.lease.path())
                 .await
             {
-                // The log was not yet marked as deleted, so the topic is intact and is kept.
-                Ok(()) => return Ok(()),
-                // Opening a log that is marked as deleted completes its deletion.
-                Err(error) if error.is_not_found() => self.delete_policies_and_schemas().await?,
-                Err(error) => return Err(not_deleted(error)),
+                Err(error) if !error.is_not_found() => Err(error),
+                Err(_) if self.topic.partition().is_none() => {
+                    self.delete_if(Condition::Empty).await.map(drop)
+                }
+                _ => self.cancel_deletion().await,
             },
         }
-        tracing::info!("completed the interrupted deletion of {topic}");
-        Ok(())
-    }
-
-    /// Stores an intent record. Returns true if the topic had none.
-    pub(super) async fn record_intent(&self) -> ApiResult<bool> {
-        let topic = self.topic.clone();
-        self.lease
-            .metadata(ResourceRequest::RecordIntent { topic })
-            .await
-    }
-
-    /// Clears the record of a completed operation.
-    pub(super) async fn clear_intent(&self) {
-        let topic = self.topic.clone();
-        // A leftover record only costs one check by the recovery.
-        drop(
-            self.lease
-                .update_metadata(ResourceRequest::ClearIntent { topic })
-                .await,
-        );
     }
 }

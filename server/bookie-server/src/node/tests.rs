@@ -132,8 +132,11 @@ impl Cluster {
     }
 
     async fn accept_restore(&self) -> Vec<(i64, Loss)> {
-        let survey = restore::survey(&self.store, &self.recovery, "schemaId ", |_| Ok(true));
-        let survey = survey.await.unwrap();
+        let (store, settings) = (&self.store, &self.recovery);
+        let attempt = || restore::survey(store, settings, false, |_, _, _| false, |_| Ok(true));
+        // The first attempt is interrupted, and has closed the open ledgers.
+        attempt().await.unwrap();
+        let survey = attempt().await.unwrap();
         restore::accept(&self.store, &survey).await.unwrap();
         (survey.lost.into_iter().map(|it| (it.ledger, it.loss))).collect()
     }

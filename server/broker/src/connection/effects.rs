@@ -51,6 +51,7 @@ impl Connection {
                             Ok(partitions) => SessionEvent::TopicFound {
                                 request_id,
                                 partitions,
+                                incarnation: 0,
                             },
                             Err(error) => SessionEvent::TopicRejected { request_id, error },
                         };

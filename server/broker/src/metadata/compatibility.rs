@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use thiserror::Error;
 
-pub(super) const MARKER: &str = "/hulse/cluster";
+pub(super) const MARKER: &str = paths::CLUSTER_MARKER;
 
 /// The version of all formats that brokers share through the stores.
 const FORMAT: u64 = 1;

@@ -19,6 +19,7 @@ fn event(session: SessionId, request_id: u64) -> ToSession {
     ToSession {
         session,
         event: SessionEvent::TopicFound {
+            incarnation: 0,
             request_id,
             partitions: 0,
         },

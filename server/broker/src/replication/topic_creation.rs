@@ -36,7 +36,7 @@ pub(crate) async fn create(
         Some(_) => {
             let record = endpoints.metadata.get(&paths::partitioned(&base)).await;
             let Some((record, _)) = record.map_err(|error| error.to_string())? else {
-                // Only its name is that of a partition, so its producer creates it.
+                // An orphan from an older release: the remote must have it already.
                 return Ok(false);
             };
             let record: Value = serde_json::from_slice(&record).unwrap_or_default();

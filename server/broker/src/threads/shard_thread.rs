@@ -48,6 +48,8 @@ pub struct ShardContext {
     pub remote_dead_letters: Option<UnboundedSender<ToTopic>>,
     /// Takes the calls of transactions to other brokers.
     pub remote_calls: UnboundedSender<RemoteCall>,
+    /// Takes the topics to delete for inactivity.
+    pub inactive: tokio::sync::mpsc::Sender<hulse_model::TopicName>,
     /// The driver of the replicators' connections.
     pub replication: UnboundedSender<hulse_replicator::NetworkRequest>,
     /// Routes events to sessions.
@@ -251,6 +253,9 @@ impl ShardContext {
                 // The receiver is gone only when the process exits.
                 drop(remote.send(command));
             }
+        }
+        for topic in outputs.inactive.drain(..) {
+            drop(self.inactive.try_send(topic));
         }
         for call in outputs.remote_calls.drain(..) {
             let call = RemoteCall::new(call, Arc::clone(&self.inbox));

@@ -5,6 +5,7 @@ use hulse_auto_recovery::bookies::Bookies;
 use hulse_auto_recovery::problems::{self, Problem};
 use hulse_auto_recovery::{Changes, Error, Settings, Store, restore};
 use hulse_broker::StorageHealth;
+use hulse_model::ledger::Quorum;
 use serde_json::Value;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,15 +22,25 @@ pub struct Health {
     pub stores: [Store; 2],
     /// How to reach the bookies.
     pub settings: Settings,
-    /// `managedLedgerDefaultEnsembleSize`.
-    pub ensemble_size: usize,
+    /// That of a topic without a policy.
+    pub quorum: Quorum,
 }
 
 impl Health {
     async fn read(&self, is_thorough: bool) -> Result<Vec<Problem>, Error> {
         let [store, pulsar] = &self.stores;
         let bookies = Bookies::read(store).await?;
-        let mut found = problems::blocking([store, pulsar], &bookies, self.ensemble_size).await?;
+        let Quorum {
+            ensemble,
+            write,
+            ack,
+        } = self.quorum;
+        let mut found = problems::blocking([store, pulsar], &bookies, ensemble as usize).await?;
+        // An ack quorum goes on without the rest of its write quorum.
+        let needed = (ensemble - write + ack) as usize;
+        if found.is_empty() {
+            found.extend(problems::of_connections(store, &self.settings, &bookies, needed).await?);
+        }
         if is_thorough {
             found.extend(problems::others(store, &self.settings, &bookies).await?);
         }

@@ -169,6 +169,8 @@ impl Puller {
             ClientEvent::Subscribed { incarnation, .. } => {
                 // The remote delivers them again.
                 self.queue.clear();
+                // The topic may be a new one, whose versions mean other schemas.
+                self.schemas.forget();
                 self.incarnation = incarnation;
                 self.grant(0, links, ctx);
                 return Ok(());

@@ -7,7 +7,7 @@ use hulse_disk_log::LogSettings;
 use hulse_events::ToTopic;
 use hulse_metadata_store::memory::MemoryStore;
 use hulse_model::ledger::LedgerRequest;
-use hulse_model::metadata::{MetadataError, MetadataReply, MetadataRequest};
+use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::{Instant, Now, ShardId};
 use hulse_sim_io::{SimDisk, SimRng};
 use hulse_topic::ProducerNameGenerator;
@@ -88,8 +88,6 @@ pub struct Stores {
     pub bookie: Option<Bookie>,
     pub metadata: MemoryStore,
     pub rng: SimRng,
-    /// Every write of metadata by a node fails.
-    pub rejects_writes: bool,
     /// One for each shard.
     ledgers: Vec<LocalLedgerStore>,
     bookie_inbox: Vec<(usize, BookieRequest)>,
@@ -106,7 +104,6 @@ impl Stores {
             bookie: None,
             metadata,
             rng: SimRng::new(1),
-            rejects_writes: false,
             ledgers: Vec::new(),
             bookie_inbox: Vec::new(),
         }
@@ -137,13 +134,6 @@ impl Stores {
                 Call::Ledger(request) => {
                     self.with_ledgers(node, shard, |it, out| it.handle_request(request, out));
                     continue;
-                }
-                Call::Metadata(request) if self.rejects_writes && request.is_change() => {
-                    let MetadataRequest::Put { op_id, path, .. } = request else {
-                        panic!("{request:?}")
-                    };
-                    let result = Err(MetadataError::Io(path, "no".to_owned()));
-                    vec![MetadataReply::Put { op_id, result }]
                 }
                 Call::Metadata(request) => self.run_metadata(vec![request]),
             };

@@ -2,13 +2,11 @@
 
 use super::Fixture;
 use crate::ShardInput;
-use bytes::Bytes;
 use hulse_events::{
     AdminOp, BacklogQuota, BacklogQuotaPolicy, InactiveTopicPolicy, Policies, Retention,
     TopicCommand,
 };
-use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
-use hulse_model::{Now, TopicName, paths};
+use hulse_model::{Now, TopicName};
 use std::time::Duration;
 
 const MINUTE: u64 = 60_000;
@@ -38,20 +36,8 @@ impl Fixture {
         self.run_until_idle();
     }
 
-    fn has_node(&mut self, path: String) -> bool {
-        let get = MetadataRequest::Get { op_id: 0, path };
-        let replies = self.stores.run_metadata(vec![get]);
-        matches!(
-            replies[..],
-            [MetadataReply::Got {
-                result: Ok(Some(_)),
-                ..
-            }]
-        )
-    }
-
-    fn has_topic(&mut self) -> bool {
-        self.has_node(paths::log(&topic()))
+    fn is_reported(&self) -> bool {
+        self.inactive.contains(&topic())
     }
 
     fn unload_now(&mut self) {
@@ -74,24 +60,16 @@ impl Fixture {
 }
 
 #[test]
-fn an_unloaded_inactive_topic_is_deleted_with_its_policies() {
+fn an_unloaded_inactive_topic_is_reported() {
     let mut fixture = Fixture::new();
-    fixture.stores.run_metadata(vec![MetadataRequest::Put {
-        op_id: 0,
-        path: paths::topic_policies(&topic()),
-        value: Bytes::from_static(b"{}"),
-        expect: Expect::Absent,
-        kind: KeyKind::Persistent,
-    }]);
     fixture.set_namespace_policies(&deleting_after_an_hour());
     fixture.producer();
     fixture.publish(0);
     fixture.send(TopicCommand::SessionClosed);
     fixture.advance(59 * MINUTE);
-    assert!(fixture.node.is_idle() && fixture.has_topic());
-    assert!(fixture.has_node(paths::topic_policies(&topic())));
+    assert!(fixture.node.is_idle() && !fixture.is_reported());
     fixture.advance(2 * MINUTE);
-    assert!(!fixture.has_topic() && !fixture.has_node(paths::topic_policies(&topic())));
+    assert!(fixture.is_reported());
 }
 
 #[test]
@@ -108,9 +86,9 @@ fn an_empty_topic_is_found_after_a_policy_change_or_a_restart() {
             fixture.set_namespace_policies(&deleting_after_an_hour());
         }
         fixture.advance(59 * MINUTE);
-        assert!(fixture.has_topic());
+        assert!(!fixture.is_reported());
         fixture.advance(2 * MINUTE);
-        assert!(!fixture.has_topic());
+        assert!(fixture.is_reported());
     }
 }
 
@@ -123,7 +101,7 @@ fn removing_the_policy_keeps_an_unloaded_topic() {
     fixture.advance(30 * MINUTE);
     fixture.set_namespace_policies(&Policies::default());
     fixture.advance(600 * MINUTE);
-    assert!(fixture.has_topic());
+    assert!(!fixture.is_reported());
 }
 
 #[test]

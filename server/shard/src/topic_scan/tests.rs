@@ -36,6 +36,7 @@ fn reply_to(request: MetadataRequest) -> MetadataReply {
         }
         MetadataRequest::Get { op_id, path } => {
             let stat = Stat {
+                incarnation: 0,
                 version: 0,
                 created_ms: 0,
                 modified_ms: 0,

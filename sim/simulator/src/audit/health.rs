@@ -3,7 +3,6 @@
 use crate::client::admin::call_broker;
 use crate::client::{self, Client};
 use crate::deployment::{Machine, Role, Site, quorum};
-use crate::exceptions::Known;
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
@@ -76,17 +75,12 @@ async fn compare(world: &'static World, site: &Site, fault: Option<Switch>) {
                     "under {fault:?}, {} has {health:?}, and a publish gets {published:?}",
                     broker.name
                 );
-                return Err((text, can_publish));
+                return Err(text);
             }
         }
         Ok(())
     };
-    if let Err((text, can_publish)) = eventually(SECONDS, agree).await {
-        let known = match fault {
-            Some(Switch::UnreachableBookies) => Some(Known::HealthWithUnreachableBookie),
-            Some(Switch::FullDisks) if site.metadata.is_none() => Some(Known::HealthWithFullDisk),
-            _ => None,
-        };
-        outcome::violated("wrong health", text, known.filter(|_| !can_publish));
+    if let Err(text) = eventually(SECONDS, agree).await {
+        outcome::violated("wrong health", text, None);
     }
 }

@@ -40,14 +40,9 @@ pub async fn check_trimming(world: &'static World) {
     if let Err((site, topic, text)) =
         faults::fill_disks(&full, 0, eventually(SECONDS, are_trimmed)).await
     {
-        let known = match topic.starts_with(IDLE_NAMESPACE) {
-            true => world
-                .has(Switch::Cluster)
-                .then_some(Known::UntrimmedAfterStall),
-            false => has_lost_acks(world, site, &topic)
-                .await
-                .then_some(Known::UnsavedAcks),
-        };
+        let is_unsaved =
+            !topic.starts_with(IDLE_NAMESPACE) && has_lost_acks(world, site, &topic).await;
+        let known = is_unsaved.then_some(Known::UnsavedAcks);
         outcome::violated(
             "not trimmed",
             text,
@@ -87,16 +82,7 @@ fn find_untrimmed(world: &World, site: &Site) -> Result<(), (usize, String, Stri
         let list = LedgerList::decode(&value);
         let list = list.unwrap_or_else(|it| outcome::fail("not trimmed", format!("{path}: {it}")));
         // A ledger that is open is listed without entries.
-        let mut kept = Vec::from_iter(list.ledgers.iter().filter(|it| it.entries > 0));
-        if let Some(last) = kept
-            .pop_if(|it| list.terminated.is_some_and(|end| end.ledger == it.ledger) && !may_keep)
-        {
-            outcome::violated(
-                "not trimmed",
-                format!("{path} keeps {}", last.ledger),
-                Some(Known::TerminatedKeepsLedger),
-            );
-        }
+        let kept = Vec::from_iter(list.ledgers.iter().filter(|it| it.entries > 0));
         if !kept.is_empty()
             && world.has(Switch::ReplicatedSubscriptions)
             && site.number < world.plan.regions()
@@ -155,7 +141,19 @@ pub async fn check_leaks(world: &'static World) {
         }
     }
     for site in &world.sites {
-        if let Err((text, known)) = eventually(60, async || find_leak(world, site).await).await {
+        // While it waits for a leak with a known cause, other topics delete ledgers too.
+        let mut explained = None;
+        let find = async || {
+            let found = find_leak(world, site).await;
+            explained = found
+                .clone()
+                .err()
+                .filter(|it| it.1.is_some())
+                .or(explained.take());
+            found
+        };
+        if let Err(leak) = eventually(60, find).await {
+            let (text, known) = explained.unwrap_or(leak);
             outcome::violated("leak", format!("site {} has {text}", site.number), known);
         }
     }
@@ -178,10 +176,17 @@ async fn find_leak(world: &World, site: &Site) -> Result<(), (String, Option<Kno
     if let Some(object) =
         objects.find(|(key, log)| key.contains(&site.name()) && log.contains(NAMESPACE))
     {
-        let known = world
-            .model(|it| it.was_restored(site.number))
-            .then_some(Known::ObjectAfterRestore);
-        return Err((format!("the object {object:?}"), known));
+        let creates_topics = [
+            Switch::TopicDeletion,
+            Switch::NamespaceDeletion,
+            Switch::PartitionGrowth,
+        ];
+        let may_be_lost =
+            world.model(|it| it.was_restored(site.number)) && world.plan.has_any(&creates_topics);
+        return Err((
+            format!("the object {object:?}"),
+            may_be_lost.then_some(Known::ObjectOfLostTopic),
+        ));
     }
     if site.metadata.is_some() {
         let report = operator::check_ledgers(world, site, false)

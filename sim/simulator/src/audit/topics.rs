@@ -140,12 +140,7 @@ pub async fn check_drain(world: &'static World) {
             }
             sleep(Duration::from_secs(3)).await;
         }
-        sent.map_err(
-            |error| match logs.iter().any(|it| error.contains(&it.to_string())) {
-                false if error.contains("producer") => format!("{error} on an orphan"),
-                _ => error,
-            },
-        )?;
+        sent?;
         let mut behind = BTreeSet::new();
         // A message can pass three sites, which are not read at one instant.
         for _ in 0..world.sites.len() {

@@ -73,6 +73,12 @@ pub async fn call_broker(broker: Ipv4Addr, request: &str, body: Value) -> Respon
         response.status,
         response.body.to_string()
     );
+    if response.status == 400 && response.body.to_string().contains("invalid query") {
+        crate::outcome::fail(
+            "valid request refused",
+            format!("{request}: {}", response.body),
+        );
+    }
     response
 }
 

@@ -36,6 +36,12 @@ impl Failure {
     pub fn is(&self, code: ServerError) -> bool {
         matches!(self, Failure::Refused(own, _) if *own == code)
     }
+
+    /// Whether the application must look its topic up again.
+    pub fn is_missing_topic(&self) -> bool {
+        self.is(ServerError::TopicNotFound)
+            || matches!(self, Failure::Refused(_, text) if text.contains("partitioned topic"))
+    }
 }
 
 pub type Result<T> = std::result::Result<T, Failure>;

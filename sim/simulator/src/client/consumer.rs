@@ -108,7 +108,7 @@ pub async fn run(
                     300
                 }
             }
-            Err(error) if error.is(ServerError::TopicNotFound) => return,
+            Err(error) if error.is_missing_topic() => return,
             Err(error) if error.is(ServerError::ConsumerBusy) => 3000,
             Err(_) => 600,
         };

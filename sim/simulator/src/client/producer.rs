@@ -38,6 +38,7 @@ struct Producer {
     epoch: Option<u64>,
     schema: Option<usize>,
     schema_version: Option<Bytes>,
+    schema_asked_at: Duration,
     pending: VecDeque<Pending>,
     previous: Option<MessageId>,
     /// It is to send one message, although the faults have ended.
@@ -72,6 +73,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         epoch: None,
         schema: world.has(Switch::Schemas).then(|| dice::below(4)),
         schema_version: None,
+        schema_asked_at: Duration::ZERO,
         pending: VecDeque::new(),
         previous: None,
         is_late,
@@ -85,9 +87,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         _busy = world.busy(Activity::Work, format!("{name} on {log} after {result:?}"));
         let is_final = |it: &Failure| {
             use ServerError::*;
-            [TopicNotFound, TopicTerminatedError, ProducerFenced]
-                .into_iter()
-                .any(|code| it.is(code))
+            it.is_missing_topic() || it.is(TopicTerminatedError) || it.is(ProducerFenced)
         };
         if result.as_ref().map_or_else(is_final, |leaves| *leaves) {
             break;
@@ -101,6 +101,7 @@ impl Producer {
     async fn attach_and_send(&mut self) -> Result<bool> {
         let connection = self.client.look_up(self.log.site, &self.log.name()).await?;
         let (mut route, mut request) = (connection.route(), connection.route());
+        self.schema_asked_at = self.world.now();
         connection.send(Cmd::Producer(CommandProducer {
             topic: Some(format!("persistent://{}", self.log.name())),
             producer_id: Some(route.id),
@@ -289,6 +290,7 @@ impl Producer {
                 delay,
                 transaction: part.as_ref().map(|it| it.transaction.number),
                 schema: self.schema,
+                schema_asked_at: self.schema_asked_at,
             };
             let id = world.model(|it| it.send(self.log, content, self.previous));
             trace!("{} on {} sends {id}: {content:?}", self.name, self.log);

@@ -307,7 +307,7 @@ impl Receiver {
             });
             let found = match asked.await {
                 Ok(Cmd::GetSchemaResponse(it)) => it.schema.and_then(|it| it.schema_data),
-                Err(error) if error.is(ServerError::TopicNotFound) => None,
+                Err(error) if error.is_missing_topic() => None,
                 _ => return,
             };
             self.schemas.extend(found.map(|it| (version.clone(), it)));

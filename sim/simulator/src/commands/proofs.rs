@@ -1,7 +1,6 @@
 //! The commands that expect violations, and so show that the checks can fail.
 
 use super::{Options, runner};
-use crate::exceptions::Known;
 use crate::plan::Plan;
 use crate::power_cuts::Syncs;
 use crate::switches::{Kind, Switch};
@@ -30,24 +29,6 @@ const UNPROVEN_SYNCS: [(&str, &str); 4] = [
         "see the power_cuts test of hulse-bookie",
     ),
 ];
-
-/// Returns whether each pin is found with its switches.
-pub fn pins(options: &Options) -> bool {
-    let mut are_found = true;
-    for pin in Known::ALL.iter().filter(|it| it.is_pin()) {
-        let plans = options
-            .seeds()
-            .map(|seed| Plan::with(seed, pin.switches().iter().copied().collect()));
-        match runner::find(options.threads, plans, |it| it.known.contains_key(pin)) {
-            Some((plan, _)) => println!("{pin:36} seed {:<4} {}", plan.seed, pin.cause()),
-            None => {
-                println!("{pin:36} NOT FOUND: if it is fixed, remove it from exceptions.rs");
-                are_found = false;
-            }
-        }
-    }
-    are_found
-}
 
 /// One standalone broker with a seed's features, and power cuts as the only fault.
 pub fn cuts(options: &Options, seed: u64, without: Option<String>) -> Plan {

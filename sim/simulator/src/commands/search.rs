@@ -184,8 +184,7 @@ impl Summary {
             counts.join(", ")
         );
         for (known, (first, count)) in &self.known {
-            let kind = if known.is_pin() { "pin" } else { "exception" };
-            println!("  {kind:9} {known:36} in {count} seeds, first in seed {first}");
+            println!("  exception {known:36} in {count} seeds, first in seed {first}");
         }
         if has_coverage {
             print!("{}", self.coverage.report(Switch::ALL));

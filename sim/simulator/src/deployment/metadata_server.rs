@@ -7,7 +7,6 @@ use crate::dice;
 use bytes::Bytes;
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest, Tree};
 use hulse_model::WallTime;
-use hulse_model::paths::ledgers::{PathKind, path_kind};
 use hulse_sim_io::SimRng;
 use hulse_sim_os::{Process, elapsed};
 use std::collections::BTreeMap;
@@ -49,8 +48,6 @@ type Client = (Process, UnboundedSender<String>, Arc<Mutex<Vec<String>>>);
 pub(super) struct State {
     data: Data,
     backup: Option<Data>,
-    /// The ledgers that were deleted after the backup, and that the rollback has brought back.
-    revived: Vec<i64>,
     last_session: u64,
     /// Rises when all connections break.
     pub restarts: u64,
@@ -64,7 +61,6 @@ impl MetadataServer {
         let state = State {
             data: Data::default(),
             backup: None,
-            revived: Vec::new(),
             last_session: 0,
             restarts: 0,
             faults: Faults::default(),
@@ -130,18 +126,9 @@ impl MetadataServer {
     pub fn roll_back(&self) {
         let mut state = self.state();
         let backup = state.backup.clone().expect("there is a backup");
-        let revived = |path| match (path_kind(path), state.data.tree.get(path)) {
-            (PathKind::Ledger(ledger), Ok(None)) => Some(ledger),
-            _ => None,
-        };
-        state.revived = backup.tree.iter().filter_map(|it| revived(it.0)).collect();
         state.data = backup;
         (state.data.sessions.values_mut()).for_each(|it| it.1 = elapsed());
         state.restarts += 1;
-    }
-
-    pub fn is_revived(&self, ledger: i64) -> bool {
-        self.state().revived.contains(&ledger)
     }
 
     pub fn delete_backup(&self) {

@@ -24,6 +24,27 @@ struct State {
     rng: SimRng,
 }
 
+impl State {
+    /// The answer to ListObjectsV2, in one page.
+    fn listing(&self, query: &str) -> Bytes {
+        let after = query
+            .split('&')
+            .find_map(|it| it.strip_prefix("start-after="));
+        let all = self
+            .objects
+            .iter()
+            .filter_map(|(path, it)| Some((path.rsplit_once('/')?.1, it.0.len())));
+        let items = all.filter(|(key, _)| Some(*key) > after).map(|(key, size)| {
+            format!("<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>2020-01-01T00:00:00Z</LastModified></Contents>")
+        });
+        format!(
+            "<ListBucketResult>{}</ListBucketResult>",
+            items.collect::<String>()
+        )
+        .into()
+    }
+}
+
 impl Bucket {
     pub fn start() -> Bucket {
         let bucket = Bucket(Arc::new(Mutex::new(State {
@@ -73,6 +94,13 @@ impl Bucket {
         let mut response = Response::builder().header("ETag", "\"0\"");
         let (status, body) = match (&head.method, state.objects.get(key).map(|it| it.0.clone())) {
             _ if fails && state.rng.chance(1, 2) => (503, Bytes::new()),
+            _ if head
+                .uri
+                .query()
+                .is_some_and(|it| it.contains("list-type=2")) =>
+            {
+                (200, state.listing(head.uri.query().unwrap_or_default()))
+            }
             // There are no multipart uploads to list.
             _ if head.uri.query().is_some() => (200, Bytes::new()),
             (&Method::PUT, _) => {

@@ -149,6 +149,7 @@ pub fn bookie_client(plan: &Plan) -> hulse_quorum::Settings {
 pub fn recovery() -> hulse_auto_recovery::Settings {
     hulse_auto_recovery::Settings {
         settling_time: 2 * SECOND,
+        count_interval: 10 * SECOND,
         bookie_check_interval: 20 * SECOND,
         open_ledger_grace_period: 2 * SECOND,
         batch_entries_max: 10,

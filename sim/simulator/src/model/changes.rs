@@ -3,7 +3,6 @@
 
 use super::{Delivery, Log, MessageId, Model, Position};
 use crate::exceptions::Known;
-use crate::switches::Switch;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,13 +154,6 @@ impl Model {
         all.filter(move |it| it.answer != Answer::Refused && it.scope.touches(&scope))
     }
 
-    /// Whether a deletion that was refused has ended after `time`.
-    pub(super) fn has_refused_deletion(&self, scope: Scope, time: Duration) -> bool {
-        let mut all = self.changes.iter().filter(|it| it.scope.touches(&scope));
-        self.plan.has(Switch::Partitions)
-            && all.any(|it| it.answer == Answer::Refused && it.is_deletion() && it.ended > time)
-    }
-
     /// Whether a deletion or a restore is under way.
     pub fn is_changing(&self, scope: Scope) -> bool {
         self.may_have_removed(scope, self.now)
@@ -206,7 +198,6 @@ impl Model {
     /// Whether a log's counters may have started again.
     pub(super) fn was_reset(&self, log: Log) -> bool {
         self.may_have_removed(Scope::log(log), Duration::ZERO)
-            || self.has_refused_deletion(Scope::log(log), Duration::ZERO)
     }
 
     /// Whether a log was terminated before `time`, and still is.
@@ -218,7 +209,7 @@ impl Model {
             let ends_it = |other: &Change| {
                 other.ended > it.started && (other.is_deletion() || other.undoes(it.ended))
             };
-            !changes().any(ends_it) && !self.has_refused_deletion(Scope::log(log), it.started)
+            !changes().any(ends_it)
         })
     }
 
@@ -229,13 +220,24 @@ impl Model {
 
     /// Whether deduplication may have lost its memory of a message on its way to `log`.
     pub(super) fn may_have_forgotten(&self, id: MessageId, log: Log) -> bool {
-        let message = &self.messages[id];
-        let mut sites = self.route(message.log.site, log.site);
-        sites.any(|site| {
-            let scope = Scope::topic(site, log.topic);
-            self.may_have_removed(scope, message.sent_at)
-                || self.has_refused_deletion(scope, message.sent_at)
-        })
+        self.may_have_forgotten_since(self.messages[id].sent_at, id, log)
+    }
+
+    /// Whether a topic on that way may have lost what it knew at `time`.
+    pub(super) fn may_have_forgotten_since(&self, time: Duration, id: MessageId, log: Log) -> bool {
+        let mut sites = self.route(self.messages[id].log.site, log.site);
+        sites.any(|site| self.may_have_removed(Scope::topic(site, log.topic), time))
+    }
+
+    /// Whether a restore keeps a message that is newer than its backup: that must know the log.
+    fn is_kept_by(&self, change: &Change, log: Log, stored_at: Duration) -> bool {
+        let is_in_backup = |at: Duration| !change.undoes(at);
+        let mut messages = self.messages.iter().filter(|it| it.log == log);
+        change.is_restore()
+            && stored_at < change.started
+            && !self.plan.has(crate::switches::Switch::ApacheBookies)
+            && !self.was_deleted(log.topic)
+            && messages.any(|it| it.confirmed_at.is_some_and(is_in_backup))
     }
 
     /// Why a confirmed message need not be in its topic at `site`, if there is a reason. The reason
@@ -250,14 +252,12 @@ impl Model {
             let removes = |change: &Change| match change.effect {
                 Effect::Termination => passed != origin,
                 _ if change.ended < message.sent_at => false,
+                _ if stored_at.is_some_and(|at| self.is_kept_by(change, message.log, at)) => false,
                 _ => change.is_deletion() || change.undoes(stored_at.unwrap_or(Duration::MAX)),
             };
             let scope = Scope::topic(passed, topic);
             if self.changes_of(scope).any(removes) {
                 return Some(None);
-            }
-            if self.has_refused_deletion(scope, message.sent_at) {
-                known = Some(Known::RefusedDeletion);
             }
         }
         if origin != site && self.may_have_expired(id) {

@@ -36,12 +36,10 @@ impl Model {
                 (Effect::Pause, Effect::Resume) | (Effect::SkipMessage(_), Effect::Seek(_)) => true,
                 _ => it.is_deletion() || it.is_restore(),
             };
-            let scope = Scope::log(session.log).of(session.subscription);
             (change.effect == Effect::Pause || change.effect == Effect::SkipMessage(delivery))
                 && change.answer == Answer::Done
                 && change.ended < dispatched_after
                 && !self.changes_for(session).any(undoes)
-                && !self.has_refused_deletion(scope, change.started)
         };
         let found = self
             .changes_for(session)
@@ -78,10 +76,8 @@ impl Model {
     /// Whether a dead letter that has returned may have been acknowledged without a delivery.
     pub(super) fn may_skip_returned(&self, subscription: usize) -> bool {
         let settings = &self.subscriptions[subscription].settings;
-        let scope = Scope::topic(settings.site, settings.topic).of(subscription);
         self.plan.ttl().is_some()
             || settings.is_replicated
-            || self.has_refused_deletion(scope, Duration::ZERO)
             || self.changes_of_subscription(subscription).any(|it| {
                 it.effect == Effect::Skip
                     || it.is_deletion()

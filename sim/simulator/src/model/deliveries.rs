@@ -103,11 +103,8 @@ impl Model {
             self.find("delayed message came early", text, None);
         }
         if is_filtered {
-            let known = self
-                .was_restored(session.log.site)
-                .then_some(Known::PropertiesAfterRestore);
             let text = self.describe(session.subscription, id);
-            self.find("filtered message delivered", text, known);
+            self.find("filtered message delivered", text, None);
         }
         self.check_open_transactions(session.log, delivery);
         self.check_acks(session, delivery);
@@ -152,7 +149,10 @@ impl Model {
             .and_then(|it| it.copies.values().find(is_open));
         if open.is_some() || !self.may_be_terminated(log.site, log.topic) {
             let text = format!("{log} for {}, before {open:?}", state.settings.name);
-            self.find("early end of topic", text, None);
+            let known = self
+                .is_restore_pending(log.site)
+                .then_some(Known::DuringRestore);
+            self.find("early end of topic", text, known);
         }
     }
 
@@ -168,7 +168,7 @@ impl Model {
         for state in self
             .subscriptions
             .iter_mut()
-            .filter(|_| !others.is_disturbed())
+            .filter(|it| !others.is_disturbed() && it.settings.kind != SubscriptionKind::Reader)
         {
             for ack in state.messages.values_mut().flat_map(|it| &mut it.acks) {
                 let is_attached = state
@@ -185,21 +185,21 @@ impl Model {
     }
 
     /// The schema version that a message names is not the schema of its producer. That is as
-    /// intended if the schemas have been deleted since.
+    /// intended if the schemas have been deleted since the producer got the version.
     pub fn see_wrong_schema(&mut self, id: MessageId, log: Log, text: String) {
+        let asked_at = self.messages[id].content.schema_asked_at;
         let known = match (
             self.was_deleted(log.topic),
-            self.may_have_forgotten(id, log),
+            self.may_have_forgotten_since(asked_at, id, log),
         ) {
             (true, true) => return,
-            (true, false) => Some(Known::SchemaOfDeletedTopic),
             (false, true)
                 if self.plan.has(Switch::ApacheBookies) || self.is_newer_than_backup(log) =>
             {
                 Some(Known::SchemaAfterRestore)
             }
-            (false, _) if self.is_restore_pending(log.site) => Some(Known::SchemaDuringRestore),
-            (false, _) => None,
+            (false, _) if self.is_restore_pending(log.site) => Some(Known::DuringRestore),
+            _ => None,
         };
         self.find("wrong schema", text, known);
     }
@@ -259,8 +259,7 @@ impl Model {
         if is_foreign {
             self.find("foreign message", text(), None);
         } else if is_deleted && !self.was_restored(log.site) {
-            let known = self.may_be_orphan(log).then_some(Known::OrphanPartition);
-            self.find("deleted message delivered", text(), known);
+            self.find("deleted message delivered", text(), None);
         }
     }
 

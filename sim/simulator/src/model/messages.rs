@@ -56,6 +56,8 @@ pub struct Content {
     pub delay: Option<Duration>,
     pub transaction: Option<usize>,
     pub schema: Option<usize>,
+    /// When its producer asked for the version of that schema.
+    pub schema_asked_at: Duration,
 }
 
 pub(super) struct Message {

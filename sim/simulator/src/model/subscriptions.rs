@@ -4,7 +4,7 @@ use super::changes::Change;
 use super::{Answer, Delivery, Effect, Log, MessageId, Model, Place, Position, Scope, Session};
 use crate::exceptions::Known;
 use crate::switches::Switch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -234,6 +234,12 @@ impl Model {
                 && acks.any(|it| it.transaction.is_none() && self.ack_holds(subscription, id, it));
             most += usize::from(!is_gone) * message.sends * message.content.chunks;
         }
+        // A cursor that starts or falls back before the marker of a commit counts it until it gets there.
+        if self.plan.is_disturbed() || self.changes_of_subscription(subscription).next().is_some() {
+            let transactions = self.messages.iter().filter(|it| it.log == log);
+            let transactions = transactions.filter_map(|it| it.content.transaction);
+            most += BTreeSet::from_iter(transactions.filter(|it| self.may_commit(*it))).len();
+        }
         match self.plan.has_inflow(log.site, log.topic)
             || self.plan.regions() > 1
             || self.has_redriven
@@ -243,7 +249,7 @@ impl Model {
         }
     }
 
-    /// Whether [`Model::check_losses`] would find something that no known fault explains.
+    /// Whether [`Model::check_losses`] would find something that no exception explains.
     pub fn has_outstanding(&self) -> bool {
         self.outstanding()
             .iter()
@@ -310,7 +316,7 @@ impl Model {
         }
     }
 
-    /// Whether a subscription must get a message. If so, also the known fault that may have lost it.
+    /// Whether a subscription must get a message. If so, also the exception that may have lost it.
     pub(super) fn owes(&self, subscription: usize, id: MessageId) -> Option<Option<Known>> {
         let (state, message) = (&self.subscriptions[subscription], &self.messages[id]);
         let (settings, content, origin) = (&state.settings, message.content, message.log);
@@ -340,30 +346,21 @@ impl Model {
         if !is_table && self.may_have_expired(id) {
             return None;
         }
-        let scope = Scope::topic(settings.site, settings.topic).of(subscription);
         let is_restored = |site| {
             (self.changes_of(Scope::site(site)))
                 .any(|it| it.is_restore() && it.ended > message.sent_at)
         };
         let is_restored = is_restored(origin.site) || is_restored(settings.site);
+        let is_on_apache = self.plan.has(Switch::ApacheBookies);
         let possible = [
             (!is_table && self.evicts(), Known::Eviction),
             (
-                self.has_refused_deletion(scope, message.sent_at),
-                Known::RefusedDeletion,
-            ),
-            (is_restored && is_table, Known::CompactionAfterRestore),
-            (
-                is_restored && self.plan.has(Switch::Offload),
-                Known::OffloadAfterRestore,
+                is_restored && is_table && is_on_apache,
+                Known::NewerLostOnApache,
             ),
         ];
         Some(
             known
-                .or(self
-                    .orphans
-                    .contains(&origin)
-                    .then_some(Known::OrphanPartition))
                 .or(content.transaction.and_then(|it| self.restore_fault(it)))
                 .or(possible.into_iter().find(|it| it.0).map(|it| it.1)),
         )
@@ -404,7 +401,6 @@ impl Model {
         ack.confirmed_at.is_some()
             && (ack.transaction.is_some() || !may_be_held)
             && !self.changes_of(scope).any(takes_back)
-            && !self.has_refused_deletion(scope, ack.sent_at)
     }
 
     /// After a seek, or the deletion of a subscription, retained messages are owed again.

@@ -2,7 +2,6 @@
 
 use super::{Delivery, Log, MessageId, Model, Place, Subscription, SubscriptionKind};
 use crate::exceptions::Known;
-use crate::switches::Switch;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Model {
@@ -15,21 +14,11 @@ impl Model {
                 && !logs.contains(&message.log)
                 && self.may_be_gone(*id, site).is_none()
         };
-        for id in Vec::from_iter((0..self.messages.len()).filter(is_hidden)) {
+        if let Some(id) = (0..self.messages.len()).find(is_hidden) {
             let log = self.messages[id].log;
-            if self.orphans.insert(log) {
-                let text =
-                    format!("{log} has confirmed message {id}, but its name leads to {logs:?}");
-                let known = self.may_be_orphan(log).then_some(Known::OrphanPartition);
-                self.find("receipt from a hidden topic", text, known);
-            }
+            let text = format!("{log} has confirmed message {id}, but its name leads to {logs:?}");
+            self.find("receipt from a hidden topic", text, None);
         }
-    }
-
-    /// Whether clients may have created a log that its topic does not have.
-    pub fn may_be_orphan(&self, log: Log) -> bool {
-        let is_reset = |site| self.was_reset(Log { site, ..log });
-        self.plan.has(Switch::Partitions) && (0..self.plan.sites()).any(is_reset)
     }
 
     /// Adds a reader that starts now. With unlimited retention it is owed all that its topic has had.
@@ -70,11 +59,6 @@ impl Model {
     pub fn may_keep_backlog(&self, topic: usize) -> bool {
         let is_blocked = |site| self.plan.sites() > 1 && self.may_be_terminated(site, topic);
         (0..self.plan.sites()).any(is_blocked)
-            || self.may_be_orphan(Log {
-                site: 0,
-                topic,
-                partition: None,
-            })
     }
 
     /// A reader of the compacted view has got `read`, in this order. The last value of each key must

@@ -17,6 +17,7 @@ const PLAIN: Content = Content {
     delay: None,
     transaction: None,
     schema: None,
+    schema_asked_at: Duration::ZERO,
 };
 
 /// A model with one subscription. Each use of it is a millisecond later.
@@ -99,7 +100,7 @@ impl History {
         self.found()
     }
 
-    /// The violations that no known fault explains.
+    /// The violations that no exception explains.
     fn found(&mut self) -> Vec<&'static str> {
         let findings = self.0.take_findings().into_iter();
         findings
@@ -140,7 +141,7 @@ fn a_change_excuses_only_what_it_can_have_removed() {
                 backup: Duration::from_millis(4),
             },
             Answer::Done,
-            2,
+            3,
         ),
     ] {
         let mut history = History::new(SubscriptionKind::Shared, &[]);

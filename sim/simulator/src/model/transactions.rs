@@ -3,7 +3,18 @@
 
 use super::{Model, Scope};
 use crate::exceptions::Known;
+use crate::switches::Switch;
 use std::time::Duration;
+
+/// Faults under which no ledger may be writable.
+const BOOKIE_OUTAGES: [Switch; 6] = [
+    Switch::FullDisks,
+    Switch::BookieKills,
+    Switch::PowerCuts,
+    Switch::UnreachableBookies,
+    Switch::NetworkPartitions,
+    Switch::DiskReplacement,
+];
 
 pub(super) struct Transaction {
     site: usize,
@@ -98,17 +109,27 @@ impl Model {
 
     pub(super) fn cannot_have_aborted(&self, number: usize) -> bool {
         let transaction = &self.transactions[number];
-        !transaction.asks_abort && self.now < transaction.expires_at
+        let mut changes = self.changes_of(Scope::site(transaction.site));
+        // A coordinator's first record is in the metadata store.
+        let is_forgotten = changes.any(|it| {
+            it.is_restore() && it.undoes(transaction.begun_at) && it.ended > transaction.begun_at
+        });
+        !transaction.asks_abort && self.now < transaction.expires_at && !is_forgotten
     }
 
-    /// The known fault by which a restore breaks a transaction.
+    /// The exception by which a restore breaks a transaction.
     pub(super) fn restore_fault(&self, number: usize) -> Option<Known> {
         let transaction = &self.transactions[number];
         let mut changes = self.changes_of(Scope::site(transaction.site));
         let restore = changes.find(|it| it.is_restore() && it.ended > transaction.begun_at)?;
-        Some(match transaction.outcome {
-            Some((false, at)) if !restore.undoes(at) => Known::AbortedAfterRestore,
-            _ => Known::TransactionsAfterRestore,
-        })
+        match transaction.outcome {
+            Some((_, at)) if !restore.undoes(at) && at < restore.started => None,
+            _ if self.plan.has(Switch::ApacheBookies) => Some(Known::NewerLostOnApache),
+            Some((false, _)) => None,
+            _ => self
+                .plan
+                .has_any(&BOOKIE_OUTAGES)
+                .then_some(Known::CommitWithoutBookies),
+        }
     }
 }

@@ -168,11 +168,9 @@ pub async fn provision(world: &World, site: usize, topic: usize) -> Result<(), S
     for subscription in subscriptions
         .filter(|it| it.topic == topic && (it.is_replicated || it.site == site && is_restored))
     {
-        let known = if subscription.is_replicated {
-            Known::PropertiesNotReplicated
-        } else {
-            Known::PropertiesAfterRestore
-        };
+        let known = subscription
+            .is_replicated
+            .then_some(Known::PropertiesNotReplicated);
         if world.plan.edge() != Some(site) || !subscription.is_replicated {
             restore_properties(world, site, &subscription, known).await?;
         }
@@ -184,7 +182,7 @@ async fn restore_properties(
     world: &World,
     site: usize,
     subscription: &Subscription,
-    known: Known,
+    known: Option<Known>,
 ) -> Result<(), String> {
     let wanted = json!(client::properties(subscription));
     for log in logs(world, site, subscription.topic)
@@ -202,7 +200,7 @@ async fn restore_properties(
             outcome::violated(
                 "subscription properties lost",
                 format!("{path} in site {site}"),
-                Some(known),
+                known,
             );
             call(world, site, &format!("PUT {path}"), wanted.clone())
                 .await

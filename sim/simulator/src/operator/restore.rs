@@ -12,6 +12,8 @@ use hulse_auto_recovery::restore;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_cluster::restore::Options;
 use hulse_model::paths::ledgers::ROOT;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -86,36 +88,59 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
             .unwrap_or_else(|it| outcome::fail("cannot begin a restore", it.to_string()));
     }
     drop(bookies);
-    let accept = async || {
+    let accept = async |dry_run| {
         dice::pause(1000).await;
         faults::provoke(world, site.number);
-        let others_run = site
-            .all(Role::Bookie)
-            .iter()
-            .all(|it| it.is_ready() || it.is_retired());
-        let has_retired = site.machines.iter().any(|it| it.is_retired());
+        let retired = site.machines.iter().filter(|it| it.is_retired());
+        let lost = &Vec::from_iter(retired.map(|it| it.name.clone()));
         let options = Options {
-            dry_run: false,
-            force: has_retired && others_run,
+            dry_run,
+            lost,
+            force: false,
         };
         let accept = async |store: &_, settings: &_| match restore::evidence(store).await? {
             // An attempt whose answer was lost has succeeded.
-            None => Ok(Vec::new()),
+            None => Ok(Value::Null),
             Some(_) => Ok(
                 hulse_cluster::restore::run([store, store], settings, options)
                     .await?
-                    .lines,
+                    .json,
             ),
         };
         let report: Result<_, hulse_auto_recovery::Error> = site.command(accept).await;
-        trace!("accept-restore: {report:#?}");
+        trace!("accept-restore: {report:?}");
         report
     };
-    (eventually(STEP_SECONDS, accept).await)
+    let preview = accept(true).await.unwrap_or_default();
+    let report = (eventually(STEP_SECONDS, async || accept(false).await).await)
         .unwrap_or_else(|it| outcome::fail("cannot accept a restore", it.to_string()));
+    if is_stopped && preview["failedBookies"] == json!([]) && !report.is_null() {
+        check_report(&preview, &report);
+    }
     server.delete_backup();
     drop(brokers);
     // Brokers that were running learn of it a moment later.
     world.end_change(change, Answer::Done, !is_stopped).await;
     Some(())
+}
+
+/// However many attempts it took, the report has every ledger of entries that the dry run had.
+fn check_report(preview: &Value, report: &Value) {
+    let ledgers = |report: &Value| {
+        let all = ["ledgers", "kept"]
+            .into_iter()
+            .filter_map(|it| report[it].as_array())
+            .flatten();
+        let is_entries =
+            |label: &str| label.starts_with("managed-ledger") && !label.contains(", cursor");
+        let entries = all.filter(|it| it["label"].as_str().is_some_and(is_entries));
+        BTreeSet::from_iter(entries.filter_map(|it| it["id"].as_i64()))
+    };
+    if !ledgers(preview).is_subset(&ledgers(report)) {
+        outcome::violated(
+            "loss not reported",
+            format!("{preview} became {report}"),
+            None,
+        );
+    }
 }

@@ -307,10 +307,16 @@ pub async fn check_ledgers(world: &World, site: &Site, repairs: bool) -> Result<
         && world.phase() > Phase::Faults
     {
         // Auto-recovery gets its time first.
-        sleep(Duration::from_secs(20)).await;
+        sleep(Duration::from_secs(30)).await;
         report = check(true).await?;
         if report.json["repaired"].get(0).is_some() {
-            outcome::violated("copies are missing", text, Some(Known::UnmarkedMissingCopy));
+            outcome::violated(
+                "copies are missing",
+                text,
+                world
+                    .has(Switch::ApacheBookies)
+                    .then_some(Known::MissingCopyOnApache),
+            );
         }
     }
     report

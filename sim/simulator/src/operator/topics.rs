@@ -3,7 +3,6 @@
 use super::control;
 use super::provisioning::{NAMESPACE, logs};
 use crate::client::admin::{self, NOT_SENT, call};
-use crate::exceptions::Known;
 use crate::model::{Answer, Effect, Scope, Subscription, TOPICS, topic_name};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
@@ -190,7 +189,7 @@ async fn delete_topic(
     topic: usize,
     is_forced: bool,
 ) -> Option<()> {
-    let path = format!("persistent/{}", topic_name(topic));
+    let (path, asked_at) = (format!("persistent/{}", topic_name(topic)), world.now());
     let metadata = admin::get(world, site, &format!("{path}/partitions"))
         .await
         .ok()?;
@@ -206,7 +205,6 @@ async fn delete_topic(
         change(world, scope, effect, &request, Value::Null).await
     };
     let delete = async {
-        let asked_at = world.now();
         let deleted = attempt(is_forced).await;
         if deleted.is_some() || route.is_empty() {
             return deleted;
@@ -214,8 +212,7 @@ async fn delete_topic(
         let found = call(world, site, &format!("GET {path}/partitions"), Value::Null).await;
         if found.status == 404 && !world.model(|it| it.may_have_removed(scope, asked_at)) {
             let text = format!("{path} in site {site}");
-            outcome::violated("refused deletion acts", text, Some(Known::RefusedDeletion));
-            attempt(true).await;
+            outcome::violated("refused deletion acts", text, None);
         }
         None
     };

@@ -59,6 +59,7 @@ impl Change {
             } => {
                 let stat = Stat {
                     version,
+                    incarnation: created_ms,
                     created_ms,
                     modified_ms,
                     ephemeral: false,

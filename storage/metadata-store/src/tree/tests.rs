@@ -55,6 +55,7 @@ fn timestamps_come_from_the_caller() {
     assert_eq!(
         stat,
         Stat {
+            incarnation: 5,
             version: 1,
             created_ms: 5,
             modified_ms: 9,

@@ -3,7 +3,6 @@
 use super::proto::{AuthenticateRequest, AuthenticateResponse};
 use crate::Credentials;
 use crate::connection::{Failure, Server};
-use crate::tls::Tls;
 use futures_util::{Stream, stream};
 use hulse_metadata_store::MetadataError;
 use prost::Message;
@@ -46,8 +45,8 @@ impl Channel {
     pub async fn connect(server: Server<'_>) -> Result<Channel, Failure> {
         let connect = async {
             // With `https`, tonic would start TLS itself.
-            let endpoint = Endpoint::from_shared(format!("http://{}", server.address))?;
-            match server.tls.and_then(Tls::etcd) {
+            let endpoint = Endpoint::from_shared(format!("http://{}", server.target.address()))?;
+            match server.tls.and_then(|tls| tls.etcd(&server.target.name)) {
                 Some(connector) => endpoint.connect_with_connector(connector).await,
                 None => endpoint.connect().await,
             }

@@ -8,6 +8,8 @@ pub struct ResponseHeader {
 pub struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
+    #[prost(int64, tag = "2")]
+    pub create_revision: i64,
     /// 1 when the key is created.
     #[prost(int64, tag = "4")]
     pub version: i64,

@@ -4,6 +4,7 @@ mod apache;
 mod batches;
 mod etcd_passwords;
 mod etcd_quota;
+mod identity;
 mod requests;
 mod routing;
 mod sessions;
@@ -42,6 +43,8 @@ on_both_servers! {
     batches::concurrent_changes_keep_their_own_conditions,
     batches::concurrent_changes_that_exclude_each_other_do_not_both_succeed,
     batches::concurrent_sequential_keys_are_numbered_in_order,
+    identity::every_address_of_a_name_is_tried,
+    identity::a_server_of_another_store_is_refused_and_ends_no_session,
     sessions::closing_deletes_ephemeral_keys_at_once,
     sessions::a_restart_replaces_the_session,
     sessions::a_short_outage_keeps_the_session_and_the_watches,

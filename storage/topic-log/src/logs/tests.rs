@@ -82,6 +82,7 @@ impl Fixture {
     /// Completes all metadata requests successfully and creates ledger 5.
     fn serve_metadata(&mut self) {
         let stat = Stat {
+            incarnation: 0,
             version: 0,
             created_ms: 0,
             modified_ms: 0,
@@ -475,6 +476,7 @@ fn a_fenced_log_fails_its_reads() {
 #[test]
 fn partition_metadata_errors_name_the_path() {
     let stat = Stat {
+        incarnation: 0,
         version: 0,
         created_ms: 0,
         modified_ms: 0,
@@ -578,6 +580,7 @@ fn replies_with_unknown_ids_are_ignored() {
 /// The partition count that `Find` reports for this partitioned topic metadata.
 fn partitions_of(name: &str, value: &'static [u8]) -> Option<u32> {
     let stat = Stat {
+        incarnation: 0,
         version: 0,
         created_ms: 0,
         modified_ms: 0,
@@ -608,7 +611,7 @@ fn find_reports_the_partition_count_unless_deleted() {
         b"{\"partitions\":3,\"deleted\":true}".as_slice(),
     );
     assert_eq!(partitions_of(part, live), Some(3));
-    assert_eq!(partitions_of(part, deleting), Some(0));
+    assert_eq!(partitions_of(part, deleting), None);
     assert_eq!(partitions_of(whole, live), Some(3));
     assert_eq!(partitions_of(whole, deleting), None);
 }

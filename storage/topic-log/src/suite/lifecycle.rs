@@ -46,7 +46,11 @@ pub(super) fn find_reports_existence(fixture: &mut Fixture<'_>) {
             LogReply::Found {
                 op_id: reply_id,
                 result: Ok(existence),
-            } if reply_id == op_id => existence,
+            } if reply_id == op_id => TopicExistence {
+                // It is the store's to choose.
+                incarnation: 0,
+                ..existence
+            },
             other => panic!("{other:?}"),
         }
     };

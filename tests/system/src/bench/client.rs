@@ -53,12 +53,17 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
 }
 
 fn with_release(workspace: &Workspace, broker: &Endpoints, millis: u64, rounds: u32) -> Result<()> {
-    let released = release::program(workspace, "hulse-client-driver", !workspace.uses_test_build)?;
+    let released = release::program(
+        workspace,
+        release::FIRST_CLUSTER,
+        "hulse-client-driver",
+        !workspace.uses_test_build,
+    )?;
     let clients = [
         CommandLine(vec![released.into()]),
         programs::hulse_client(workspace)?,
     ];
-    let sides = [release::RELEASE, "hulse-client"];
+    let sides = [release::FIRST_CLUSTER, "hulse-client"];
     runner::compare(&sides, |runner| {
         // One case at a time, so that its two sides run within seconds of each other.
         for case in CASES {

@@ -7,7 +7,7 @@ pub mod faults;
 mod moves;
 pub mod offload;
 mod operator_faults;
-mod transfers;
+pub mod transfers;
 
 use super::guests;
 use crate::support::cluster::{BookieKind, Cluster, Store, initialize};

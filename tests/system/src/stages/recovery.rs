@@ -4,8 +4,10 @@
 //! All ledgers start with two copies on the first two bookies, so messages survive the loss of both
 //! only if they were copied.
 
+mod all_features;
 mod full_stores;
 mod operators;
+mod problems;
 
 use crate::support::cluster::{Store, initialize};
 use crate::support::java::{self, FAST_START, Program};
@@ -62,7 +64,7 @@ enum Part {
     Hulse,
     /// Full bookies and a full etcd. Needs no Java.
     FullStores,
-    /// Moved bookies, restored backups and bit rot. Needs no Java.
+    /// Moved and unreachable bookies, restored backups and bit rot. Needs no Java.
     Operators,
     /// Apache's broker and shell on ZooKeeper, with a mixed ensemble and Hulse's auto-recovery.
     ApacheBroker,
@@ -82,9 +84,11 @@ type Scenario = fn(&mut Cluster, &Workspace) -> Result<()>;
 
 /// Each runs on a new cluster: on etcd if it needs no Java, and otherwise on ZooKeeper.
 #[rustfmt::skip]
-const SCENARIOS: [(Part, &str, Scenario); 15] = [
+const SCENARIOS: [(Part, &str, Scenario); 17] = [
     (Part::Hulse, "lost disks, a rebuild and decommissioning, without a JVM", |it, _| without_a_jvm(it)),
     (Part::FullStores, "full bookies and a full etcd", |it, _| full_stores::run(it)),
+    (Part::Operators, "a restore with all features", |it, _| all_features::run(it)),
+    (Part::Operators, "problems that only a broker sees", |it, _| problems::run(it)),
     (Part::Operators, "bookies at each other's address", |it, _| moved_bookies(it, Mix::Hulse)),
     (Part::Operators, "a restored bookie", |it, _| restored_bookie(it, Mix::Hulse)),
     (Part::Operators, "a restored etcd", |it, _| restored_store(it, Mix::Hulse)),

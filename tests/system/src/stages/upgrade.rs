@@ -1,7 +1,7 @@
-//! `cargo xtask test upgrade`: a rolling upgrade from the last release and back, under the load of
+//! `cargo xtask test upgrade`: a rolling upgrade from each release with a cluster and back, under the load of
 //! the fault test.
 
-use super::cluster::faults;
+use super::cluster::{faults, transfers};
 use crate::support::cluster::{Cluster, Store, initialize};
 use crate::support::{admin, eventually, java, release};
 use anyhow::{Context, Result, ensure};
@@ -13,33 +13,51 @@ use xtask::report::Report;
 use xtask::run::{LONG_TIMEOUT, run_checked};
 use xtask::workspace::Workspace;
 
+const RELEASES: [&str; 2] = [release::FIRST_CLUSTER, release::FIRST_TRANSACTIONS];
+
 const BOOKIE_SETTINGS: [&str; 3] = ["zkTimeout=4000", "gcWaitTime=2000", "hulse.segmentSizeMb=1"];
 
 /// Options of `cargo xtask test upgrade`.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Use this binary instead of building the release from the repository's history.
+    /// Only from this commit.
+    #[arg(long, value_parser = RELEASES)]
+    from: Option<String>,
+    /// Use this binary instead of building that commit, by default the oldest, from the repository's history.
     #[arg(long)]
     released: Option<PathBuf>,
 }
 
 /// Runs the test.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let (new, name) = (workspace.hulse()?, "a rolling upgrade and back");
-    let old = Store::Etcd
-        .check_programs()
-        .and_then(|()| match &options.released {
-            Some(binary) => Ok(binary.clone()),
-            None => release::program(workspace, "hulse", false),
-        });
-    match old {
-        Err(reason) => report.skip(name, &format!("{reason:#}")),
-        Ok(old) => report.step(name, || roll(workspace, &std::path::absolute(old)?, &new)),
+    let (new, driver) = (
+        workspace.hulse()?,
+        workspace.program("hulse-client-driver")?,
+    );
+    let only = options
+        .from
+        .as_deref()
+        .or(options.released.as_ref().map(|_| RELEASES[0]));
+    let is_selected = |commit: &&str| only.is_none_or(|it| it == *commit);
+    for commit in RELEASES.into_iter().filter(is_selected) {
+        let name = format!("a rolling upgrade from {commit} and back");
+        let old = Store::Etcd
+            .check_programs()
+            .and_then(|()| match &options.released {
+                Some(binary) => Ok(std::path::absolute(binary)?),
+                None => release::program(workspace, commit, "hulse", false),
+            });
+        let driver = (commit != release::FIRST_CLUSTER).then_some(driver.as_path());
+        match old {
+            Err(reason) => report.skip(&name, &format!("{reason:#}")),
+            Ok(old) => report.step(&name, || roll(workspace, &old, &new, driver)),
+        }
     }
     Ok(())
 }
 
-fn roll(workspace: &Workspace, old: &Path, new: &Path) -> Result<()> {
+/// With a `driver`, the load has transactions.
+fn roll(workspace: &Workspace, old: &Path, new: &Path, driver: Option<&Path>) -> Result<()> {
     let (class_path, directory) = (java::build(workspace)?, workspace.scratch("upgrade")?);
     // Every process starts through this link, so a restart gives it the version of the moment.
     let link = directory.join("hulse");
@@ -48,8 +66,13 @@ fn roll(workspace: &Workspace, old: &Path, new: &Path) -> Result<()> {
     initialize(&link, &metadata)?;
     let bookies = metadata.start_hulse_bookies(&link, 4, &BOOKIE_SETTINGS)?;
     let mut cluster = Cluster::new(link.clone(), metadata, bookies);
-    cluster.start_brokers(3, &faults::BROKER_SETTINGS)?;
+    let transactions = driver.map(|_| "transactionCoordinatorEnabled=true");
+    let settings = Vec::from_iter(faults::BROKER_SETTINGS.into_iter().chain(transactions));
+    cluster.start_brokers(3, &settings)?;
     let mut client = faults::start_load(&cluster, &class_path)?;
+    let mut load = driver
+        .map(|it| transfers::start(&cluster, it))
+        .transpose()?;
     let (bookies, brokers) = (0..4, 4..7);
     let bookies_first: Vec<usize> = bookies.clone().chain(brokers.clone()).collect();
     let brokers_first: Vec<usize> = brokers.chain(bookies).collect();
@@ -74,6 +97,7 @@ fn roll(workspace: &Workspace, old: &Path, new: &Path) -> Result<()> {
                 client.request("progress")?;
                 server.restart()?;
                 admin::wait_until_joined(&cluster.brokers)?;
+                load.as_mut().map(|it| it.request("progress")).transpose()?;
                 println!(
                     "{}: server {index}: {}",
                     binary.display(),
@@ -82,6 +106,9 @@ fn roll(workspace: &Workspace, old: &Path, new: &Path) -> Result<()> {
             }
         }
         println!("{}", client.request("finish")?);
+        if let Some(load) = load.take() {
+            println!("{}", transfers::finish(&cluster, load)?);
+        }
         for arguments in [&["check", "--repair"][..], &["status"]] {
             let mut command = Command::new(new);
             command.arg("cluster").args(arguments);

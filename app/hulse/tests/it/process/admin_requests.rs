@@ -62,32 +62,13 @@ fn producer(broker: &Broker, topic: &str) -> Peer {
     peer
 }
 
-/// Apache Pulsar's replicator may publish to a partition before its broker creates the topic here.
+/// Its receipts would be for messages that no new consumer finds.
 #[test]
-fn a_remote_cluster_creates_a_partitioned_topic_over_a_replicated_partition() {
-    let (_folder, broker) = start(&[]);
-    let _replicator = producer(&broker, "t-partition-1");
-    let partitions = format!("{TOPIC}/partitions?createLocalTopicOnly=true");
-    expect(&broker, 409, "PUT", &partitions, "1");
-    expect(&broker, 204, "PUT", &partitions, "2");
-    let stats = expect(
-        &broker,
-        200,
-        "GET",
-        &format!("{TOPIC}/partitioned-stats"),
-        "",
-    );
-    let stats: serde_json::Value = serde_json::from_str(&stats).unwrap();
-    assert_eq!(stats["publishers"].as_array().unwrap().len(), 1);
-}
-
-/// A producer recreates the partitions of a force-deleted topic. With fewer partitions on top of
-/// them, consumers would never read the others.
-#[test]
-fn partitioned_topic_is_not_created_over_leftover_partitions() {
+fn a_producer_does_not_create_the_partitions_of_a_deleted_topic_again() {
     let (_folder, broker) = start(&[]);
     let partitions = format!("{TOPIC}/partitions");
     expect(&broker, 204, "PUT", &partitions, "4");
+    let mut peer = producer(&broker, "t-partition-3");
     expect(
         &broker,
         204,
@@ -95,11 +76,19 @@ fn partitioned_topic_is_not_created_over_leftover_partitions() {
         &format!("{partitions}?force=true"),
         "",
     );
-    let _producer = producer(&broker, "t-partition-3");
-    for count in ["2", "4"] {
-        let body = expect(&broker, 409, "PUT", &partitions, count);
-        assert!(body.contains("This topic already exists"), "{body}");
-    }
+    assert!(peer.receive_text().starts_with("CLOSE_PRODUCER"));
+    peer.expect(
+        r#"PRODUCER topic="t-partition-3" producer_id=1 request_id=2"#,
+        "ERROR",
+    );
+    assert_eq!(get_json(&broker, "persistent/public/default"), json!([]));
+    expect(&broker, 204, "PUT", &partitions, "2");
+    producer(&broker, "t-partition-1");
+}
+
+#[test]
+fn a_partitioned_topic_is_not_created_over_a_plain_one() {
+    let (_folder, broker) = start(&[]);
     expect(&broker, 204, "PUT", &format!("{TOPIC}2/partitions"), "2");
     for domain in ["persistent", "non-persistent"] {
         let plain = format!("{domain}/public/default/plain");

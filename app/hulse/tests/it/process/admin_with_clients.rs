@@ -43,6 +43,29 @@ fn active_non_persistent_topic_blocks_namespace_deletion() {
 }
 
 #[test]
+fn a_subscription_is_deleted_on_all_partitions_or_on_none() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let topic = "persistent/public/default/wide";
+    let subscription = format!("{topic}/subscription/s");
+    assert_eq!(
+        admin(&broker, "PUT", &format!("{topic}/partitions"), "3").0,
+        204
+    );
+    assert_eq!(admin(&broker, "PUT", &subscription, "").0, 204);
+    let _consumer = subscribe(&broker, "wide-partition-1");
+    let of_namespace = "namespaces/public/default/unsubscribe/s";
+    for (method, path) in [("DELETE", &subscription[..]), ("POST", of_namespace)] {
+        let (status, body) = admin(&broker, method, path, "");
+        assert_eq!(status, 412, "{body}");
+        for partition in 0..3 {
+            let path = format!("{topic}-partition-{partition}/subscriptions");
+            assert_eq!(get_json(&broker, &path), json!(["s"]), "{method}");
+        }
+    }
+}
+
+#[test]
 fn a_partitioned_topic_is_deleted_whole_or_not_at_all() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);

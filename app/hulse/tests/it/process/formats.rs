@@ -250,3 +250,31 @@ fn format_5_directory_keeps_its_chunk_index_and_what_operators_did() {
         assert_eq!(consume("failing", name, 2), ["letter", "new"], "{name}");
     }
 }
+
+#[test]
+fn format_6_directory_has_its_commits_in_the_log() {
+    let folder = unpack("format-6.tar.gz");
+    let objects = format!("fileSystemURI={}", folder.path().join("objects").display());
+    let sets = [
+        "managedLedgerOffloadDriver=filesystem",
+        &objects,
+        "transactionCoordinatorEnabled=true",
+    ];
+    let broker = Broker::start(&folder.path().join("data"), &sets);
+    broker.produce("t", &["new"]);
+    assert_eq!(
+        broker.consume("t", 3, &["-s", "s"]),
+        ["offloaded", "late", "new"]
+    );
+    let table = super::regions::block_on(async {
+        let client = hulse_client::Client::connect(&broker.url).await.unwrap();
+        client
+            .table_view("table")
+            .open()
+            .await
+            .unwrap()
+            .snapshot()
+            .unwrap()
+    });
+    assert_eq!(table, [("k".to_owned(), "second".into())].into());
+}

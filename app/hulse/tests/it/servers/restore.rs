@@ -35,7 +35,7 @@ fn add_schema(broker: &Broker, field: &str) {
 
 #[test]
 #[ignore = "needs ZooKeeper"]
-fn lost_messages_can_be_sent_again_and_no_schema_version_is_used_twice() {
+fn newer_messages_are_not_stored_again_and_no_schema_version_is_used_twice() {
     let mut store = Metadata::start(MetadataKind::ZooKeeper, 1).unwrap();
     store.initialize().unwrap();
     let settings = [
@@ -67,12 +67,10 @@ fn lost_messages_can_be_sent_again_and_no_schema_version_is_used_twice() {
     broker.server.restart().unwrap();
     wait_until_healthy(&broker.http);
 
-    let last = publish(&broker, 0..0).unwrap();
-    assert!((19..40).contains(&last), "{last}");
-    publish(&broker, 0..50);
-    let received = hulse(&["consume", TOPIC, "-ss", "-n50", "--url", &broker.url]).unwrap();
+    assert_eq!(publish(&broker, 0..60), Some(49));
+    let received = hulse(&["consume", TOPIC, "-ss", "-n60", "--url", &broker.url]).unwrap();
     assert!(
-        received.lines().eq((0..50).map(|it| it.to_string())),
+        received.lines().eq((0..60).map(|it| it.to_string())),
         "{received}"
     );
     add_schema(&broker, "charge");

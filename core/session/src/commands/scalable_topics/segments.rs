@@ -63,6 +63,13 @@ pub fn assignment(
     }
 }
 
+pub fn none() -> ScalableConsumerAssignment {
+    ScalableConsumerAssignment {
+        layout_epoch: Some(0),
+        segments: Vec::new(),
+    }
+}
+
 fn all(topic: &TopicName, partitions: u32) -> impl Iterator<Item = ScalableAssignedSegment> {
     let names = topic
         .partitions(partitions)

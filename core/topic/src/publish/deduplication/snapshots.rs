@@ -184,6 +184,11 @@ impl Deduplication {
         self.snapshots.in_flight.is_none()
     }
 
+    /// Whether the stored sequence ids lack some entries.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.state == State::Enabled && self.snapshots.entries_since_snapshot > 0
+    }
+
     /// Entries after this position are needed to recover the sequence ids. `None` if deduplication
     /// is disabled.
     pub(crate) fn sequence_snapshot_position(&self) -> Option<Position> {

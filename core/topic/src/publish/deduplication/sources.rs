@@ -62,6 +62,12 @@ impl Sources {
         Some(name)
     }
 
+    pub fn contains(&self, cluster: &str) -> bool {
+        self.by_cluster
+            .get(cluster)
+            .is_some_and(|it| it.pushed.is_some())
+    }
+
     /// Records that an entry is on disk.
     pub fn record_persisted(&mut self, cluster: &str, entry: SourceMark) {
         let (_, source) = self.get_or_insert(cluster);

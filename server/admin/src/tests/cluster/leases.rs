@@ -33,7 +33,12 @@ async fn begin_deletion(cluster: &Cluster, topic: &TopicName) -> (LeasedTopic, S
     let leased = LeasedTopic::acquire(broker, topic).await.unwrap();
     let (topic, deleted) = (|| topic.clone(), true);
     for request in [
-        ResourceRequest::RecordIntent { topic: topic() },
+        ResourceRequest::BeginDeletion {
+            topic: topic(),
+            force: false,
+            inactive: false,
+        },
+        ResourceRequest::DecideDeletion { topic: topic() },
         ResourceRequest::MarkPartitionedDeleted {
             topic: topic(),
             deleted,
@@ -108,12 +113,12 @@ async fn a_stale_deletion_cannot_touch_the_recreated_topic() {
     expire(&cluster, lease.clone()).await;
     create(other).await;
     // The paused broker continues at any of its steps.
-    assert!(stale.delete(true, true).await.is_err());
+    assert!(stale.delete_on_request(true, true).await.is_err());
     assert!(stale.expand(5, 0).await.is_err());
     for partition in topic.partitions(4) {
         assert!(broker.delete_topic(&partition, true, &lease).await.is_err());
     }
-    assert!(stale.delete_policies_and_schemas().await.is_err());
+    assert!(stale.clean_up(Default::default()).await.is_err());
     let absent = Vec::new();
     broker
         .schema(&topic, SchemaRequest::Purge { lease, absent })

@@ -313,7 +313,11 @@ fn a_topic_with_compacted_messages_is_not_inactive() {
         cluster.compact(A);
         cluster.send(A, TopicCommand::SessionClosed);
         cluster.advance(A, 1_000_000);
-        assert_eq!(cluster.exists(LOG_NODE), is_kept, "{last}");
+        assert_eq!(
+            cluster.brokers[A].outputs.inactive.is_empty(),
+            is_kept,
+            "{last}"
+        );
     }
 }
 

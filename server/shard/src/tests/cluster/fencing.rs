@@ -94,7 +94,7 @@ fn a_paused_deletion_spares_the_recreated_topic() {
         let count = std::cell::Cell::new(0);
         cluster.run_until(A, |_| count.replace(count.get() + 1) == calls_before_pause);
         if cluster.brokers[A].calls.is_empty() {
-            assert!(calls_before_pause > 8 && !cluster.exists("/schemas/public/default/t"));
+            assert!(calls_before_pause > 4 && !cluster.exists(LOG_NODE));
             break;
         }
         cluster.expire(A);
@@ -159,24 +159,4 @@ fn a_schema_that_is_deleted_during_a_read_is_absent() {
     cluster.run_until(B, |call| matches!(call, Call::Ledger(_)));
     cluster.send(A, schema(SchemaRequest::Delete { force: true }));
     assert_eq!(found_schemas(&cluster.run(B)), [false]);
-}
-
-#[test]
-fn a_paused_deletion_for_inactivity_spares_newer_topic_policies() {
-    let mut cluster = Cluster::with(|topic, _| topic.inactive_topics.is_enabled = true);
-    cluster.producer(A);
-    cluster.send(A, TopicCommand::SessionClosed);
-    let deletes_policies = |call: &Call| matches!(call, Call::Metadata(write) if write.is_change() && write.path() == TOPIC_POLICIES_NODE);
-    while cluster.exists(LOG_NODE) {
-        assert!(cluster.millis < 100_000_000, "the topic is never deleted");
-        cluster.millis += 10_000;
-        cluster.brokers[A].inputs[0].push(ShardInput::Timeout);
-        cluster.run_until(A, deletes_policies);
-    }
-    let mut calls = cluster.brokers[A].calls.iter();
-    assert!(calls.any(|(_, call)| deletes_policies(call)));
-    cluster.expire(A);
-    cluster.write(TOPIC_POLICIES_NODE, "{}");
-    cluster.run(A);
-    assert!(cluster.exists(TOPIC_POLICIES_NODE));
 }

@@ -18,7 +18,6 @@ use crate::conversations::runner::test_broker::{ClientEvent, TestBroker};
 use hulse_model::{Instant, SessionId, TopicName};
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_resources::ResourceRequest;
 use hulse_transcript::{Endpoint, Line, LineEvent, print_command};
 use ids::IdMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -101,17 +100,10 @@ pub fn play(text: &str, shards: usize) -> Result<(), String> {
 impl Player {
     fn create_partitioned_topic(&mut self, spec: &str) -> Result<(), String> {
         let (topic, partitions) = spec.split_once(' ').ok_or("# partitions TOPIC NUMBER")?;
-        self.broker
-            .run_resource_request(ResourceRequest::CreatePartitioned {
-                topic: TopicName::parse(topic).map_err(|error| error.to_string())?,
-                partitions: partitions
-                    .trim()
-                    .parse()
-                    .map_err(|_| "invalid partition count")?,
-                limit: 100,
-                properties: serde_json::Value::Null,
-                adopts_partitions: false,
-            });
+        let topic = TopicName::parse(topic).map_err(|error| error.to_string())?;
+        let partitions = partitions.trim().parse();
+        let partitions = partitions.map_err(|_| "invalid partition count")?;
+        self.broker.create_partitioned_topic(topic, partitions);
         Ok(())
     }
 

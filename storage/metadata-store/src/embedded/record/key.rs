@@ -39,6 +39,7 @@ impl<'a> KeyRecord<'a> {
         let owner = u64::from_le_bytes(number()?);
         let stat = Stat {
             version,
+            incarnation: created_ms,
             created_ms,
             modified_ms,
             ephemeral: owner != 0,

@@ -4,6 +4,7 @@ use super::{RecordError, counter};
 use crate::api::Stat;
 
 const STAT: Stat = Stat {
+    incarnation: 1_700_000_000_000,
     version: 3,
     created_ms: 1_700_000_000_000,
     modified_ms: 1_700_000_000_001,

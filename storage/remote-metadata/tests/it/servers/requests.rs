@@ -130,7 +130,7 @@ pub fn random_requests_match_the_reference_model(kind: MetadataKind) {
             ..
         } = &mut reply
         {
-            (stat.created_ms, stat.modified_ms) = (0, 0);
+            (stat.created_ms, stat.modified_ms, stat.incarnation) = (0, 0, 0);
         }
         assert_eq!(reply, expected, "step {step}: {request:?}");
     }

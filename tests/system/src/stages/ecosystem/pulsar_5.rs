@@ -18,7 +18,13 @@ const SETTINGS: [&str; 2] = [
 ];
 
 /// Pulsar has scalable topics, and no stream consumers on regular ones.
-const NOT_ON_PULSAR: &[&str] = &["refusals", "stream", "stream-group", "added-partitions"];
+const NOT_ON_PULSAR: &[&str] = &[
+    "refusals",
+    "stream",
+    "stream-group",
+    "added-partitions",
+    "recreated",
+];
 
 /// The scenarios check their own results.
 pub fn run(workspace: &Workspace) -> Result<()> {

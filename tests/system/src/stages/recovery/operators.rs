@@ -132,7 +132,11 @@ pub(super) fn restored_store(cluster: &mut Cluster, mix: Mix) -> Result<()> {
             let report = eventually(|| cluster.run(&arguments))?;
             let is_named =
                 |line: &str| line.contains("payroll") && line.contains("100 entries, lost");
-            let is_reported = report.lines().any(is_named) || mix == Mix::ApacheBookies;
+            let is_reported = match mix {
+                Mix::Hulse => report.contains("kept ledgers"),
+                Mix::ApacheBroker => report.lines().any(is_named),
+                Mix::ApacheBookies => true,
+            };
             ensure!(is_reported, "{report}");
         }
         if !broker(cluster)?.is_running() {
@@ -146,7 +150,13 @@ pub(super) fn restored_store(cluster: &mut Cluster, mix: Mix) -> Result<()> {
     broker(cluster)?.kill()?;
     broker(cluster)?.restart()?;
     expect(cluster, "orders", 0..30)?;
-    expect(cluster, "payroll", [1000, 2000])?;
+    // Only Hulse's brokers and bookies together know whose the newer ledgers are.
+    let newer = || 0..if mix == Mix::Hulse { 100 } else { 0 };
+    expect(
+        cluster,
+        "payroll",
+        newer().chain([1000]).chain(newer()).chain([2000]),
+    )?;
     match mix {
         // The test cannot see whether both have deleted their copies.
         Mix::ApacheBookies => _ = cluster.run(&["check", "--repair"])?,
@@ -275,7 +285,7 @@ fn start_broker(cluster: &mut Cluster, mix: Mix, topics: &[&str]) -> Result<()> 
     (topics.iter()).try_for_each(|topic| call(cluster, "PUT", topic, "").map(drop))
 }
 
-fn broker(cluster: &mut Cluster) -> Result<&mut hulse_test_servers::Server> {
+pub(super) fn broker(cluster: &mut Cluster) -> Result<&mut hulse_test_servers::Server> {
     Ok(&mut cluster.broker.as_mut().context("no broker runs")?.server)
 }
 
@@ -317,20 +327,20 @@ fn expect(cluster: &mut Cluster, topic: &str, all: impl IntoIterator<Item = usiz
 }
 
 /// Whether `hulse cluster check` has succeeded, and its report.
-fn check(cluster: &Cluster, options: &[&str]) -> Result<(bool, Value)> {
+pub(super) fn check(cluster: &Cluster, options: &[&str]) -> Result<(bool, Value)> {
     let mut command = cluster.command(&[&["check", "--json"], options].concat());
     let outcome = run_captured(&mut command, COMMAND_TIMEOUT)?;
     let report = serde_json::from_str(&outcome.output).context(outcome.errors)?;
     Ok((outcome.success, report))
 }
 
-fn expect_intact(cluster: &Cluster) -> Result<()> {
+pub(super) fn expect_intact(cluster: &Cluster) -> Result<()> {
     let (is_intact, report) = check(cluster, &[])?;
     ensure!(is_intact && report["entries"] != 0, "{report}");
     Ok(())
 }
 
-fn wait_for_problem(cluster: &Cluster, kind: &str, is_expected: bool) -> Result<()> {
+pub(super) fn wait_for_problem(cluster: &Cluster, kind: &str, is_expected: bool) -> Result<()> {
     eventually(|| {
         let problems = cluster.status()?["problems"].take();
         let mut all = problems.as_array().into_iter().flatten();

@@ -44,6 +44,7 @@ impl Topic {
     fn respond(&mut self, command: TopicCommand) -> Vec<SessionEvent> {
         vec![match command {
             TopicCommand::FindTopic { request_id, .. } => SessionEvent::TopicFound {
+                incarnation: 0,
                 request_id,
                 partitions: 0,
             },

@@ -133,6 +133,8 @@ fn a_commit_finishes_whatever_became_of_its_participant() {
         cluster.send_in(id);
         change(&mut cluster);
         cluster.end(id, true);
+        // The entry with the commit waits for space.
+        cluster.input(A, ShardInput::DiskChanged { is_full: false });
         cluster.advance(A, 3000);
         let coordinator = cluster.brokers[A].shards[0]
             .manager()

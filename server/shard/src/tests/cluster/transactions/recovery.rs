@@ -116,17 +116,13 @@ fn plain_messages_during_the_first_record_and_the_recovery_are_delivered() {
 }
 
 #[test]
-fn a_damaged_record_or_replayed_entry_closes_the_topic_unless_it_may_be_skipped() {
-    for (skip, is_record) in [(false, false), (false, true), (true, false), (true, true)] {
+fn a_damaged_replayed_entry_closes_the_topic_unless_it_may_be_skipped() {
+    for skip in [false, true] {
         let mut cluster = cluster_with(A, |settings| settings.skip_unreadable_entries = skip);
         let id = cluster.open();
         let (aborted, plain) = (cluster.send_in(id), cluster.publish(A, 1));
         cluster.end(id, false);
         cluster.corrupt = Some(aborted);
-        if is_record {
-            cluster.advance(A, 6000);
-            cluster.corrupt = Some(Position::new(aborted.ledger + 1, 0));
-        }
         cluster.crash();
         match skip {
             true => assert_eq!(cluster.consume(A), [plain]),
@@ -136,32 +132,31 @@ fn a_damaged_record_or_replayed_entry_closes_the_topic_unless_it_may_be_skipped(
                     .contains("autoSkipNonRecoverableData")
             ),
         }
+        let unloadable = cluster.brokers[A].shards[0].manager().unloadable();
+        assert_eq!(unloadable.count(), usize::from(!skip));
     }
 }
 
 #[test]
-fn replaced_records_are_kept_until_their_entries_are_trimmed() {
+fn lost_records_are_rebuilt_from_the_log_when_the_coordinator_has_forgotten() {
     use hulse_managed_ledger::formats::cursor_node::CursorNode;
     let mut cluster = cluster();
-    let mut listed = Vec::new();
-    for round in 0..9 {
+    let mut committed = Vec::new();
+    for commit in [false, true, false, true, true, false] {
         let id = cluster.open();
-        cluster.send_in(id);
-        cluster.end(id, true);
-        cluster.advance(A, 6000);
-        if round >= 5 {
-            assert_eq!(cluster.trim_all(A), 0);
-        }
-        let (node, _) = cluster
-            .metadata
-            .get(&format!("{LOG_NODE}/transaction.subscription"))
-            .unwrap()
-            .unwrap();
-        if let CursorNode::InLedger { previous, .. } = CursorNode::decode(&node).unwrap() {
-            listed.push(previous.len());
-        }
-        cluster.crash();
-        cluster.producer(A);
+        committed.extend(Some(cluster.send_in(id)).filter(|_| commit));
+        cluster.end(id, commit);
     }
-    assert_eq!((listed[5], listed[8]), (5, 3), "{listed:?}");
+    cluster.advance(A, 6000);
+    let node = cluster
+        .metadata
+        .get(&format!("{LOG_NODE}/transaction.subscription"));
+    let Ok(CursorNode::InLedger { ledger, .. }) = CursorNode::decode(&node.unwrap().unwrap().0)
+    else {
+        panic!("the records have no ledger")
+    };
+    cluster.corrupt = Some(Position::new(ledger, 0));
+    cluster.millis += 48 * HOUR;
+    cluster.crash();
+    assert_eq!(cluster.consume(A), committed);
 }

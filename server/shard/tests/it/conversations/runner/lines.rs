@@ -78,6 +78,11 @@ impl TranscriptRunner {
                 self.broker.overwrite_metadata(&path, b"garbage");
                 Ok(())
             }
+            [topic, "has", count, "partitions"] => {
+                let (topic, count) = (topic_name(topic)?, number(count)? as u32);
+                self.broker.create_partitioned_topic(topic, count);
+                Ok(())
+            }
             [topic, "is", "terminated"] => {
                 let topic = topic_name(topic)?;
                 self.broker.submit_admin_op(0, topic, AdminOp::Terminate);

@@ -467,6 +467,7 @@ impl TestBroker {
                         .as_u64()
                         .expect("a number");
                     let message = SessionEvent::TopicFound {
+                        incarnation: 0,
                         request_id,
                         partitions: u32::try_from(count).expect("a small number"),
                     };
@@ -524,7 +525,7 @@ impl TestBroker {
     }
 
     /// Runs a metadata resources request, as a REST endpoint does.
-    pub fn run_resource_request(&mut self, request: ResourceRequest) -> serde_json::Value {
+    fn run_resource_request(&mut self, request: ResourceRequest) -> serde_json::Value {
         let mut operation = ResourceOp::new(request);
         let mut replies = Vec::new();
         loop {
@@ -533,6 +534,16 @@ impl TestBroker {
                 Step::Done(response) => return response.expect("a successful response"),
             }
         }
+    }
+
+    pub fn create_partitioned_topic(&mut self, topic: TopicName, partitions: u32) {
+        self.run_resource_request(ResourceRequest::CreatePartitioned {
+            topic,
+            partitions,
+            limit: 100,
+            properties: serde_json::Value::Null,
+            adopts_partitions: false,
+        });
     }
 
     fn close_connection(&mut self, id: SessionId, reason: &str) {

@@ -1,0 +1,57 @@
+//! Finds the copies that a bookie has missed while an ack quorum went on without it.
+//!
+//! Hulse's bookies say how many entries they have of each ledger, so this reads no entry.
+
+use std::time::Duration;
+
+use crate::bookies::Bookies;
+use crate::connections::Connections;
+use crate::inventory::Inventory;
+use crate::ledger::Scan;
+use crate::{Error, Store, marks};
+
+/// Marks the ledgers of which a bookie has fewer entries than it should. `lag` is how long an add may take.
+pub(crate) async fn mark_short_copies(
+    store: &Store,
+    connections: &mut Connections,
+    lag: Duration,
+) -> Result<(), Error> {
+    let earlier = Inventory::read(connections, &Bookies::read(store).await?).await;
+    tokio::time::sleep(lag).await;
+    let bookies = Bookies::read(store).await?;
+    let (inventory, mut short) = (Inventory::read(connections, &bookies).await, Vec::new());
+    let has_counted = |bookie: &str| {
+        let mut others = inventory.silent.iter().chain(&inventory.unlisted);
+        others.all(|it| it != bookie) && bookies.get(bookie).is_some_and(|it| !it.is_rebuilding)
+    };
+    let mut scan = Scan::new(store);
+    while let Some(batch) = scan.next_batch().await? {
+        for ledger in batch.iter().filter_map(|stored| stored.decode().ok()) {
+            // A bookie must have what another had earlier, and all before its own last entry.
+            let (copies, earlier) = (
+                inventory.copies(ledger.id),
+                earlier.summary(ledger.id).entries - 1,
+            );
+            let last_entry = |bookie: &str| {
+                let own = copies.iter().find(|(id, _)| id == bookie);
+                own.map(|(_, held)| held.last_entry)
+            };
+            let due = |bookie: &str| last_entry(bookie).unwrap_or(-1).max(earlier);
+            // Entries from fragments in which it was replaced can make up a bookie's count.
+            let counts = ledger.entry_counts(due);
+            let up_to_own = ledger.entry_counts(|bookie| last_entry(bookie).unwrap_or(-1));
+            let lacking = counts.into_iter().filter(|(bookie, count)| {
+                let held = inventory.entries(ledger.id, bookie).min(up_to_own[bookie]);
+                has_counted(bookie) && held < *count
+            });
+            short.extend(lacking.map(|(bookie, _)| (ledger.id, vec![bookie.to_owned()])));
+        }
+    }
+    if !short.is_empty() {
+        tracing::warn!(
+            "{} copies of ledgers lack entries, and are marked as under-replicated",
+            short.len()
+        );
+    }
+    marks::mark_all(store, &short).await
+}

@@ -1,0 +1,126 @@
+//! What a ledger says about itself. Hulse's bookies keep the `pulsar/` keys of its custom metadata as
+//! a label, from which a restore of the metadata store finds the ledgers that are newer than the backup.
+//!
+//! ```text
+//! managed-ledger NAME, birth B               entries
+//! managed-ledger NAME, cursor CURSOR, birth B
+//! compactedTopic TOPIC, birth B
+//!
+//! B = when the log was created / the version of its list [/ its last sealed entry]
+//! ```
+
+use hulse_model::{Position, TopicName};
+
+/// A bookie cuts a label at 512 bytes, or up to three earlier.
+const UNCUT_BYTES_MAX: usize = 509;
+
+/// What a ledger holds.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Contents {
+    /// A topic's entries.
+    Entries,
+    /// The cursor of this name.
+    Cursor(String),
+    /// A compacted view.
+    Compacted,
+}
+
+/// The state of a log when it created a ledger.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Birth {
+    /// Tells the log from others of its name.
+    pub log_created_ms: u64,
+    /// Is higher for every later owner.
+    pub list_version: i64,
+    /// Where an earlier ledger really ends. Bookies may have more entries, which were never confirmed.
+    pub last_sealed: Option<Position>,
+}
+
+/// A parsed label.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Label {
+    /// The persistence name of its topic.
+    pub log: String,
+    /// What it holds.
+    pub contents: Contents,
+    /// When it was created.
+    pub birth: Birth,
+}
+
+impl Label {
+    /// `None` for other ledgers, those of older versions, and a label that may be cut off.
+    #[must_use]
+    pub fn parse(label: &str) -> Option<Label> {
+        let (subject, birth) = Some(label)
+            .filter(|it| it.len() < UNCUT_BYTES_MAX)?
+            .rsplit_once(", birth ")?;
+        let (log, contents) = match subject.split_once(' ')? {
+            ("compactedTopic", topic) => (
+                TopicName::parse(topic).ok()?.persistence_name(),
+                Contents::Compacted,
+            ),
+            ("managed-ledger", rest) => match rest.split_once(", cursor ") {
+                Some((log, cursor)) => (log.to_owned(), Contents::Cursor(cursor.to_owned())),
+                None => (rest.to_owned(), Contents::Entries),
+            },
+            _ => return None,
+        };
+        let mut fields = birth.split('/');
+        let birth = Birth {
+            log_created_ms: fields.next()?.parse().ok()?,
+            list_version: fields.next()?.parse().ok()?,
+            last_sealed: fields.next().and_then(|text| {
+                let (ledger, entry) = text.split_once(':')?;
+                Some(Position::new(ledger.parse().ok()?, entry.parse().ok()?))
+            }),
+        };
+        Some(Label {
+            log,
+            contents,
+            birth,
+        })
+    }
+}
+
+/// The custom metadata of a new ledger, with Pulsar's keys.
+pub(crate) fn custom_metadata(
+    topic: &TopicName,
+    contents: Contents,
+    birth: Birth,
+) -> Vec<(String, Vec<u8>)> {
+    let (component, key, name) = match contents {
+        Contents::Compacted => (
+            "compacted-ledger",
+            "pulsar/compactedTopic",
+            topic.to_string(),
+        ),
+        _ => (
+            "managed-ledger",
+            "pulsar/managed-ledger",
+            topic.persistence_name(),
+        ),
+    };
+    let mut pairs = vec![
+        ("application", "pulsar".to_owned()),
+        ("component", component.to_owned()),
+        (key, name),
+    ];
+    if let Contents::Cursor(cursor) = contents {
+        pairs.push(("pulsar/cursor", cursor));
+    }
+    let last_sealed = birth
+        .last_sealed
+        .map_or_else(String::new, |it| format!("/{it}"));
+    pairs.push((
+        "pulsar/birth",
+        format!(
+            "{}/{}{last_sealed}",
+            birth.log_created_ms, birth.list_version
+        ),
+    ));
+    Vec::from_iter(
+        pairs
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value.into_bytes())),
+    )
+}

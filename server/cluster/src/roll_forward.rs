@@ -1,0 +1,193 @@
+//! Brings the topics of a backup up to date with the ledgers that they have written since, which
+//! [name them](Label). What is left is much like the state after a crash.
+
+use crate::reconcile::{DEDUPLICATION_CURSOR, update};
+use crate::references::References;
+use hulse_auto_recovery::ledger::StoredLedger;
+use hulse_auto_recovery::restore::Survey;
+use hulse_auto_recovery::{Error, Store};
+use hulse_managed_ledger::formats::cursor_node::CursorNode;
+use hulse_managed_ledger::formats::label::{Contents, Label};
+use hulse_managed_ledger::formats::ledger_list::LedgerList;
+use hulse_metadata_store::Expect;
+use hulse_model::WallTime;
+use hulse_model::paths::MANAGED_LEDGERS;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The newer ledgers to keep.
+#[derive(Default)]
+pub struct Plan {
+    /// By key, in ascending order. Of a cursor's and of compacted ones, only the latest.
+    ledgers: BTreeMap<(String, Contents), Vec<i64>>,
+    /// The entry counts that later ledgers report.
+    sealed: BTreeMap<i64, i64>,
+    /// Ledgers that a kept one replaces, so that nothing is lost with them.
+    replaced: BTreeSet<i64>,
+    /// When each log was created, by its persistence name. Of several with one name, the first.
+    created_ms: BTreeMap<String, u64>,
+}
+
+/// The key that a ledger continues, and its label.
+pub fn target(
+    pulsar: &Store,
+    references: &References,
+    (ledger, label): (i64, &str),
+    is_current: bool,
+) -> Option<(String, Label)> {
+    // Deduplication is rebuilt from the entries, so that it forgets those that are lost.
+    let label = Label::parse(label)
+        .filter(|it| it.contents != Contents::Cursor(DEDUPLICATION_CURSOR.to_owned()))?;
+    Some((
+        references.continued_by(pulsar, ledger, &label, is_current)?,
+        label,
+    ))
+}
+
+impl Plan {
+    pub fn new(pulsar: &Store, references: &References, survey: &Survey) -> Plan {
+        let (mut plan, mut found) = (Plan::default(), Vec::new());
+        let targets = Vec::from_iter(survey.salvage.iter().filter_map(|(&ledger, salvage)| {
+            Some((
+                ledger,
+                salvage,
+                target(pulsar, references, (ledger, &salvage.label), true)?,
+            ))
+        }));
+        for (.., (_, label)) in &targets {
+            let first = plan.created_ms.entry(label.log.clone()).or_insert(u64::MAX);
+            *first = label.birth.log_created_ms.min(*first);
+        }
+        for (
+            ledger,
+            salvage,
+            (
+                path,
+                Label {
+                    log,
+                    contents,
+                    birth,
+                },
+            ),
+        ) in targets
+        {
+            if plan.created_ms[&log] != birth.log_created_ms {
+                continue;
+            }
+            plan.sealed
+                .extend(birth.last_sealed.map(|last| (last.ledger, last.entry + 1)));
+            if contents != Contents::Compacted
+                || LedgerList::default().replace_compacted(ledger, &salvage.body)
+            {
+                // A former owner may have created one later. Each restore raises the ids' upper half.
+                let order =
+                    (contents != Contents::Entries).then_some((ledger >> 32, birth.list_version));
+                found.push(((path, contents), order, ledger));
+            }
+        }
+        found.sort_unstable();
+        for (key, _, ledger) in found {
+            if key.1 != Contents::Entries {
+                plan.replaced
+                    .extend(plan.ledgers.remove(&key).into_iter().flatten());
+                plan.replaced.extend(references.current_ledger(&key.0));
+            }
+            plan.ledgers.entry(key).or_default().push(ledger);
+        }
+        plan
+    }
+
+    pub fn kept(&self) -> impl Iterator<Item = i64> {
+        self.ledgers.values().flatten().copied()
+    }
+
+    pub fn replaces(&self, ledger: i64) -> bool {
+        self.replaced.contains(&ledger)
+    }
+
+    /// Whether the topic at `path` gets more entries.
+    pub fn extends(&self, path: &str) -> bool {
+        self.ledgers
+            .contains_key(&(path.to_owned(), Contents::Entries))
+    }
+
+    /// Can be repeated with a new plan after a failure.
+    pub async fn apply(
+        &self,
+        [store, pulsar]: [&Store; 2],
+        survey: &Survey,
+        now: WallTime,
+    ) -> Result<(), Error> {
+        let mut sizes = Vec::new();
+        for (log, &created_ms) in &self.created_ms {
+            let change = |value| match LedgerList::decode(&value) {
+                Ok(list) if list.created_ms == 0 => {
+                    Some(LedgerList { created_ms, ..list }.encode())
+                }
+                _ => Some(value),
+            };
+            update(
+                pulsar,
+                &pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{log}")),
+                change,
+            )
+            .await?;
+        }
+        for ledger in self.kept() {
+            survey.salvage[&ledger].keep(store).await?;
+        }
+        for (&ledger, &entries) in &self.sealed {
+            let found = StoredLedger::read(store, ledger)
+                .await?
+                .and_then(|it| it.size());
+            sizes.extend(
+                found
+                    .filter(|it| it.0 > entries)
+                    .map(|(_, bytes)| (ledger, entries, bytes.cast_signed())),
+            );
+        }
+        for ((path, contents), ledgers) in &self.ledgers {
+            let last = ledgers[ledgers.len() - 1];
+            if let Contents::Cursor(_) = contents {
+                let node = |fallback, previous| {
+                    CursorNode::InLedger {
+                        ledger: last,
+                        fallback,
+                        previous,
+                    }
+                    .encode(now)
+                };
+                pulsar
+                    .write(path, node(None, Vec::new()), Expect::Absent)
+                    .await?;
+                let change = |value| match CursorNode::decode(&value) {
+                    Ok(CursorNode::Inline { snapshot, previous }) => {
+                        Some(node(Some(snapshot), previous))
+                    }
+                    Ok(CursorNode::InLedger {
+                        ledger,
+                        fallback,
+                        previous,
+                    }) if ledger != last => Some(node(fallback, [previous, vec![ledger]].concat())),
+                    _ => Some(value),
+                };
+                update(pulsar, path, change).await?;
+                continue;
+            }
+            let change = |value| {
+                let Ok(mut list) = LedgerList::decode(&value) else {
+                    return Some(value);
+                };
+                match contents {
+                    Contents::Entries => ledgers.iter().for_each(|it| list.add_newer(*it)),
+                    _ => _ = list.replace_compacted(last, &survey.salvage[&last].body),
+                }
+                for &(ledger, entries, bytes) in &sizes {
+                    list.close(ledger, entries, bytes, now.0.cast_signed());
+                }
+                Some(list.encode())
+            };
+            update(pulsar, path, change).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,164 @@
+//! Reads and changes the [`TopicState`] of topics. Its node exists from before the first write of a
+//! deletion or expansion until after the last, so brokers find interrupted ones without a scan.
+
+use crate::paths;
+use crate::topics::{self, is_marked};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use bytes::Bytes;
+use hulse_events::topic_state::{Deletion, TopicState};
+use hulse_metadata_store::Condition;
+use hulse_model::TopicName;
+use hulse_model::name::{url_decode, url_encode};
+use serde_json::json;
+
+/// Lists the topics whose operation is not running. It reads no partition record, so a damaged one
+/// does not hold up the other topics.
+pub(crate) fn list_interrupted(view: &mut View) -> Result<Outcome, Halt> {
+    let mut found = Vec::new();
+    for leaf in view.children(paths::DELETIONS)? {
+        let topic = url_decode(&leaf).and_then(|name| TopicName::parse(&name).ok());
+        let Some(topic) = topic else { continue };
+        // The lease is read first: a completed operation releases it after removing the state.
+        if view.children(&paths::topic_leases(&topic))?.is_empty()
+            && view.node(&own_path(&topic))?.is_some()
+        {
+            found.push(topic.to_string());
+        }
+    }
+    respond(found)
+}
+
+/// Older releases also wrote a node for a single partition.
+fn own_path(topic: &TopicName) -> String {
+    format!("{}/{}", paths::DELETIONS, url_encode(topic.as_str()))
+}
+
+/// The state of a topic and the version of its node, unless it is active.
+pub(crate) fn read(view: &mut View, topic: &TopicName) -> Result<Option<(TopicState, i64)>, Halt> {
+    let node = view.node(&own_path(topic))?;
+    // Older releases wrote an empty node for a deletion.
+    Ok(node.map(|(value, version)| (serde_json::from_slice(&value).unwrap_or_default(), version)))
+}
+
+pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    respond(json!(effective(view, topic)?))
+}
+
+/// The state as it applies to the topic that has the name now.
+fn effective(view: &mut View, topic: &TopicName) -> Result<Option<TopicState>, Halt> {
+    let Some((mut state, _)) = read(view, topic)? else {
+        return Ok(None);
+    };
+    let current = incarnation(view, topic)?;
+    if state.deletion.is_some() && current.is_some() && current != state.incarnation {
+        state = TopicState {
+            deletion: Some(Deletion::Closing),
+            ..TopicState::default()
+        };
+    } else if state.deletion.is_none()
+        && topics::partitioned(view, topic)?.is_some_and(|it| is_marked(&it.record))
+    {
+        // Older releases decided a deletion with Pulsar's flag, but checked an inactive topic after that.
+        state.deletion = Some(if state.inactive {
+            Deletion::Closing
+        } else {
+            Deletion::Deleting
+        });
+    }
+    Ok(Some(state))
+}
+
+fn incarnation(view: &mut View, topic: &TopicName) -> Result<Option<u64>, Halt> {
+    let nodes = [paths::partitioned(topic), paths::log(topic)].map(|path| view.with_stat(&path));
+    let [partitioned, log] = nodes;
+    Ok(partitioned?.or(log?).map(|(_, stat)| stat.incarnation))
+}
+
+/// Changes the state. An active topic loses its node.
+pub(crate) fn write(
+    view: &mut View,
+    topic: &TopicName,
+    update: impl FnOnce(&mut TopicState),
+) -> Result<Vec<Write>, Halt> {
+    let (state, version) = read(view, topic)?.unzip();
+    let mut state = state.unwrap_or_default();
+    update(&mut state);
+    let (path, value) = (own_path(topic), Bytes::from(json!(state).to_string()));
+    Ok(Vec::from_iter(
+        match (version, state == TopicState::default()) {
+            (None, true) => None,
+            (None, false) => Some(Write::new(path, value)),
+            (Some(version), true) => Some(Write::delete(path, version)),
+            (Some(version), false) => Some(Write::update(path, version, value)),
+        },
+    ))
+}
+
+/// The condition for creating anything under the name of a topic or its partition.
+pub(crate) fn check_open(view: &mut View, topic: &TopicName) -> Result<Condition, Halt> {
+    let base = topics::parent_of(topic).unwrap_or_else(|| topic.clone());
+    if read(view, &base)?.is_some_and(|(state, _)| state.deletion.is_some()) {
+        return reject(
+            ResourceErrorKind::Unavailable,
+            format!("Topic {base} is being deleted; try again"),
+        );
+    }
+    view.unchanged(paths::topic_state(topic))
+}
+
+/// Starts a deletion, or continues one. A forced one is decided at once. Responds with the state.
+pub(crate) fn begin_deletion(
+    view: &mut View,
+    topic: &TopicName,
+    force: bool,
+    inactive: bool,
+) -> Result<Outcome, Halt> {
+    let mut state = effective(view, topic)?.unwrap_or_default();
+    state.force |= force;
+    state.incarnation = incarnation(view, topic)?;
+    if state.deletion != Some(Deletion::Deleting) {
+        state.deletion = Some(if force {
+            Deletion::Deleting
+        } else {
+            Deletion::Closing
+        });
+        state.inactive = inactive;
+    }
+    let writes = write(view, topic, |stored| *stored = state)?;
+    Ok(Outcome {
+        response: json!(state),
+        ..change(writes)?
+    })
+}
+
+pub(crate) fn decide_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let (deletion, incarnation) = (Some(Deletion::Deleting), incarnation(view, topic)?);
+    change(write(view, topic, |state| {
+        *state = TopicState {
+            deletion,
+            incarnation,
+            ..*state
+        }
+    })?)
+}
+
+/// Reopens a closing topic. An unfinished expansion goes on.
+pub(crate) fn cancel_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    change(write(view, topic, |state| {
+        *state = TopicState {
+            partitions: state.partitions,
+            ..TopicState::default()
+        }
+    })?)
+}
+
+pub(crate) fn clear(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    change(write(view, topic, |state| *state = TopicState::default())?)
+}
+
+/// The target count of an unfinished expansion, or 0 if there is none.
+pub(crate) fn target_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
+    Ok(read(view, topic)?
+        .and_then(|(state, _)| state.partitions)
+        .unwrap_or(0))
+}
