@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::Error;
 use crate::bookies::Bookies;
 use crate::copy::{BadCopy, Copier};
 use crate::inventory::Inventory;
@@ -25,9 +26,41 @@ pub(super) struct Search<'a> {
     pub(super) inventory: &'a Inventory,
     /// The operator has said that the bookies which do not answer are lost.
     pub(super) is_final: bool,
+    /// Why a bookie has stopped answering since the inventory.
+    pub(super) failure: Option<String>,
 }
 
 impl Search<'_> {
+    /// Fails if what was not found may be on a bookie that nobody has given up.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        self.failure.as_ref().map_or(Ok(()), |reason| {
+            let text = format!("a bookie has stopped answering ({reason}); run the command again");
+            Err(Error::Failed(text))
+        })
+    }
+
+    async fn read(
+        &mut self,
+        bookie: &String,
+        ledger: &Ledger,
+        entries: &[i64],
+    ) -> Vec<Result<Bytes, BadCopy>> {
+        let copies = (self.copier)
+            .read_or_skip(self.bookies, bookie, ledger, entries)
+            .await;
+        let is_known =
+            self.bookies.get(bookie).is_some() && !self.inventory.silent.contains(bookie);
+        if let Some(reason) = self
+            .copier
+            .connections
+            .recent_failure(bookie)
+            .filter(|_| is_known)
+        {
+            self.failure = Some(reason.to_owned());
+        }
+        copies
+    }
+
     /// The first gap of a closed ledger that is not due to a failure, or the end of an open one.
     pub(super) async fn gap(&mut self, ledger: &Ledger) -> Option<Gap> {
         let mut length = 0;
@@ -40,8 +73,7 @@ impl Search<'_> {
                 let batch: Vec<i64> = remaining.by_ref().take(pace.batch_size).collect();
                 let (mut answers, mut sizes) = (Vec::new(), Vec::new());
                 for bookie in &sources {
-                    let copies = (self.copier).read_or_skip(self.bookies, bookie, ledger, &batch);
-                    answers.push(copies.await);
+                    answers.push(self.read(bookie, ledger, &batch).await);
                 }
                 for (at, &entries) in batch.iter().enumerate() {
                     let copies = || answers.iter().map(|copies| &copies[at]);
@@ -89,11 +121,7 @@ impl Search<'_> {
         };
         let last = [Some(entries - 1).filter(|it| *it >= 0)?];
         for (bookie, _) in copies {
-            let mut read = self
-                .copier
-                .read_or_skip(self.bookies, bookie, ledger, &last)
-                .await;
-            if let Ok(stored) = read.remove(0) {
+            if let Ok(stored) = self.read(bookie, ledger, &last).await.remove(0) {
                 let length = ledger.verify(&stored)?.length;
                 return Some((End { entries, length }, ledger.body(stored)?));
             }

@@ -153,7 +153,7 @@ impl Survey {
 /// be one that was deleted before the backup.
 ///
 /// # Errors
-/// The metadata store has failed, or `gives_up` has.
+/// The metadata store, a bookie or `gives_up` has failed.
 pub async fn survey(
     store: &Store,
     settings: &Settings,
@@ -176,6 +176,7 @@ pub async fn survey(
         bookies,
         inventory,
         is_final,
+        failure: None,
     };
     let (listed, mut survey) = (ledger::ids(store).await?, Survey::default());
     let (mut newest_intact, mut template) = (-1, None);
@@ -221,6 +222,7 @@ pub async fn survey(
                 // Recovery would ask only the bookies that the metadata names.
                 search.fence(ledger).await;
                 if let Some(gap) = search.gap(ledger).await {
+                    search.check()?;
                     is_certain &= gap.is_absent;
                     let last_first = ledger.first_entry(ledger.fragments().end - 1);
                     let entries = gap.end.entries.max(last_first);
@@ -281,6 +283,7 @@ pub async fn survey(
             survey.report(held.id, held.label, Loss::Newer, Some(held.entries));
         }
     }
+    search.check()?;
     survey.lost.sort_by_key(|it| it.ledger);
     let highest = inventory.ids().next_back().max(listed.last().copied());
     Ok(Survey {
