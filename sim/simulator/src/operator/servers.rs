@@ -308,8 +308,20 @@ pub async fn check_ledgers(world: &World, site: &Site, repairs: bool) -> Result<
     {
         // Auto-recovery gets its time first.
         sleep(Duration::from_secs(30)).await;
+        let ids = |all: &Value| {
+            Vec::from_iter(
+                all.as_array()
+                    .into_iter()
+                    .flatten()
+                    .map(|it| it["id"].clone()),
+            )
+        };
+        let damaged = ids(&report.json["damaged"]);
         report = check(true).await?;
-        if report.json["repaired"].get(0).is_some() {
+        if ids(&report.json["repaired"])
+            .iter()
+            .any(|it| damaged.contains(it))
+        {
             outcome::violated(
                 "copies are missing",
                 text,
