@@ -4,10 +4,12 @@
 //! Start with [`name`], then [`position`], [`ack_set`] and [`time`].
 
 pub mod ack_set;
+pub mod backoff;
 pub mod bundle;
 pub mod hash;
 pub mod ids;
 pub mod ledger;
+pub mod message_id;
 pub mod metadata;
 pub mod name;
 pub mod paths;
@@ -16,8 +18,10 @@ pub mod time;
 pub mod varint;
 
 pub use ack_set::AckSet;
+pub use backoff::Backoff;
 pub use bundle::{Bundle, BundleRange, Bundles};
 pub use ids::{ConsumerId, OpId, ProducerId, RequestId, SessionId, ShardId};
+pub use message_id::MessageId;
 pub use name::{Domain, NameError, NamespaceName, TopicName};
 pub use position::Position;
 pub use time::{Instant, Now, WallTime};

@@ -4,14 +4,9 @@ use crate::{Error, algorithms, certificate};
 use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, X509Certificate};
-
-/// A system's whole bundle of trusted certificates has about 250 KB.
-const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The commands that convert a JKS or PKCS#12 store to one PEM file, which can be named as
 /// certificate, key or trust file.
@@ -35,14 +30,7 @@ fn is_key_store(bytes: &[u8]) -> bool {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| Error::file(path, error))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        let reason = format!("the file is larger than {FILE_BYTES_MAX} bytes");
-        return Err(Error::file(path, reason));
-    }
+    let bytes = hulse_text_file::read_bytes(path).map_err(|error| Error::file(path, error))?;
     if is_key_store(&bytes) {
         let commands = key_store_conversion(&path.display().to_string());
         let reason = format!("Java key stores are not supported. Convert it to PEM: {commands}");

@@ -27,13 +27,23 @@ struct Matcher<'a> {
 
 /// Whether `root` matches the whole name, or `None` if a limit was reached.
 pub(super) fn matches(root: &Node, groups: usize, name: &str) -> Outcome {
+    match_at(root, groups, (name, 0), &mut |end| end == name.len())
+}
+
+/// Offers `accept` the end of each match that starts at an offset, until it takes one.
+pub(super) fn match_at(
+    root: &Node,
+    groups: usize,
+    (name, start): (&str, usize),
+    accept: &mut dyn FnMut(usize) -> bool,
+) -> Outcome {
     let mut matcher = Matcher {
         name,
         captures: vec![None; groups + 1],
         steps_left: STEPS_MAX,
         depth_left: DEPTH_MAX,
     };
-    matcher.node(root, 0, &mut |_, end| Some(end == name.len()))
+    matcher.node(root, start, &mut |_, end| Some(accept(end)))
 }
 
 impl Matcher<'_> {

@@ -149,6 +149,39 @@ impl TopicPattern {
     }
 }
 
+/// Splits `text` around the matches of a pattern, as Java's `String.split` does.
+///
+/// # Errors
+///
+/// The pattern is invalid, or cannot be evaluated on this text.
+pub fn split<'a>(pattern: &str, text: &'a str) -> Result<Vec<&'a str>, PatternError> {
+    let syntax = parser::parse(pattern)?;
+    let unknown = || PatternError("it is too complex for this text".to_owned());
+    if syntax.has_line_anchor && text.contains(|it| LINE_TERMINATORS.contains(it)) {
+        return Err(unknown());
+    }
+    let (mut parts, mut part_start) = (Vec::new(), 0);
+    for start in (0..=text.len()).filter(|at| text.is_char_boundary(*at)) {
+        let mut end = start;
+        let mut accept = |at| {
+            end = at;
+            true
+        };
+        let is_match = start >= part_start
+            && backtracking::match_at(&syntax.root, syntax.groups, (text, start), &mut accept)
+                .ok_or_else(unknown)?;
+        // An empty match at the start gives no empty part.
+        if is_match && end > 0 {
+            parts.push(&text[part_start..start]);
+            part_start = end;
+        }
+    }
+    let has_matched = !parts.is_empty();
+    parts.push(&text[part_start..]);
+    while has_matched && parts.pop_if(|it| it.is_empty()).is_some() {}
+    Ok(parts)
+}
+
 /// Removes the domain but keeps what precedes it, such as the `\Q` of `Pattern.quote` or `(?i)`.
 fn without_domain(pattern: &str) -> String {
     let Some((before, rest)) = pattern.split_once("://") else {
