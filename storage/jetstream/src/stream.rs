@@ -111,6 +111,13 @@ impl Stream {
             let max = server.max_payload;
             format!("has max_payload={max}; Hulse needs at least {MAX_PAYLOAD_MIN}")
         } else {
+            if !self.client.is_server_compatible(2, 10, 0) {
+                tracing::warn!(
+                    "the NATS server at {addresses} has version {}, which cannot sync each write and may need a \
+                     repair after a kill: use 2.10 or later",
+                    server.version
+                );
+            }
             return Ok(());
         };
         let text = format!("the NATS server at {addresses} {problem}");

@@ -7,6 +7,7 @@ mod batches;
 mod channel;
 mod lease;
 mod transaction;
+mod version;
 
 mod proto {
     include!("generated/etcd.rs");
@@ -60,6 +61,7 @@ impl Connection {
 
     pub async fn open(server: Server<'_>, timeout: Duration) -> Result<Connection, Failure> {
         let channel = Channel::connect(server).await?;
+        version::check(&channel).await?;
         let lease = Rc::new(Lease::open(&channel, timeout).await?);
         Ok(Connection::new(channel, lease, server.batch_operations_max))
     }
@@ -155,10 +157,18 @@ impl Connection {
 
     async fn read(&self, path: &str, range: RangeRequest) -> Result<RangeResponse, Failure> {
         let transaction = TxnRequest {
-            success: vec![operation(Request::Range(range))],
+            success: vec![operation(Request::Range(range.clone()))],
             ..TxnRequest::default()
         };
-        let mut response = self.reads.run((transaction, path.to_owned())).await?;
+        let mut response = match self.reads.run((transaction, path.to_owned())).await {
+            // Some versions refuse every transaction when they are full.
+            Err(Failure::Rejected(hulse_metadata_store::MetadataError::Io(_, reason)))
+                if reason == channel::FULL =>
+            {
+                return self.channel.call("KV/Range", path, range).await;
+            }
+            response => response?,
+        };
         let range = response.responses.pop().and_then(|it| it.range);
         range.ok_or_else(|| Failure::Unavailable("the response lacks the range".to_owned()))
     }

@@ -8,6 +8,7 @@
 //! its own containers with [`CONTAINER_ACL`].
 
 mod batches;
+mod ephemerals;
 mod names;
 mod transaction;
 
@@ -53,6 +54,9 @@ pub(crate) struct Connection {
     client: Client,
     reads: Batcher<Reads>,
     writes: Batcher<Writes>,
+    ephemerals: ephemerals::Ephemerals,
+    /// Held while the server lists them.
+    counting: tokio::sync::Mutex<()>,
     /// Dropping it stops the client's thread.
     _stop: oneshot::Sender<()>,
 }
@@ -95,6 +99,8 @@ async fn connect(connector: zk::Connector, server: Server<'_>) -> Result<Connect
             reads: Batcher::new(Reads(client.clone()), operations_max),
             writes: Batcher::new(Writes(client.clone()), operations_max),
             client,
+            ephemerals: Default::default(),
+            counting: Default::default(),
             _stop: stop,
         }),
         Ok(Err(Error::SessionExpired)) => Err(Failure::Expired),
@@ -124,6 +130,7 @@ pub(crate) async fn end_session(
         reads,
         writes,
         _stop,
+        ..
     } = connect(connector(Some(session), timeout), server).await?;
     let mut state = client.state_watcher();
     // A client that is not detached closes its session when it is dropped.
@@ -140,7 +147,11 @@ impl Connection {
         session: Option<&SessionInfo>,
         timeout: Duration,
     ) -> Result<Connection, Failure> {
-        connect(connector(session, timeout).with_detached(), server).await
+        let mut connection = connect(connector(session, timeout).with_detached(), server).await?;
+        if session.is_none() {
+            connection.ephemerals = ephemerals::Ephemerals::of_new_session();
+        }
+        Ok(connection)
     }
 
     pub fn session(&self) -> SessionInfo {

@@ -21,6 +21,14 @@ const MAX_REQUEST_BYTES: usize = 0xf_ff00;
 
 impl Connection {
     pub async fn apply(&self, change: &Change) -> Result<Written, Failure> {
+        // A new value for an existing key needs no room.
+        let is_new = !matches!(change.expect, Expect::Version(_));
+        let _reservation = match &change.put {
+            Some((_, kind)) if kind.is_ephemeral() && is_new => {
+                Some(self.reserve_ephemeral(&names::encode(&change.path)).await?)
+            }
+            _ => None,
+        };
         let mut steps = match plan_without_reads(change) {
             Some(steps) => steps,
             None => Plan::make(self, change).await?,

@@ -2,6 +2,7 @@
 
 mod apache;
 mod batches;
+mod ephemerals;
 mod etcd_passwords;
 mod etcd_quota;
 mod identity;
