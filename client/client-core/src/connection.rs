@@ -1,6 +1,5 @@
 //! One connection: handshake, keepalive, reconnect backoff, request ids and deadlines.
 
-use crate::backoff::Backoff;
 use crate::context::Context;
 use crate::interface::{AuthData, ClientEffect, ClientEvent};
 use crate::requests::{PendingRequests, Request};
@@ -23,7 +22,7 @@ const PROTOCOL_VERSION: i32 = 21;
 pub struct Connection {
     settings: Arc<ClientSettings>,
     state: State,
-    backoff: Backoff,
+    failures: u32,
     max_message_size: u32,
     is_hulse: bool,
     requests: PendingRequests,
@@ -69,7 +68,7 @@ impl Connection {
         Connection {
             settings,
             state: State::Down,
-            backoff: Backoff::default(),
+            failures: 0,
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
             is_hulse: false,
             requests: PendingRequests::default(),
@@ -194,7 +193,7 @@ impl Connection {
             next_tick,
             ping_pending: false,
         };
-        self.backoff.reset();
+        self.failures = 0;
         self.is_hulse = connected.server_version().starts_with("Hulse/");
         if let Some(size) = connected
             .max_message_size
@@ -255,7 +254,7 @@ impl Connection {
 
     /// Emits `Reconnect` with the next backoff delay.
     pub fn schedule_reconnect(&mut self, ctx: &mut Context<'_>) {
-        let after = self.backoff.next(&self.settings);
+        let after = self.settings.backoff().fail(&mut self.failures);
         ctx.push(ClientEffect::Reconnect { after });
     }
 

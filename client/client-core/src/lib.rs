@@ -27,7 +27,6 @@ pub mod received;
 pub mod settings;
 
 mod acks;
-mod backoff;
 mod connection;
 mod consumer;
 mod context;

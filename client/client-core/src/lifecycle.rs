@@ -1,6 +1,5 @@
 //! Opening, reopening and closing: the part that producers and consumers have in common.
 
-use crate::backoff::Backoff;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::interface::{ClientError, ClientEvent};
@@ -83,7 +82,7 @@ pub(crate) struct Lifecycle {
     settings: Arc<ClientSettings>,
     handle: Handle,
     stage: Stage,
-    backoff: Backoff,
+    failures: u32,
     /// Whether it has ever been open. If so, it keeps retrying even when the broker reports it as
     /// busy.
     was_open: bool,
@@ -97,7 +96,7 @@ impl Lifecycle {
             settings,
             handle,
             stage: Stage::Scheduled(Instant(0)),
-            backoff: Backoff::default(),
+            failures: 0,
             was_open: false,
             rejected_since: None,
         }
@@ -117,7 +116,7 @@ impl Lifecycle {
 
     pub fn set_open(&mut self) {
         self.stage = Stage::Open;
-        self.backoff.reset();
+        self.failures = 0;
         self.was_open = true;
     }
 
@@ -208,7 +207,7 @@ impl Lifecycle {
             return self.finish(Transition::Failed(error));
         }
         let now = ctx.instant();
-        let next = now.after(self.backoff.next(&self.settings));
+        let next = now.after(self.settings.backoff().fail(&mut self.failures));
         self.stage = Stage::Scheduled(next);
         let is_too_late = self.is_past_retry_timeout(now, next);
         ctx.emit(match self.handle {
@@ -233,7 +232,7 @@ impl Lifecycle {
     }
 
     fn schedule_retry(&mut self, ctx: &Context<'_>) {
-        let wait = self.backoff.next(&self.settings);
+        let wait = self.settings.backoff().fail(&mut self.failures);
         self.stage = Stage::Scheduled(ctx.instant().after(wait));
     }
 

@@ -45,6 +45,12 @@ pub struct OriginalPrincipal {
     pub data: Option<String>,
 }
 
+impl ClientSettings {
+    pub(crate) fn backoff(&self) -> hulse_model::Backoff {
+        hulse_model::Backoff::new(self.backoff_initial, self.backoff_max)
+    }
+}
+
 impl Default for ClientSettings {
     fn default() -> ClientSettings {
         ClientSettings {

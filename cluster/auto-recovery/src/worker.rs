@@ -1,5 +1,6 @@
 //! The replication worker: repairs the marked ledgers, a group at a time.
 
+use hulse_model::Backoff;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -28,8 +29,8 @@ pub(crate) struct Worker {
     lanes: Vec<Lane>,
     /// When each open ledger's grace period began.
     open_since: BTreeMap<i64, Instant>,
-    /// The time of each ledger's next attempt, and its backoff.
-    retries: BTreeMap<i64, (Instant, Duration)>,
+    /// The time of each ledger's next attempt, and its failures.
+    retries: BTreeMap<i64, (Instant, u32)>,
     bookies: Arc<Bookies>,
 }
 
@@ -119,19 +120,17 @@ impl Worker {
 
     /// Sets the time of a ledger's next attempt, if it needs one.
     fn schedule(&mut self, ledger: i64, result: Result<Attempt, Error>) {
-        let (_, backoff) = self.retries.remove(&ledger).unzip();
-        let mut backoff = backoff.unwrap_or_default();
+        let mut failures = self.retries.remove(&ledger).map_or(0, |(_, it)| it);
         let wait = match result {
             Ok(Attempt::Done) => return,
             Ok(Attempt::Later(wait)) => wait,
             Err(error) => {
                 self.counters.failures.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!("ledger {ledger} stays under-replicated for now: {error}");
-                backoff = (backoff * 2).clamp(self.settings.retry_delay, BACKOFF_MAX);
-                backoff
+                Backoff::new(self.settings.retry_delay, BACKOFF_MAX).fail(&mut failures)
             }
         };
-        (self.retries).insert(ledger, (Instant::now() + wait, backoff));
+        (self.retries).insert(ledger, (Instant::now() + wait, failures));
     }
 
     /// Repairs at most [`LANES`] marked ledgers at the same time, and removes their marks.

@@ -75,6 +75,9 @@ pub enum AdminOp {
     /// Starts offloading the sealed ledgers before the ledger of `before`. Result: `Done`, or
     /// `NotDone` if an earlier request is still running.
     Offload { before: Position },
+    /// The topic's schema versions are numbered anew. Makes the replicators to and from it, which
+    /// translate the numbers, start again. Result: `Done`.
+    ForgetSchemaVersions,
     /// Disconnects all clients, persists state and closes the log. Result: `Done`.
     Unload,
     /// Unloads a topic that is closing, so that no client can join it. Fails with `NotAllowedError` if it

@@ -62,6 +62,7 @@ impl AddConsumer {
             read_compacted: false,
             is_replicated: false,
             uses_auto_consume: false,
+            drops_early_commands: false,
             client_version: String::new(),
             address: String::new(),
         }

@@ -111,3 +111,6 @@ pub fn matches_wildcard(pattern: &str, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests;
+
+/// Ends the client version of a broker's replicators and edge link.
+pub const LINK_VERSION_SUFFIX: &str = "-replicator";

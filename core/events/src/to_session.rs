@@ -56,6 +56,13 @@ pub enum SessionEvent {
         /// How many there are.
         members: u32,
     },
+    /// A stream consumer may not join those of its subscription.
+    NotRanked {
+        /// The consumer.
+        consumer_id: ConsumerId,
+        /// Why.
+        error: BrokerError,
+    },
     /// The topic does not exist, or the request failed.
     TopicRejected {
         /// The id of the request.

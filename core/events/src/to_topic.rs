@@ -362,6 +362,8 @@ pub struct AddConsumer {
     pub is_replicated: bool,
     /// The consumer accepts any schema (AUTO_CONSUME), so it does not constrain the topic's schema.
     pub uses_auto_consume: bool,
+    /// The client drops commands for the consumer until it has sent FLOW.
+    pub drops_early_commands: bool,
     /// The client's version string, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.

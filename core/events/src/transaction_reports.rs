@@ -2,6 +2,7 @@
 //! durable yet.
 
 use crate::transactions::{Outcome, Participant, TxnId, TxnInfo};
+use hulse_model::TopicName;
 use hulse_model::{Position, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +67,9 @@ pub struct UnfinishedTxn {
     pub info: TxnInfo,
     pub outcome: Option<Outcome>,
     pub participants: Vec<Participant>,
+    /// The short forms in which the client has named topics.
+    #[serde(default)]
+    pub short_names: Vec<(TopicName, String)>,
 }
 
 /// Pulsar's `PositionInPendingAckStats.State`.

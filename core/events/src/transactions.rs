@@ -122,6 +122,9 @@ pub enum TxnRequest {
         id: TxnId,
         actor: Actor,
         participants: Vec<Participant>,
+        /// The topic names that the client has given in a short form.
+        #[serde(default)]
+        short_names: Vec<String>,
     },
     /// Commits or aborts. Reply: `Done`, once that is durable and the participants have applied it
     /// or were given some seconds to.

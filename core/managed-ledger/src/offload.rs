@@ -28,6 +28,7 @@ use crate::state_machine::{ManagedLedger, Phase};
 use cleanup::Cleanup;
 use hulse_events::LogReply;
 use hulse_events::offload::OffloadEvent;
+use hulse_model::Backoff;
 use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, Now};
 use hulse_pulsar_wire::checksum::crc32c;
@@ -40,7 +41,7 @@ const REOPEN_DELAY: Duration = Duration::from_secs(1);
 /// The same after a failure, which may concern thousands of topics.
 const REOPEN_DELAY_AFTER_FAILURE: Duration = Duration::from_secs(300);
 
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_millis(1000, 60_000);
 
 /// The state of offloading that is not in the ledger list. Most logs have none.
 #[derive(Debug, Default)]
@@ -56,16 +57,14 @@ pub(crate) struct Offloading {
 
 /// Delays an operation after consecutive failures.
 #[derive(Clone, Copy, Debug, Default)]
-struct Backoff {
+struct Retry {
     failures: u32,
     until: Instant,
 }
 
-impl Backoff {
+impl Retry {
     fn on_failure(&mut self, now: Now) {
-        let delay = Duration::from_secs(1 << self.failures.min(6)).min(RETRY_DELAY_MAX);
-        self.failures = self.failures.saturating_add(1);
-        self.until = now.instant.after(delay);
+        self.until = now.instant.after(BACKOFF.fail(&mut self.failures));
     }
 }
 

@@ -1,5 +1,6 @@
 //! What is known about each bookie: registration, address, rack and recent failures.
 
+use hulse_model::Backoff;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,8 +9,7 @@ use hulse_model::Instant;
 
 use crate::Settings;
 
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::from_millis(1000, 30_000);
 
 /// How long reads prefer other replicas after a bookie was slow or failed.
 const SLOW_PERIOD: Duration = Duration::from_secs(60);
@@ -46,7 +46,7 @@ pub(crate) struct Bookie {
     rack: Option<String>,
     groups: Vec<String>,
     last_error: String,
-    backoff: Duration,
+    failures: u32,
     retry_at: Instant,
     slow_until: Instant,
     quarantined_until: Instant,
@@ -113,7 +113,7 @@ impl Bookie {
     }
 
     pub(crate) fn on_add_succeeded(&mut self) {
-        self.backoff = Duration::ZERO;
+        self.failures = 0;
     }
 
     /// Records an error that does not count against the bookie's health.
@@ -128,8 +128,7 @@ impl Bookie {
             return;
         }
         tracing::warn!("bookie {} failed: {}", self.id, self.last_error);
-        self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        self.retry_at = now.after(self.backoff);
+        self.retry_at = now.after(BACKOFF.fail(&mut self.failures));
         self.mark_slow(now);
         if now >= self.errors_counted_until {
             self.errors = 0;

@@ -14,9 +14,16 @@ use json_comments::CommentSettings;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
+/// The objects of a definition. Each takes about 700 bytes once it is parsed.
+const OBJECTS_MAX: usize = 50_000;
+
 /// Parses JSON as Avro's Java library does: invalid UTF-8 is replaced, and comments may stand
 /// anywhere but after the definition.
 pub(crate) fn parse(data: &[u8]) -> Result<Value, String> {
+    // The commands that carry a definition have no room for that many valid fields.
+    if data.iter().filter(|byte| **byte == b'{').count() > OBJECTS_MAX {
+        return Err(format!("it has more than {OBJECTS_MAX} objects"));
+    }
     if let Ok(definition) = serde_json::from_slice(data) {
         return Ok(definition);
     }

@@ -6,7 +6,7 @@
 use crate::compatibility::can_read;
 use crate::equality::are_equal;
 use crate::schema_type::kind_name;
-use crate::validation::{ValidationError, validate_strictly};
+use crate::validation::{ValidationError, validate, validate_strictly};
 use hulse_events::CompatibilityStrategy::{
     self, AlwaysCompatible, AlwaysIncompatible, Backward, BackwardTransitive, Forward,
     ForwardTransitive, Full, FullTransitive,
@@ -116,18 +116,29 @@ impl Evaluation<'_> {
         }
         let validation = self.progress.validation.get_or_insert_with(|| {
             *self.work += self.schema.data.len() / 8;
-            validate_strictly(self.schema)
+            match purpose {
+                SchemaPurpose::Consume { .. } => {
+                    validate(self.schema).and_then(|()| validate_strictly(self.schema))
+                }
+                _ => validate_strictly(self.schema),
+            }
         });
-        let problem = validation.as_ref().err()?.to_string();
+        let problem = validation.clone().err()?;
         match (self.find(), purpose) {
             (Some(Decision::Found(_)), _) => {
                 self.progress.validation = Some(Ok(()));
                 None
             }
             (Some(unfinished), _) => Some(unfinished),
-            // As in Pulsar, it counts as a consumer without a schema.
-            (None, SchemaPurpose::Consume { .. }) => Some(Decision::Accept),
-            (None, _) => Some(Decision::Reject(problem)),
+            // As in Pulsar, it counts as a consumer without a schema where nothing would be compared.
+            (None, SchemaPurpose::Consume { is_unused, .. })
+                if matches!(problem, ValidationError::Invalid(_))
+                    && (is_unused && self.versions.is_empty()
+                        || self.strategy == AlwaysCompatible) =>
+            {
+                Some(Decision::Accept)
+            }
+            (None, _) => Some(Decision::Reject(problem.to_string())),
         }
     }
 

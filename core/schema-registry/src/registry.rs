@@ -253,7 +253,11 @@ impl Registry {
             metrics: &mut self.metrics,
             effects,
         };
-        if let SchemaRequest::Check { schema, .. } = &pending.request
+        // What follows for a consumer depends on the topic.
+        if let SchemaRequest::Check {
+            schema, purpose, ..
+        } = &pending.request
+            && !matches!(purpose, hulse_events::SchemaPurpose::Consume { .. })
             && let Err(error) = crate::validate(schema)
         {
             let error = BrokerError::new(ErrorCode::IncompatibleSchema, error.to_string());

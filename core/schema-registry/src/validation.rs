@@ -12,8 +12,7 @@ use serde_json::Value;
 /// Why a schema cannot be registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValidationError {
-    /// The definition does not suit the type. Pulsar treats a consumer with such a schema as one
-    /// without a schema.
+    /// The definition does not suit the type.
     #[error("{0}")]
     Invalid(String),
     /// The type is unknown, or a KEY_VALUE schema cannot be split into its parts.

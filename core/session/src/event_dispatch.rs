@@ -33,6 +33,9 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             rank,
             members,
         } => scalable_topics::on_ranked(session, ctx, consumer_id, (rank, members)),
+        SessionEvent::NotRanked { consumer_id, error } => {
+            scalable_topics::on_refused(session, ctx, consumer_id, error)
+        }
         SessionEvent::TopicRejected { request_id, error } => {
             on_topic_found(session, ctx, request_id, Err(error))
         }

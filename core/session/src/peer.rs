@@ -1,6 +1,9 @@
 //! The client's identity and capabilities, from CONNECT.
 
+mod library;
+
 use crate::authorization::Principal;
+use library::{Library, Name};
 
 /// The newest protocol version this broker speaks.
 pub(crate) const PROTOCOL_VERSION: i32 = 21;
@@ -16,6 +19,7 @@ pub(crate) struct Peer {
     /// Below 1 if the client announced none.
     pub protocol_version: i32,
     pub client_version: String,
+    library: Library,
     /// The feature `supports_repl_dedup_by_lid_and_eid`.
     pub uses_source_positions: bool,
     /// A producer has one name on all partitions.
@@ -30,13 +34,21 @@ impl Peer {
             principal: Principal::Anonymous,
             protocol_version: 0,
             client_version: String::new(),
+            library: Library::of("", false),
             uses_source_positions: false,
             supports_partial_producer: false,
             supports_entry_metadata: false,
         }
     }
 
-    pub fn set_versions(&mut self, client_version: &str, protocol_version: i32) {
+    pub fn set_versions(
+        &mut self,
+        client_version: &str,
+        protocol_version: i32,
+        asks_for_entry_metadata: bool,
+    ) {
+        self.library = Library::of(client_version, asks_for_entry_metadata);
+        self.supports_entry_metadata = protocol_version >= 18 && asks_for_entry_metadata;
         self.client_version = client_version.chars().take(CLIENT_VERSION_MAX).collect();
         self.protocol_version = protocol_version;
     }
@@ -48,7 +60,7 @@ impl Peer {
     /// `Expectation:` pulsar-rs treats the broker's CLOSE_PRODUCER as an unexpected response and
     /// never notifies its producer. It does handle a closed connection.
     pub fn supports_close_producer(&self) -> bool {
-        self.protocol_version >= 5 && !self.client_version.starts_with("pulsar-rs")
+        self.protocol_version >= 5 && self.library.name != Name::PulsarRs
     }
 
     pub fn supports_close_consumer(&self) -> bool {
@@ -59,19 +71,19 @@ impl Peer {
     /// assigned URL the consumer can resubscribe first, on the same connection with the same id,
     /// and is then unregistered and hangs. A lookup delays it enough.
     pub fn supports_assigned_consumer_url(&self) -> bool {
-        !self.client_version.starts_with("Pulsar-Go")
+        self.library.name != Name::Go
     }
 
-    /// `Expectation:` in the C++ client 3.5, which Python and Node.js wrap, a seek never returns if
-    /// its response arrives while the consumer is subscribing again.
+    /// `Expectation:` in the C++ client before 4.1, which Python and Node.js wrap, a seek never
+    /// returns if its response arrives while the consumer is subscribing again.
     pub fn may_resubscribe_during_seek(&self) -> bool {
-        !self.client_version.starts_with("Pulsar-CPP")
+        !self.library.is_before(Name::Cpp, (4, 1))
     }
 
     /// `Expectation:` the Go client looks a transaction coordinator up again only when its
     /// connection closes.
     pub fn follows_coordinators(&self) -> bool {
-        !self.client_version.starts_with("Pulsar-Go")
+        self.library.name != Name::Go
     }
 
     pub fn supports_active_consumer_change(&self) -> bool {
@@ -85,10 +97,13 @@ impl Peer {
     /// `Expectation:` the Go and C++ clients (and so Python and Node) close the connection on
     /// REACHED_END_OF_TOPIC and reconnect in a loop. Without it they just wait.
     pub fn supports_end_of_topic(&self) -> bool {
-        let is_known = |name| self.client_version.starts_with(name);
         self.protocol_version >= 9
-            && ["Pulsar-Java", "pulsar-rs", "Hulse-client"]
-                .into_iter()
-                .any(is_known)
+            && matches!(self.library.name, Name::Java | Name::PulsarRs | Name::Hulse)
+    }
+
+    /// `Expectation:` the Go client before 0.20 registers a consumer only between the SUBSCRIBE
+    /// response and its first FLOW, and drops what arrives for it earlier.
+    pub fn drops_early_commands(&self) -> bool {
+        self.library.is_before(Name::Go, (0, 20))
     }
 }

@@ -119,7 +119,9 @@ impl Coordinator {
                 id,
                 actor,
                 participants,
-            } => self.add(id, &actor, participants),
+                short_names,
+            } => (self.add(id, &actor, participants))
+                .inspect(|_| self.table.keep_short_names(id, short_names)),
             TxnRequest::End { id, actor, commit } => match self.end(id, &actor, commit) {
                 Ok(()) => return self.notifier.reply_when_applied(id, from, host),
                 Err(error) => Err(error),

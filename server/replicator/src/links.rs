@@ -4,7 +4,7 @@ use crate::{Context, LinkId, NetworkRequest};
 use hulse_client_core::{
     AuthData, ClientEffect, ClientError, ClientEvent, ClientSettings, ConnectionId, Pool,
 };
-use hulse_events::replication::EDGE_REMOTE;
+use hulse_events::replication::{EDGE_REMOTE, LINK_VERSION_SUFFIX};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandPartitionedTopicMetadata, ServerError};
 use std::collections::BTreeMap;
@@ -35,6 +35,7 @@ impl Links {
             pending_sends_max: usize::MAX,
             use_tls,
             is_replicator: remote != EDGE_REMOTE,
+            client_version: ClientSettings::default().client_version + LINK_VERSION_SUFFIX,
             ..ClientSettings::default()
         };
         Links {

@@ -15,6 +15,7 @@ use hulse_events::SessionEvent;
 use hulse_events::replication::{
     EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorOptions, ReplicatorUpdate,
 };
+use hulse_model::Backoff;
 use hulse_model::hash::murmur3_32;
 use hulse_model::{Domain, Position, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -22,7 +23,7 @@ use hulse_pulsar_wire::proto::{CommandGetSchema, Schema, ServerError};
 use sending::Sending;
 use std::time::Duration;
 
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), RETRY_DELAY_MAX);
 
 pub(crate) struct Replicator {
     pub topic: TopicName,
@@ -114,9 +115,7 @@ impl Replicator {
     }
 
     pub fn next_retry_delay(&mut self) -> Duration {
-        let delay = RETRY_DELAY_MIN.saturating_mul(1 << self.failures.min(10));
-        self.failures = self.failures.saturating_add(1);
-        delay.min(RETRY_DELAY_MAX)
+        BACKOFF.fail(&mut self.failures)
     }
 
     pub fn update(&self, links: &Links, update: ReplicatorUpdate, ctx: &mut Context<'_>) {

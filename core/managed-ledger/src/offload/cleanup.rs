@@ -1,7 +1,7 @@
 //! Deletes the local copies of offloaded ledgers after the deletion lag, and the objects of obsolete
 //! copies. One request is in flight at a time.
 
-use super::{Backoff, LedgerObjects, OffloadError, OffloadRequest, OffloadedCopy};
+use super::{LedgerObjects, OffloadError, OffloadRequest, OffloadedCopy, Retry};
 use super::{instant_after, notify, wall_ms};
 use crate::context::{Caller, Effect};
 use crate::formats::ledger_list::ListedLedger;
@@ -23,8 +23,8 @@ pub(super) struct Cleanup {
     pending: Option<(CallId, Task)>,
     /// A ledger whose objects have just been checked.
     verified: Option<i64>,
-    verify_backoff: Backoff,
-    delete_backoff: Backoff,
+    verify_backoff: Retry,
+    delete_backoff: Retry,
 }
 
 #[derive(Debug)]
@@ -160,7 +160,7 @@ impl ManagedLedger {
         let text = match (task, result) {
             (Task::Verify(ledger), Ok(())) => {
                 cleanup.verified = Some(ledger);
-                cleanup.verify_backoff = Backoff::default();
+                cleanup.verify_backoff = Retry::default();
                 return;
             }
             (Task::Verify(ledger), Err(error)) => {
@@ -171,7 +171,7 @@ impl ManagedLedger {
                 format!("keeping the local copy of offloaded ledger {ledger}: {error}")
             }
             (Task::Delete(objects, requested_ms), Ok(())) => {
-                cleanup.delete_backoff = Backoff::default();
+                cleanup.delete_backoff = Retry::default();
                 let obsolete = &mut self.list.obsolete_copies;
                 let count = obsolete.len();
                 obsolete.retain_mut(|one| {

@@ -1,7 +1,7 @@
 //! Chooses the ledgers to offload, by request, size or age, and uploads them one at a time, oldest
 //! first.
 
-use super::{Backoff, OffloadError, OffloadRequest, OffloadedCopy, Offloading};
+use super::{OffloadError, OffloadRequest, OffloadedCopy, Offloading, Retry};
 use super::{instant_after, notify, wall_ms};
 use crate::context::{Caller, Effect};
 use crate::state_machine::{ManagedLedger, Phase};
@@ -19,7 +19,7 @@ pub(super) struct Uploads {
     current: Option<(i64, Stage)>,
     /// The position of the running `LogRequest::Offload`.
     request: Option<Position>,
-    backoff: Backoff,
+    backoff: Retry,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl ManagedLedger {
         let open = self.list.ledgers.last().filter(|last| last.entries == 0);
         let end = open.map_or(end, |open| open.ledger);
         state.uploads.request = Some(Position::new(before.ledger.min(end), 0));
-        state.uploads.backoff = Backoff::default();
+        state.uploads.backoff = Retry::default();
         self.retry_cleanup_now();
         self.advance_offload(now, effects);
         self.advance(now, effects);
@@ -236,7 +236,7 @@ impl ManagedLedger {
                 (copy.is_complete, copy.timestamp_ms) = (true, wall_ms(now));
                 self.list_dirty = true;
                 uploads.current = Some((ledger, Stage::Recording));
-                uploads.backoff = Backoff::default();
+                uploads.backoff = Retry::default();
             }
             (Err(error), Some(_)) => {
                 // Its deletion would be rejected too, and hold up that of the topic.

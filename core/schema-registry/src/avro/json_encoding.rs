@@ -1,11 +1,20 @@
 //! Converts values from Avro's JSON encoding to its binary encoding. `apache-avro` cannot read the
 //! former, and must not be given a client's definition.
+//!
+//! A value is parsed one level at a time, because a tree of it can take eighty times its size.
 
 use super::types::{Graph, Kind, PRIMITIVES, Symbols, TypeId};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 
 /// The enum symbols and union branches that one call may compare.
 const COMPARISONS_MAX: usize = 20_000_000;
+
+/// The nesting of a value.
+const DEPTH_MAX: usize = 128;
+
+type Object<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Converts each text by the schema in `definition`. The outer error concerns that.
 pub fn avro_from_json<'a>(
@@ -24,7 +33,7 @@ pub fn avro_from_json<'a>(
     };
     let convert = |text| {
         let value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let written = writer.write(graph.root, &value);
+        let written = writer.write(graph.root, value, 0);
         let bytes = std::mem::take(&mut writer.bytes);
         written.map(|()| bytes)
     };
@@ -39,64 +48,72 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Recurses no deeper than the value, which the JSON parser limits.
-    fn write(&mut self, id: TypeId, value: &Value) -> Result<(), String> {
+    fn write(&mut self, id: TypeId, value: &RawValue, depth: usize) -> Result<(), String> {
         let (expected, symbols) = (self.graph.get(id), self.symbols);
         self.comparisons += expected.symbols.len() + expected.parts.len();
         if self.comparisons > COMPARISONS_MAX {
             return Err("the request has too many values of large enums or unions".to_owned());
         }
-        let element = expected.parts.first().copied().unwrap_or_default();
+        if depth > DEPTH_MAX {
+            return Err(format!("it has more than {DEPTH_MAX} levels"));
+        }
+        let (element, depth) = (
+            expected.parts.first().copied().unwrap_or_default(),
+            depth + 1,
+        );
         let invalid = |what: &str| {
-            let start = String::from_iter(value.to_string().chars().take(40));
+            let start = String::from_iter(value.get().chars().take(40));
             format!("{start} is not {what}")
         };
-        match (expected.kind, value) {
-            (Kind::Primitive(index), _) => {
+        let object = || parse::<Object<'_>>(value).ok_or_else(|| invalid("an object"));
+        match expected.kind {
+            Kind::Primitive(index) => {
                 let name = PRIMITIVES.get(index).copied().unwrap_or_default();
                 (self.primitive(name, value)).ok_or_else(|| invalid(&format!("of type {name}")))?;
             }
-            (Kind::Record(_), Value::Object(given)) => {
+            Kind::Record(_) => {
+                let given = object()?;
                 for field in &expected.fields {
                     let value = given.get(symbols.text(field.name));
                     (value.ok_or_else(|| "it is missing".to_owned()))
-                        .and_then(|value| self.write(field.type_id, value))
+                        .and_then(|value| self.write(field.type_id, value, depth))
                         .map_err(|cause| format!("field {}: {cause}", symbols.show(field.name)))?;
                 }
             }
-            (Kind::Enum(_), _) => {
-                let symbol = value.as_str().and_then(|it| symbols.find(it));
+            Kind::Enum(_) => {
+                let symbol = parse::<String>(value).and_then(|it| symbols.find(&it));
                 let index = expected.symbols.iter().position(|it| Some(*it) == symbol);
                 self.long(index.ok_or_else(|| invalid("a symbol of the enum"))? as i64);
             }
-            (Kind::Fixed(_), _) => {
+            Kind::Fixed(_) => {
                 let bytes = latin1(value).filter(|it| it.len() as u64 == expected.size);
                 self.bytes
                     .extend(bytes.ok_or_else(|| invalid(&format!("{} bytes", expected.size)))?);
             }
-            (Kind::Array, Value::Array(all)) => {
+            Kind::Array => {
+                let all = parse::<Vec<&RawValue>>(value).ok_or_else(|| invalid("an array"))?;
                 self.long(all.len() as i64);
-                all.iter().try_for_each(|it| self.write(element, it))?;
+                all.iter()
+                    .try_for_each(|it| self.write(element, it, depth))?;
                 self.bytes.extend((!all.is_empty()).then_some(0));
             }
-            (Kind::Map, Value::Object(all)) => {
+            Kind::Map => {
+                let all = object()?;
                 self.long(all.len() as i64);
-                for (key, value) in all {
+                for (key, value) in &all {
                     self.sized(key.as_bytes());
-                    self.write(element, value)?;
+                    self.write(element, value, depth)?;
                 }
                 self.bytes.extend((!all.is_empty()).then_some(0));
             }
-            (Kind::Union, _) => {
-                let labelled = match value {
-                    Value::Null => Some(("null", value)),
-                    Value::Object(one) if one.len() == 1 => {
-                        one.iter().map(|(label, it)| (&**label, it)).next()
-                    }
+            Kind::Union => {
+                let labelled = match parse::<Option<Object<'_>>>(value) {
+                    Some(None) => Some(("null".to_owned(), value)),
+                    Some(Some(mut one)) if one.len() == 1 => one.pop_first(),
                     _ => None,
                 };
                 let branch = labelled.and_then(|(label, value)| {
-                    let name = label.rsplit_once('.').unwrap_or(("", label));
+                    let name = label.rsplit_once('.').unwrap_or(("", &label));
                     let mut branches = (0..).zip(&expected.parts);
                     Some((
                         branches.find(|(_, it)| self.name(**it) == Some(name))?,
@@ -106,10 +123,8 @@ impl Writer<'_> {
                 let unknown = || invalid(r#"a branch of the union, written as {"type": value}"#);
                 let ((index, branch), value) = branch.ok_or_else(unknown)?;
                 self.long(index);
-                self.write(*branch, value)?;
+                self.write(*branch, value, depth)?;
             }
-            (Kind::Array, _) => return Err(invalid("an array")),
-            (Kind::Record(_) | Kind::Map, _) => return Err(invalid("an object")),
         }
         Ok(())
     }
@@ -127,16 +142,18 @@ impl Writer<'_> {
         })
     }
 
-    fn primitive(&mut self, name: &str, value: &Value) -> Option<()> {
+    fn primitive(&mut self, name: &str, value: &RawValue) -> Option<()> {
         match name {
-            "null" => value.as_null()?,
-            "boolean" => self.bytes.push(value.as_bool()?.into()),
-            "int" => self.long(i32::try_from(value.as_i64()?).ok()?.into()),
-            "long" => self.long(value.as_i64()?),
-            "float" => self.bytes.extend((value.as_f64()? as f32).to_le_bytes()),
-            "double" => self.bytes.extend(value.as_f64()?.to_le_bytes()),
+            "null" => parse::<()>(value)?,
+            "boolean" => self.bytes.push(parse::<bool>(value)?.into()),
+            "int" => self.long(parse::<i32>(value)?.into()),
+            "long" => self.long(parse(value)?),
+            "float" => self
+                .bytes
+                .extend((parse::<f64>(value)? as f32).to_le_bytes()),
+            "double" => self.bytes.extend(parse::<f64>(value)?.to_le_bytes()),
             "bytes" => self.sized(&latin1(value)?),
-            _ => self.sized(value.as_str()?.as_bytes()),
+            _ => self.sized(parse::<String>(value)?.as_bytes()),
         }
         Some(())
     }
@@ -152,10 +169,10 @@ impl Writer<'_> {
     }
 }
 
-fn latin1(value: &Value) -> Option<Vec<u8>> {
-    value
-        .as_str()?
-        .chars()
-        .map(|it| it.try_into().ok())
-        .collect()
+fn parse<'a, T: Deserialize<'a>>(value: &'a RawValue) -> Option<T> {
+    serde_json::from_str(value.get()).ok()
+}
+
+fn latin1(value: &RawValue) -> Option<Vec<u8>> {
+    (parse::<String>(value)?.chars().map(|it| it.try_into().ok())).collect()
 }

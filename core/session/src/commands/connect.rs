@@ -16,16 +16,17 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     if session.authentication.is_some() {
         return session.close(ctx, CloseReason::SecondConnect);
     }
-    session
-        .peer
-        .set_versions(command.client_version(), command.protocol_version());
+    let asks_for_entry_metadata =
+        (command.feature_flags.as_ref()).is_some_and(FeatureFlags::supports_broker_entry_metadata);
+    (session.peer).set_versions(
+        command.client_version(),
+        command.protocol_version(),
+        asks_for_entry_metadata,
+    );
     session.peer.supports_partial_producer =
         (command.feature_flags.as_ref()).is_some_and(FeatureFlags::supports_partial_producer);
     session.peer.uses_source_positions = (command.feature_flags.as_ref())
         .is_some_and(FeatureFlags::supports_repl_dedup_by_lid_and_eid);
-    session.peer.supports_entry_metadata = command.protocol_version() >= 18
-        && (command.feature_flags.as_ref())
-            .is_some_and(FeatureFlags::supports_broker_entry_metadata);
     match session.settings.authentication {
         Some(policy) if session.peer.principal == Principal::Anonymous => {
             authentication::start(session, ctx, policy, command);

@@ -291,6 +291,18 @@ pub(crate) fn on_ranked(
     }
 }
 
+pub(crate) fn on_refused(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    consumer_id: u64,
+    error: BrokerError,
+) {
+    let id = WatchId::Consumer(consumer_id);
+    if let Some(watch) = session.segment_watches.by_id.remove(&id) {
+        reject(session, ctx, id, watch.request_id, error);
+    }
+}
+
 /// A client that does not read is told at a later refresh.
 fn notify(session: &mut Session, ctx: &mut Context<'_>, id: WatchId) {
     let has_room = session.backpressure.response_bytes.level()
@@ -309,19 +321,22 @@ fn notify(session: &mut Session, ctx: &mut Context<'_>, id: WatchId) {
             assignment,
         })
     };
-    let mut revocation = None;
+    let (mut revocation, epoch) = (
+        None,
+        segments::epoch(watch.incarnation, watch.partitions.unwrap_or(0)),
+    );
     let command = match (id, watch.partitions, watch.rank) {
         (WatchId::Layout(id), Some(count), _) => {
-            segments::layout(id, &watch.topic, count, ctx.now.wall)
+            segments::layout(id, &watch.topic, (count, epoch), ctx.now.wall)
         }
         (WatchId::Consumer(id), Some(count), Some(rank)) => {
-            let assignment = Some(segments::assignment(&watch.topic, count, rank));
+            let assignment = Some(segments::assignment(&watch.topic, (count, epoch), rank));
             match watch.request_id.take() {
                 None => {
                     // Expectation: the client subscribes only to segments that it did not have.
                     revocation = watch
                         .is_recreated
-                        .then(|| update(id, Some(segments::none())));
+                        .then(|| update(id, Some(segments::none(epoch))));
                     update(id, assignment)
                 }
                 request_id => {

@@ -19,7 +19,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     CommandSubscribe, KeySharedMeta, KeySharedMode, KeyValue, MessageIdData, command_subscribe,
 };
-use hulse_schema_registry::{AUTO_CONSUME, ValidationError, validate as validate_schema};
+use hulse_schema_registry::AUTO_CONSUME;
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandSubscribe) {
     let mut properties = pairs(command.subscription_properties.clone());
@@ -55,8 +55,6 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     let mut add = Box::new(add_consumer(session, command, properties, filter, op_id));
     match schema {
         Some(schema) if schema.kind == AUTO_CONSUME => add.uses_auto_consume = true,
-        // As in Pulsar, a consumer with an invalid definition counts as one without a schema.
-        Some(schema) if matches!(validate_schema(&schema), Err(ValidationError::Invalid(_))) => {}
         Some(schema) => {
             let check = SchemaCheck::Consumer(topic, add, schema);
             return schema::begin_check(session, ctx, op_id, check);
@@ -240,6 +238,7 @@ fn add_consumer(
         read_compacted: command.read_compacted(),
         is_replicated: command.replicate_subscription_state(),
         uses_auto_consume: false,
+        drops_early_commands: session.peer.drops_early_commands(),
         subscription: command.subscription.unwrap_or_default(),
         name: command.consumer_name.unwrap_or_default(),
         metadata: pairs(command.metadata),

@@ -71,10 +71,20 @@ fn parse(
         ))
     })?;
     session.authorize(Action::Lookup, Resource::Topic(&topic))?;
-    let add = |participants| TxnRequest::Add {
-        id,
-        actor: actor(session),
-        participants,
+    let add = |given: Vec<(&str, Option<&str>)>| {
+        let participants = given
+            .iter()
+            .map(|(topic, name)| participant(session, topic, *name));
+        let short_names = given
+            .iter()
+            .map(|(topic, _)| *topic)
+            .filter(|it| !it.contains("://"));
+        Ok::<_, BrokerError>(TxnRequest::Add {
+            id,
+            actor: actor(session),
+            participants: participants.collect::<Result<_, BrokerError>>()?,
+            short_names: short_names.map(str::to_owned).collect(),
+        })
     };
     let request = match command {
         Cmd::TcClientConnectRequest(c) if !c.scalable() => TxnRequest::Connect {
@@ -84,16 +94,14 @@ fn parse(
             owner: role(session).cloned(),
             timeout_ms: super::non_negative(c.txn_ttl_millis()).unwrap_or(0),
         },
-        Cmd::AddPartitionToTxn(c) if !c.scalable() => add(c
-            .partitions
-            .iter()
-            .map(|name| participant(session, name, None))
-            .collect::<Result<_, _>>()?),
+        Cmd::AddPartitionToTxn(c) if !c.scalable() => {
+            add(c.partitions.iter().map(|it| (&**it, None)).collect())?
+        }
         Cmd::AddSubscriptionToTxn(c) if !c.scalable() => add(c
             .subscription
             .iter()
-            .map(|it| participant(session, it.topic(), Some(it.subscription())))
-            .collect::<Result<_, _>>()?),
+            .map(|it| (it.topic(), Some(it.subscription())))
+            .collect())?,
         Cmd::EndTxn(c) if !c.scalable() => {
             let action = c
                 .txn_action

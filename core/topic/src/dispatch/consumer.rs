@@ -26,6 +26,7 @@ pub(crate) struct Consumer {
     pub(super) end_of_topic_sent: bool,
     /// ACTIVE_CONSUMER_CHANGE has been sent at least once.
     pub(super) active_state_sent: bool,
+    pub(super) drops_early_commands: bool,
     /// Available permits. Can be negative by up to one batch.
     pub(super) permits: i64,
     /// When the permits ran out, or the consumer connected. Only meaningful while it has none.
@@ -99,6 +100,7 @@ impl Consumer {
             ring_distance: 0,
             end_of_topic_sent: false,
             active_state_sent: false,
+            drops_early_commands: add.drops_early_commands,
             permits: 0,
             out_of_permits_since: now.instant,
             permits_while_blocked: 0,

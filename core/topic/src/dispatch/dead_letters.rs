@@ -6,14 +6,13 @@ use crate::TopicEffect;
 use crate::context::{Context, InFlight};
 use hulse_cursor::Cursor;
 use hulse_events::DeadLetterChunk;
-use hulse_model::{Instant, Position};
+use hulse_model::{Backoff, Instant, Position};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Retry delay when the producer has too much to do.
 const BUSY_RETRY_AFTER: Duration = Duration::from_millis(50);
-const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_millis(1000, 60_000);
 
 /// How long closing the log waits for outstanding receipts. The target may be gone or rate limited.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -159,9 +158,7 @@ impl DeadLetters {
             return false;
         };
         if self.retry_at.is_none() {
-            let after = RETRY_AFTER_MIN.saturating_mul(1 << self.failures.min(10));
-            self.failures = self.failures.saturating_add(1);
-            self.retry_at = Some(now.after(after.min(RETRY_AFTER_MAX)));
+            self.retry_at = Some(now.after(BACKOFF.fail(&mut self.failures)));
         }
         self.last_error.replace(reason).is_none()
     }

@@ -176,6 +176,12 @@ impl Dispatcher {
         removed
     }
 
+    /// Whether an edge link pulls from the subscription.
+    pub fn has_link_consumer(&self) -> bool {
+        let suffix = hulse_events::replication::LINK_VERSION_SUFFIX;
+        (self.consumers.iter()).any(|it| it.info.client_version.ends_with(suffix))
+    }
+
     /// Reselects the active consumer. Returns whether it has changed.
     fn choose_active(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> bool {
         if !matches!(self.mode, Mode::SingleActive(_)) {

@@ -7,7 +7,7 @@ use hulse_events::dead_letter::{
     DEAD_LETTER_SUBSCRIPTION as INITIAL_SUBSCRIPTION, DEAD_LETTER_TOPIC as TARGET,
     default_dead_letter_topic,
 };
-use hulse_model::{Domain, TopicName};
+use hulse_model::{Backoff, Domain, TopicName};
 use std::time::Duration;
 
 /// If `true`, a broken connection counts as a redelivery request for the consumer's pending acks.
@@ -120,8 +120,7 @@ impl RetryPolicy {
         if self.is_exhausted(redelivery_count) {
             return Duration::ZERO;
         }
-        let doubled = 1u32 << redelivery_count.saturating_sub(1).min(31);
-        self.backoff.saturating_mul(doubled).min(self.backoff_max)
+        Backoff::new(self.backoff, self.backoff_max).delay(redelivery_count.saturating_sub(1))
     }
 
     /// The configured dead-letter topic, or the default.

@@ -5,13 +5,11 @@ use crate::context::Context;
 use crate::stats::why::reason::Reason;
 use hulse_collections::SmallQueue;
 use hulse_events::{LogError, LogRequest, StoredEntry};
-use hulse_model::{Instant, Position};
+use hulse_model::{Backoff, Instant, Position};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// Maximum number of damaged entries tracked, so that each is reported once.
 const REPORTED_MAX: usize = 1000;
 
@@ -206,9 +204,7 @@ impl Reader {
 
     /// Schedules a retry. Returns whether the previous read had succeeded.
     pub fn on_failure(&mut self, error: LogError, now: Instant) -> bool {
-        let after = RETRY_AFTER_MIN.saturating_mul(1 << self.failures.min(10));
-        self.failures = self.failures.saturating_add(1);
-        self.retry_at = Some(now.after(after.min(RETRY_AFTER_MAX)));
+        self.retry_at = Some(now.after(BACKOFF.fail(&mut self.failures)));
         self.error.replace(Box::new(error)).is_none()
     }
 

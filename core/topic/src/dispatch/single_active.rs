@@ -13,10 +13,8 @@ use std::time::Duration;
 /// Hash ring points per Failover consumer.
 const RING_POINTS: u32 = 100;
 
-/// Expectation: Go clients up to 0.19 drop commands that arrive before they have registered the
-/// consumer, which happens between the SUBSCRIBE response and the first FLOW. So the notification
-/// waits for FLOW, but only this long: a zero-queue consumer may not send FLOW until it is active.
-/// Pulsar always waits this long.
+/// How long the notification waits for the first FLOW of a client that would drop it before. A
+/// zero-queue consumer may not send FLOW until it is active.
 const NOTIFY_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The active consumer.
@@ -122,7 +120,8 @@ impl SingleActive {
         }
         // Before the first FLOW, `out_of_permits_since` is the connect time.
         let at = consumer.out_of_permits_since.after(NOTIFY_DELAY_MAX);
-        consumer.active_state_sent |= consumer.totals.granted > 0 || at <= ctx.now.instant;
+        consumer.active_state_sent |=
+            !consumer.drops_early_commands || consumer.totals.granted > 0 || at <= ctx.now.instant;
         if consumer.active_state_sent {
             let (session, consumer_id) = consumer.client_key;
             ctx.send_event(

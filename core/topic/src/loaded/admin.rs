@@ -90,6 +90,11 @@ impl LoadedTopic {
                 caller.respond(Ok(AdminResult::TxnReport(report)), ctx);
             }
             AdminOp::Unload | AdminOp::UnloadUnused { .. } => self.unload(caller, ctx),
+            AdminOp::ForgetSchemaVersions => {
+                self.disconnect_link_producers(ctx);
+                self.subscriptions.restart_links(&self.ledgers, ctx);
+                caller.respond(Ok(AdminResult::Done), ctx);
+            }
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
             AdminOp::Compact => self.admin_compact(caller, ctx),
             AdminOp::Trim { ignore_retention } => {

@@ -290,6 +290,11 @@ impl LoadedTopic {
         }
     }
 
+    /// Closes the producers of other clusters' replicators and of edge links.
+    pub(super) fn disconnect_link_producers(&mut self, ctx: &mut Context<'_>) {
+        self.disconnect_gracefully(self.publisher.link_producers(), ctx);
+    }
+
     /// Closes the producers that do not encrypt, once a policy requires it.
     pub(super) fn disconnect_unencrypted_producers(&mut self, ctx: &mut Context<'_>) {
         if !ctx.config.settings.encryption_required {

@@ -5,6 +5,7 @@ use super::Publisher;
 use crate::admission_queue::reject_closed_producer;
 use crate::context::{ClientKey, Context};
 use crate::lifecycle::migration::notify_migrated;
+use hulse_events::replication::LINK_VERSION_SUFFIX;
 use hulse_events::{MigratedClient, SessionEvent};
 use hulse_model::{Instant, RequestId};
 
@@ -68,6 +69,16 @@ impl Publisher {
         let unencrypted = (self.producers.iter())
             .filter(|producer| !producer.encrypted && producer.replicator.is_none());
         unencrypted.map(|producer| producer.client_key).collect()
+    }
+
+    /// The producers that translate schema versions.
+    pub(crate) fn link_producers(&self) -> Vec<ClientKey> {
+        let links = self.producers.iter().filter(|it| {
+            it.replicator.is_some()
+                || super::inbound::is_puller(&it.name)
+                || it.client_version.ends_with(LINK_VERSION_SUFFIX)
+        });
+        links.map(|producer| producer.client_key).collect()
     }
 
     /// The producers that relay no entries of another site.

@@ -6,11 +6,10 @@ use crate::context::{ClientKey, Context, broker_error};
 use crate::dispatch::TopicView;
 use hulse_events::log::CursorRecord;
 use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent};
-use hulse_model::{Instant, Position, RequestId};
+use hulse_model::{Backoff, Instant, Position, RequestId};
 use std::time::Duration;
 
-const RETRY_AFTER_MIN: Duration = Duration::from_millis(500);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(500, 10_000);
 
 /// Paces the snapshots of a cursor that is kept in the metadata store, so that it does not fill up
 /// too: etcd keeps every version until it is compacted.
@@ -317,10 +316,7 @@ impl Subscription {
                 // Only one attempt is made before the log closes. Messages acknowledged without a
                 // receipt may be redelivered.
                 persistence.flushing = false;
-                let after = RETRY_AFTER_MIN
-                    .saturating_mul(1 << persistence.failures.min(10))
-                    .min(RETRY_AFTER_MAX);
-                persistence.failures = persistence.failures.saturating_add(1);
+                let after = BACKOFF.fail(&mut persistence.failures);
                 persistence.retry_at = Some(ctx.now.instant.after(after));
                 persistence.due_at = persistence.retry_at;
                 for waiter in save.waiters {

@@ -181,11 +181,19 @@ fn delivery_continues_while_consumers_keep_joining() {
 fn join_without_flow(fixture: &mut Fixture, session: u64, name: &str) {
     let mut add = subscribe(1, Failover);
     add.name = name.to_owned();
+    add.drops_early_commands = true;
     fixture.subscribe(session, add);
 }
 
 #[test]
-fn active_state_is_sent_on_first_flow_or_after_a_second() {
+fn active_state_is_sent_at_once() {
+    let mut fixture = partition(0);
+    fixture.subscribe(1, subscribe(1, Failover));
+    assert_eq!(active_changes(&mut fixture), [(1, true)]);
+}
+
+#[test]
+fn a_client_that_drops_early_commands_is_told_on_first_flow_or_after_a_second() {
     let mut fixture = partition(0);
     join_without_flow(&mut fixture, 1, "a");
     assert_eq!(active_changes(&mut fixture), []);

@@ -71,5 +71,6 @@ fn describe((id, found): (TxnId, &Transaction)) -> UnfinishedTxn {
         info: found.info.clone(),
         outcome: found.outcome,
         participants: found.participants().cloned().collect(),
+        short_names: found.short_names.clone().into_iter().collect(),
     }
 }

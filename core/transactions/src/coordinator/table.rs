@@ -41,6 +41,8 @@ pub(super) struct Transaction {
     pub record: RecordNumber,
     /// Each with the record that has it.
     participants: BTreeMap<Participant, RecordNumber>,
+    /// How the client has named topics, for reports. They are not stored.
+    pub short_names: BTreeMap<TopicName, String>,
 }
 
 impl Transaction {
@@ -89,6 +91,15 @@ fn refuse<T>(text: String) -> Result<T, BrokerError> {
 impl Table {
     pub fn get(&self, id: TxnId) -> Option<&Transaction> {
         self.unfinished.get(&id)
+    }
+
+    pub fn keep_short_names(&mut self, id: TxnId, names: Vec<String>) {
+        if let Some(found) = self.unfinished.get_mut(&id) {
+            let pairs = names
+                .into_iter()
+                .filter_map(|it| Some((TopicName::parse(&it).ok()?, it)));
+            found.short_names.extend(pairs);
+        }
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (TxnId, &Transaction)> {
@@ -192,6 +203,7 @@ impl Table {
                     outcome: None,
                     record,
                     participants: BTreeMap::new(),
+                    short_names: BTreeMap::new(),
                 });
             }
             Change::Add(participant) => {

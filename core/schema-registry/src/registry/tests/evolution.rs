@@ -370,10 +370,9 @@ fn a_definition_that_java_refuses_works_only_where_it_is_stored() {
             assert_eq!(decide(&old, same, CONSUME), Decision::Accept);
         }
         assert_eq!(decide(&old, &corrected, register), Decision::Register);
-        for purpose in [register, SchemaPurpose::Test] {
+        for purpose in [register, SchemaPurpose::Test, CONSUME] {
             let decision = decide(&record("x"), &old, purpose);
             assert!(matches!(decision, Decision::Reject(text) if text.starts_with("Invalid")));
         }
-        assert_eq!(decide(&record("x"), &old, CONSUME), Decision::Accept);
     }
 }

@@ -24,7 +24,20 @@ pub fn check_size(topic: &TopicName, partitions: u32, max: u32) -> Result<u32, B
     Ok(partitions)
 }
 
-pub fn layout(session_id: u64, topic: &TopicName, partitions: u32, now: WallTime) -> Cmd {
+/// Clients ignore a layout or assignment with a lower epoch than their last, which may have come from
+/// another broker. This one is the same on all, and grows with the partitions and when the topic is
+/// created again.
+pub fn epoch(incarnation: u64, partitions: u32) -> u64 {
+    (incarnation.saturating_mul(1 << 17)).min(i64::MAX as u64 - u64::from(u32::MAX))
+        + u64::from(partitions)
+}
+
+pub fn layout(
+    session_id: u64,
+    topic: &TopicName,
+    (partitions, epoch): (u32, u64),
+    now: WallTime,
+) -> Cmd {
     let segments = all(topic, partitions).map(|segment| SegmentInfoProto {
         segment_id: segment.segment_id,
         hash_start: segment.hash_start,
@@ -36,7 +49,7 @@ pub fn layout(session_id: u64, topic: &TopicName, partitions: u32, now: WallTime
         ..Default::default()
     });
     let dag = ScalableTopicDag {
-        epoch: Some(0),
+        epoch: Some(epoch),
         segments: segments.collect(),
         ..Default::default()
     };
@@ -50,22 +63,21 @@ pub fn layout(session_id: u64, topic: &TopicName, partitions: u32, now: WallTime
 
 pub fn assignment(
     topic: &TopicName,
-    partitions: u32,
+    (partitions, epoch): (u32, u64),
     (rank, members): (u32, u32),
 ) -> ScalableConsumerAssignment {
     let segments = all(topic, partitions)
         .skip(rank as usize)
         .step_by(members.max(1) as usize);
     ScalableConsumerAssignment {
-        // Clients ignore a lower epoch than their last, which may have come from another broker.
-        layout_epoch: Some(0),
+        layout_epoch: Some(epoch),
         segments: segments.collect(),
     }
 }
 
-pub fn none() -> ScalableConsumerAssignment {
+pub fn none(epoch: u64) -> ScalableConsumerAssignment {
     ScalableConsumerAssignment {
-        layout_epoch: Some(0),
+        layout_epoch: Some(epoch),
         segments: Vec::new(),
     }
 }

@@ -134,7 +134,14 @@ impl Cluster {
     pub(super) fn attach(&mut self, broker: usize, add: AddConsumer) {
         let events = self.send(broker, TopicCommand::AddConsumer(Box::new(add)));
         assert!(
-            matches!(events[..], [SessionEvent::Subscribed { .. }]),
+            matches!(
+                events[..],
+                [SessionEvent::Subscribed { .. }]
+                    | [
+                        SessionEvent::Subscribed { .. },
+                        SessionEvent::ActiveConsumerChanged { .. }
+                    ]
+            ),
             "{events:?}"
         );
     }

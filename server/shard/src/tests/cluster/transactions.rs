@@ -139,6 +139,7 @@ impl Cluster {
     fn open(&mut self) -> TxnId {
         let (id, participants) = (self.begin(3 * HOUR), vec![(self.topic.clone(), None)]);
         self.result(TxnRequest::Add {
+            short_names: Vec::new(),
             id,
             actor: alice(),
             participants,

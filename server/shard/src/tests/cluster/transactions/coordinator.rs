@@ -24,6 +24,7 @@ fn an_outcome_can_be_repeated_but_not_reversed() {
             commit: true,
         };
         let add = TxnRequest::Add {
+            short_names: Vec::new(),
             id: committed,
             actor: alice(),
             participants: Vec::new(),
@@ -74,6 +75,7 @@ fn limits_are_refused() {
         .collect();
     assert_eq!(
         cluster.result(TxnRequest::Add {
+            short_names: Vec::new(),
             id,
             actor: alice(),
             participants

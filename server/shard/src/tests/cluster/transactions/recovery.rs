@@ -67,6 +67,7 @@ fn a_thousand_topics_recover_at_once() {
     let participants = topics.iter().map(|topic| (topic.clone(), None)).collect();
     cluster
         .result(TxnRequest::Add {
+            short_names: Vec::new(),
             id,
             actor: alice(),
             participants,

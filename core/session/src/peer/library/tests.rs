@@ -1,0 +1,40 @@
+use crate::peer::Peer;
+
+/// The names are from the history of each client's source.
+#[test]
+fn each_version_gets_the_accommodations_that_it_needs() {
+    for (announced, asks_for_entry_metadata, expected) in [
+        ("Pulsar Go 0.1", false, "coordinator early url"),
+        ("Pulsar Go version unknown", false, "coordinator early url"),
+        ("Pulsar Go v0.15.1", true, "coordinator early url"),
+        ("Pulsar-Go-version-unknown", true, "coordinator early url"),
+        ("Pulsar-Go-v0.19.0-forked", true, "coordinator early url"),
+        ("Pulsar-Go-v0.20.0", true, "coordinator url"),
+        ("3.1.2", false, "seek"),
+        ("Pulsar-CPP-v4.0.1", true, "seek"),
+        ("Pulsar-CPP-v4.1.0", true, ""),
+        ("2.10.4", true, "end"),
+        ("Pulsar-Java-v4.0.8", true, "end"),
+        ("2.0.1-incubating", false, "producer end"),
+        ("pulsar-rs-v6.9.1", false, "producer end"),
+        ("Hulse-client-v0.1.0", true, "end"),
+        ("DotPulsar 3.6.0", false, ""),
+    ] {
+        let mut peer = Peer::new(String::new());
+        peer.set_versions(announced, 21, asks_for_entry_metadata);
+        let all = [
+            ("coordinator", !peer.follows_coordinators()),
+            ("early", peer.drops_early_commands()),
+            ("url", !peer.supports_assigned_consumer_url()),
+            ("seek", !peer.may_resubscribe_during_seek()),
+            ("producer", !peer.supports_close_producer()),
+            ("end", peer.supports_end_of_topic()),
+        ];
+        let found = Vec::from_iter(
+            all.iter()
+                .filter(|(_, is_on)| *is_on)
+                .map(|(name, _)| *name),
+        );
+        assert_eq!(found.join(" "), expected, "{announced}");
+    }
+}
