@@ -5,7 +5,10 @@ mod brokers;
 mod clusters;
 mod contexts;
 mod error;
+mod lag;
+pub mod names;
 mod namespaces;
+mod peek;
 mod permissions;
 mod policies;
 mod pulsar_admin;
@@ -17,6 +20,7 @@ mod tenants;
 mod top;
 mod topics;
 mod transactions;
+mod why;
 
 use crate::endpoint::BrokerOptions;
 use crate::exit;
@@ -29,9 +33,13 @@ use std::process::ExitCode;
 
 #[derive(Subcommand)]
 pub enum AdminCommand {
+    /// Explain why messages are not delivered or producers are blocked
+    Why(why::Arguments),
+    /// Show subscription backlogs and the estimated time to drain them
+    Lag(lag::Arguments),
     /// Show live rates, lag and stalled subscriptions
     Top(top::Arguments),
-    /// List, create, describe and delete topics
+    /// List, create, describe, peek at, truncate and delete topics
     #[command(alias = "topic")]
     Topics(Noun<topics::Command>),
     /// List, create, delete and move a topic's subscriptions
@@ -87,6 +95,8 @@ impl<Verb: Subcommand> Noun<Verb> {
 /// Runs the command and prints its result.
 pub fn run(command: AdminCommand) -> ExitCode {
     match command {
+        AdminCommand::Why(it) => why::run(&it),
+        AdminCommand::Lag(it) => lag::run(&it),
         AdminCommand::Top(it) => top::run(&it),
         AdminCommand::PulsarAdmin(it) => pulsar_admin::run(it),
         AdminCommand::Topics(it) => it.run(topics::run),

@@ -1,8 +1,14 @@
 //! The client of `hulse produce`, `consume` and `tail`.
 
+mod dialer;
+
 use crate::connection_options::{AuthMethod, ConnectionOptions};
 use crate::endpoint::{BrokerOptions, Endpoint};
+use crate::exit;
+use dialer::NamedDialer;
+use hulse_client::gateway::with_dialer;
 use hulse_client::{Client, Credentials, ErrorKind, Tls};
+use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
@@ -26,15 +32,30 @@ pub enum ConnectError {
     Rejected(hulse_client::Error),
 }
 
+impl ConnectError {
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            ConnectError::Usage(_) => exit::USAGE,
+            ConnectError::Unreachable(error) | ConnectError::Rejected(error) => {
+                exit::of_client(error)
+            }
+        }
+    }
+}
+
 /// Connects. A failure of the first connection is an error; later failures are retried.
 pub async fn connect(broker: &BrokerOptions) -> Result<Client, ConnectError> {
     let Endpoint { url, options } = &broker.service().map_err(ConnectError::Usage)?;
-    let client = Client::builder(url)
+    let dialer = NamedDialer::new(url, options)
+        .await
+        .map_err(ConnectError::Usage)?;
+    let service_url = dialer.service_url().to_owned();
+    let client = with_dialer(Client::builder(&service_url), Arc::new(dialer))
         .credentials(credentials(options).map_err(ConnectError::Usage)?)
         .tls(tls(options, url).map_err(ConnectError::Usage)?)
         .operation_timeout(RETRY_TIMEOUT)
         .reconnect_timeout(RETRY_TIMEOUT)
-        .prefer_service_url(url.starts_with("pulsar"));
+        .prefer_service_url(service_url.starts_with("pulsar"));
     client.connect().await.map_err(|error| match error.kind() {
         ErrorKind::InvalidInput if error.to_string().starts_with(url) => {
             ConnectError::Usage(format!("--url {error}"))

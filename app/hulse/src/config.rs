@@ -28,7 +28,7 @@ mod offload;
 pub mod properties;
 mod replicated_subscriptions;
 mod replication;
-mod secrets;
+pub mod secrets;
 mod setters;
 mod spelling;
 pub mod store_file;

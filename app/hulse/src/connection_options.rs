@@ -92,7 +92,7 @@ impl ConnectionOptions {
             (Some(name), _) => contexts.read(&name),
             (None, Some(path)) => Context::read(&path),
             (None, None) => {
-                (contexts.current()).map_or(Ok(Context::default()), |it| contexts.read(&it))
+                (contexts.current()?).map_or(Ok(Context::default()), |it| contexts.read(&it))
             }
         }
     }

@@ -1,7 +1,7 @@
 //! `hulse consume`: prints one line per message and acknowledges it with a receipt.
 
 use crate::client::{ConnectError, HINT_DELAY, connect};
-use crate::message_format::{Message, position};
+use crate::message_format::{Message, id};
 use crate::printer::Printer;
 use crate::topic_schema::Decoder;
 use crate::{ConsumeArguments, Position, SubscriptionKind, exit};
@@ -44,8 +44,19 @@ enum ConsumeError {
 }
 
 impl ConsumeError {
+    fn exit_code(&self) -> u8 {
+        match self {
+            ConsumeError::Topic(_) => exit::USAGE,
+            ConsumeError::Connect(error) => error.exit_code(),
+            ConsumeError::ConnectionLost(error) | ConsumeError::Rejected(_, _, error) => {
+                exit::of_client(error)
+            }
+            _ => exit::FAILED,
+        }
+    }
+
     fn from_client(error: ClientError, subscription: &str, topic: &TopicName) -> ConsumeError {
-        match (error.message_id().map(position), error.kind()) {
+        match (error.message_id().map(id), error.kind()) {
             (Some(at), ErrorKind::Encryption) => {
                 let text = "the message is encrypted, and this command has no keys";
                 ConsumeError::Unprintable(at, text.to_owned())
@@ -75,10 +86,8 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
         Err(ConsumeError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
-        Err(error @ (ConsumeError::Topic(_) | ConsumeError::Connect(ConnectError::Usage(_)))) => {
-            exit::with_error(exit::USAGE, &error)
-        }
-        Err(error) => exit::with_error(exit::FAILED, &error),
+        Err(error) if arguments.format.is_pulsar_client() => exit::with_error(exit::FAILED, &error),
+        Err(error) => exit::with_error(error.exit_code(), &error),
     }
 }
 

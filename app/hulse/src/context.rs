@@ -1,6 +1,7 @@
 //! Saved ways to reach a broker. Each is a file in the format of Pulsar's `client.conf`.
 
 use crate::config::properties;
+use crate::config::secrets::printable;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
@@ -20,9 +21,7 @@ pub struct Context(BTreeMap<String, String>);
 impl Context {
     pub fn read(path: &Path) -> Result<Context, String> {
         let name = path.display();
-        let text = fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"));
-        let all = properties::parse(&text?)
-            .map_err(|bad| format!("{name}:{}: invalid escape {}", bad.line, bad.found))?;
+        let all = properties::read(path).map_err(|error| format!("cannot read {name}: {error}"))?;
         let all = all.into_iter().map(|it| (it.key, it.value.trim().into()));
         let context = Context(all.collect());
         match context.flag("useKeyStoreTls") {
@@ -30,6 +29,29 @@ impl Context {
                 "{name}: useKeyStoreTls is not supported; use PEM files"
             )),
             _ => Ok(context),
+        }
+    }
+
+    /// The URL of the first of `keys` that has one. `None` only if the file does not try to name a
+    /// broker, because the caller then takes `localhost`.
+    pub fn url(&self, keys: [&str; 2]) -> Result<Option<&str>, String> {
+        let keys = [keys[0], keys[1], "serviceUrl"];
+        if let Some(url) = keys.iter().find_map(|key| self.get(key)) {
+            return Ok(Some(url));
+        }
+        let is_attempt = |(key, value): &(&String, &String)| {
+            let has_url = ["http", "https", "pulsar", "pulsar+ssl"]
+                .iter()
+                .any(|scheme| key == scheme || value.contains(&format!("{scheme}://")));
+            let is_other = ["authParams", "proxyServiceUrl"].contains(&key.as_str());
+            !is_other && (has_url || key.to_lowercase().contains("serviceurl"))
+        };
+        match self.0.iter().find(is_attempt) {
+            Some((key, _)) => Err(format!(
+                "the client configuration names no broker: its key {:?} is not {WEB_URL} or {BROKER_URL} with a URL",
+                printable(key)
+            )),
+            None => Ok(None),
         }
     }
 
@@ -75,9 +97,15 @@ impl Contexts {
         names
     }
 
-    pub fn current(&self) -> Option<String> {
-        let name = fs::read_to_string(self.0.as_ref()?.join(CURRENT)).ok()?;
-        Some(name.trim().to_owned()).filter(|name| !name.is_empty())
+    pub fn current(&self) -> Result<Option<String>, String> {
+        let Some(path) = self.0.as_ref().map(|it| it.join(CURRENT)) else {
+            return Ok(None);
+        };
+        match hulse_text_file::read(&path) {
+            Ok(name) => Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty())),
+            Err(_) if !path.exists() => Ok(None),
+            Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+        }
     }
 
     pub fn read(&self, name: &str) -> Result<Context, String> {
@@ -95,7 +123,7 @@ impl Contexts {
 
     pub fn delete(&self, name: &str) -> Result<(), String> {
         let path = self.existing(name)?;
-        if self.current().as_deref() == Some(name) {
+        if self.current()?.as_deref() == Some(name) {
             self.select(None)?;
         }
         fs::remove_file(&path).map_err(|error| format!("cannot delete {}: {error}", path.display()))

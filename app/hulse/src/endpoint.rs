@@ -2,18 +2,19 @@
 
 use crate::connection_options::{ConnectionOptions, variable};
 use crate::context::{BROKER_URL, Context, WEB_URL};
-use crate::http_client::HttpClient;
+use crate::http_client::{HttpError, WebClient, runtime};
 use clap::Args;
 use hulse_connection::ConnectionSettings;
+use hulse_connection::named_broker::{NamedBroker, is_local, split_port};
 
 pub const DEFAULT_URL: &str = "pulsar://localhost:6650";
 
 const DEFAULT_WEB_URL: &str = "http://localhost:8080";
 
 /// Pulsar's binary scheme and port, and the HTTP scheme and port that go with them.
-const STANDARD_PORTS: [[&str; 4]; 2] = [
-    ["pulsar://", ":6650", "http://", ":8080"],
-    ["pulsar+ssl://", ":6651", "https://", ":8443"],
+const STANDARD_PORTS: [[(&str, u16); 2]; 2] = [
+    [("pulsar", 6650), ("http", 8080)],
+    [("pulsar+ssl", 6651), ("https", 8443)],
 ];
 
 /// A broker and how to connect to it.
@@ -34,23 +35,18 @@ pub struct Endpoint {
 }
 
 impl BrokerOptions {
-    /// For the REST API. The URL is still a binary one if only the broker can tell its HTTP port.
+    /// For the REST API. The URL may be a binary one: see `find_web_url`.
     pub fn web(&self) -> Result<Endpoint, String> {
-        self.resolve([WEB_URL, BROKER_URL], DEFAULT_WEB_URL, web_url)
+        self.resolve([WEB_URL, BROKER_URL], DEFAULT_WEB_URL)
     }
 
     /// For producers and consumers, which can also look topics up over HTTP.
     pub fn service(&self) -> Result<Endpoint, String> {
-        self.resolve([BROKER_URL, WEB_URL], DEFAULT_URL, str::to_owned)
+        self.resolve([BROKER_URL, WEB_URL], DEFAULT_URL)
     }
 
     /// `keys` are the context's URLs, the preferred one first.
-    fn resolve(
-        &self,
-        keys: [&str; 2],
-        default: &str,
-        convert: fn(&str) -> String,
-    ) -> Result<Endpoint, String> {
+    fn resolve(&self, keys: [&str; 2], default: &str) -> Result<Endpoint, String> {
         let is_named = self.connection.names_context();
         let given = self.url.clone();
         let given = given.or_else(|| variable("HULSE_URL").filter(|_| !is_named));
@@ -61,11 +57,10 @@ impl BrokerOptions {
         if other.is_some() && !is_named {
             context = Context::default();
         }
-        let saved = keys
-            .iter()
-            .chain(&["serviceUrl"])
-            .find_map(|key| context.get(key));
-        let url = convert(other.as_deref().or(saved).unwrap_or(default));
+        let url = match other {
+            Some(url) => url,
+            None => context.url(keys)?.unwrap_or(default).to_owned(),
+        };
         let options = self.connection.with_defaults(&context, &url);
         Ok(Endpoint { url, options })
     }
@@ -86,13 +81,14 @@ pub fn direct(
         let connection = endpoint.options;
         endpoint = BrokerOptions { url, connection }.service()?;
     }
-    let settings = endpoint.options.settings(&endpoint.url)?;
-    if !is_http(&endpoint.url) {
-        return Ok((endpoint.url, settings));
+    let (mut settings, mut url) = (endpoint.options.settings(&endpoint.url)?, endpoint.url);
+    if is_http(&url) {
+        let find = || runtime()?.block_on(WebClient::new(&url, &endpoint.options)?.service_url());
+        url = find().map_err(|error| error.to_string())?;
     }
-    let client = HttpClient::new(&endpoint.url, &endpoint.options);
-    let url = client.and_then(|client| client.service_url());
-    Ok((url.map_err(|error| error.to_string())?, settings))
+    let named = NamedBroker::new(&url, &settings.tls).map_err(|error| error.to_string())?;
+    settings.named = Some(named.into());
+    Ok((url, settings))
 }
 
 pub fn is_http(url: &str) -> bool {
@@ -107,51 +103,53 @@ fn is_same(saved: Option<&str>, url: &str) -> bool {
     saved.is_some_and(|saved| saved.trim_end_matches('/') == url.trim_end_matches('/'))
 }
 
-/// The HTTP URL for a standard binary port, or else the URL itself. Guessing for another port could
-/// send a deletion to the wrong broker of that host.
-fn web_url(url: &str) -> String {
-    let convert = |[scheme, port, web_scheme, web_port]: [&str; 4]| {
-        let address = url.trim_end_matches('/').strip_prefix(scheme)?;
-        let host = address.strip_suffix(port).unwrap_or(address);
-        let has_port = host.rsplit(']').next().is_some_and(|it| it.contains(':'));
-        (!has_port && !host.contains(',')).then(|| format!("{web_scheme}{host}{web_port}"))
+/// The HTTP URL of the broker behind a binary one. Any other URL stays as it is. A wrong guess could
+/// send a deletion to another broker of that host.
+pub async fn find_web_url(Endpoint { url, options }: &Endpoint) -> Result<String, HttpError> {
+    let is_its = |[(scheme, _), _]: &[(&str, u16); 2]| url.starts_with(&format!("{scheme}://"));
+    let Some([(scheme, standard), (web_scheme, web_standard)]) =
+        STANDARD_PORTS.into_iter().find(is_its)
+    else {
+        return Ok(url.clone());
     };
-    let converted = STANDARD_PORTS.into_iter().find_map(convert);
-    converted.unwrap_or_else(|| url.to_owned())
-}
-
-/// Asks the broker behind a binary URL for its HTTP port, which Hulse tells. `ask` sends `OPTIONS` to
-/// a URL, and returns the header with the ports. Any other URL stays as it is.
-pub fn discover_web_url(
-    url: &str,
-    ask: impl FnOnce(&str) -> Option<String>,
-) -> Result<String, String> {
-    let is_its = |[scheme, ..]: &[&str; 4]| url.starts_with(scheme);
-    let Some([scheme, _, web_scheme, _]) = STANDARD_PORTS.into_iter().find(is_its) else {
-        return Ok(url.to_owned());
-    };
-    let discover = || {
-        let address = url[scheme.len()..].trim_end_matches('/');
-        let (host, port) = address
-            .rsplit_once(':')
-            .filter(|_| !address.contains(','))?;
-        let ports = ask(&format!("{web_scheme}{address}"))?;
-        let port_of = |scheme: &str| {
-            let mut all = ports.split(' ').filter_map(|it| it.split_once('='));
-            let found = all.find(|(name, _)| *name == scheme.trim_end_matches("://"));
-            found.and_then(|(_, port)| port.parse::<u16>().ok())
-        };
-        // Behind a port mapping, its HTTP port may belong to another broker here.
-        (port_of(scheme)? == port.parse::<u16>().ok()?).then_some(())?;
-        Some(format!("{web_scheme}{host}:{}", port_of(web_scheme)?))
-    };
-    discover().ok_or_else(|| {
-        format!(
+    let unknown = || {
+        HttpError::Options(format!(
             "the HTTP port of '{url}' is unknown, since no Hulse broker has this port as its own; \
-             expected {web_scheme}HOST:PORT, or a context with both URLs (`hulse contexts save`)"
-        )
-    })
+             expected {web_scheme}://HOST:PORT, or a context with both URLs (`hulse contexts save`)"
+        ))
+    };
+    let tls = options.settings(url).map_err(HttpError::Options)?.tls;
+    let named = NamedBroker::new(url, &tls).map_err(|_| unknown())?;
+    let [address] = named.addresses() else {
+        return Err(unknown());
+    };
+    let (host, port) = split_port(address);
+    let usual = Some(web_standard).filter(|_| port == Some(standard));
+    let id_at = async |port| named.describe(&format!("{host}:{port}")).await?.id;
+    let found = match (named.describe(address).await, usual) {
+        (Some(it), _) if it.id.is_some() => {
+            let mut found = None;
+            for port in it.port(web_scheme).into_iter().chain([web_standard]) {
+                if found.is_none() && id_at(port).await == it.id {
+                    found = Some(port);
+                }
+            }
+            found
+        }
+        // An older release. Behind a port mapping, its HTTP port may belong to another broker here.
+        (Some(it), _) if !it.ports.is_empty() => {
+            it.port(web_scheme).filter(|_| it.port(scheme) == port)
+        }
+        // Apache Pulsar has the binary port, and Hulse the other.
+        (Some(_), Some(usual)) if is_local(address).await && id_at(usual).await.is_some() => None,
+        (None, None) => {
+            let text = format!("cannot reach the broker at {address}; is it running?");
+            return Err(HttpError::Unreachable(text));
+        }
+        (_, usual) => usual,
+    };
+    Ok(format!(
+        "{web_scheme}://{host}:{}",
+        found.ok_or_else(unknown)?
+    ))
 }
-
-#[cfg(test)]
-mod tests;

@@ -2,6 +2,7 @@
 
 use crate::escape::escape;
 use crate::log;
+use hulse_client::ErrorKind;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -13,7 +14,7 @@ pub const FAILED: u8 = 1;
 /// Invalid arguments or configuration. clap uses the same code.
 pub const USAGE: u8 = 2;
 
-/// Of the admin commands: what the command names does not exist.
+/// What the command names does not exist.
 pub const NOT_FOUND: u8 = 3;
 
 /// It exists already, or is in a state that forbids the change.
@@ -24,6 +25,33 @@ pub const DENIED: u8 = 5;
 
 /// The broker cannot be reached or is not ready.
 pub const UNAVAILABLE: u8 = 6;
+
+/// The code for an error of the binary protocol.
+pub fn of_client(error: &hulse_client::Error) -> u8 {
+    match error.kind() {
+        ErrorKind::NotFound => NOT_FOUND,
+        ErrorKind::Busy | ErrorKind::Fenced => CONFLICT,
+        ErrorKind::Authentication | ErrorKind::Authorization => DENIED,
+        ErrorKind::Unreachable | ErrorKind::Unavailable => UNAVAILABLE,
+        _ => FAILED,
+    }
+}
+
+/// The code for an HTTP status that is no success, with the broker's reason.
+pub fn of_status(status: u16, reason: &str) -> u8 {
+    let has = |texts: &[&str]| texts.iter().any(|it| reason.contains(it));
+    match status {
+        404 => NOT_FOUND,
+        409 => CONFLICT,
+        // Pulsar answers so both to an invalid value and to something that is in use.
+        412 if has(&["not empty", "connected", "has active"]) => CONFLICT,
+        // Waiting would not help.
+        503 if has(&["transactionCoordinatorEnabled"]) => FAILED,
+        401 | 403 => DENIED,
+        503 => UNAVAILABLE,
+        _ => FAILED,
+    }
+}
 
 /// Prints the error to stderr, on one line, and returns the exit code.
 pub fn with_error(code: u8, error: &dyn Display) -> ExitCode {

@@ -6,16 +6,19 @@ use crate::escape::{escape, is_unsafe};
 use clap::{Args, ValueEnum};
 use queue::Queue;
 use serde_json::json;
+use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 use std::time::Duration;
-use tracing::Level;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// How long a flush waits for a blocked stderr.
@@ -45,11 +48,13 @@ enum Format {
     Json,
 }
 
-/// Starts logging.
-pub fn start(arguments: &LogArguments) {
+/// Starts logging. With `is_for_people`, text is in plain sentences unless a level below `info` is on.
+pub fn start(arguments: &LogArguments, is_for_people: bool) {
     STDERR.start_writer();
+    let filter = filter(arguments);
+    let is_plain = is_for_people && filter.max_level_hint().is_some_and(|it| it <= Level::INFO);
     let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter(arguments))
+        .with_env_filter(filter)
         .with_writer(|| QueueWriter)
         // Lines are lost on a full disk or a closed pipe. Reporting that on stderr would panic.
         .log_internal_errors(false);
@@ -61,6 +66,11 @@ pub fn start(arguments: &LogArguments) {
         }
     });
     match FORMAT.get_or_init(|| arguments.log_format) {
+        Format::Text if is_plain => subscriber
+            .fmt_fields(fields.delimited(" "))
+            .event_format(Sentence)
+            .finish()
+            .init(),
         Format::Text => subscriber
             .with_ansi(io::stderr().is_terminal())
             .fmt_fields(fields.delimited(" "))
@@ -73,6 +83,31 @@ pub fn start(arguments: &LogArguments) {
             .finish()
             .with(filter_fn(is_free_of_secrets))
             .init(),
+    }
+}
+
+/// An event in the form of a command's errors.
+struct Sentence;
+
+impl<S, N> FormatEvent<S, N> for Sentence
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut out: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let is_warning = *event.metadata().level() == Level::WARN;
+        out.write_str(if is_warning {
+            "hulse: warning: "
+        } else {
+            "hulse: "
+        })?;
+        context.format_fields(out.by_ref(), event)?;
+        writeln!(out)
     }
 }
 

@@ -22,12 +22,12 @@ mod wipe;
 
 mod admin;
 mod client;
+mod completions;
 mod connection_options;
 mod consume;
 mod context;
 mod endpoint;
 mod http_client;
-mod lag;
 mod lens;
 mod message_format;
 mod output;
@@ -40,10 +40,8 @@ mod tail;
 mod tokens;
 mod topic_schema;
 mod units;
-mod why;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
-use clap_complete::Shell;
 use connection_options::ConnectionOptions;
 use endpoint::{BrokerOptions, DEFAULT_URL};
 use hulse_bench::{BenchArguments, BenchError};
@@ -80,15 +78,11 @@ enum Command {
     /// next start deletes all messages that it does not list
     DiscardOrphanLedgers(ConfigurationArguments),
     /// Send messages to a topic: those given with -m, or the lines of stdin
-    Produce(ProduceArguments),
+    Produce(produce::Arguments),
     /// Print and acknowledge the messages of a subscription, one per line
     Consume(ConsumeArguments),
     /// Print the messages of a topic without a subscription
     Tail(tail::Arguments),
-    /// Explain why messages are not delivered or producers are blocked
-    Why(WhyArguments),
-    /// Show subscription backlogs and the estimated time to drain them
-    Lag(LagArguments),
     #[command(flatten)]
     Admin(admin::AdminCommand),
     /// Run produce and consume of Apache Pulsar's pulsar-client, with its arguments
@@ -111,10 +105,18 @@ enum Command {
     },
     /// Print a shell completion script
     #[command(alias = "completion")]
-    Completions {
-        /// The shell
-        shell: Shell,
-    },
+    Completions(completions::Arguments),
+}
+
+impl Command {
+    /// Whether a person reads its warnings as they come, so that they need no time.
+    fn is_for_people(&self) -> bool {
+        use Command::{Admin, Config, Consume, Produce, PulsarClient, Tail, Tokens};
+        matches!(
+            self,
+            Admin(_) | Config(_) | Consume(_) | Produce(_) | PulsarClient(_) | Tail(_) | Tokens(_)
+        )
+    }
 }
 
 /// Arguments of `hulse standalone`.
@@ -166,39 +168,6 @@ pub struct ConfigArguments {
     configuration: ConfigurationArguments,
 }
 
-/// Arguments of `hulse produce`.
-#[derive(Args)]
-pub struct ProduceArguments {
-    /// The topic: a short name, or persistent://tenant/namespace/topic
-    topic: String,
-    /// A message; may be given more than once
-    #[arg(short, long = "message", value_name = "TEXT")]
-    messages: Vec<bytes::Bytes>,
-    /// How many times to send the -m messages, or each line of stdin
-    #[arg(
-        short = 'n',
-        long = "times",
-        alias = "num-produce",
-        value_name = "N",
-        default_value_t = 1
-    )]
-    times: u64,
-    /// The partition key of all messages
-    #[arg(short, long, value_name = "KEY")]
-    key: Option<String>,
-    /// A property of all messages; may be repeated
-    #[arg(short, long = "property", value_name = "KEY=VALUE", value_parser = units::parse_property)]
-    properties: Vec<(String, String)>,
-    /// Take each message as JSON, or as a plain value, and encode it by the topic's schema
-    #[arg(short, long)]
-    encode: bool,
-    /// Whether to report as Pulsar's `pulsar-client` does.
-    #[arg(skip)]
-    is_pulsar_client: bool,
-    #[command(flatten)]
-    broker: BrokerOptions,
-}
-
 /// Arguments of `hulse consume`.
 #[derive(Args)]
 pub struct ConsumeArguments {
@@ -226,36 +195,6 @@ pub struct ConsumeArguments {
     /// Take partitions in steps and shed them to keep the process below this size, such as 256MiB
     #[arg(long, value_name = "SIZE", value_parser = units::parse_size)]
     memory_limit: Option<u64>,
-    #[command(flatten)]
-    broker: BrokerOptions,
-}
-
-/// Arguments of `hulse why`.
-#[derive(Args)]
-pub struct WhyArguments {
-    /// The topic: a short name, or persistent://tenant/namespace/topic
-    topic: String,
-    /// One subscription [default: all, plus blocked producers]
-    subscription: Option<String>,
-    /// One message, as LEDGER:ENTRY or as clients print it [default: the first that is not acknowledged]
-    message: Option<String>,
-    #[command(flatten)]
-    broker: BrokerOptions,
-}
-
-/// Arguments of `hulse lag`.
-#[derive(Args)]
-pub struct LagArguments {
-    /// The topic: a short name, or persistent://tenant/namespace/topic
-    topic: String,
-    /// One subscription [default: all]
-    subscription: Option<String>,
-    /// Print JSON, with a total for each subscription
-    #[arg(long)]
-    json: bool,
-    /// Print each subscription's total over all partitions, instead of a line for each
-    #[arg(long, conflicts_with = "json")]
-    total: bool,
     #[command(flatten)]
     broker: BrokerOptions,
 }
@@ -303,7 +242,13 @@ fn main() -> ExitCode {
     let arguments = std::env::args_os().collect();
     let arguments = pulsar_flags::with_long_forms(&CommandLine::command(), arguments);
     let command_line = CommandLine::parse_from(arguments);
-    log::start(&command_line.log);
+    log::start(
+        &command_line.log,
+        command_line
+            .command
+            .as_ref()
+            .is_none_or(Command::is_for_people),
+    );
     let code = run(command_line.command);
     log::flush();
     code
@@ -327,14 +272,14 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Produce(arguments)) => produce::run(&arguments),
         Some(Command::Consume(arguments)) => consume::run(&arguments),
         Some(Command::Tail(arguments)) => tail::run(&arguments),
-        Some(Command::Why(arguments)) => why::run(&arguments),
-        Some(Command::Lag(arguments)) => lag::run(&arguments),
         Some(Command::Admin(command)) => admin::run(command),
         Some(Command::PulsarClient(words)) => pulsar_client::run(words),
         Some(Command::Tokens(command)) => tokens::run(&command),
         Some(Command::Record(arguments)) => record::run(&arguments),
         Some(Command::Lens(command)) => lens::run(&command),
-        Some(Command::Completions { shell }) => print_completions(shell),
+        Some(Command::Completions(arguments)) => {
+            completions::run(CommandLine::command(), &arguments)
+        }
         Some(Command::Bench {
             arguments,
             connection,
@@ -356,11 +301,4 @@ fn bench(mut arguments: BenchArguments, options: &ConnectionOptions) -> ExitCode
         Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
-}
-
-fn print_completions(shell: Shell) -> ExitCode {
-    // Generating straight to stdout would panic on a closed pipe.
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut CommandLine::command(), "hulse", &mut script);
-    exit::print_text(String::from_utf8_lossy(&script).trim_end())
 }

@@ -35,6 +35,10 @@ impl Format {
         }
     }
 
+    pub fn is_pulsar_client(&self) -> bool {
+        self.is_pulsar_client
+    }
+
     /// The line that follows the last message, if any.
     pub fn summary(&self, count: u64) -> Option<String> {
         (self.is_pulsar_client).then(|| format!("{count} messages successfully consumed"))
@@ -118,14 +122,12 @@ fn object(message: &Message, value: hulse_client::Result<Option<Value>>) -> Valu
     object
 }
 
-fn id(id: MessageId) -> String {
-    position(id)
-        + &id
-            .batch_index()
-            .map_or(String::new(), |index| format!(":{index}"))
-}
-
-/// Formats the position of a message's entry as `LEDGER:ENTRY`.
-pub fn position(id: MessageId) -> String {
-    format!("{}:{}", id.ledger(), id.entry())
+/// An id in the form that the other commands take.
+pub fn id(id: MessageId) -> String {
+    let id = hulse_model::MessageId {
+        position: hulse_model::Position::new(id.ledger(), id.entry()),
+        partition: id.partition(),
+        index: id.batch_index(),
+    };
+    id.to_string()
 }

@@ -1,14 +1,21 @@
 //! `hulse produce`: messages from the command line or from stdin.
 
+mod input;
 mod source;
 
 use crate::client::{ConnectError, connect};
-use crate::message_format::position;
+use crate::endpoint::BrokerOptions;
+use crate::exit;
+use crate::message_format::id;
 use crate::topic_schema::Encoder;
-use crate::{ProduceArguments, exit};
+use crate::units::{parse_duration, parse_property};
+use bytes::Bytes;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use hulse_client::schema::SchemaType;
 use hulse_client::{Client, Error as ClientError, ErrorKind, MessageId, Producer, Receipt};
 use hulse_model::{NameError, TopicName};
+use input::Input;
 use source::InputMessage;
 use std::collections::VecDeque;
 use std::io;
@@ -24,6 +31,48 @@ const PENDING_MAX: usize = 500;
 /// How long the end of the command waits for the schema lookup of its warning.
 const SCHEMA_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Arguments of `hulse produce`.
+#[derive(Args)]
+pub struct Arguments {
+    /// The topic: a short name, or persistent://tenant/namespace/topic
+    pub topic: String,
+    /// A message; may be given more than once
+    #[arg(short, long = "message", value_name = "TEXT")]
+    pub messages: Vec<Bytes>,
+    /// How many times to send the -m messages, or each line of stdin
+    #[arg(
+        short = 'n',
+        long = "times",
+        alias = "num-produce",
+        value_name = "N",
+        default_value_t = 1
+    )]
+    pub times: u64,
+    /// The partition key of all messages
+    #[arg(short, long, value_name = "KEY")]
+    pub key: Option<String>,
+    /// Take what precedes this text in each message as its key. \t is a tab
+    #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "key", value_parser = NonEmptyStringValueParser::new())]
+    pub key_separator: Option<String>,
+    /// Deliver each message this much later, such as 30s. Only Shared and Key_Shared subscriptions wait
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub delay: Option<Duration>,
+    /// Take the lines that consume --json prints, with their keys, properties and event times
+    #[arg(long, conflicts_with_all = ["key_separator", "encode"])]
+    pub from_json: bool,
+    /// A property of all messages; may be repeated
+    #[arg(short, long = "property", value_name = "KEY=VALUE", value_parser = parse_property)]
+    pub properties: Vec<(String, String)>,
+    /// Take each message as JSON, or as a plain value, and encode it by the topic's schema
+    #[arg(short, long)]
+    pub encode: bool,
+    /// Whether to report as Pulsar's `pulsar-client` does.
+    #[arg(skip)]
+    pub is_pulsar_client: bool,
+    #[command(flatten)]
+    pub broker: BrokerOptions,
+}
+
 /// Why messages could not be sent.
 #[derive(Debug, Error)]
 enum ProduceError {
@@ -33,6 +82,8 @@ enum ProduceError {
     Connect(#[from] ConnectError),
     #[error("cannot encode by the schema of {0}: {1}")]
     Schema(TopicName, String),
+    #[error("{0}")]
+    Input(String),
     #[error("cannot create a producer on {0}: {1}")]
     Rejected(String, ClientError),
     #[error("{stored} messages were stored, then one failed: {error}")]
@@ -65,7 +116,7 @@ enum ProduceError {
 }
 
 /// Sends the messages and waits for every receipt.
-pub fn run(arguments: &ProduceArguments) -> ExitCode {
+pub fn run(arguments: &Arguments) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -78,32 +129,43 @@ pub fn run(arguments: &ProduceArguments) -> ExitCode {
     runtime.shutdown_background();
     match outcome {
         Ok(line) => exit::print_lines(&[line]),
-        Err(error @ (ProduceError::Topic(_) | ProduceError::Connect(ConnectError::Usage(_)))) => {
-            exit::with_error(exit::USAGE, &error)
-        }
         // What a shell reports for a process that the signal has ended.
         Err(error @ ProduceError::Interrupted { signal, .. }) => {
             exit::with_error(128 + signal.as_raw_value() as u8, &error)
         }
-        Err(error) => exit::with_error(exit::FAILED, &error),
+        Err(error) if arguments.is_pulsar_client => exit::with_error(exit::FAILED, &error),
+        Err(error) => exit::with_error(error.exit_code(), &error),
     }
 }
 
-async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
+impl ProduceError {
+    fn exit_code(&self) -> u8 {
+        use ProduceError::{Connect, ConnectionLost, Rejected, SendFailed, SomeFailed, Topic};
+        match self {
+            Topic(_) => exit::USAGE,
+            Connect(error) => error.exit_code(),
+            Rejected(_, error)
+            | SendFailed { error, .. }
+            | SomeFailed { error, .. }
+            | ConnectionLost { error, .. } => exit::of_client(error),
+            _ => exit::FAILED,
+        }
+    }
+}
+
+async fn produce(arguments: &Arguments) -> Result<String, ProduceError> {
     let topic = TopicName::parse(&arguments.topic)?;
     let client = connect(&arguments.broker).await?;
-    let encoder = match arguments.encode {
-        true => encoder(&client, &topic)
-            .await
-            .map_err(|cause| ProduceError::Schema(topic.clone(), cause))?,
+    let encoder = match arguments.encode || arguments.from_json {
+        true => encoder(&client, &topic, arguments.encode).await?,
         false => Encoder::default(),
     };
     let producer = client.producer(topic.as_str()).schema(encoder.clone());
     let producer = producer.batching(None).send_timeout(None).create().await;
     let producer = producer.map_err(|error| ProduceError::Rejected(topic.to_string(), error))?;
     let mut progress = Progress::default();
-    let check =
-        (!arguments.encode).then(|| tokio::spawn(warn_if_typed(client.clone(), topic.clone())));
+    let check = (!arguments.encode && !arguments.from_json)
+        .then(|| tokio::spawn(warn_if_typed(client.clone(), topic.clone())));
     let sending = async {
         let read_error = send_all(arguments, &producer, &encoder, &mut progress).await;
         if let Some(check) = check {
@@ -141,11 +203,22 @@ async fn received(kind: SignalKind) -> Option<SignalKind> {
     signal(kind).ok()?.recv().await.map(|()| kind)
 }
 
-async fn encoder(client: &Client, topic: &TopicName) -> Result<Encoder, String> {
-    let schema = client.topic_schema(topic.as_str()).await;
-    let schema = schema.map_err(|error| error.to_string())?;
-    let schema = schema.ok_or("it has none; `hulse schemas create` registers one")?;
-    Encoder::new(schema).map_err(|error| error.to_string())
+async fn encoder(
+    client: &Client,
+    topic: &TopicName,
+    needs_schema: bool,
+) -> Result<Encoder, ProduceError> {
+    let failed = |cause: String| ProduceError::Schema(topic.clone(), cause);
+    match client.topic_schema(topic.as_str()).await {
+        Ok(Some(schema)) => Encoder::new(schema).map_err(|error| failed(error.to_string())),
+        Ok(None) if needs_schema => Err(failed(
+            "it has none; `hulse schemas create` registers one".to_owned(),
+        )),
+        Err(error) if needs_schema || error.kind() != ErrorKind::NotFound => {
+            Err(ProduceError::Rejected(topic.to_string(), error))
+        }
+        _ => Ok(Encoder::default()),
+    }
 }
 
 async fn warn_if_typed(client: Client, topic: TopicName) {
@@ -161,14 +234,14 @@ async fn warn_if_typed(client: Client, topic: TopicName) {
 
 /// Runs until every message read is confirmed or failed. Returns the stdin error, if any.
 async fn send_all(
-    arguments: &ProduceArguments,
+    arguments: &Arguments,
     producer: &Producer<Encoder>,
     encoder: &Encoder,
     progress: &mut Progress,
 ) -> Option<io::Error> {
     let mut round_robin = (0..producer.partitions()).cycle();
     let size_max = producer.max_message_size().try_into().unwrap_or(u32::MAX);
-    let mut source = source::messages(arguments, size_max);
+    let mut source = source::messages(arguments, encoder.takes_blank_text(), size_max);
     // Each with its number, and the memory permit of its payload.
     let mut pending: VecDeque<(u64, Receipt, OwnedSemaphorePermit)> = VecDeque::new();
     let mut exhausted = false;
@@ -187,21 +260,15 @@ async fn send_all(
             message = source.recv(), if !exhausted && has_room => match message {
                 Some(Ok(InputMessage { payload, permit })) => {
                     progress.submitted += 1;
-                    let payload = match encoder.convert(payload) {
-                        Ok(payload) => payload,
+                    let input = match Input::parse(payload, arguments, encoder) {
+                        Ok(input) => input,
                         Err(error) => {
-                            progress.unfit = Some((progress.submitted, error.to_string()));
+                            progress.unfit = Some((progress.submitted, error));
                             exhausted = true;
                             continue;
                         }
                     };
-                    let mut message = match &arguments.key {
-                        Some(key) => producer.message(payload).key(key),
-                        None => producer.message(payload).partition(round_robin.next().unwrap_or(0)),
-                    };
-                    for (key, value) in &arguments.properties {
-                        message = message.property(key, value);
-                    }
+                    let message = input.into_message(producer, arguments, &mut round_robin);
                     match message.enqueue().await {
                         Ok(receipt) => pending.push_back((progress.submitted, receipt, permit)),
                         Err(error) => progress.record(progress.submitted, Err(error)),
@@ -224,8 +291,8 @@ struct Progress {
     submitted: u64,
     /// The first failed message.
     failed: Option<(u64, ClientError)>,
-    /// The message that did not fit the schema, and why.
-    unfit: Option<(u64, String)>,
+    /// The message that could not be made from its line, and why.
+    unfit: Option<(u64, input::Unfit)>,
     /// How many messages had no receipt when the client gave up reconnecting.
     lost: Option<(u64, ClientError)>,
     stored: u64,
@@ -258,7 +325,10 @@ impl Progress {
         }
         if let (None, Some((number, cause))) = (&self.failed, &self.unfit) {
             let text = format!("message {number}: {cause}; stored before it: {stored}");
-            return Err(ProduceError::Schema(topic.clone(), text));
+            return Err(match cause {
+                input::Unfit::Schema(_) => ProduceError::Schema(topic.clone(), text),
+                input::Unfit::Form(_) => ProduceError::Input(text),
+            });
         }
         match self.failed {
             None => Ok(self.summary(topic)),
@@ -280,7 +350,7 @@ impl Progress {
         } else {
             "messages"
         };
-        match self.last.map(position) {
+        match self.last.map(id) {
             Some(last) => format!(
                 "{} {messages} stored in {topic}, the last at {last}",
                 self.stored

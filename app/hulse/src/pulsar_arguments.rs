@@ -159,7 +159,7 @@ impl Words {
 fn local_url(tool: Tool, file: Option<&str>) -> Result<Option<String>> {
     let Some(file) = file else { return Ok(None) };
     let context = Context::read(file.as_ref())?;
-    if [WEB_URL, BROKER_URL, "serviceUrl"].map(|key| context.get(key)) != [None; 3] {
+    if context.url([WEB_URL, BROKER_URL])?.is_some() {
         return Ok(None);
     }
     let (scheme, key) = match tool {

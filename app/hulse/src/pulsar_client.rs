@@ -4,8 +4,9 @@
 use crate::message_format::Format;
 use crate::pulsar_arguments::{Result, Tool, Words};
 use crate::units::parse_property;
-use crate::{ConsumeArguments, ProduceArguments, consume, exit, produce};
+use crate::{ConsumeArguments, consume, exit, produce};
 use clap::ValueEnum;
+use std::num::NonZeroU64;
 use std::process::ExitCode;
 
 const HELP: &str = "\
@@ -29,15 +30,23 @@ fn execute(mut words: Words) -> Result<ExitCode> {
     match &*words.command() {
         "produce" => {
             let payloads = payloads(&mut words)?;
-            let properties = words.list("-p|--properties")?;
-            let properties = properties.iter().map(|it| parse_property(it));
+            let properties = words.values("-p|--properties")?;
+            let properties = properties
+                .iter()
+                .flat_map(|it| pairs(it))
+                .map(parse_property);
             // `hulse produce` never batches.
             words.flag("-db|--disable-batching");
-            Ok(produce::run(&ProduceArguments {
+            Ok(produce::run(&produce::Arguments {
                 messages: payloads,
-                times: words.optional("-n|--num-produce")?.unwrap_or(1),
+                times: words
+                    .optional("-n|--num-produce")?
+                    .map_or(1, NonZeroU64::get),
                 key: words.optional("-k|--key")?,
                 properties: properties.collect::<Result<_>>()?,
+                key_separator: None,
+                delay: None,
+                from_json: false,
                 encode: false,
                 is_pulsar_client: true,
                 topic: words.name("topic")?,
@@ -61,23 +70,35 @@ fn execute(mut words: Words) -> Result<ExitCode> {
 fn payloads(words: &mut Words) -> Result<Vec<bytes::Bytes>> {
     let texts = words.values("-m|--messages")?;
     let separator = words.optional("-s|--separator")?.unwrap_or(",".to_owned());
-    // Pulsar takes it as a regular expression, in which `\n` is a line feed.
-    let separator = separator.replace(r"\n", "\n").replace('\\', "");
     let mut all = Vec::new();
     for text in &texts {
-        let parts = text.trim_end_matches(&separator).split(&separator);
-        match separator.is_empty() {
-            true => all.push(text.clone().into()),
-            false => all.extend(parts.map(|it| it.to_owned().into())),
-        }
+        let parts = hulse_topic_pattern::split(&separator, text);
+        let parts =
+            parts.map_err(|error| format!("invalid regular expression in --separator: {error}"))?;
+        all.extend(parts.into_iter().map(|it| it.to_owned().into()));
     }
-    for file in words.values("-f|--files")? {
-        let read = std::fs::read(&file).map_err(|error| format!("cannot read {file}: {error}"));
+    for file in words.values("-f|--files")?.iter().flat_map(|it| files(it)) {
+        let read = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"));
         all.push(read?.into());
     }
     match all.is_empty() {
         true => Err("expected --messages or --files".to_owned()),
         false => Ok(all),
+    }
+}
+
+/// Pulsar's help promises lists with commas, but its tool takes each option whole. Both work here.
+fn files(text: &str) -> Vec<&str> {
+    match std::path::Path::new(text).exists() {
+        true => vec![text],
+        false => text.split(',').collect(),
+    }
+}
+
+fn pairs(text: &str) -> Vec<&str> {
+    match text.split(',').all(|it| it.contains('=')) {
+        true => text.split(',').collect(),
+        false => vec![text],
     }
 }
 

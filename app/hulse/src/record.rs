@@ -1,6 +1,7 @@
 //! `hulse record`: a proxy that records the protocol traffic between clients and a broker.
 
 use crate::{RecordArguments, exit, log};
+use hulse_connection::ConnectionSettings;
 use hulse_lens::{RecordError, RecordSettings, RecordSummary, Recorder};
 use std::fs::OpenOptions;
 use std::io::{BufWriter, Write, stdout};
@@ -21,6 +22,10 @@ pub enum FileError {
 
 /// Records until it is interrupted.
 pub fn run(arguments: &RecordArguments) -> ExitCode {
+    let (to, connection) = match crate::endpoint::direct(&arguments.to, &arguments.connection) {
+        Ok(found) => found,
+        Err(error) => return exit::with_error(exit::USAGE, &error),
+    };
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .worker_threads(2)
@@ -29,7 +34,7 @@ pub fn run(arguments: &RecordArguments) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return exit::with_error(exit::FAILED, &format!("cannot start: {error}")),
     };
-    match runtime.block_on(record(arguments)) {
+    match runtime.block_on(record(arguments, to, connection)) {
         Ok(ExitCode::SUCCESS) => ExitCode::SUCCESS,
         Ok(code) => code,
         Err(error @ RecordError::BadUrl(_)) => exit::with_error(exit::USAGE, &error),
@@ -37,16 +42,17 @@ pub fn run(arguments: &RecordArguments) -> ExitCode {
     }
 }
 
-async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
-    let (to, connection) = match crate::endpoint::direct(&arguments.to, &arguments.connection) {
-        Ok(found) => found,
-        Err(error) => return Ok(exit::with_error(exit::USAGE, &error)),
-    };
+async fn record(
+    arguments: &RecordArguments,
+    to: String,
+    connection: ConnectionSettings,
+) -> Result<ExitCode, RecordError> {
     let recorder = Recorder::bind(&RecordSettings {
         listen: arguments.listen.clone(),
         to: to.clone(),
         tls: connection.tls,
         credentials: connection.credentials,
+        named: connection.named,
     })
     .await?;
     let transcript = match open(arguments) {

@@ -3,6 +3,7 @@
 use crate::config::{ConfigErrors, RawConfig, ValidConfig, check, values};
 use crate::{exit, log};
 use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
@@ -80,11 +81,11 @@ fn log_memory_budget(settings: &BrokerSettings) {
         );
         return;
     }
-    let keys: Vec<&str> = budgets.iter().filter_map(|budget| budget.key).collect();
+    let keys = BTreeSet::from_iter(budgets.iter().filter_map(|budget| budget.key));
     tracing::warn!(
         "queues and caches may take {sum_mb} MB, but only {limit_mb} MB of memory are available: \
          the process may be killed under load; lower {}",
-        keys.join(" or ")
+        Vec::from_iter(keys).join(" or ")
     );
 }
 

@@ -3,12 +3,13 @@
 use crate::client::{ConnectError, HINT_DELAY, connect};
 use crate::endpoint::BrokerOptions;
 use crate::exit;
-use crate::message_format::{Format, position};
+use crate::message_format::{self, Format};
 use crate::printer::Printer;
 use crate::topic_schema::Decoder;
 use crate::units::{Start, parse_start};
 use clap::Args;
-use hulse_client::{Error as ClientError, ErrorKind, MessageId, Position, Reader};
+use hulse_client::gateway::{existing_partitions, message_id};
+use hulse_client::{Error as ClientError, Position, Reader};
 use hulse_model::TopicName;
 use std::io;
 use std::pin::pin;
@@ -21,7 +22,7 @@ pub struct Arguments {
     /// The topic: a short name, or persistent://tenant/namespace/topic
     #[arg(value_parser = TopicName::parse)]
     topic: TopicName,
-    /// earliest, latest, LEDGER:ENTRY, a time such as 2026-01-31T12:00:00Z, or a time ago such as 10m
+    /// earliest, latest, a message id, a time such as 2026-01-31T12:00:00Z, or a time ago such as 10m
     #[arg(long, value_name = "POSITION", default_value = "latest", value_parser = parse_start)]
     from: Start,
     /// Stop after N messages [default: never]
@@ -42,6 +43,8 @@ enum TailError {
     Connect(#[from] ConnectError),
     #[error("cannot read {0}: {1}")]
     Read(TopicName, ClientError),
+    #[error("{0}")]
+    Start(String),
     #[error("cannot write the messages: {0}")]
     Output(#[from] io::Error),
 }
@@ -66,37 +69,32 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         TailError::Output(it) if it.kind() == io::ErrorKind::BrokenPipe => {
             return ExitCode::SUCCESS;
         }
-        TailError::Connect(ConnectError::Usage(_)) => exit::USAGE,
-        TailError::Connect(ConnectError::Unreachable(_)) => exit::UNAVAILABLE,
-        TailError::Read(_, it) if it.kind() == ErrorKind::NotFound => exit::NOT_FOUND,
-        TailError::Read(_, it) | TailError::Connect(ConnectError::Rejected(it))
-            if matches!(
-                it.kind(),
-                ErrorKind::Authentication | ErrorKind::Authorization
-            ) =>
-        {
-            exit::DENIED
-        }
-        _ => exit::FAILED,
+        TailError::Connect(it) => it.exit_code(),
+        TailError::Read(_, it) => exit::of_client(it),
+        TailError::Start(_) => exit::USAGE,
+        TailError::Output(_) => exit::FAILED,
     };
     exit::with_error(code, &error)
 }
 
 async fn tail(arguments: &Arguments) -> Result<(), TailError> {
     let client = connect(&arguments.broker).await?;
-    let reader = client.reader(arguments.topic.as_str()).create_topic(false);
-    let reader = reader
-        .schema(arguments.format.decoder())
-        .start(match arguments.from {
-            Start::Earliest => Position::Earliest,
-            Start::Latest => Position::Latest,
-            Start::Entry(ledger, entry) => Position::At(MessageId::of_entry(
-                ledger.cast_signed(),
-                entry.cast_signed(),
-            )),
-            Start::Time(time) => Position::Time(time),
-        });
     let failed = |error| TailError::Read(arguments.topic.clone(), error);
+    let mut topic = arguments.topic.clone();
+    let start = match arguments.from {
+        Start::Earliest => Position::Earliest,
+        Start::Latest => Position::Latest,
+        Start::Time(time) => Position::Time(time),
+        Start::Message(id) => {
+            if id.partition.is_some() {
+                let count = existing_partitions(&client, &topic).await.map_err(failed)?;
+                topic = id.partition_of(&topic, count).map_err(TailError::Start)?;
+            }
+            Position::At(message_id(id))
+        }
+    };
+    let reader = client.reader(topic.as_str()).create_topic(false);
+    let reader = reader.schema(arguments.format.decoder()).start(start);
     let (reader, mut printer) = (reader.open().await.map_err(failed)?, Printer::start());
     let outcome = print_all(arguments, &reader, &mut printer).await;
     while printer.is_busy() {
@@ -138,7 +136,7 @@ async fn print_all(
             }
             Ok(None) => break,
             Err(error) => match error.message_id() {
-                Some(id) => tracing::warn!("skipped {}: {error}", position(id)),
+                Some(id) => tracing::warn!("skipped {}: {error}", message_format::id(id)),
                 None => return Err(TailError::Read(arguments.topic.clone(), error)),
             },
         }

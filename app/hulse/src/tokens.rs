@@ -6,7 +6,6 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use hulse_auth::jwt::{self, Object, Unverified};
 use hulse_auth::keys::{self, Algorithm, SigningKey, VerifyingKey};
-use hulse_credentials::url::read_file;
 use serde_json::Value;
 use std::error::Error;
 use std::fs::{File, OpenOptions};
@@ -215,16 +214,13 @@ impl TokenSource {
         }
         if self.stdin {
             let mut line = String::new();
-            io::stdin()
-                .lock()
-                .take(LINE_BYTES_MAX)
+            (hulse_text_file::Reader::of_text(io::stdin()).take(LINE_BYTES_MAX))
                 .read_line(&mut line)?;
-            return Ok(line);
+            return Ok(hulse_text_file::clean(&line));
         }
         if let Some(path) = &self.token_file {
-            let bytes = read_file(path)
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            return Ok(String::from_utf8_lossy(&bytes).into_owned());
+            let text = hulse_text_file::read(path);
+            return Ok(text.map_err(|error| format!("cannot read {}: {error}", path.display()))?);
         }
         let missing = "give the token as an argument, with --stdin or --token-file, or in $TOKEN";
         std::env::var("TOKEN").map_err(|_| missing.into())

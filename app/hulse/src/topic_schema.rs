@@ -103,8 +103,8 @@ impl Schema for Decoder {
             SchemaType::Int64 | SchemaType::Date | SchemaType::Time | SchemaType::Timestamp => {
                 Int64.decode(payload, None)?.into()
             }
-            SchemaType::Float => widened(Float.decode(payload, None)?).into(),
-            SchemaType::Double => Double.decode(payload, None)?.into(),
+            SchemaType::Float => number(widened(Float.decode(payload, None)?)),
+            SchemaType::Double => number(Double.decode(payload, None)?),
             SchemaType::Avro | SchemaType::ProtobufNative => match &*self.definition(info)? {
                 Definition::Avro(schema) => avro::decode(schema, payload)?,
                 Definition::Protobuf(message) => protobuf::decode(message, payload)?,
@@ -162,7 +162,17 @@ impl Encoder {
         Ok(Encoder(Some((info, definition.map(Arc::new)))))
     }
 
-    pub fn convert(&self, text: Bytes) -> Result<Bytes, SchemaError> {
+    pub fn has_schema(&self) -> bool {
+        (self.0.as_ref()).is_some_and(|(info, _)| info.schema_type() != SchemaType::None)
+    }
+
+    pub fn takes_blank_text(&self) -> bool {
+        let is_text =
+            |info: &SchemaInfo| matches!(info.schema_type(), SchemaType::None | SchemaType::String);
+        self.0.as_ref().is_none_or(|(info, _)| is_text(info))
+    }
+
+    pub fn convert(&self, mut text: Bytes) -> Result<Bytes, SchemaError> {
         fn parse<S: Schema<Value: std::str::FromStr<Err: Display>>>(
             schema: S,
             text: &[u8],
@@ -173,6 +183,13 @@ impl Encoder {
         let Some((info, definition)) = &self.0 else {
             return Ok(text);
         };
+        // A decoded string is printed in quotes.
+        if definition.is_none()
+            && self.has_schema()
+            && let Ok(plain) = serde_json::from_slice::<String>(&text)
+        {
+            text = plain.into();
+        }
         match (info.schema_type(), definition.as_deref()) {
             (SchemaType::Avro, Some(Definition::Avro(schema))) => avro::encode(schema, &text),
             (_, Some(Definition::Avro(schema))) => avro::encode(schema, &text).map(|_| text),
@@ -210,6 +227,11 @@ impl Schema for Encoder {
     fn decode(&self, payload: &Bytes, _: Option<&SchemaInfo>) -> Result<Bytes, SchemaError> {
         Ok(payload.clone())
     }
+}
+
+/// JSON has no number for NaN and the infinities.
+fn number(value: f64) -> Value {
+    serde_json::Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }
 
 /// The double with the same shortest digits, so that 0.1 does not print as 0.10000000149011612.

@@ -1,5 +1,6 @@
 //! Sizes, durations, positions and properties as people write them.
 
+use hulse_model::MessageId;
 use jiff::Timestamp;
 use std::time::{Duration, SystemTime};
 
@@ -25,24 +26,34 @@ fn split_number(text: &str) -> (&str, &str) {
     text.split_at(digits.unwrap_or(text.len()))
 }
 
-/// Parses bytes, or a number with a unit as in Kubernetes, which may end in `B`.
+/// Parses bytes, or a number with a unit. A letter alone is a power of 1024, as in Pulsar's tools.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let (number, unit) = split_number(text);
-    let unit: Option<u64> = match unit.strip_suffix('B').unwrap_or(unit) {
-        "" => Some(1),
-        "k" | "K" => Some(1_000),
-        "M" => Some(1_000_000),
-        "G" => Some(1_000_000_000),
-        "T" => Some(1_000_000_000_000),
-        "Ki" => Some(1 << 10),
-        "Mi" => Some(1 << 20),
-        "Gi" => Some(1 << 30),
-        "Ti" => Some(1 << 40),
-        _ => None,
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let bytes = || {
+        let unit = unit.to_ascii_lowercase();
+        let power = (1..)
+            .zip("kmgt".chars())
+            .find_map(|(power, it)| Some((power, unit.strip_prefix(it)?)));
+        let unit: u128 = match power {
+            Some((power, "" | "i" | "ib")) => 1024_u128.pow(power),
+            Some((power, "b")) => 1000_u128.pow(power),
+            _ => ["", "b"].contains(&&*unit).then_some(1)?,
+        };
+        let (whole, fraction) = number
+            .trim_end()
+            .split_once('.')
+            .unwrap_or((number.trim_end(), ""));
+        let digits = format!("{whole}{fraction}")
+            .parse::<u64>()
+            .ok()
+            .filter(|_| unit > 1 || fraction.is_empty())?;
+        u64::try_from(
+            (u128::from(digits) * unit).div_ceil(10_u128.checked_pow(fraction.len() as u32)?),
+        )
+        .ok()
     };
-    let bytes = unit.and_then(|unit| unit.checked_mul(number.parse().ok()?));
     let expected = || "expected a size above zero, such as 256MiB or 2GiB".to_owned();
-    bytes.filter(|bytes| *bytes > 0).ok_or_else(expected)
+    bytes().filter(|bytes| *bytes > 0).ok_or_else(expected)
 }
 
 /// Parses one or more numbers with a unit each, such as `1h30m`.
@@ -52,8 +63,10 @@ pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
         let (number, rest) = split_number(text);
         let unit;
         (unit, text) = rest.split_at(rest.find(char::is_numeric).unwrap_or(rest.len()));
-        let mut units = DURATIONS.iter().chain(&[("w", 604_800_000)]);
-        let part = units.find(|(name, _)| *name == unit);
+        let mut units = DURATIONS
+            .iter()
+            .chain(&[("w", 604_800_000), ("min", 60_000)]);
+        let part = units.find(|(name, _)| *name == unit.trim());
         let part = part.and_then(|(_, millis)| millis.checked_mul(number.parse().ok()?));
         total = total.and_then(|total| total.checked_add(part?));
     }
@@ -66,17 +79,18 @@ pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
 pub enum Start {
     Earliest,
     Latest,
-    /// A ledger and an entry.
-    Entry(u64, u64),
+    Message(MessageId),
     Time(SystemTime),
 }
 
-/// Parses `earliest`, `latest`, `LEDGER:ENTRY`, an RFC 3339 time, or a duration before now.
+/// Parses `earliest`, `latest`, a message id, an RFC 3339 time, or a duration before now.
 pub fn parse_start(text: &str) -> Result<Start, String> {
+    let is_stored = |it: &MessageId| it.position.ledger >= 0 && it.position.entry >= 0;
     let entry = || {
-        let (ledger, entry) = text.split_once(':')?;
-        let number = |text: &str| u64::try_from(text.parse::<i64>().ok()?).ok();
-        Some(Start::Entry(number(ledger)?, number(entry)?))
+        MessageId::parse(text)
+            .ok()
+            .filter(is_stored)
+            .map(Start::Message)
     };
     let ago = || SystemTime::now().checked_sub(parse_duration(text).ok()?);
     let time = || (text.parse::<Timestamp>().ok()).map_or_else(ago, |it| it.try_into().ok());

@@ -58,7 +58,8 @@ pub struct ClientBuilder {
     reconnect_timeout: Option<Duration>,
     discovery_interval: Duration,
     prefer_service_url: bool,
-    pub(crate) gateway: Option<gateway::Connections>,
+    pub(crate) dialer: Option<Arc<dyn gateway::Dialer>>,
+    pub(crate) gateway: Option<gateway::Caller>,
 }
 
 impl Client {
@@ -81,6 +82,7 @@ impl Client {
             reconnect_timeout: None,
             discovery_interval: Duration::from_secs(60),
             prefer_service_url: false,
+            dialer: None,
             gateway: None,
         }
     }
@@ -272,13 +274,14 @@ impl ClientBuilder {
                 // Producers limit their pending bytes.
                 pending_sends_max: usize::MAX,
                 use_tls: url.is_tls,
-                original: self.gateway.as_ref().and_then(|it| it.original.clone()),
+                original: self.gateway.as_ref().and_then(|it| it.0.clone()),
                 ..ClientSettings::default()
             },
             addresses: url.addresses,
             is_http: url.is_http,
             tls,
-            dialer: self.gateway.map(|it| it.dialer),
+            dialer: self.dialer,
+            is_gateway: self.gateway.is_some(),
             credentials: self.credentials,
             reconnect_timeout: self.reconnect_timeout,
             prefer_service_url: self.prefer_service_url,

@@ -54,6 +54,7 @@ pub(crate) struct Settings {
     pub tls: Option<Connector>,
     /// Opens the connections instead of `transport`.
     pub dialer: Option<Arc<dyn Dialer>>,
+    pub is_gateway: bool,
     pub credentials: Credentials,
     pub reconnect_timeout: Option<Duration>,
     pub prefer_service_url: bool,
@@ -277,6 +278,7 @@ impl Driver {
                     pool.handle(now, id, input);
                 }
             }
+            Ok(LinkEvent::Forbidden(error)) => self.state.stop(error),
             Err(error) => self.lose_connection(id, error),
         }
     }

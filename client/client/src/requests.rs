@@ -4,7 +4,7 @@ use crate::client::BACKOFF_MAX;
 use crate::message_id::from_wire;
 use crate::{Client, Error, ErrorKind, Result};
 use bytes::Bytes;
-use hulse_model::{ConsumerId, Domain, Position, RequestId, TopicName};
+use hulse_model::{Backoff, ConsumerId, Domain, Position, RequestId, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_get_topics_of_namespace::Mode;
 use hulse_pulsar_wire::proto::command_partitioned_topic_metadata_response::LookupType;
@@ -51,8 +51,9 @@ impl Client {
     ) -> Result<T> {
         let started = Instant::now();
         let attempts = async {
-            let mut delay = Duration::from_millis(50);
+            let (backoff, mut failures) = (Backoff::new(Duration::from_millis(50), BACKOFF_MAX), 0);
             loop {
+                let delay = backoff.fail(&mut failures);
                 match attempt().await {
                     Err(error)
                         if error.is_retryable()
@@ -61,7 +62,6 @@ impl Client {
                     result => return result,
                 }
                 sleep(delay).await;
-                delay = (delay * 2).min(BACKOFF_MAX);
             }
         };
         self.in_time("respond", attempts).await

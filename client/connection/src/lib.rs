@@ -2,6 +2,7 @@
 //! reconnects on failure.
 
 mod address;
+pub mod named_broker;
 
 pub use address::{is_tls, parse_service_url, split_hosts};
 use bytes::{BufMut, BytesMut};
@@ -13,10 +14,12 @@ use hulse_credentials::{Credentials, CredentialsError};
 use hulse_model::{Now, WallTime};
 use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
 use hulse_tls::{Connector, Stream};
+use named_broker::NamedBroker;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, UNIX_EPOCH};
 use thiserror::Error;
@@ -39,6 +42,9 @@ const READ_BYTES: usize = 64 * 1024;
 /// A connection failure.
 #[derive(Debug, Error)]
 pub enum ConnectionError {
+    /// An advertised address leads to another broker than the one that was named.
+    #[error("{0}")]
+    OtherBroker(String),
     /// The URL is invalid.
     #[error(
         "--url {0}: expected pulsar://host:port or pulsar+ssl://host:port, as in pulsar://localhost:6650"
@@ -93,6 +99,8 @@ pub struct ConnectionSettings {
     pub credentials: Credentials,
     /// Used for a `pulsar+ssl://` URL.
     pub tls: Connector,
+    /// Checks the addresses of other brokers, for a URL that a user has given.
+    pub named: Option<Arc<NamedBroker>>,
 }
 
 impl Default for ConnectionSettings {
@@ -101,6 +109,7 @@ impl Default for ConnectionSettings {
             pending_sends_max: ClientSettings::default().pending_sends_max,
             credentials: Credentials::none(),
             tls: Connector::default(),
+            named: None,
         }
     }
 }
@@ -116,6 +125,7 @@ pub struct Connection {
     started: Instant,
     /// Set if the connection uses TLS.
     tls: Option<Connector>,
+    named: Option<Arc<NamedBroker>>,
     socket: Option<Stream>,
     inbound: BytesMut,
     outbound: BytesMut,
@@ -171,6 +181,7 @@ impl Connection {
             is_challenged: false,
             started: Instant::now(),
             tls,
+            named: settings.named,
             socket: Some(socket),
             inbound: BytesMut::new(),
             outbound: BytesMut::new(),
@@ -299,6 +310,13 @@ impl Connection {
             .target_broker()
             .unwrap_or(&self.address)
             .to_owned();
+        let address = match &self.named {
+            Some(named) => named
+                .resolve(&address)
+                .await
+                .map_err(ConnectionError::OtherBroker)?,
+            None => address,
+        };
         match connect(&address, self.tls.as_ref()).await {
             Ok(socket) => {
                 self.socket = Some(socket);

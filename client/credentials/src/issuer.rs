@@ -3,11 +3,9 @@
 
 use crate::Credentials;
 use hulse_tls::ClientSettings;
-use reqwest::{Client, RequestBuilder, Url, redirect};
+use reqwest::{Client, RequestBuilder, Url};
 use serde_json::Value;
-use std::error::Error;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The size limit of a response.
@@ -33,10 +31,7 @@ impl IssuerClient {
             ..ClientSettings::default()
         };
         let tls = tls.config().map_err(|error| error.to_string())?;
-        let builder = Client::builder()
-            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls))
-            .no_proxy()
-            .redirect(redirect::Policy::none())
+        let builder = hulse_http::builder(&tls)
             .pool_max_idle_per_host(0)
             .connect_timeout(connect_timeout)
             .timeout(connect_timeout.saturating_add(read_timeout));
@@ -89,13 +84,10 @@ fn parse_url(url: &str) -> Result<Url, String> {
 async fn send(request: RequestBuilder, accepted: &str) -> Result<Value, String> {
     let request = request.header("Accept", accepted);
     let mut response = request.send().await.map_err(describe)?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(describe)? {
-        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-            return Err("the response is larger than 1 MiB".to_owned());
-        }
-        body.extend_from_slice(&chunk);
-    }
+    let body = hulse_http::body(&mut response, RESPONSE_BYTES_MAX).await;
+    let body = body
+        .map_err(describe)?
+        .ok_or("the response is larger than 1 MiB")?;
     let document: Option<Value> = serde_json::from_slice(&body).ok();
     let status = response.status();
     if status.is_success() {
@@ -115,7 +107,6 @@ async fn send(request: RequestBuilder, accepted: &str) -> Result<Value, String> 
 /// The error with its causes.
 fn describe(error: reqwest::Error) -> String {
     let error = error.without_url();
-    let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
-    let causes: Vec<String> = causes.map(ToString::to_string).collect();
+    let causes = Vec::from_iter(hulse_http::causes(&error).map(ToString::to_string));
     causes.join(": ")
 }

@@ -169,9 +169,9 @@ impl Source {
             Source::Tls { .. } => return Ok(Secret::default()),
             Source::Token(token) => token.clone(),
             Source::TokenFile(path) => {
-                let bytes = url::read_file(path)
+                let text = hulse_text_file::read(path)
                     .map_err(|error| unavailable(format!("{}: {error}", path.display())))?;
-                Secret::new(String::from_utf8_lossy(&bytes))
+                Secret::new(text)
             }
             Source::TokenSupplier(supplier) => {
                 Secret::new(supplier().map_err(|error| unavailable(error.to_string()))?)

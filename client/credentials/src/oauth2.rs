@@ -148,9 +148,11 @@ impl OAuth2 {
 /// The client's id and secret.
 fn read_key(location: &Secret) -> Result<(String, Secret), String> {
     let location = location.expose();
-    let bytes = url::read(location).unwrap_or_else(|| url::read_file(location.as_ref()));
-    let bytes = bytes.map_err(|error| format!("cannot read privateKey: {error}"))?;
-    let key: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let bytes =
+        url::read(location).unwrap_or_else(|| hulse_text_file::read_bytes(location.as_ref()));
+    let text = bytes.and_then(|bytes| hulse_text_file::decode(&bytes));
+    let text = text.map_err(|error| format!("cannot read privateKey: {error}"))?;
+    let key: Value = serde_json::from_str(&text).unwrap_or_default();
     match (key["client_id"].as_str(), key["client_secret"].as_str()) {
         (Some(id), Some(secret)) => Ok((id.to_owned(), Secret::new(secret))),
         _ => Err("privateKey must be a JSON object with client_id and client_secret".to_owned()),

@@ -4,18 +4,14 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::percent_decode_str;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
-
-/// The size limit of a key, token or password file.
-const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+use std::io;
+use std::path::PathBuf;
 
 /// Reads a `file:` or `data:` URL. `None` if `text` is neither.
 pub fn read(text: &str) -> Option<io::Result<Vec<u8>>> {
     match text.strip_prefix("data:") {
         Some(rest) => Some(decode_data(rest)),
-        None => file_path(text).map(|path| read_file(&path)),
+        None => file_path(text).map(|path| hulse_text_file::read_bytes(&path)),
     }
 }
 
@@ -30,18 +26,6 @@ pub fn file_path(text: &str) -> Option<PathBuf> {
     Some(PathBuf::from(
         &*percent_decode_str(path).decode_utf8_lossy(),
     ))
-}
-
-/// Reads a file of at most 16 MiB.
-pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other("the file is larger than 16 MiB"));
-    }
-    Ok(bytes)
 }
 
 /// Decodes standard base64, with or without padding.

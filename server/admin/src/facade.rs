@@ -36,6 +36,7 @@ pub struct BrokerFacade(Arc<Inner>);
 struct Inner {
     context: Arc<BrokerContext>,
     topic_admin: Arc<TopicAdminClient>,
+    stage: tokio::sync::watch::Receiver<hulse_broker::handle::BrokerStage>,
     web_urls: Urls,
     bookies: Option<hulse_broker::BookieList>,
     storage_health: Option<Arc<dyn hulse_broker::StorageHealth>>,
@@ -53,6 +54,7 @@ impl BrokerFacade {
                 handle.context.broker_credentials.clone(),
             ),
             context: handle.context,
+            stage: handle.stage,
             web_urls: handle.web_urls,
             bookies: handle.bookies,
             storage_health: handle.storage_health,
@@ -60,6 +62,16 @@ impl BrokerFacade {
         }));
         tokio::spawn(broker.clone().forward_calls(handle.remote_calls));
         broker
+    }
+
+    /// The headers of a response to `OPTIONS`.
+    pub fn description(&self) -> [(&'static str, String); 2] {
+        self.0.context.description.clone()
+    }
+
+    /// Serves the binary protocol on a connection that has left HTTP.
+    pub fn serve_upgraded(&self, peer: std::net::SocketAddr, stream: hulse_tls::Stream) {
+        hulse_broker::handle::serve_upgraded(&self.0.context, self.0.stage.clone(), peer, stream);
     }
 
     /// Lets the binary protocol's topic lists include the non-persistent topics of other brokers.

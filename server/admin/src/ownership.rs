@@ -13,11 +13,9 @@ pub enum RunsOn {
     AnyBroker,
     /// Any broker of the cluster that serves the topic in the path.
     ServingCluster,
-    /// The owner of the topic in the path.
+    /// The owner of the topic in the path, or like `ServingCluster` if the request asks to be forwarded.
+    /// The handler must reach the topic only through methods of the facade that forward.
     TopicOwner,
-    /// Like `TopicOwner`, or like `ServingCluster` if the request asks to be forwarded. The handler
-    /// must reach the topic only through methods of the facade that forward.
-    Forwardable,
     /// The owner of the bundle in the path.
     BundleOwner,
 }

@@ -10,8 +10,9 @@ mod offload;
 mod table;
 pub(crate) mod validation;
 
+pub use hulse_resources::policy_table::Policy;
 pub(crate) use new_namespace::normalize_initial_policies;
-pub use table::Policy;
+pub(crate) use table::permissions;
 
 use hulse_broker::BrokerSettings;
 use hulse_broker::handle::topic_settings;

@@ -9,6 +9,7 @@ mod broker_stats;
 mod brokers;
 mod clusters;
 mod compaction;
+mod connect;
 mod console;
 mod dynamic_configuration;
 mod failure_domains;
@@ -16,7 +17,6 @@ mod forwarded;
 mod isolation_policies;
 mod lag;
 mod lookup;
-mod message_id;
 mod message_index;
 pub(crate) mod messages;
 mod metrics;
@@ -63,6 +63,7 @@ pub fn routes() -> Vec<Route> {
         brokers::declare,
         clusters::declare,
         compaction::declare,
+        connect::declare,
         console::declare,
         dynamic_configuration::declare,
         failure_domains::declare,

@@ -18,8 +18,9 @@ pub(crate) struct BasicProvider {
 impl BasicProvider {
     pub fn parse(file: &[u8]) -> Result<BasicProvider, SetupError> {
         let mut hashes = BTreeMap::new();
-        for (number, line) in (1..).zip(String::from_utf8_lossy(file).lines()) {
-            let line = line.trim_start_matches('\u{feff}').trim();
+        let text = hulse_text_file::decode_lossy(file);
+        let text = text.map_err(|error| SetupError(error.to_string()))?;
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -27,6 +28,10 @@ impl BasicProvider {
             let Some((user, hash)) = entry else {
                 return Err(SetupError(format!("line {number} is not USER:HASH")));
             };
+            if user.contains(char::REPLACEMENT_CHARACTER) {
+                tracing::warn!("basicAuthConf: {}", hulse_text_file::not_utf8(number));
+                continue;
+            }
             let is_crypt = hash.len() == 13 && !hash.starts_with('$');
             if hash.is_ascii() && (hash.starts_with("$apr1$") || is_crypt) {
                 hashes.insert(user.to_owned(), hash.to_owned());

@@ -127,7 +127,7 @@ pub fn read(location: &str) -> Result<Vec<u8>, SetupError> {
         });
     }
     if Path::new(location).exists() {
-        return url::read_file(location.as_ref())
+        return hulse_text_file::read_bytes(location.as_ref())
             .map_err(|error| SetupError(format!("cannot read {location}: {error}")));
     }
     // The path of a missing file can be valid base64, and would be a key that is easy to guess.

@@ -120,9 +120,10 @@ pub fn web(settings: &BrokerSettings, fallback: Urls) -> Urls {
     }
 }
 
-/// An HTTP response that names the port of each scheme, so that a command that was given a `pulsar://`
-/// URL can find the REST API. The binary protocol has no field for that.
-pub fn ports_response(urls: [&Urls; 2]) -> String {
+/// The headers with which every port answers `OPTIONS`, since the binary protocol has no field for
+/// them. By the ports, a command finds the REST API of a `pulsar://` URL. By the id, it tells whether an
+/// address leads to the broker or cluster that its user has named.
+pub fn description(urls: [&Urls; 2], id: String) -> [(&'static str, String); 2] {
     let port = |url: &String| {
         let (scheme, port) = (url.split_once(':')?.0, url.rsplit_once(':')?.1);
         Some(format!("{scheme}={port}"))
@@ -131,7 +132,16 @@ pub fn ports_response(urls: [&Urls; 2]) -> String {
         .into_iter()
         .flat_map(|it| it.plain.iter().chain(&it.tls));
     let ports = Vec::from_iter(urls.filter_map(port)).join(" ");
-    format!("HTTP/1.1 204 No Content\r\nX-Hulse-Ports: {ports}\r\nConnection: close\r\n\r\n")
+    [("x-hulse-ports", ports), ("x-hulse-id", id)]
+}
+
+/// The response of a binary port.
+pub fn options_response(description: &[(&str, String)]) -> String {
+    let headers = description
+        .iter()
+        .map(|(name, value)| format!("{name}: {value}\r\n"));
+    let headers = String::from_iter(headers);
+    format!("HTTP/1.1 204 No Content\r\n{headers}Connection: close\r\n\r\n")
 }
 
 #[cfg(test)]

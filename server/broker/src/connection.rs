@@ -81,6 +81,8 @@ pub struct Connection {
     undecoded: bool,
     closing: Option<CloseReason>,
     abort_reason: Option<String>,
+    /// Whether the peer has sent an HTTP `OPTIONS` request.
+    is_described: bool,
     stage: watch::Receiver<BrokerStage>,
     /// Held until the peer has authenticated.
     ticket: Option<Ticket>,
@@ -159,6 +161,7 @@ impl Connection {
             undecoded: false,
             closing: None,
             abort_reason: None,
+            is_described: false,
             stage,
             ticket: None,
         }
@@ -179,6 +182,8 @@ impl Connection {
     pub async fn serve(mut self) {
         let end = self.run().await;
         match &end {
+            // A command has asked who this broker is.
+            ExitReason::Closed(CloseReason::InvalidFrame(_)) if self.is_described => {}
             ExitReason::Closed(reason) => {
                 tracing::info!("closed connection from {}: {reason}", self.peer)
             }
@@ -408,7 +413,10 @@ impl Connection {
                 Err(error) => {
                     self.undecoded = false;
                     if !self.session.is_connected() && self.inbound.starts_with(b"OPTIONS ") {
-                        self.outbox.push_text(&self.broker.ports_response);
+                        self.is_described = true;
+                        self.outbox.push_text(&crate::addresses::options_response(
+                            &self.broker.description,
+                        ));
                     }
                     self.handle_input(SessionInput::InvalidFrame(error));
                 }

@@ -7,7 +7,7 @@
 use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::{ChangeFeed, Changes};
 use crate::registry::SessionRegistry;
-use hulse_events::{SessionEvent, ToSession};
+use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession};
 use hulse_metadata_store::{
     Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Watcher,
 };
@@ -18,7 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// The stream consumers of one broker of a cluster. Their keys take less than half of what its session
+/// may have on ZooKeeper, which leaves room for those of its bundles.
+const MEMBERS_MAX: usize = 3000;
+
 pub(crate) struct ConsumerGroups {
+    members_max: usize,
     /// Marks the keys of this process.
     mark: String,
     members: Mutex<BTreeMap<(SessionId, ConsumerId), Member>>,
@@ -42,6 +47,7 @@ impl ConsumerGroups {
     ) -> Result<Arc<ConsumerGroups>, MetadataError> {
         let groups = Arc::new(ConsumerGroups {
             mark: format!("-{:016x}-", RandomState::new().hash_one(0)),
+            members_max: store.as_ref().map_or(usize::MAX, |_| MEMBERS_MAX),
             members: Mutex::default(),
             feed: Arc::default(),
         });
@@ -58,13 +64,18 @@ impl ConsumerGroups {
         topic: &TopicName,
         subscription: &str,
         now: WallTime,
-    ) {
+    ) -> Result<(), BrokerError> {
         let hash = Sha256::digest(format!("{}/{subscription}", topic.persistence_name()));
         let hash = String::from_iter(hash.iter().take(16).map(|byte| format!("{byte:02x}")));
         let group = format!("{STREAM_CONSUMERS}/{hash}");
         let key = format!("{group}/{:013}{}{}-{}", now.0, self.mark, id.0.0, id.1);
         let rank = None;
-        self.members().insert(
+        let mut members = self.members();
+        if members.len() >= self.members_max {
+            let text = format!("A broker of a cluster may have {MEMBERS_MAX} stream consumers");
+            return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
+        }
+        members.insert(
             id,
             Member {
                 group,
@@ -72,7 +83,9 @@ impl ConsumerGroups {
                 rank,
             },
         );
+        drop(members);
         self.feed.on_change(&key);
+        Ok(())
     }
 
     /// Removes one consumer of a session, or all.

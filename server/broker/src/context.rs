@@ -77,8 +77,8 @@ pub struct BrokerContext {
     pub shard_client: Arc<ShardClient>,
     /// Broker-wide limits on connection memory.
     pub memory: Arc<MemoryManager>,
-    /// The answer to an HTTP `OPTIONS` request on a binary port.
-    pub(crate) ports_response: String,
+    /// The headers of a response to `OPTIONS`.
+    pub description: [(&'static str, String); 2],
     /// The topics that are due for deletion.
     pub inactive_topics: crate::inactive_topics::InactiveTopics,
     /// Notified when an admin asks the broker to stop.

@@ -7,7 +7,9 @@ pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
-pub use crate::listener::{check_descriptor, configure as configure_socket, connect_in_process};
+pub use crate::listener::{
+    check_descriptor, configure as configure_socket, connect_in_process, serve_upgraded,
+};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
 pub use crate::pipe::Pipe;

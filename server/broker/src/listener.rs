@@ -195,6 +195,23 @@ impl Incoming {
     }
 }
 
+/// Serves a connection that the HTTP server has handed over. It authenticates as on a binary port.
+pub fn serve_upgraded(
+    broker: &Arc<BrokerContext>,
+    stage: watch::Receiver<BrokerStage>,
+    peer: SocketAddr,
+    stream: Stream,
+) {
+    let incoming = Incoming {
+        broker: Arc::clone(broker),
+        settings: Arc::clone(&broker.session_settings),
+        stage,
+        peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+        ticket: None,
+    };
+    incoming.start(stream);
+}
+
 /// Connects a client in this process on behalf of `peer`, which is authenticated as `principal`.
 pub fn connect_in_process(
     broker: &Arc<BrokerContext>,

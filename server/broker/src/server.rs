@@ -30,6 +30,7 @@ use hulse_metadata_store::MetadataStore;
 use hulse_replicator::ReplicationSettings;
 use hulse_session::SessionSettings;
 use hulse_shard::ShardRequest;
+use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -219,6 +220,12 @@ impl Broker {
                 services.clone(),
             )?);
         }
+        let id = match storage.is_shared {
+            true => {
+                crate::metadata::compatibility::cluster_id(&metadata, &settings.cluster).await?
+            }
+            false => format!("standalone-{:016x}", RandomState::new().hash_one(0)),
+        };
         let shared_store = storage.is_shared.then(|| metadata.clone());
         let context = Arc::new(BrokerContext {
             consumer_groups: ConsumerGroups::start(shared_store, Arc::clone(&registry))?,
@@ -233,7 +240,7 @@ impl Broker {
             broker_credentials,
             remotes,
             current_settings: watch::Sender::new(Arc::new(settings.clone())),
-            ports_response: addresses::ports_response([&urls.0, &urls.1]),
+            description: addresses::description([&urls.0, &urls.1], id),
             inactive_topics: crate::inactive_topics::InactiveTopics::new(),
             shutdown_request: Default::default(),
             refusals: Default::default(),

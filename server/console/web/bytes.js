@@ -174,3 +174,15 @@ export function hexDump(bytes, offset = 0) {
   showMore();
   return h("div", {}, lines, more);
 }
+
+/**
+ * A text file in UTF-8. A redirection in Windows PowerShell writes UTF-16.
+ * @param {File} file
+ */
+export async function asUtf8(file) {
+  const [first, second] = new Uint8Array(await file.slice(0, 2).arrayBuffer());
+  const encoding = first === 0xff && second === 0xfe ? "utf-16le" : first === 0xfe && second === 0xff ? "utf-16be" : undefined;
+  if (!encoding) return file;
+  const converted = file.stream().pipeThrough(new TextDecoderStream(encoding)).pipeThrough(new TextEncoderStream());
+  return new File([await new Response(converted).blob()], file.name);
+}

@@ -1,7 +1,7 @@
 // A recording as a timeline, with the fields and bytes of the selected frame. The file is read in
 // the browser and sent nowhere.
 
-import { fromHex, hexDump } from "./bytes.js";
+import { asUtf8, fromHex, hexDump } from "./bytes.js";
 import { badge, button, definitions, failure, field, fill, h, heading, note, reasonOf, section, select, submitting, svg } from "./dom.js";
 import { counted, number, size } from "./format.js";
 import { commandParts, entryParts } from "./frame.js";
@@ -247,11 +247,12 @@ export async function recordingPage(signal) {
   const open = async (/** @type {File} */ file) => {
     reading.abort();
     const both = AbortSignal.any([signal, (reading = new AbortController()).signal]);
-    const [index, progress] = [new Index(file), h("progress", { "aria-label": "Reading" })];
+    const progress = h("progress", { "aria-label": "Reading" });
     [timeline, report.disabled, report.value] = [undefined, true, ""];
     fill(findings);
     fill(content, progress);
     try {
+      const index = new Index(await asUtf8(file));
       await index.read(both, (share) => (progress.value = share));
       both.throwIfAborted();
       if (index.kinds.length === 0) throw new Error(`${file.name} is not a recording: it has no events.`);
@@ -262,7 +263,7 @@ export async function recordingPage(signal) {
       if (!both.aborted) fill(content, failure(error));
     }
   };
-  const explain = async (/** @type {File} */ file) => timeline && fill(findings, await findingsSection(file, timeline).catch(failure));
+  const explain = async (/** @type {File} */ file) => timeline && fill(findings, await findingsSection(await asUtf8(file), timeline).catch(failure));
   /** @type {HTMLInputElement} */
   const recording = h("input", { type: "file", change: () => recording.files?.[0] && open(recording.files[0]) });
   /** @type {HTMLInputElement} */

@@ -8,7 +8,7 @@ use crate::{Caller, Gateway, Refusal};
 use futures_util::future::BoxFuture;
 use hulse_broker::handle::{Urls, check_descriptor, connect_in_process};
 use hulse_client::Client;
-use hulse_client::gateway::{Connections, Dialer, Io, OriginalPrincipal};
+use hulse_client::gateway::{self, Dialed, Dialer, Io, OriginalPrincipal};
 use hulse_credentials::Credentials;
 use hulse_session::Principal;
 use hulse_session::authorization::GATEWAY_METHOD;
@@ -54,11 +54,10 @@ impl CallerClient {
             account: gateway.memory.open(),
             own_url: url.to_owned(),
         });
-        let connections = Connections {
-            dialer: dialer.clone(),
-            original,
-        };
-        let client = connections.client(url, credentials).connect().await?;
+        let client = gateway::Caller(original).client(url, credentials);
+        let client = gateway::with_dialer(client, dialer.clone())
+            .connect()
+            .await?;
         Ok(CallerClient { client, dialer })
     }
 
@@ -85,7 +84,7 @@ impl Deref for CallerClient {
 
 impl Drop for CallerClient {
     fn drop(&mut self) {
-        hulse_client::gateway::abort(&self.client);
+        gateway::abort(&self.client);
     }
 }
 
@@ -122,11 +121,11 @@ impl BrokerDialer {
 }
 
 impl Dialer for BrokerDialer {
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Io>>> {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Dialed>> {
         Box::pin(async move {
             let account = Arc::clone(&self.account);
             let stream = Metered::new(self.open(address).await?, move |bytes| account.add(bytes));
-            Ok(Box::new(stream) as Box<dyn Io>)
+            Ok(Dialed::Stream(Box::new(stream)))
         })
     }
 }

@@ -7,11 +7,12 @@ pub use options::Source;
 
 use crate::connections::CallerClient;
 use crate::json::{Scalar, decode_id, number};
+use crate::memory::Account;
 use crate::socket::{Close, Endpoint, Session};
 use crate::{Caller, Gateway, Parameters, Refusal};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
-use hulse_client::gateway::{held_bytes, shrink};
+use hulse_client::gateway::{Demand, hand_back, held_bytes, shrink};
 use hulse_client::{Consumer, ErrorKind, Message, MessageId};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -37,13 +38,21 @@ impl Gateway {
         query: &Parameters,
     ) -> Result<Session, Refusal> {
         let client = CallerClient::connect(self, caller).await?;
+        let demand = Arc::<Demand>::default();
         let endpoint = ConsumerEndpoint {
+            account: Arc::clone(client.account()),
+            is_shared: query.text("subscriptionType") == Some("Shared") && !source.is_reader(),
+            surplus: None,
             gateway: Arc::clone(self),
             flow: match query.is_true("pullMode") && !source.is_reader() {
                 true => Flow::Permits(0),
                 false => Flow::Window(options::queue_size(query)? as usize),
             },
-            consumer: source.builder(&client, query)?.subscribe().await?,
+            consumer: source
+                .builder(&client, query, Arc::clone(&demand))?
+                .subscribe()
+                .await?,
+            demand,
             source,
             unanswered: BTreeMap::new(),
             unanswered_bytes: 0,
@@ -61,6 +70,11 @@ struct ConsumerEndpoint {
     source: Source,
     consumer: Consumer,
     flow: Flow,
+    demand: Arc<Demand>,
+    account: Arc<Account>,
+    is_shared: bool,
+    /// What has arrived without demand, and cannot be handed back.
+    surplus: Option<Option<hulse_client::Result<Message>>>,
     /// No two topics share a ledger, so the id suffices.
     unanswered: BTreeMap<MessageId, Unanswered>,
     unanswered_bytes: usize,
@@ -96,10 +110,49 @@ struct Command<'a> {
 }
 
 impl ConsumerEndpoint {
-    fn may_deliver(&self) -> bool {
-        match self.flow {
-            Flow::Window(size) => self.unanswered.len() + self.untracked < size,
-            Flow::Permits(count) => count > 0,
+    /// How many more messages the client takes.
+    fn wanted(&self) -> u32 {
+        let wanted = match self.flow {
+            Flow::Window(size) => {
+                size.saturating_sub(self.unanswered.len() + self.untracked) as u64
+            }
+            Flow::Permits(count) => count,
+        };
+        wanted.try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Receives a message, so that no permit replaces it unless the client wants another.
+    fn poll_message(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hulse_client::Result<Message>>> {
+        let wanted = self.wanted();
+        self.demand.set(wanted - 1, &self.consumer);
+        let next =
+            (self.surplus.take()).map_or_else(|| self.consumer.poll_next_unpin(cx), Poll::Ready);
+        if !matches!(next, Poll::Ready(Some(Ok(_)))) {
+            self.demand.set(wanted, &self.consumer);
+        }
+        next
+    }
+
+    /// Each partition gets the permits, so more can arrive than the client has asked for. Another
+    /// consumer may be free for those. That counts as a redelivery, so it is done only once.
+    fn hand_back_surplus(&mut self, cx: &mut Context<'_>) {
+        while self.is_shared
+            && self.surplus.is_none()
+            && let Poll::Ready(next) = self.consumer.poll_next_unpin(cx)
+        {
+            match next {
+                Some(Ok(it))
+                    if it.redelivery_count() == 0
+                        && it.id().batch_index().is_none()
+                        && is_persistent(&it) =>
+                {
+                    hand_back(&it)
+                }
+                other => self.surplus = Some(other),
+            }
         }
     }
 
@@ -107,7 +160,7 @@ impl ConsumerEndpoint {
         if let Flow::Permits(count) = &mut self.flow {
             *count -= 1;
         }
-        if self.source.is_reader() || message.topic().starts_with("non-persistent:") {
+        if self.source.is_reader() || !is_persistent(&message) {
             self.untracked += 1;
             return;
         }
@@ -160,6 +213,10 @@ impl ConsumerEndpoint {
     }
 }
 
+fn is_persistent(message: &Message) -> bool {
+    message.topic().starts_with("persistent:")
+}
+
 impl Endpoint for ConsumerEndpoint {
     fn accepts_text(&self) -> bool {
         self.unsubscribing.is_none()
@@ -208,8 +265,8 @@ impl Endpoint for ConsumerEndpoint {
             (self.unsubscribing, self.flow) = (None, Flow::Window(0));
         }
         self.poll_expiry(cx);
-        while self.may_deliver() {
-            let error = match ready!(self.consumer.poll_next_unpin(cx)) {
+        while self.wanted() > 0 {
+            let error = match ready!(self.poll_message(cx)) {
                 Some(Ok(message)) => {
                     let text = delivery::to_json(&message);
                     self.track(message);
@@ -226,15 +283,27 @@ impl Endpoint for ConsumerEndpoint {
             let id = error.message_id().ok_or_else(|| Close::from(&error))?;
             let reason = format!("message {id} cannot be delivered: {error}");
             if error.kind() == ErrorKind::MessageTooLarge {
-                return Poll::Ready(Err(Close::new(CloseCode::MESSAGE_TOO_BIG, reason)));
+                let code = match self.account.has_lacked_turn() {
+                    true => CloseCode::SERVICE_OVERLOAD,
+                    false => CloseCode::MESSAGE_TOO_BIG,
+                };
+                return Poll::Ready(Err(Close::new(code, reason)));
             }
             self.gateway
                 .warn(format!("WebSocket on {}: {reason}", self.source));
         }
+        self.demand.set(0, &self.consumer);
+        self.hand_back_surplus(cx);
         Poll::Pending
     }
 
     fn held_bytes(&self) -> usize {
-        held_bytes(&self.consumer) + self.unanswered_bytes
+        let surplus = self
+            .surplus
+            .iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.payload().len());
+        held_bytes(&self.consumer) + self.unanswered_bytes + surplus.sum::<usize>()
     }
 }

@@ -7,13 +7,17 @@ use hulse_client::MessageId;
 use hulse_client::gateway::Draft;
 use hulse_model::WallTime;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
-use serde::de::{Error, Visitor};
+use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
+
+/// Of one message. Each takes a hundred bytes and more, however short it is.
+const PROPERTIES_MAX: usize = 10_000;
+const CLUSTERS_MAX: usize = 1000;
 
 /// Java's decoder is this lenient.
 const BASE64_CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
@@ -48,15 +52,22 @@ pub struct NewMessage<'a> {
     pub encryption_param: Option<Scalar<'a>>,
     pub compression_type: Option<Scalar<'a>>,
     pub uncompressed_message_size: Option<Scalar<'a>>,
-    properties: Option<BTreeMap<String, Scalar<'a>>>,
+    properties: Option<Properties<'a>>,
     event_time: Option<Scalar<'a>>,
     deliver_at: Option<Scalar<'a>>,
     deliver_after_ms: Option<Scalar<'a>>,
-    replication_clusters: Option<Vec<String>>,
+    replication_clusters: Option<Bounded<String, CLUSTERS_MAX>>,
     disable_replication: Option<bool>,
 }
 
 impl NewMessage<'_> {
+    /// Whether Java's model has written it, which has 0 for every number that is not set.
+    pub fn is_from_java(&self) -> bool {
+        self.deliver_at.is_some()
+            && self.deliver_after_ms.is_some()
+            && self.disable_replication.is_some()
+    }
+
     pub fn to_draft(
         &self,
         payload: Bytes,
@@ -64,7 +75,7 @@ impl NewMessage<'_> {
     ) -> Result<Draft, String> {
         let mut draft = Draft::new(payload);
         draft.metadata.partition_key = self.key.as_deref().map(str::to_owned);
-        draft.metadata.properties = key_values(self.properties.iter().flatten());
+        draft.metadata.properties = key_values(self.properties.iter().flat_map(|it| &it.0));
         let event_time = self.event_time.as_deref().filter(|it| !it.is_empty());
         draft.metadata.event_time = event_time.map(parse_time).transpose()?;
         draft.deliver_at = match positive("deliverAfterMs", &self.deliver_after_ms)? {
@@ -73,7 +84,11 @@ impl NewMessage<'_> {
         };
         let replicate_to = match self.disable_replication {
             Some(true) => vec!["__local__".to_owned()],
-            _ => self.replication_clusters.clone().unwrap_or_default(),
+            _ => self
+                .replication_clusters
+                .iter()
+                .flat_map(|it| it.0.clone())
+                .collect(),
         };
         draft.entry = (!replicate_to.is_empty()).then(|| {
             Box::new(MessageMetadata {
@@ -121,6 +136,63 @@ pub fn positive(name: &str, value: &Option<Scalar<'_>>) -> Result<Option<u64>, S
     Ok(number::<i64>(name, value)?
         .filter(|it| *it > 0)
         .map(i64::unsigned_abs))
+}
+
+/// An array that is refused as soon as it has too many items.
+pub struct Bounded<T, const MAX: usize>(pub Vec<T>);
+
+impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for Bounded<T, MAX> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Bounded(Vec::new()))
+    }
+}
+
+impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for Bounded<T, MAX> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while let Some(item) = items.next_element()? {
+            if self.0.len() == MAX {
+                return Err(Error::custom(format!("the array may have {MAX} items")));
+            }
+            self.0.push(item);
+        }
+        Ok(self)
+    }
+}
+
+/// The same for a message's properties.
+#[derive(Default)]
+struct Properties<'a>(BTreeMap<String, Scalar<'a>>);
+
+impl<'de: 'a, 'a> Deserialize<'de> for Properties<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Properties::default())
+    }
+}
+
+impl<'de: 'a, 'a> Visitor<'de> for Properties<'a> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a map")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut pairs: A) -> Result<Self, A::Error> {
+        while let Some((key, value)) = pairs.next_entry()? {
+            self.0.insert(key, value);
+            if self.0.len() > PROPERTIES_MAX {
+                return Err(Error::custom(format!(
+                    "a message may have {PROPERTIES_MAX} properties"
+                )));
+            }
+        }
+        Ok(self)
+    }
 }
 
 /// A string, number or boolean as text.

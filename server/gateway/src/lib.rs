@@ -19,7 +19,7 @@ mod socket;
 pub use consumer::Source;
 pub use parameters::Parameters;
 pub use refusal::Refusal;
-pub use rest::Published;
+pub use rest::{Destination, Published};
 pub use socket::{Session, accept_key};
 
 use hulse_broker::handle::{BrokerContext, BrokerStage, LogLimiter};
@@ -55,7 +55,10 @@ impl Gateway {
     /// Its sockets close when `stage` changes.
     pub fn new(broker: Arc<BrokerContext>, stage: watch::Receiver<BrokerStage>) -> Arc<Gateway> {
         Arc::new(Gateway {
-            memory: Memory::new(broker.settings.websocket.memory_bytes as usize),
+            memory: Memory::new(
+                broker.settings.websocket.memory_bytes as usize,
+                broker.session_settings.max_message_size as usize,
+            ),
             broker,
             stage,
             turn: AtomicU32::new(0),

@@ -117,11 +117,11 @@ struct Profile {
 
 impl Profile {
     fn read(&self) -> Result<AwsCredential, String> {
-        let bytes = std::fs::read(&self.path)
+        let text = hulse_text_file::read_bytes(self.path.as_ref())
+            .and_then(|bytes| hulse_text_file::decode_lossy(&bytes))
             .map_err(|error| format!("cannot read the AWS credentials file: {error}"))?;
-        let text = String::from_utf8_lossy(&bytes);
         let (mut section, mut values) = ("", HashMap::new());
-        for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+        for line in text.lines().map(str::trim) {
             if let Some(header) = line.strip_prefix('[') {
                 section = header.split(']').next().unwrap_or_default().trim();
             } else if let Some((key, value)) = line.split_once('=').filter(|_| section == self.name)

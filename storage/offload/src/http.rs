@@ -37,12 +37,7 @@ pub(crate) struct Connector(pub(crate) Arc<ClientConfig>);
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(ClientConfig::clone(&self.0))
-            .user_agent(concat!("hulse/", env!("CARGO_PKG_VERSION")))
-            .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http1_only();
+        let builder = hulse_http::proxied_builder(&self.0).connect_timeout(CONNECT_TIMEOUT);
         // A proxy from the environment could read plain requests. It only tunnels TLS.
         let builder = match options
             .get_config_value(&ClientConfigKey::AllowHttp)

@@ -87,7 +87,7 @@ impl Settings {
             warnings.push(format!("s3ManagedLedgerOffloadCredentialId: {error}"));
         }
         if !self.gcs_key_file.is_empty()
-            && let Err(error) = std::fs::File::open(&self.gcs_key_file)
+            && let Err(error) = hulse_text_file::read(self.gcs_key_file.as_ref())
         {
             warnings.push(format!(
                 "gcsManagedLedgerOffloadServiceAccountKeyFile: {error}"
@@ -269,14 +269,19 @@ fn s3(location: &Location, endpoint: &str, key: Option<&AccessKey>, http: Connec
 }
 
 fn gcs(location: &Location, own: &StoreKeys, key_file: &str, http: Connector) -> Connected {
-    let mut builder = GoogleCloudStorageBuilder::from_env()
+    let mut builder = GoogleCloudStorageBuilder::from_env();
+    if !key_file.is_empty() {
+        let key = hulse_text_file::read(key_file.as_ref()).map_err(|error| {
+            OffloadError::Refused(format!("the GCS credentials cannot be loaded: {error}"))
+        })?;
+        // The file that is named takes precedence over the environment's.
+        builder = GoogleCloudStorageBuilder::new().with_service_account_key(key);
+    }
+    builder = builder
         .with_bucket_name(&location.bucket)
         .with_client_options(client_options(&own.endpoint)?)
         .with_http_connector(http)
         .with_retry(retries());
-    if !key_file.is_empty() {
-        builder = builder.with_service_account_path(key_file);
-    }
     match own.endpoint.is_empty() {
         true => refuse_unconfigured(builder.get_config_value(&GoogleConfigKey::BaseUrl))?,
         false => builder = builder.with_base_url(&own.endpoint),

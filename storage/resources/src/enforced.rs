@@ -1,75 +1,41 @@
 //! Parses stored namespace and topic policies into the policies that topics enforce.
 
+pub(crate) mod values;
+
 use crate::offload_policy::{self, offload_policy};
 use crate::paths::is_valid_name;
 use crate::policies::AUTO_UPDATE_IS_SET;
+use crate::policy_table::POLICIES;
 use crate::topic_policies;
-use hulse_entry_filter::Filter;
 use hulse_events::replication::Remotes;
 use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, CompatibilityStrategy,
-    DelayedDelivery, InactiveTopicMode, InactiveTopicPolicy, Policies, Rate, Retention,
-    SubscriptionType,
+    InactiveTopicPolicy, Policies, Rate,
 };
-use hulse_model::ledger::Quorum;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use values::{KEEP_FOREVER, dispatch_rate};
 
-const MIB: u64 = 1024 * 1024;
-
-/// Stored policy fields that are enforced or purely descriptive.
-const ENFORCED: &[&str] = &[
-    "autoSubscriptionCreationOverride",
-    "autoTopicCreationOverride",
-    "backlog_quota_map",
+/// The stored fields without a row in the table that are enforced or purely descriptive.
+const OTHER_FIELDS: [&str; 6] = [
     "bundles",
     "clusterDispatchRate",
-    "clusterSubscribeRate",
-    "compaction_threshold",
-    "deduplicationEnabled",
-    "deduplicationSnapshotIntervalSeconds",
-    "delayed_delivery_policies",
     "deleted",
-    "encryption_required",
-    "entryFilters",
-    "inactive_topic_policies",
-    "is_allow_auto_update_schema",
-    "max_consumers_per_subscription",
-    "max_consumers_per_topic",
-    "max_message_size",
-    "max_producers_per_topic",
-    "max_subscriptions_per_topic",
-    "max_topics_per_namespace",
-    "max_unacked_messages_per_consumer",
-    "max_unacked_messages_per_subscription",
-    "message_ttl_in_seconds",
     "migrated",
     "properties",
-    "publishMaxMessageRate",
-    "replication_clusters",
-    "replicatorDispatchRate",
-    "retention_policies",
-    "schema_auto_update_compatibility_strategy",
-    "schema_compatibility_strategy",
-    "schema_validation_enforced",
-    "subscriptionDispatchRate",
     "subscriptionDispatchRates",
-    "subscription_expiration_time_minutes",
-    "subscription_types_enabled",
-    "topicDispatchRate",
 ];
 
-/// Whether a field of the stored policies has an effect.
+/// Whether a field of the stored policies has an effect on every broker.
 #[must_use]
 pub fn is_enforced(field: &str) -> bool {
-    ENFORCED.contains(&field)
+    // A standalone broker keeps one copy of each entry, whatever the quorum.
+    let is_its_row = |it: &crate::policy_table::Policy| {
+        it.field == field && it.is_enforced && field != "persistence"
+    };
+    OTHER_FIELDS.contains(&field) || POLICIES.iter().any(is_its_row)
 }
-
-const KEEP_FOREVER: Retention = Retention {
-    age: None,
-    bytes: None,
-};
 
 /// The policies to enforce while the stored ones cannot be read: no retention limit, TTL, quota or
 /// inactivity deletes a message, and no replicator is removed.
@@ -139,85 +105,32 @@ fn parse(stored: &[u8]) -> Result<Value, String> {
 }
 
 fn read(stored: &Value, cluster: &str) -> Policies {
-    let for_cluster = |field: &str| {
-        stored
-            .get(field)?
-            .get(cluster)
-            .filter(|rate| !rate.is_null())
-    };
-    let quota = |kind: &str| stored.get("backlog_quota_map")?.get(kind);
-    let if_set = |field: &str| stored.get(field).filter(|value| !value.is_null());
-    let switch = |field: &str| stored.get(field).and_then(Value::as_bool);
-    Policies {
-        auto_topics: stored
-            .get("autoTopicCreationOverride")
-            .and_then(auto_topics),
-        auto_subscriptions: stored
-            .get("autoSubscriptionCreationOverride")
-            .and_then(|value| value.get("allowAutoSubscriptionCreation")?.as_bool()),
-        topics_per_namespace_max: limit(stored, "max_topics_per_namespace"),
-        producers_max: limit(stored, "max_producers_per_topic"),
-        consumers_max: limit(stored, "max_consumers_per_topic"),
-        consumers_per_subscription_max: limit(stored, "max_consumers_per_subscription"),
-        subscriptions_max: limit(stored, "max_subscriptions_per_topic"),
-        unacked_per_consumer_max: limit(stored, "max_unacked_messages_per_consumer"),
-        unacked_per_subscription_max: limit(stored, "max_unacked_messages_per_subscription"),
-        subscription_types: subscription_types(stored),
-        publish_rate: for_cluster("publishMaxMessageRate").and_then(|value| {
-            let (messages, bytes) = ("publishThrottlingRateInMsg", "publishThrottlingRateInByte");
-            rate(value, messages, Some(bytes), 1)
-        }),
-        // `clusterDispatchRate` is the older name, used as a fallback.
-        dispatch_rate: for_cluster("topicDispatchRate")
-            .or_else(|| for_cluster("clusterDispatchRate"))
-            .and_then(dispatch_rate),
+    let clusters = &stored["replication_clusters"];
+    let mut policies = Policies {
+        // The older name of `topicDispatchRate`, which replaces it.
+        dispatch_rate: stored
+            .get("clusterDispatchRate")
+            .and_then(|it| dispatch_rate(it.get(cluster)?)),
         subscription_rate_overrides: rates_of_subscriptions(stored),
-        subscription_dispatch_rate: for_cluster("subscriptionDispatchRate").and_then(dispatch_rate),
-        entry_filter: stored.get("entryFilters").and_then(|value| {
-            Filter::from_filter_names(value.get("entryFilterNames")?.as_str()?).ok()
-        }),
-        subscribe_rate: for_cluster("clusterSubscribeRate")
-            .and_then(|value| rate(value, "subscribeThrottlingRatePerConsumer", None, 30)),
-        delayed_delivery: stored
-            .get("delayed_delivery_policies")
-            .and_then(delayed_delivery),
-        message_ttl: limit(stored, "message_ttl_in_seconds").map(Duration::from_secs),
-        inactive_topics: if_set("inactive_topic_policies")
-            .map(|value| inactive_topics(value).unwrap_or_default()),
-        subscription_expiry: if_set("subscription_expiration_time_minutes")
-            .map(|minutes| Duration::from_secs(minutes.as_u64().unwrap_or(0).saturating_mul(60))),
-        message_size_max: limit(stored, "max_message_size"),
-        encryption_required: switch("encryption_required"),
-        schema_validation_enforced: switch("schema_validation_enforced"),
-        schema_updates_allowed: switch("is_allow_auto_update_schema"),
         schema_strategy: schema_strategy(stored),
-        deduplication: switch("deduplicationEnabled"),
-        deduplication_snapshot_interval: stored
-            .get("deduplicationSnapshotIntervalSeconds")
-            .and_then(Value::as_i64)
-            .map(|seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or(0))),
-        compaction_threshold: limit(stored, "compaction_threshold"),
-        backlog_bytes: quota("destination_storage").and_then(|value| {
-            // `limit` is the older name.
-            let size = value.get("limitSize").or_else(|| value.get("limit"))?;
-            let size = size.as_i64()?;
-            backlog_quota(value, u64::try_from(size).ok())
-        }),
-        backlog_age: quota("message_age").and_then(|value| {
-            let seconds = value.get("limitTime")?.as_i64()?;
-            let seconds = u64::try_from(seconds).ok().filter(|seconds| *seconds > 0);
-            backlog_quota(value, seconds)
-        }),
-        retention: stored
-            .get("retention_policies")
-            .filter(|value| !value.is_null())
-            .map(|value| retention(value).unwrap_or(KEEP_FOREVER)),
-        persistence: stored.get("persistence").and_then(quorum),
         offload: offload_policy(stored).map(Box::new),
-        replication: if_set("replication_clusters").and_then(|names| remotes(names, cluster)),
-        replicator_rate: for_cluster("replicatorDispatchRate").and_then(dispatch_rate),
-        migrated_to: None,
+        replication: Some(clusters)
+            .filter(|it| !it.is_null())
+            .and_then(|it| remotes(it, cluster)),
+        ..Policies::default()
+    };
+    for policy in POLICIES {
+        let value = stored.get(policy.field);
+        let value = if policy.is_by_cluster {
+            value.and_then(|it| it.get(cluster))
+        } else {
+            value
+        };
+        if let Some(value) = value.filter(|it| !it.is_null()) {
+            (policy.apply)(&mut policies, value);
+        }
     }
+    policies
 }
 
 /// An empty list is unset. A malformed one, or one without this cluster, must not remove the
@@ -251,32 +164,6 @@ fn migrated_to(namespace: &Value, cluster: &Value) -> Option<ClusterUrl> {
     (is_known && (is_migrated(cluster) || is_migrated(namespace))).then_some(to)
 }
 
-fn auto_topics(value: &Value) -> Option<AutoTopics> {
-    let allowed = value.get("allowAutoTopicCreation")?.as_bool()?;
-    let is_partitioned = value.get("topicType").and_then(Value::as_str) == Some("partitioned");
-    let count = value.get("defaultNumPartitions").and_then(Value::as_u64);
-    let count = count.and_then(|count| u32::try_from(count).ok());
-    Some(AutoTopics {
-        allowed,
-        partitions: count.filter(|_| is_partitioned).unwrap_or(0),
-    })
-}
-
-/// A negative value means unset; 0 means unlimited.
-fn limit<T: TryFrom<i64>>(stored: &Value, field: &str) -> Option<T> {
-    T::try_from(stored.get(field)?.as_i64().filter(|limit| *limit >= 0)?).ok()
-}
-
-/// `None`, which allows all types, if no known type is listed.
-fn subscription_types(stored: &Value) -> Option<Vec<SubscriptionType>> {
-    let named = stored.get("subscription_types_enabled")?.as_array()?;
-    let known = named
-        .iter()
-        .filter_map(|name| SubscriptionType::from_name(name.as_str()?));
-    let known: Vec<SubscriptionType> = known.collect();
-    (!known.is_empty()).then_some(known)
-}
-
 fn rates_of_subscriptions(stored: &Value) -> Vec<(String, Rate)> {
     let all = stored.get("subscriptionDispatchRates");
     let all = all.and_then(Value::as_object).into_iter().flatten();
@@ -291,32 +178,6 @@ pub fn is_relative(rate: &Value) -> bool {
     rate.get("relativeToPublishRate") == Some(&Value::Bool(true))
 }
 
-fn dispatch_rate(value: &Value) -> Option<Rate> {
-    if is_relative(value) {
-        return None;
-    }
-    let (messages, bytes) = (
-        "dispatchThrottlingRateInMsg",
-        "dispatchThrottlingRateInByte",
-    );
-    rate(value, messages, Some(bytes), 1)
-}
-
-/// Pulsar treats a rate without any limit as unset.
-fn rate(value: &Value, messages: &str, bytes: Option<&str>, seconds: u64) -> Option<Rate> {
-    let number = |field: &str| value.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let period = match number("ratePeriodInSecond") {
-        0 => seconds,
-        named => named,
-    };
-    let rate = Rate {
-        messages: number(messages),
-        bytes: bytes.map_or(0, number),
-        period: Duration::from_secs(period),
-    };
-    (rate.messages > 0 || rate.bytes > 0).then_some(rate)
-}
-
 /// The schema compatibility strategy in a namespace's policies or in one scope of a topic's.
 #[must_use]
 pub fn schema_strategy(stored: &Value) -> Option<CompatibilityStrategy> {
@@ -325,54 +186,6 @@ pub fn schema_strategy(stored: &Value) -> Option<CompatibilityStrategy> {
     name("schema_compatibility_strategy")
         .and_then(CompatibilityStrategy::from_name)
         .or_else(|| deprecated.and_then(CompatibilityStrategy::from_auto_update_name))
-}
-
-fn backlog_quota(value: &Value, limit: Option<u64>) -> Option<BacklogQuota> {
-    let policy = BacklogQuotaPolicy::from_name(value.get("policy")?.as_str()?)?;
-    Some(BacklogQuota { limit, policy })
-}
-
-fn delayed_delivery(value: &Value) -> Option<DelayedDelivery> {
-    let millis = |field: &str| value.get(field).and_then(Value::as_u64).unwrap_or(0);
-    Some(DelayedDelivery {
-        is_active: value.get("active")?.as_bool()?,
-        tick: Duration::from_millis(millis("tickTime")),
-        delay_max: Duration::from_millis(millis("maxDeliveryDelayInMillis")),
-    })
-}
-
-fn inactive_topics(value: &Value) -> Option<InactiveTopicPolicy> {
-    Some(InactiveTopicPolicy {
-        is_enabled: value.get("deleteWhileInactive")?.as_bool()?,
-        mode: InactiveTopicMode::from_name(value.get("inactiveTopicDeleteMode")?.as_str()?)?,
-        duration_max: Duration::from_secs(value.get("maxInactiveDurationSeconds")?.as_u64()?),
-    })
-}
-
-/// Sizes that do not fit together are passed on: the ledger store refuses them, whereas the default
-/// could be a weaker quorum.
-fn quorum(value: &Value) -> Option<Quorum> {
-    let size = |field: &str| u32::try_from(value.get(field)?.as_u64()?).ok();
-    Some(Quorum {
-        ensemble: size("bookkeeperEnsemble")?,
-        write: size("bookkeeperWriteQuorum")?,
-        ack: size("bookkeeperAckQuorum")?,
-    })
-}
-
-/// -1 means unlimited time or size.
-fn retention(value: &Value) -> Option<Retention> {
-    let number = |field: &str| value.get(field).and_then(Value::as_i64);
-    let minutes = number("retentionTimeInMinutes")?;
-    let megabytes = number("retentionSizeInMB")?;
-    Some(Retention {
-        age: u64::try_from(minutes)
-            .ok()
-            .map(|minutes| Duration::from_secs(minutes.saturating_mul(60))),
-        bytes: u64::try_from(megabytes)
-            .ok()
-            .map(|megabytes| megabytes.saturating_mul(MIB)),
-    })
 }
 
 #[cfg(test)]

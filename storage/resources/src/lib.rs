@@ -20,6 +20,7 @@ pub mod view;
 
 pub mod enforced;
 pub mod grants;
+pub mod policy_table;
 
 mod bundles;
 mod clusters;

@@ -22,6 +22,9 @@ pub(crate) fn change_properties(
 ) -> Result<Outcome, Halt> {
     let mut found = require_partitioned(view, topic)?;
     let stored = found.record.get(FIELD).and_then(Value::as_object);
+    if stored.is_none() && changes.iter().all(|(_, value)| value.is_none()) {
+        return respond(Value::Null);
+    }
     let mut stored = stored.cloned().unwrap_or_default();
     for (key, value) in changes {
         match value {

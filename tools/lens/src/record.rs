@@ -28,6 +28,8 @@ pub struct RecordSettings {
     pub tls: Connector,
     /// Presented for clients that have no credentials of their own.
     pub credentials: Credentials,
+    /// Checks the addresses that lookups return.
+    pub named: Option<Arc<hulse_connection::named_broker::NamedBroker>>,
 }
 
 /// Recorder errors.
@@ -87,6 +89,7 @@ impl Recorder {
             address,
             target,
             upstream: Upstream {
+                named: settings.named.clone(),
                 tls: settings
                     .to
                     .starts_with("pulsar+ssl://")

@@ -3,14 +3,12 @@
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_transcript::{Line, LineEvent, TextError};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, Read};
 use std::path::Path;
 use thiserror::Error;
 
 /// Maximum length of a line: the largest frame that the recorder decodes, in hex, and its command.
 const LINE_BYTES_MAX: u64 = 257 * 1024 * 1024;
-
-const READ_BYTES: usize = 256 * 1024;
 
 /// A line of a recording and its position in the file.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,8 +62,9 @@ impl Recording<Box<dyn BufRead + Send>> {
             true => Box::new(io::stdin()),
             false => Box::new(File::open(path)?),
         };
-        let source = BufReader::with_capacity(READ_BYTES, source);
-        Ok(Recording::new(Box::new(source)))
+        Ok(Recording::new(Box::new(hulse_text_file::Reader::of_text(
+            source,
+        ))))
     }
 }
 
@@ -96,7 +95,7 @@ impl<R: BufRead> Recording<R> {
             }
             let may_be_truncated = !is_terminated && self.has_lines;
             let text = match std::str::from_utf8(&self.buffer) {
-                Ok(text) if !text.contains('\0') => text.trim_start_matches('\u{feff}').trim(),
+                Ok(text) if !text.contains('\0') => text.trim_matches(['\u{feff}', '\x1a']).trim(),
                 Err(error) if may_be_truncated && error.error_len().is_none() => {
                     return Err(ReadError::Truncated(number));
                 }

@@ -51,6 +51,8 @@ pub struct ReplaySettings {
     pub tls: Connector,
     /// Presented on every connection, because a recording has no credentials.
     pub credentials: Credentials,
+    /// Checks the addresses that lookups return.
+    pub named: Option<std::sync::Arc<hulse_connection::named_broker::NamedBroker>>,
     /// How much later than in the recording a frame may arrive.
     pub timeout: Duration,
     /// Whether to keep long pauses.
@@ -117,6 +119,7 @@ pub async fn replay(
         settings,
         target: parse_target(&settings.to)?,
         upstream: Upstream {
+            named: settings.named.clone(),
             tls: is_tls.then(|| settings.tls.clone()),
             credentials: settings.credentials.clone(),
         },

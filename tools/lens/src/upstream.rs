@@ -2,11 +2,13 @@
 
 use crate::frames::Chunk;
 use crate::relay::encode_frame;
+use hulse_connection::named_broker::NamedBroker;
 use hulse_credentials::Credentials;
 use hulse_pulsar_wire::proto::CommandLookupTopicResponse;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_tls::{Connector, Stream};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -23,12 +25,17 @@ pub struct Upstream {
     pub tls: Option<Connector>,
     /// For clients that present none.
     pub credentials: Credentials,
+    pub named: Option<Arc<NamedBroker>>,
 }
 
 impl Upstream {
     /// Connects to `host:port`, retrying while it refuses connections. Expectation: the Rust client
     /// retries a refused connection, but gives up on one that is accepted and then closed.
     pub async fn connect(&self, target: &str) -> io::Result<Stream> {
+        let target = &match &self.named {
+            Some(named) => named.resolve(target).await.map_err(io::Error::other)?,
+            None => target.to_owned(),
+        };
         let connecting = async {
             let socket = loop {
                 match TcpStream::connect(target).await {
@@ -39,7 +46,7 @@ impl Upstream {
                 }
             };
             socket.set_nodelay(true)?;
-            let host = target.rsplit_once(':').map_or(target, |(host, _)| host);
+            let host = target.rsplit_once(':').map_or(&**target, |(host, _)| host);
             match &self.tls {
                 Some(connector) => connector.connect(host, socket).await,
                 None => Ok(socket.into()),

@@ -43,6 +43,11 @@ done < <(env -0)
 apply() {
   local file=$1 index name key lines is_changed=''
   local -A line_of=()
+  # Reading up to a zero byte succeeds only if there is one, as in UTF-16.
+  if IFS= read -r -d '' _ <"$file"; then
+    echo "$0: $file is not UTF-8 text; save it as UTF-8" >&2
+    exit 1
+  fi
   mapfile -t lines <"$file"
   # A byte order mark would hide the first key.
   ((${#lines[@]} == 0)) || lines[0]=${lines[0]#$'\xef\xbb\xbf'}

@@ -1,11 +1,13 @@
 //! JSON requests to the REST API, and the question before one that deletes data.
 
+use super::target::topic_path;
 use super::{AdminError, Result};
 use crate::endpoint::BrokerOptions;
 use crate::escape::escape;
 use crate::exit;
 use crate::http_client::{HttpClient, HttpResponse};
 use clap::Args;
+use hulse_model::TopicName;
 use hulse_model::name::{is_dots, url_encode};
 use reqwest::Method;
 use reqwest::header::WARNING;
@@ -46,6 +48,34 @@ impl Api {
         let paths: Vec<String> = paths.map(|path| absolute(&path)).collect();
         let responses = self.client.get_all(&paths)?;
         Ok(responses.into_iter().map(parse).collect())
+    }
+
+    /// The array that a route below `/hulse/` returns for a topic.
+    pub fn query_topic(
+        &self,
+        route: &str,
+        topic: &TopicName,
+        query: &[(&str, &Option<String>)],
+    ) -> Result<Vec<Value>> {
+        let given = query
+            .iter()
+            .filter_map(|(name, value)| Some(format!("{name}={}", url_encode(value.as_ref()?))));
+        let query = Vec::from_iter(given).join("&");
+        let found = self.get_extension(route, &format!("{}?{query}", topic_path(topic)?))?;
+        serde_json::from_value(found)
+            .map_err(|_| AdminError::new(exit::FAILED, "the broker did not return a list"))
+    }
+
+    /// Gets a route that Apache Pulsar lacks.
+    pub fn get_extension(&self, route: &str, rest: &str) -> Result<Value> {
+        let response = self
+            .client
+            .send(Method::GET, &format!("/hulse/{route}/{rest}"), None)?;
+        if response.0 == 404 && !response.2.starts_with(b"{") {
+            let text = format!("the broker returned HTTP 404; `{route}` needs Hulse");
+            return Err(AdminError::new(exit::FAILED, text));
+        }
+        parse(response)
     }
 
     /// A JSON array of names, sorted.

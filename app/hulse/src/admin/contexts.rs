@@ -79,7 +79,7 @@ pub fn run(broker: &BrokerOptions, command: Command) -> Result<Report, String> {
 }
 
 fn list(contexts: &Contexts) -> Result<Report, String> {
-    let (current, mut all) = (contexts.current(), Vec::new());
+    let (current, mut all) = (contexts.current()?, Vec::new());
     for name in contexts.names() {
         let context = contexts.read(&name)?;
         all.push(json!({

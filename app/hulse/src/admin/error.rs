@@ -44,22 +44,7 @@ impl AdminError {
                 format!("the broker returned HTTP {status} {body}")
             }
         };
-        let code = match status {
-            404 => exit::NOT_FOUND,
-            409 => exit::CONFLICT,
-            // Pulsar answers so both to an invalid value and to something that is in use.
-            412 if ["not empty", "connected", "has active"]
-                .iter()
-                .any(|it| text.contains(it)) =>
-            {
-                exit::CONFLICT
-            }
-            // Waiting would not help.
-            503 if text.contains("transactionCoordinatorEnabled") => exit::FAILED,
-            401 | 403 => exit::DENIED,
-            503 => exit::UNAVAILABLE,
-            _ => exit::FAILED,
-        };
+        let code = exit::of_status(status, &text);
         AdminError::new(code, text.trim_end())
     }
 
@@ -78,12 +63,7 @@ pub fn unless<T>(code: u8, result: Result<T>) -> Result<Option<T>> {
 
 impl From<HttpError> for AdminError {
     fn from(error: HttpError) -> AdminError {
-        let code = match error {
-            HttpError::Topic(_) | HttpError::Url(_) | HttpError::Options(_) => exit::USAGE,
-            HttpError::Io(..) => exit::UNAVAILABLE,
-            HttpError::Rejected(_) => exit::FAILED,
-        };
-        AdminError::new(code, error.to_string())
+        AdminError::new(error.exit_code(), error.to_string())
     }
 }
 

@@ -1,8 +1,10 @@
 //! `hulse lag`: shows subscription backlogs and the estimated time to drain them.
 
-use crate::LagArguments;
-use crate::escape::escape_json;
-use crate::http_client::{self, HttpError};
+use super::api::Api;
+use super::report::Report;
+use super::{Result, finish};
+use crate::endpoint::BrokerOptions;
+use clap::Args;
 use hulse_model::TopicName;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -18,29 +20,43 @@ const SUMS: [&str; 6] = [
     "guessed",
 ];
 
-/// Prints one line per subscription and partition, the totals, or both as JSON.
-pub fn run(arguments: &LagArguments) -> ExitCode {
-    http_client::print(lags(arguments))
+#[derive(Args)]
+pub struct Arguments {
+    /// The topic: a short name, or persistent://tenant/namespace/topic
+    #[arg(value_parser = TopicName::parse)]
+    topic: TopicName,
+    /// One subscription [default: all]
+    subscription: Option<String>,
+    /// Print JSON, with a total for each subscription
+    #[arg(long)]
+    json: bool,
+    /// Print each subscription's total over all partitions, instead of a line for each
+    #[arg(long, conflicts_with = "json")]
+    total: bool,
+    #[command(flatten)]
+    broker: BrokerOptions,
 }
 
-fn lags(arguments: &LagArguments) -> Result<Vec<String>, HttpError> {
-    let topic = TopicName::parse(&arguments.topic)?;
-    let query = [("subscription", &arguments.subscription)];
-    let mut all = http_client::query_topic(&arguments.broker, "lag", &topic, &query)?;
-    if arguments.json {
-        let json = json!({"total": totals(&all, &topic), "partitions": all});
-        return Ok(vec![escape_json(&json.to_string())]);
-    }
+/// Prints one line per subscription and partition, the totals, or both as JSON.
+pub fn run(arguments: &Arguments) -> ExitCode {
+    finish(lags(arguments), arguments.json)
+}
+
+fn lags(arguments: &Arguments) -> Result<Report> {
+    let (api, topic) = (
+        Api::new(&arguments.broker, arguments.json)?,
+        &arguments.topic,
+    );
+    let all = api.query_topic("lag", topic, &[("subscription", &arguments.subscription)])?;
+    let totals = totals(&all, topic);
+    let report = Report::new(json!({"total": totals, "partitions": all}));
     if all.is_empty() {
-        return Ok(vec![format!("{topic}: there are no subscriptions")]);
+        return Ok(report.text(&format!("{topic}: there are no subscriptions")));
     }
-    if arguments.total {
-        all = totals(&all, &topic);
-    }
-    Ok(all
-        .iter()
-        .map(|lag| line(lag, &topic) + &held_back(lag).unwrap_or_default())
-        .collect())
+    let shown = if arguments.total { totals } else { all };
+    Ok(shown.iter().fold(report, |report, lag| {
+        report.text(&(line(lag, topic) + &held_back(lag).unwrap_or_default()))
+    }))
 }
 
 /// One object per subscription. It has drained when its slowest partition has.

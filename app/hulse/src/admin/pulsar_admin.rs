@@ -25,7 +25,7 @@ namespaces     clear-backlog, create, delete, list, policies, topics, unload,
                grant-permission, permissions, revoke-permission, and the policies below
 topics         create, create-partitioned-topic, delete, delete-partitioned-topic, list,
                list-partitioned-topics, get-partitioned-topic-metadata, update-partitioned-topic,
-               stats, stats-internal, partitioned-stats, compact, terminate, unload,
+               stats, stats-internal, partitioned-stats, compact, terminate, truncate, unload,
                create-subscription, subscriptions, unsubscribe, clear-backlog, reset-cursor, skip,
                grant-permission, permissions, revoke-permission, and the policies below
 topicPolicies  The policies below

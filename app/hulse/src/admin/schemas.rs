@@ -70,7 +70,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         } => {
             let (topic, kind) = (topic.find(api)?.name, kind.to_uppercase());
             let definition = match file {
-                Some(file) => std::fs::read_to_string(&file).map_err(|error| {
+                Some(file) => hulse_text_file::read(&file).map_err(|error| {
                     AdminError::usage(format!("cannot read {}: {error}", file.display()))
                 })?,
                 None if DEFINED_TYPES.contains(&&*kind) => {
@@ -79,7 +79,8 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
                 None => String::new(),
             };
             let properties = Value::from_iter(properties);
-            let body = json!({"type": kind, "schema": definition, "properties": properties});
+            let body =
+                json!({"type": kind, "schema": definition.trim_end(), "properties": properties});
             api.send(Method::POST, &path(&topic)?, &body)?;
             Ok(Report::done(format!(
                 "registered the {kind} schema of {topic}"

@@ -5,23 +5,34 @@ mod control;
 use super::api::{Api, Consent, segment};
 use super::error::unless;
 use super::report::{Report, cell, items, members, rate};
-use super::target::{Topic, topic_path};
-use super::topics::Name;
-use super::{AdminError, Result};
+use super::target::{Target, Topic, topic_path};
+use super::topics::{self, Name};
+use super::{AdminError, Result, peek};
 use crate::units::{Start, exact_duration, parse_duration, parse_start};
 use crate::{Position, exit};
 use clap::{Args, Subcommand, value_parser};
 use control::Control;
-use hulse_model::TopicName;
+use hulse_model::{MessageId, NamespaceName, TopicName};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// List a topic's subscriptions with their backlogs
+    /// List the subscriptions of a topic or of a whole namespace, with their backlogs
     #[command(alias = "ls")]
-    List(Name),
+    List {
+        /// A topic, or a namespace as TENANT/NAMESPACE, whose topics are then loaded
+        #[arg(default_value = "public/default", value_parser = Target::parse)]
+        target: Target,
+    },
+    /// Show the next unacknowledged messages, without consuming them
+    Peek {
+        #[command(flatten)]
+        names: Names,
+        #[command(flatten)]
+        count: peek::Count,
+    },
     /// Create a subscription, which keeps messages until they are acknowledged
     Create {
         #[command(flatten)]
@@ -44,7 +55,7 @@ pub enum Command {
     Reset {
         #[command(flatten)]
         change: Change,
-        /// earliest, latest, LEDGER:ENTRY, a time such as 2026-01-31T12:00:00Z, or a time ago such
+        /// earliest, latest, a message id, a time such as 2026-01-31T12:00:00Z, or a time ago such
         /// as 10m
         #[arg(long, value_name = "POSITION", value_parser = parse_start)]
         to: Start,
@@ -168,8 +179,22 @@ impl Change {
 
 pub fn run(api: &Api, command: Command) -> Result<Report> {
     match command {
-        Command::List(topic) => {
-            let all = topic.find(api)?.stats(api)?["subscriptions"].take();
+        Command::List {
+            target: Target::Namespace(name),
+        } => list_namespace(api, &name),
+        Command::Peek { names, count } => {
+            let (topic, name) = (names.topic.find(api)?, names.subscription);
+            peek::subscription(
+                api,
+                &parts_with(api, &topic, &name)?,
+                &encoded(&name)?,
+                count,
+            )
+        }
+        Command::List {
+            target: Target::Topic(name),
+        } => {
+            let all = Topic::find(api, name)?.stats(api)?["subscriptions"].take();
             Ok(add_table(Report::new(all.clone()), &all))
         }
         Command::Create { names, position } => {
@@ -249,15 +274,21 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
     }
 }
 
-fn reset(api: &Api, change: Change, to: Start) -> Result<Report> {
+fn reset(api: &Api, mut change: Change, to: Start) -> Result<Report> {
+    if let Start::Message(
+        id @ MessageId {
+            partition: Some(_), ..
+        },
+    ) = to
+    {
+        let topic = change.names.topic.find(api)?;
+        change.names.topic = id.partition_of(&topic.name, topic.partitions)?.into();
+    }
     let (route, body) = match to {
         // Unlike a message id, a time also applies to a partitioned topic.
         Start::Earliest => ("/resetcursor/1".to_owned(), Value::Null),
         Start::Latest => ("/skip_all".to_owned(), Value::Null),
-        Start::Entry(ledger, entry) => {
-            let id = message_id(ledger.cast_signed(), entry.cast_signed());
-            ("/resetcursor".to_owned(), id)
-        }
+        Start::Message(id) => ("/resetcursor".to_owned(), id_json(id)),
         Start::Time(time) => {
             let since = time.duration_since(SystemTime::UNIX_EPOCH);
             let millis = since.unwrap_or_default().as_millis().max(1);
@@ -265,7 +296,7 @@ fn reset(api: &Api, change: Change, to: Start) -> Result<Report> {
         }
     };
     let scope = match to {
-        Start::Entry(..) => Scope::Topic,
+        Start::Message(_) => Scope::Topic,
         _ => Scope::Partitions,
     };
     change.apply(
@@ -297,36 +328,68 @@ fn describe(api: &Api, topic: &Topic, name: &str) -> Result<Report> {
     ))
 }
 
+fn list_namespace(api: &Api, namespace: &NamespaceName) -> Result<Report> {
+    let topics = topics::names(api, namespace, false)?;
+    let paths = topics.iter().map(|(name, is_partitioned)| {
+        let route = if *is_partitioned {
+            "partitioned-stats"
+        } else {
+            "stats"
+        };
+        let path = topic_path(&TopicName::parse(name)?)?;
+        Ok(format!(
+            "{path}/{route}?getPreciseBacklog=true&perPartition=false"
+        ))
+    });
+    let responses = api.get_all(paths.collect::<Result<Vec<_>>>()?.into_iter())?;
+    let (mut json, mut rows) = (json!({}), Vec::new());
+    for (topic, stats) in topics.into_keys().zip(responses) {
+        // It may have been deleted meanwhile.
+        let all = unless(exit::NOT_FOUND, stats)?.unwrap_or_default()["subscriptions"].take();
+        for [name, kind, backlog, unacked, consumers, rate] in members(&all).map(row) {
+            json[&topic][&name] = all[&name].clone();
+            rows.push([topic.clone(), name, kind, backlog, unacked, consumers, rate]);
+        }
+    }
+    let [name, kind, backlog, unacked, consumers, rate] = HEADER;
+    Ok(Report::new(json).table(
+        ["TOPIC", name, kind, backlog, unacked, consumers, rate],
+        rows,
+    ))
+}
+
+const HEADER: [&str; 6] = [
+    "SUBSCRIPTION",
+    "TYPE",
+    "BACKLOG",
+    "UNACKED",
+    "CONSUMERS",
+    "MSG/S",
+];
+
 /// Adds the `subscriptions` of a topic's statistics.
 pub fn add_table(report: Report, subscriptions: &Value) -> Report {
-    let rows = members(subscriptions).map(|(name, it)| {
-        let fields = ["type", "msgBacklog", "unackedMessages"];
-        let [kind, backlog, unacked] = fields.map(|field| cell(&it[field]));
-        let kind = kind.replace("None", "-")
-            + if it["paused"] == true {
-                " (paused)"
-            } else {
-                ""
-            };
-        let consumers = items(&it["consumers"]).len().to_string();
-        [
-            name.clone(),
-            kind,
-            backlog,
-            unacked,
-            consumers,
-            rate(&it["msgRateOut"]),
-        ]
-    });
-    let header = [
-        "SUBSCRIPTION",
-        "TYPE",
-        "BACKLOG",
-        "UNACKED",
-        "CONSUMERS",
-        "MSG/S",
-    ];
-    report.table(header, rows)
+    report.table(HEADER, members(subscriptions).map(row))
+}
+
+fn row((name, it): (&String, &Value)) -> [String; 6] {
+    let fields = ["type", "msgBacklog", "unackedMessages"];
+    let [kind, backlog, unacked] = fields.map(|field| cell(&it[field]));
+    let paused = if it["paused"] == true {
+        " (paused)"
+    } else {
+        ""
+    };
+    let consumers = items(&it["consumers"]).len().to_string();
+    let kind = kind.replace("None", "-") + paused;
+    [
+        name.clone(),
+        kind,
+        backlog,
+        unacked,
+        consumers,
+        rate(&it["msgRateOut"]),
+    ]
 }
 
 /// The partitions that have the subscription, or the topic itself. Fails if there is none.
@@ -361,4 +424,12 @@ fn missing(topic: &Topic, name: &str) -> AdminError {
 
 pub fn message_id(ledger: i64, entry: i64) -> Value {
     json!({"ledgerId": ledger, "entryId": entry, "partitionIndex": -1})
+}
+
+pub fn id_json(id: MessageId) -> Value {
+    let mut json = message_id(id.position.ledger, id.position.entry);
+    if let Some(index) = id.index {
+        json["batchIndex"] = index.into();
+    }
+    json
 }

@@ -1,6 +1,7 @@
 //! `hulse top`: the busiest topics, the largest lags, and what is stalled.
 
 mod broker_stats;
+mod keyboard;
 mod view;
 
 use super::api::Api;
@@ -111,6 +112,7 @@ fn repeat(arguments: &Arguments, output: &mut Output) -> Result<()> {
     let is_terminal = stdout().is_terminal() && !arguments.json;
     let updates = arguments.updates.unwrap_or(u64::from(!is_terminal));
     let (is_live, mut source) = (is_terminal && updates == 0, Source::Overview);
+    let mut keyboard = None;
     for update in 1.. {
         let started = Instant::now();
         match read(&api, arguments, &mut source) {
@@ -126,12 +128,16 @@ fn repeat(arguments: &Arguments, output: &mut Output) -> Result<()> {
             Err(error) => return Err(error),
         }
         output.flush();
+        if is_live && update == 1 {
+            keyboard = keyboard::watch();
+        }
         if update == updates || output.is_closed() {
             break;
         }
         let interval = arguments.interval.max(Duration::from_secs(1));
         std::thread::sleep(interval.saturating_sub(started.elapsed()));
     }
+    drop(keyboard);
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use super::api::{Api, Consent};
 use super::error::unless;
 use super::report::{Report, cell, items, rate};
 use super::target::{Topic, encoded, partition_count, topic_path};
-use super::{AdminError, Result, subscriptions};
+use super::{AdminError, Result, peek, subscriptions};
 use crate::exit;
 use crate::output::counted;
 use crate::units::{parse_property, rounded_size};
@@ -48,6 +48,21 @@ pub enum Command {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Show the latest messages, without a subscription
+    Peek {
+        #[command(flatten)]
+        topic: Name,
+        #[command(flatten)]
+        count: peek::Count,
+    },
+    /// Delete all messages, and keep the topic with its subscriptions, schemas and policies
+    #[command(alias = "purge")]
+    Truncate {
+        #[command(flatten)]
+        topic: Name,
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Raise the number of partitions. Keys then go to other partitions
     Partitions {
         #[command(flatten)]
@@ -68,6 +83,12 @@ pub struct Name {
     /// The topic: a short name, or persistent://tenant/namespace/topic
     #[arg(value_parser = TopicName::parse)]
     topic: TopicName,
+}
+
+impl From<TopicName> for Name {
+    fn from(topic: TopicName) -> Name {
+        Name { topic }
+    }
 }
 
 impl Name {
@@ -125,6 +146,15 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             api.call(Method::DELETE, &format!("{path}{route}?force={force}"))?;
             Ok(Report::done(format!("deleted {name}")))
         }
+        Command::Peek { topic, count } => peek::topic(api, &topic.find(api)?, count),
+        Command::Truncate { topic, consent } => {
+            let Topic { name, path, .. } = topic.find(api)?;
+            api.confirm(&consent, &format!("delete all messages of {name}"))?;
+            // The route keeps the open ledger, and unloading closes that.
+            api.call(Method::PUT, &format!("{path}/unload"))?;
+            api.call(Method::DELETE, &format!("{path}/truncate"))?;
+            Ok(Report::done(format!("truncated {name}")))
+        }
         Command::Partitions { topic, count } => {
             let Topic { name, path, .. } = topic.find(api)?;
             api.send(Method::POST, &format!("{path}/partitions"), &json!(count))?;
@@ -159,9 +189,9 @@ fn refuse_partition(api: &Api, name: &TopicName) -> Result<()> {
     }
 }
 
-fn list(api: &Api, listing: &Listing) -> Result<Report> {
-    let (namespace, all) = (encoded(&listing.namespace)?, listing.all);
-    // By name, whether the topic is partitioned.
+/// Whether each topic of a namespace is partitioned, by its name. `all` includes the system topics.
+pub fn names(api: &Api, namespace: &NamespaceName, all: bool) -> Result<BTreeMap<String, bool>> {
+    let namespace = encoded(namespace)?;
     let mut topics = BTreeMap::new();
     for domain in ["persistent", "non-persistent"] {
         let path = format!("{domain}/{namespace}/partitioned?includeSystemTopic={all}");
@@ -175,6 +205,11 @@ fn list(api: &Api, listing: &Listing) -> Result<Report> {
             topics.entry(name).or_insert(false);
         }
     }
+    Ok(topics)
+}
+
+fn list(api: &Api, listing: &Listing) -> Result<Report> {
+    let mut topics = names(api, &listing.namespace, listing.all)?;
     let filter = listing.filter.as_deref().unwrap_or_default();
     let after = listing.after.as_ref().map_or("", TopicName::as_str);
     let is_wanted = |name: &str| {

@@ -1,30 +1,52 @@
 //! `hulse why`: asks a broker what keeps messages from being delivered.
 
-use crate::WhyArguments;
-use crate::http_client::{self, HttpError};
+use super::api::Api;
+use super::report::Report;
+use super::{Result, finish};
+use crate::endpoint::BrokerOptions;
+use clap::Args;
 use hulse_model::TopicName;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Prints a line for each reason.
-pub fn run(arguments: &WhyArguments) -> ExitCode {
-    http_client::print(reasons(arguments))
+#[derive(Args)]
+pub struct Arguments {
+    /// The topic: a short name, or persistent://tenant/namespace/topic
+    #[arg(value_parser = TopicName::parse)]
+    topic: TopicName,
+    /// One subscription [default: all, plus blocked producers]
+    subscription: Option<String>,
+    /// One message, as LEDGER:ENTRY or as clients print it [default: the first that is not acknowledged]
+    message: Option<String>,
+    /// Print JSON: an array of the reasons
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    broker: BrokerOptions,
 }
 
-fn reasons(arguments: &WhyArguments) -> Result<Vec<String>, HttpError> {
-    let topic = TopicName::parse(&arguments.topic)?;
+/// Prints a line for each reason.
+pub fn run(arguments: &Arguments) -> ExitCode {
+    finish(reasons(arguments), arguments.json)
+}
+
+fn reasons(arguments: &Arguments) -> Result<Report> {
+    let (api, topic) = (
+        Api::new(&arguments.broker, arguments.json)?,
+        &arguments.topic,
+    );
     let query = [
         ("subscription", &arguments.subscription),
         ("message", &arguments.message),
     ];
-    let all = http_client::query_topic(&arguments.broker, "why", &topic, &query)?;
-    if all.is_empty() {
-        return Ok(vec![format!("{topic}: nothing is blocked")]);
-    }
-    Ok(all
-        .iter()
-        .map(|explanation| line(explanation, &topic))
-        .collect())
+    let all = api.query_topic("why", topic, &query)?;
+    let report = Report::new(json!(all));
+    Ok(match all.is_empty() {
+        true => report.text(&format!("{topic}: nothing is blocked")),
+        false => all
+            .iter()
+            .fold(report, |report, it| report.text(&line(it, topic))),
+    })
 }
 
 fn line(explanation: &Value, requested: &TopicName) -> String {

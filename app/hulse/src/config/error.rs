@@ -17,14 +17,6 @@ pub enum ConfigError {
         /// The I/O error.
         reason: std::io::Error,
     },
-    /// The file exceeds the size limit.
-    #[error("configuration file {path} exceeds the limit of {max} bytes: is this the right file?")]
-    TooLarge {
-        /// The configuration file.
-        path: PathBuf,
-        /// The limit in bytes.
-        max: u64,
-    },
     /// The file has a syntax error.
     #[error("configuration file {path}, {reason}")]
     Syntax {

@@ -1,18 +1,13 @@
 //! Raw configuration values and their origins.
 
 use super::error::ConfigError;
-use super::properties;
+use super::properties::{self, ReadError};
 use super::secrets::printable;
 use super::table::{self, Deployment};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
-
-/// Maximum size of a configuration file.
-const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Maximum key length. Pulsar's longest key has 80 bytes.
 const KEY_BYTES_MAX: usize = 1024;
@@ -81,28 +76,22 @@ impl RawConfig {
 
     /// Adds the values of a properties file.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let bytes = read_limited(path)?;
-        // Java reads ISO 8859-1, so old comments may not be UTF-8. Invalid bytes are rejected only
-        // in keys and values.
-        let text = String::from_utf8_lossy(&bytes);
-        // Strip the byte order mark that some editors add.
-        let all = properties::parse(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(
-            |reason| ConfigError::Syntax {
+        let all = properties::read(path).map_err(|error| match error {
+            ReadError::Io(reason) => ConfigError::Unreadable {
                 path: path.to_owned(),
                 reason,
             },
-        )?;
-        let is_utf8 = matches!(text, std::borrow::Cow::Borrowed(_));
+            ReadError::Syntax(reason) => ConfigError::Syntax {
+                path: path.to_owned(),
+                reason,
+            },
+            ReadError::NotUtf8 { key, line } => ConfigError::NotUtf8 {
+                key,
+                origin: Origin::File(path.to_owned(), line),
+            },
+        })?;
         for property in all {
             let origin = Origin::File(path.to_owned(), property.line);
-            let has_invalid_bytes = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
-            if !is_utf8 && (has_invalid_bytes(&property.key) || has_invalid_bytes(&property.value))
-            {
-                return Err(ConfigError::NotUtf8 {
-                    key: printable(&property.key),
-                    origin,
-                });
-            }
             let key = property.key.clone();
             let earlier = self.values.remove(&key);
             self.put(property.key, property.value, origin)?;
@@ -238,26 +227,6 @@ impl RawConfig {
         let found = keys.find(|key| self.values.get(**key).is_some_and(|it| !it.text.is_empty()));
         found.copied().unwrap_or(key)
     }
-}
-
-/// Reads a file up to the size limit. Also works for pipes, whose length is unknown.
-fn read_limited(path: &Path) -> Result<Vec<u8>, ConfigError> {
-    let unreadable = |reason| ConfigError::Unreadable {
-        path: path.to_owned(),
-        reason,
-    };
-    let file = File::open(path).map_err(unreadable)?;
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(unreadable)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(ConfigError::TooLarge {
-            path: path.to_owned(),
-            max: FILE_BYTES_MAX,
-        });
-    }
-    Ok(bytes)
 }
 
 /// Omits the text, which may be a secret.

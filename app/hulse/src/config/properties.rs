@@ -5,7 +5,9 @@
 //! of backslashes continues on the next line. The key ends at the first unescaped `=`, `:` or white
 //! space. Escapes are `\t \n \r \f \uXXXX`; any other escaped character stands for itself.
 
+use super::secrets::printable;
 use std::iter::Peekable;
+use std::path::Path;
 use std::str::Chars;
 use thiserror::Error;
 
@@ -30,6 +32,35 @@ pub struct BadEscape {
     pub line: usize,
     /// What followed the `\u`.
     pub found: String,
+}
+
+/// Why a file cannot be used.
+#[derive(Debug, Error)]
+pub enum ReadError {
+    #[error("{0}")]
+    Io(#[from] std::io::Error),
+    #[error("{0}")]
+    Syntax(#[from] BadEscape),
+    #[error("line {line}: {key} is not UTF-8 text; save the file as UTF-8")]
+    NotUtf8 { key: String, line: usize },
+}
+
+/// Reads a file. Java reads ISO 8859-1, so its comments may not be UTF-8.
+pub fn read(path: &Path) -> Result<Vec<Property>, ReadError> {
+    let bytes = hulse_text_file::read_bytes(path)?;
+    let all = parse(&hulse_text_file::decode_lossy(&bytes)?)?;
+    let is_damaged = |it: &&Property| {
+        [&it.key, &it.value]
+            .iter()
+            .any(|text| text.contains(char::REPLACEMENT_CHARACTER))
+    };
+    match all.iter().find(is_damaged) {
+        Some(it) if hulse_text_file::decode(&bytes).is_err() => Err(ReadError::NotUtf8 {
+            key: printable(&it.key),
+            line: it.line,
+        }),
+        _ => Ok(all),
+    }
 }
 
 /// Parses all properties in order. Keys may repeat.

@@ -11,7 +11,7 @@ pub type Security = (Option<TlsOptions>, Option<Credentials>);
 
 /// Reads the file of the store at `url`.
 pub fn read(path: &Path, url: &str) -> Result<Security, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let text = hulse_text_file::read(path).map_err(|error| error.to_string());
     let options = text.and_then(|text| parse(&text, url));
     options.map_err(|reason| format!("{}: {reason}", path.display()))
 }
@@ -34,7 +34,6 @@ pub fn parse_jvm_options(words: &str, url: &str) -> Result<Option<TlsOptions>, S
 
 /// Errors show no values, which may be passwords.
 fn parse(text: &str, url: &str) -> Result<Security, String> {
-    let text = text.trim_start_matches('\u{feff}');
     let (mut is_enabled, mut options) = (url.contains("https://"), TlsOptions::default());
     let mut credentials = Credentials::default();
     if url.trim().starts_with("etcd:") {

@@ -5,14 +5,12 @@ use crate::{DEFAULT_URL, exit, log, record};
 use clap::Args;
 use hulse_lens::faults::Faults;
 use hulse_lens::{RecordError, RecordSettings, Recorder};
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use tracing::Level;
 
-const RULE_FILE_BYTES_MAX: u64 = 1024 * 1024;
+const RULE_FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Arguments of `hulse lens proxy`.
 #[derive(Args)]
@@ -55,6 +53,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         to,
         tls: connection.tls,
         credentials: connection.credentials,
+        named: connection.named,
     };
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
@@ -69,17 +68,13 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 
 fn read_rules(path: &Path, seed: u64) -> Result<Faults, Vec<String>> {
     let name = path.display();
-    let read = || {
-        let mut bytes = Vec::new();
-        File::open(path)?
-            .take(RULE_FILE_BYTES_MAX + 1)
-            .read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > RULE_FILE_BYTES_MAX {
-            return Err(io::Error::other("a rule file can have at most 1 MiB"));
-        }
-        String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8 text"))
-    };
-    let text = read().map_err(|error| vec![format!("cannot read {name}: {error}")])?;
+    let text = hulse_text_file::read(path);
+    let text = text.map_err(|error| vec![format!("cannot read {name}: {error}")])?;
+    if text.len() > RULE_FILE_BYTES_MAX {
+        return Err(vec![format!(
+            "cannot read {name}: a rule file can have at most 1 MiB"
+        )]);
+    }
     let faults = Faults::parse(&text, seed);
     faults.map_err(|errors| {
         errors

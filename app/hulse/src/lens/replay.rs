@@ -60,6 +60,7 @@ fn play(arguments: &Arguments, output: &mut Output) -> Result<ReplaySummary, Str
     let settings = ReplaySettings {
         to,
         tls: connection.tls,
+        named: connection.named,
         credentials: connection.credentials,
         timeout: Duration::from_secs(arguments.timeout.into()),
         is_real_time: arguments.real_time,

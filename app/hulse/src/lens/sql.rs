@@ -2,7 +2,7 @@
 
 use super::rows::RowPrinter;
 use crate::endpoint::BrokerOptions;
-use crate::http_client::{HttpClient, HttpError};
+use crate::http_client::HttpClient;
 use crate::output::Output;
 use crate::{exit, log, units};
 use clap::Args;
@@ -10,6 +10,7 @@ use hulse_lens::recording::{ReadError, Recording};
 use hulse_lens_sql::live::{self, AdminApi, Response};
 use hulse_lens_sql::{Database, SqlError, recorded, tables_read};
 use hulse_model::TopicName;
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tracing::Level;
@@ -47,11 +48,11 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> ExitCode {
     let client = match arguments.file {
         Some(_) => Ok(None),
-        None => HttpClient::of(&arguments.broker).map(Some),
+        None => HttpClient::of(&arguments.broker).map(|it| Some(Live(it, exit::FAILED.into()))),
     };
     let client = match client {
         Ok(client) => client,
-        Err(error) => return exit::with_error(exit::USAGE, &error),
+        Err(error) => return exit::with_error(error.exit_code(), &error),
     };
     let mut output = Output::new();
     let outcome = load(arguments, client.as_ref()).and_then(|database| {
@@ -72,11 +73,11 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         (Err(SqlError::Recording(error)), Some(path)) => {
             exit::with_error(exit::FAILED, &format!("{}: {error}", path.display()))
         }
-        (Err(error), _) => exit::with_error(exit::FAILED, &error),
+        (Err(error), _) => exit::with_error(client.map_or(exit::FAILED, |it| it.1.get()), &error),
     }
 }
 
-fn load(arguments: &Arguments, client: Option<&HttpClient>) -> Result<Database, SqlError> {
+fn load(arguments: &Arguments, client: Option<&Live>) -> Result<Database, SqlError> {
     let all = client.map_or(recorded::TABLES, |_| live::TABLES);
     let read = arguments
         .query
@@ -110,11 +111,18 @@ fn load(arguments: &Arguments, client: Option<&HttpClient>) -> Result<Database, 
     Ok(database)
 }
 
-impl AdminApi for HttpClient {
+/// A broker, and the exit code that its latest responses call for if the command fails.
+struct Live(HttpClient, Cell<u8>);
+
+impl AdminApi for Live {
     fn get(&self, paths: &[String]) -> Result<Vec<Response>, String> {
-        let responses = self
-            .get_all(paths)
-            .map_err(|error: HttpError| error.to_string())?;
+        let responses = self.0.get_all(paths).map_err(|error| {
+            self.1.set(error.exit_code());
+            error.to_string()
+        })?;
+        let status = responses.iter().map(|it| it.0).find(|it| *it >= 400);
+        self.1
+            .set(status.map_or(exit::FAILED, |it| exit::of_status(it, "")));
         let responses = responses.into_iter().map(|(status, headers, body)| {
             let headers = headers.iter().map(|(name, value)| {
                 let latin1 = value.as_bytes().iter().copied().map(char::from);

@@ -1,7 +1,8 @@
 //! Input of `hulse produce`: messages from the command line, or lines streamed from stdin.
 
-use crate::ProduceArguments;
+use super::Arguments;
 use bytes::Bytes;
+use hulse_text_file::Reader;
 use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -21,8 +22,13 @@ pub struct InputMessage {
     pub permit: OwnedSemaphorePermit,
 }
 
-/// Reads messages on a separate thread. An error ends the stream.
-pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Result<InputMessage>> {
+/// Reads messages on a separate thread. An error ends the stream. `takes_blank` says whether the
+/// schema has values that a blank line stands for.
+pub fn messages(
+    arguments: &Arguments,
+    takes_blank: bool,
+    size_max: u32,
+) -> Receiver<io::Result<InputMessage>> {
     let (sender, receiver) = channel(READ_AHEAD_MAX);
     let input_sender = InputSender {
         memory: Arc::new(Semaphore::new(PENDING_BYTES_MAX as usize)),
@@ -30,10 +36,23 @@ pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Res
         sender,
     };
     let (given, times) = (arguments.messages.clone(), arguments.times);
+    let is_text = arguments.encode || arguments.from_json;
+    let is_structured = arguments.from_json || arguments.key_separator.is_some();
+    let keeps_blank = takes_blank && !is_structured;
     std::thread::spawn(move || {
         if given.is_empty() {
-            let mut input = stdin().lock();
+            let mut input = if is_text {
+                Reader::of_text
+            } else {
+                Reader::of_bytes
+            }(stdin());
             let lines = (1..).map_while(|number| line(&mut input, number, size_max).transpose());
+            let lines: Box<dyn Iterator<Item = _>> = match is_text {
+                true => Box::new(text_lines(lines, keeps_blank)),
+                false => Box::new(
+                    lines.filter(|it| keeps_blank || !it.as_ref().is_ok_and(Bytes::is_empty)),
+                ),
+            };
             // Repeating the whole input would require keeping it in memory.
             input_sender.send_all(lines.flat_map(|line| {
                 let (line, error) =
@@ -46,6 +65,31 @@ pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Res
         }
     });
     receiver
+}
+
+/// The lines of a text file, without what editors add. Blank lines at its end are no messages.
+fn text_lines(
+    lines: impl Iterator<Item = io::Result<Bytes>>,
+    keeps_blank: bool,
+) -> impl Iterator<Item = io::Result<Bytes>> {
+    let mut blank = Vec::new();
+    (1..).zip(lines).flat_map(move |(number, line)| {
+        let text = line.and_then(|it| {
+            String::from_utf8(it.into()).map_err(|_| hulse_text_file::not_utf8(number))
+        });
+        let text = match text {
+            Ok(text) => hulse_text_file::clean(&text),
+            Err(error) => return vec![Err(error)],
+        };
+        let mut ready = Vec::new();
+        for line in text.split('\n').map(|it| Bytes::from(it.to_owned())) {
+            match line.trim_ascii().is_empty() {
+                true => blank.extend(keeps_blank.then_some(line)),
+                false => ready.extend(blank.drain(..).chain([line]).map(Ok)),
+            }
+        }
+        ready
+    })
 }
 
 struct InputSender {

@@ -13,6 +13,7 @@ mod entries;
 mod floods;
 mod frames;
 mod idle_connections;
+mod limits;
 mod resources;
 mod stalled_consumers;
 mod states;

@@ -32,7 +32,11 @@ impl Peer {
     }
 
     fn open(address: &str) -> Peer {
-        let socket = TcpStream::connect(address).unwrap();
+        Peer::of(TcpStream::connect(address).unwrap())
+    }
+
+    /// Takes over an open connection.
+    pub fn of(socket: TcpStream) -> Peer {
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Peer {

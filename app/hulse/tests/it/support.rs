@@ -125,6 +125,20 @@ impl Broker {
         (self.child.wait().unwrap().code(), rest)
     }
 
+    /// The command of these words, for this broker.
+    #[allow(dead_code, reason = "shared with another test suite")]
+    pub fn command(&self, line: &str) -> Command {
+        let mut command = hulse(&Vec::from_iter(line.split(' ')));
+        command.env("HULSE_URL", format!("http://{}", self.web));
+        command
+    }
+
+    /// The output of such a command, which must succeed.
+    #[allow(dead_code, reason = "shared with another test suite")]
+    pub fn run(&self, line: &str) -> String {
+        text(run(&mut self.command(line)))
+    }
+
     /// Publishes these messages, one after another.
     pub fn produce(&self, topic: &str, messages: &[&str]) -> String {
         let mut command = hulse(&["produce", topic, "--url", &self.url]);
@@ -202,6 +216,15 @@ pub fn send_signal(name: &str, pid: u32) {
 pub fn run(command: &mut Command) -> Output {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     wait_for_exit(command.spawn().unwrap())
+}
+
+/// Like `run`, with this on its stdin.
+#[allow(dead_code, reason = "shared with another test suite")]
+pub fn run_with_input(command: &mut Command, input: &[u8]) -> Output {
+    let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input).unwrap();
+    wait_for_exit(child)
 }
 
 /// Waits for a process to exit. Panics on timeout.

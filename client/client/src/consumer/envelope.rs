@@ -279,6 +279,11 @@ impl Envelope {
         self.delivery.settle(self.answer().into());
     }
 
+    pub fn nack_at_once(&self) {
+        self.delivery.redeliver(Duration::ZERO);
+        self.delivery.settle(self.answer().into());
+    }
+
     /// Hands its answer over to a copy that shares no memory with other messages. `None` if it has one.
     pub(super) fn detach(&self) -> Option<Envelope> {
         self.answer().then(|| {

@@ -5,7 +5,7 @@ use super::http::Http;
 use super::http_lookup::HttpLookup;
 use super::outbound::Outbound;
 use super::transport::{open, unreachable};
-use crate::gateway::Io;
+use crate::gateway::{Dialed, Io};
 use crate::producer::Reservation;
 use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
@@ -48,6 +48,7 @@ enum Socket {
     Connecting(BoxFuture<'static, Result<(Socket, Option<AuthData>)>>),
     Open(Box<dyn Io>),
     Http(HttpLookup),
+    Forbidden(String),
 }
 
 pub(super) enum LinkEvent {
@@ -56,6 +57,8 @@ pub(super) enum LinkEvent {
     Credentials(AuthData),
     /// A response from the REST API.
     Input(Box<ClientInput>),
+    /// The dialer has refused the address.
+    Forbidden(Error),
     /// Bytes arrived; see `Link::next_input`.
     Read,
 }
@@ -74,11 +77,16 @@ impl Link {
                 return Ok((Socket::Http(lookup), None));
             }
             let auth_data = credentials.auth_data().await?;
-            let stream = match dialer {
+            let dialed = match dialer {
                 Some(dialer) => {
                     (dialer.dial(&target).await).map_err(|it| unreachable(&target, it))?
                 }
-                None => Box::new(open(&target, tls.as_ref()).await?),
+                None => Dialed::Address(target),
+            };
+            let stream = match dialed {
+                Dialed::Stream(stream) => stream,
+                Dialed::Address(address) => Box::new(open(&address, tls.as_ref()).await?),
+                Dialed::Forbidden(reason) => return Ok((Socket::Forbidden(reason), None)),
             };
             Ok((Socket::Open(stream), auth_data))
         };
@@ -86,7 +94,11 @@ impl Link {
             address: address.to_owned(),
             socket: Socket::Connecting(Box::pin(connecting)),
             inbound: BytesMut::new(),
-            read_bytes: (settings.dialer.as_ref()).map_or(READ_BYTES, |_| GATEWAY_READ_BYTES),
+            read_bytes: if settings.is_gateway {
+                GATEWAY_READ_BYTES
+            } else {
+                READ_BYTES
+            },
             outbound: Outbound::default(),
             missing_bytes: 0,
             credentials: None,
@@ -133,7 +145,14 @@ impl Link {
             Socket::Connecting(connecting) => {
                 let (socket, auth_data) = ready!(connecting.as_mut().poll(cx))?;
                 self.socket = socket;
+                if matches!(self.socket, Socket::Forbidden(_)) {
+                    return self.poll_event(cx);
+                }
                 return Poll::Ready(Ok(LinkEvent::Connected(auth_data)));
+            }
+            Socket::Forbidden(reason) => {
+                let error = Error::new(ErrorKind::Unreachable, reason.clone());
+                return Poll::Ready(Ok(LinkEvent::Forbidden(error)));
             }
             Socket::Http(lookup) => {
                 let (command, payload) = (ready!(lookup.poll_response(cx))?.into(), None);

@@ -1,17 +1,13 @@
 //! The HTTP client for requests to other brokers.
 
 use super::keyed_limiter::KeyedLimiter;
-use axum::body::{Body, Bytes, to_bytes};
-use axum::http::Request;
+use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
 use hulse_credentials::Credentials;
+use hulse_http::reqwest::{self, Client};
+use hulse_http::root_cause;
 use hulse_tls::Connector;
 use hulse_tls::rustls::ClientConfig;
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -31,14 +27,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
-
 pub struct BrokerClient {
     tls: Connector,
     /// The broker's own, so a request must have been authorized before it is sent.
     credentials: Credentials,
     /// With the TLS configuration that it was built from.
-    client: Mutex<(Arc<ClientConfig>, HttpClient)>,
+    client: Mutex<Option<(Arc<ClientConfig>, Client)>>,
     /// By lane.
     limiters: [KeyedLimiter; 3],
 }
@@ -63,23 +57,10 @@ pub enum SendError {
     Failed(String),
 }
 
-fn http_client(tls: Arc<ClientConfig>) -> (Arc<ClientConfig>, HttpClient) {
-    let mut connector = HttpConnector::new();
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    connector.set_nodelay(true);
-    connector.enforce_http(false);
-    let client = Client::builder(TokioExecutor::new())
-        .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_BROKER_MAX)
-        .build(HttpsConnector::from((connector, Arc::clone(&tls))));
-    (tls, client)
-}
-
 impl BrokerClient {
     pub fn new(tls: Connector, credentials: Credentials) -> BrokerClient {
         BrokerClient {
-            client: Mutex::new(http_client(tls.config())),
+            client: Mutex::default(),
             tls,
             credentials,
             limiters: [
@@ -92,13 +73,19 @@ impl BrokerClient {
     }
 
     /// The client for the current certificates.
-    fn client(&self) -> HttpClient {
+    fn client(&self) -> reqwest::Result<Client> {
         let config = self.tls.config();
-        let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if !Arc::ptr_eq(&client.0, &config) {
-            *client = http_client(config);
+        let mut known = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, client)) = known.as_ref().filter(|(it, _)| Arc::ptr_eq(it, &config)) {
+            return Ok(client.clone());
         }
-        client.1.clone()
+        let client = hulse_http::builder(&config)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_BROKER_MAX)
+            .build()?;
+        *known = Some((config, client.clone()));
+        Ok(client)
     }
 
     /// Posts JSON and returns the body of a successful response. The caller sets the time limit.
@@ -112,39 +99,34 @@ impl BrokerClient {
         let headers = self.credentials.http_headers().await;
         let headers =
             headers.map_err(|error| SendError::Failed(format!("cannot call {url}: {error}")))?;
-        let request = Request::post(format!("{url}{path}"));
-        let request = headers
-            .into_iter()
-            .fold(request, |request, (name, value)| {
-                request.header(name, value)
-            })
-            .header(CONTENT_TYPE, "application/json")
-            .body(Body::from(json))
-            .map_err(|error| SendError::Failed(format!("invalid broker URL {url}: {error}")))?;
+        let failed = |error: reqwest::Error| {
+            let cause = root_cause(&error);
+            match () {
+                () if error.is_builder() => {
+                    SendError::Failed(format!("invalid broker URL {url}: {cause}"))
+                }
+                () if error.is_connect() => {
+                    SendError::NotSent(format!("cannot connect to {url}: {cause}"))
+                }
+                () => SendError::NoResponse(format!("no response from {url}: {cause}")),
+            }
+        };
+        let mut request = self.client().map_err(failed)?.post(format!("{url}{path}"));
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
+        let request = request.header(CONTENT_TYPE, "application/json").body(json);
         let _permit = self.limiters[lane as usize].acquire(url).await;
-        let response =
-            self.client()
-                .request(request)
-                .await
-                .map_err(|error| match error.is_connect() {
-                    true => SendError::NotSent({
-                        let cause = error.source().map(|cause| format!(": {cause}"));
-                        format!("cannot connect to {url}{}", cause.unwrap_or_default())
-                    }),
-                    false => SendError::NoResponse(format!("no response from {url}: {error}")),
-                })?;
-        let (head, body) = response.into_parts();
-        let body = to_bytes(Body::new(body), RESPONSE_BYTES_MAX)
-            .await
-            .map_err(|error| {
-                SendError::NoResponse(format!("cannot read the response of {url}: {error}"))
-            })?;
-        if !head.status.is_success() {
-            let (status, body) = (head.status, String::from_utf8_lossy(&body));
+        let mut response = request.send().await.map_err(failed)?;
+        let body = hulse_http::body(&mut response, RESPONSE_BYTES_MAX).await;
+        let too_large = || SendError::NoResponse(format!("the response of {url} is too large"));
+        let body = body.map_err(failed)?.ok_or_else(too_large)?;
+        if !response.status().is_success() {
+            let (status, body) = (response.status(), String::from_utf8_lossy(&body));
             return Err(SendError::Failed(format!(
                 "{url} answered {status}: {body}"
             )));
         }
-        Ok(body)
+        Ok(body.into())
     }
 }

@@ -15,7 +15,7 @@ use hulse_broker::handle::{
     Assign, BrokerAddress, ClusterError, ClusterHandle, Route, Target, Urls,
 };
 use hulse_events::{BrokerError, ErrorCode};
-use hulse_model::{Bundle, NamespaceName};
+use hulse_model::{Backoff, Bundle, NamespaceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,8 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 /// How long an overview waits for each broker.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(10);
-const RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 
 /// Redirects per attempt: to the leader, to its choice, and to a broker that was faster.
 const REDIRECTS_MAX: u32 = 3;
@@ -332,7 +331,7 @@ async fn retry<F: Future<Output = Answer>>(
     is_idempotent: bool,
     attempt: impl Fn() -> F,
 ) -> Result<Answer, BrokerError> {
-    let (deadline, mut delay) = (Instant::now() + TIMEOUT, RETRY_DELAY_MIN);
+    let (deadline, mut failures) = (Instant::now() + TIMEOUT, 0);
     loop {
         let timed_out = |_| not_ready("the topic's broker did not respond in time; try again");
         let error = match timeout_at(deadline, attempt()).await.map_err(timed_out)? {
@@ -344,12 +343,11 @@ async fn retry<F: Future<Output = Answer>>(
             Answer::Failed(error) => return Err(error),
             answer => return Ok(answer),
         };
-        let next = Instant::now() + delay;
+        let next = Instant::now() + BACKOFF.fail(&mut failures);
         if next >= deadline {
             return Err(error);
         }
         sleep_until(next).await;
-        delay = (delay * 2).min(RETRY_DELAY_MAX);
     }
 }
 

@@ -113,6 +113,10 @@ impl Bodies {
         let parsed_bytes = match head.uri.path() {
             // Only a superuser's is parsed, and not into a tree.
             crate::facade::FORWARDED_PATH => 0,
+            // REST produce builds no tree either, and has limits of its own.
+            path if path.starts_with("/topics/") => {
+                json::parsed_bytes(&body).min(PARSED_BODY_BYTES_MAX)
+            }
             _ => json::parsed_bytes(&body),
         };
         if parsed_bytes > PARSED_BODY_BYTES_MAX {

@@ -97,6 +97,17 @@ extractor!(PersistentTopic, |parts, _| {
     Ok(PersistentTopic(topic))
 });
 
+/// Refuses a partition's name on a route of partitioned topics.
+pub fn refuse_partition(topic: &TopicName) -> ApiResult<()> {
+    match topic.partition() {
+        Some(_) => Err(ApiError::new(
+            412,
+            "Partitioned Topic Name should not contain '-partition-'",
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Refuses a non-persistent topic. Pulsar's status and reason differ from route to route.
 pub fn require_persistent(topic: &TopicName, status: u16, reason: &str) -> ApiResult<()> {
     match topic.domain() {

@@ -35,6 +35,10 @@ pub fn is_declined(headers: &HeaderMap) -> bool {
 pub struct OverTls(bool);
 
 impl OverTls {
+    pub fn is_true(self) -> bool {
+        self.0
+    }
+
     pub fn of(extensions: &Extensions) -> OverTls {
         let connection = extensions.get::<ConnectInfo<ActiveRequests>>();
         OverTls(connection.is_some_and(|connection| connection.is_tls()))

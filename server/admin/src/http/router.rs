@@ -87,7 +87,7 @@ async fn check_and_handle(
         .authorize(principal, route.permission, &target)?;
     let authoritative = redirect::is_authoritative(request.uri());
     let runs_on = match route.runs_on {
-        RunsOn::Forwardable if redirect::is_declined(request.headers()) => RunsOn::ServingCluster,
+        RunsOn::TopicOwner if redirect::is_declined(request.headers()) => RunsOn::ServingCluster,
         declared => declared,
     };
     let owner = owner(&api, runs_on, &target, authoritative).await?;
@@ -131,7 +131,7 @@ async fn owner(
     let unit = match runs_on {
         RunsOn::AnyBroker => return Ok(Owner::Local),
         RunsOn::ServingCluster => target.topic().map(ServiceUnit::ClusterOf),
-        RunsOn::TopicOwner | RunsOn::Forwardable => target.topic().map(ServiceUnit::Topic),
+        RunsOn::TopicOwner => target.topic().map(ServiceUnit::Topic),
         RunsOn::BundleOwner => {
             let bundle = target.namespace().zip(target.bundle());
             bundle.map(|(namespace, range)| ServiceUnit::Bundle(namespace, range))

@@ -5,9 +5,10 @@ use super::connections::{ActiveRequests, HttpListener};
 use super::request_log::{RequestLog, log_request};
 use crate::facade::BrokerFacade;
 use axum::Router;
-use axum::extract::Request;
-use axum::http::Uri;
-use axum::middleware::{from_fn_with_state, map_request};
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::{Next, from_fn_with_state, map_request};
+use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use hulse_broker::handle::{BrokerStage, Port};
 use tokio::sync::watch;
@@ -24,7 +25,11 @@ pub async fn serve(
         .fallback_service(router)
         .layer(map_request(trim_path))
         .layer(from_fn_with_state(broker.clone(), authenticate))
-        .layer(from_fn_with_state(RequestLog::new(broker), log_request))
+        .layer(from_fn_with_state(
+            RequestLog::new(broker.clone()),
+            log_request,
+        ))
+        .layer(from_fn_with_state(broker, describe))
         .into_make_service_with_connect_info::<ActiveRequests>();
     let served = axum::serve(HttpListener::new(ports, authenticates), service)
         .with_graceful_shutdown(async move {
@@ -35,6 +40,14 @@ pub async fn serve(
         tracing::error!(
             "HTTP server stopped: {error}. The binary protocol listener is still running"
         );
+    }
+}
+
+/// Answers `OPTIONS /` as the binary ports do, to anybody.
+async fn describe(State(broker): State<BrokerFacade>, request: Request, next: Next) -> Response {
+    match request.method() == Method::OPTIONS && request.uri().path() == "/" {
+        true => (StatusCode::NO_CONTENT, broker.description()).into_response(),
+        false => next.run(request).await,
     }
 }
 

@@ -7,11 +7,11 @@ use crate::http::error::ApiResult;
 use crate::metrics::{lag, process};
 use hulse_broker::handle::get;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
-use hulse_model::{TopicName, WallTime};
+use hulse_model::{SessionId, TopicName, WallTime};
 use hulse_resources::{is_coordinator, is_system_topic};
 use hulse_shard::TopicStatsEntry;
 use hulse_topic::{SubscriptionStats, TopicStats};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hash};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -66,12 +66,13 @@ pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<O
         broker,
         selection,
         counters: HashMap::new(),
+        counted: HashSet::new(),
         pass: Pass::First,
         overview: Overview::default(),
     };
     let (started, process_before) = (Instant::now(), process::read_fields().await);
     sampler.read(&loaded).await?;
-    sampler.overview = Overview::default();
+    (sampler.overview, sampler.counted) = Default::default();
 
     sampler.pass = Pass::Unloaded;
     for mut topics in broker.known_topics().await?.into_values() {
@@ -172,6 +173,8 @@ struct Sampler<'a> {
     selection: &'a Selection,
     /// Of the first pass, by a hash of what they belong to.
     counters: HashMap<u64, [u64; 4]>,
+    /// The hashes of the clients that have been counted.
+    counted: HashSet<u64>,
     pass: Pass,
     overview: Overview,
 }
@@ -208,6 +211,19 @@ impl Sampler<'_> {
         [0.0; 4]
     }
 
+    /// For the clients of one partition, given by their connections: 1 for each that no other partition
+    /// in the same `scope` has had, else 0. So a client counts once, however many partitions it uses.
+    fn count(&mut self, scope: impl Hash, sessions: impl Iterator<Item = SessionId>) -> Vec<u64> {
+        let mut on_session = HashMap::<SessionId, u64>::new();
+        let count = |session| {
+            let ordinal = on_session.entry(session).or_default();
+            *ordinal += 1;
+            let client = self.counted.hasher().hash_one((&scope, session, *ordinal));
+            u64::from(self.counted.insert(client))
+        };
+        sessions.map(count).collect()
+    }
+
     /// `counters` are messages and bytes in, and messages and bytes out.
     fn traffic(&mut self, owner: impl Hash, counters: [u64; 4]) -> Figures {
         let [rate_in, throughput_in, rate_out, throughput_out] = self.rates(owner, counters);
@@ -229,7 +245,13 @@ impl Sampler<'_> {
         ];
         let mut figures = Figures {
             storage_bytes: stats.bytes_stored,
-            producers: stats.client_producers().count() as u64,
+            producers: (self
+                .count(
+                    (topic.base(), "topic"),
+                    stats.client_producers().map(|it| it.session),
+                )
+                .iter())
+            .sum(),
             ..self.traffic(topic, counters)
         };
         for subscription in stats.client_subscriptions() {
@@ -281,6 +303,10 @@ impl Sampler<'_> {
             self.rates((topic, &subscription.name), counters);
         let selection = self.selection;
         let oldest = lag::oldest_millis(&subscription.lag);
+        let (scope, sessions) = (
+            (topic.base(), "subscription", &subscription.name),
+            subscription.consumers.iter().map(|it| it.session),
+        );
         let figures = Figures {
             rate_in,
             rate_out,
@@ -288,7 +314,7 @@ impl Sampler<'_> {
             ack_rate,
             lag: subscription.lag.messages(),
             oldest_age_millis: oldest.map(|it| now.0.saturating_sub(it)),
-            consumers: subscription.consumers.len() as u64,
+            consumers: self.count(scope, sessions).iter().sum(),
             stalled: is_stalled(subscription, now, selection.stalled_after_seconds),
             ..Figures::default()
         };
@@ -305,13 +331,24 @@ impl Sampler<'_> {
     }
 
     fn add_clients(&mut self, topic: &TopicName, stats: &TopicStats) {
-        for it in &stats.producers {
+        let counts = self.count(
+            (topic.base(), "connection"),
+            stats.producers.iter().map(|it| it.session),
+        );
+        for (it, producers) in stats.producers.iter().zip(counts) {
             let counters = [it.messages_in, it.bytes_in, 0, 0];
             let figures = Figures {
                 producers: 1,
                 ..self.traffic((topic, "producer", it.session, it.producer_id), counters)
             };
-            self.add_connection(&it.address, &it.client_version, figures);
+            self.add_connection(
+                &it.address,
+                &it.client_version,
+                Figures {
+                    producers,
+                    ..figures
+                },
+            );
             let key = Key {
                 address: it.address.clone(),
                 client: it.client_version.clone(),
@@ -321,13 +358,22 @@ impl Sampler<'_> {
                 self.overview.producers.push(key, figures);
             }
         }
-        for it in stats.client_subscriptions().flat_map(|it| &it.consumers) {
-            let counters = [0, 0, it.messages_out, it.bytes_out];
-            let figures = Figures {
-                consumers: 1,
-                ..self.traffic((topic, "consumer", it.session, it.consumer_id), counters)
-            };
-            self.add_connection(&it.address, &it.client_version, figures);
+        for subscription in stats.client_subscriptions() {
+            let (scope, all) = (
+                (topic.base(), "connection", &subscription.name),
+                &subscription.consumers,
+            );
+            for (it, consumers) in all
+                .iter()
+                .zip(self.count(scope, all.iter().map(|it| it.session)))
+            {
+                let counters = [0, 0, it.messages_out, it.bytes_out];
+                let figures = Figures {
+                    consumers,
+                    ..self.traffic((topic, "consumer", it.session, it.consumer_id), counters)
+                };
+                self.add_connection(&it.address, &it.client_version, figures);
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Rows that add up by their names, of which only the first are kept.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Rows with a count of all, including those that were left out.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -131,7 +132,18 @@ impl Table {
         self.rows.push(Row { key, figures });
     }
 
-    pub(super) fn append(&mut self, other: Table) {
+    /// Adds another broker's rows. The clients of a partitioned topic are on each of its brokers, so a
+    /// row has the most that one of them counts.
+    pub(super) fn append(&mut self, mut other: Table) {
+        let mut known = BTreeMap::<&Key, Figures>::new();
+        for row in &self.rows {
+            known.entry(&row.key).or_default().add(&row.figures);
+        }
+        for Row { key, figures } in &mut other.rows {
+            let known = known.get(key).copied().unwrap_or_default();
+            figures.producers = figures.producers.saturating_sub(known.producers);
+            figures.consumers = figures.consumers.saturating_sub(known.consumers);
+        }
         self.count += other.count;
         self.rows.extend(other.rows);
     }

@@ -7,6 +7,7 @@ use crate::http::error::ApiResult;
 use hulse_broker::BrokerSettings;
 use hulse_events::CompatibilityStrategy;
 use hulse_model::TopicName;
+use hulse_resources::policy_table::Unset;
 use hulse_resources::{enforced, is_system_topic, offload_policy};
 use serde_json::{Value, json};
 
@@ -107,14 +108,10 @@ pub async fn applied_policy(
     let inherited = topic_wide.read(&broker.namespace_policies(topic.namespace()).await?);
     // At namespace level these values mean unset.
     let inherited = inherited.filter(|value| *value != json!([]) && *value != "UNDEFINED");
-    let unset: Value = serde_json::from_str(policy.unset).unwrap_or_default();
-    let inherited = inherited.filter(|value| *value != unset);
+    let inherited = inherited.filter(|value| policy.unset != Unset::False || *value != false);
     let default = || match policy.field {
         QUOTAS => Value::from_iter(QUOTA_TYPES.map(|kind| (kind, default_backlog_quota(settings)))),
-        "persistence" if settings.ledgers.is_clustered => {
-            resolve_config(settings, &Policy::cluster_persistence())
-        }
-        _ => resolve_config(settings, &policy.broker),
+        _ => of_broker(settings, policy),
     };
     let applied = own(&topic_wide).or(inherited).unwrap_or_else(default);
     Ok(Some(applied).filter(|applied| !applied.is_null()))
@@ -125,15 +122,18 @@ pub fn default_backlog_quota(settings: &BrokerSettings) -> Value {
     let quota = &settings.backlog_quota;
     let bytes = quota.size_quota().limit;
     let bytes = bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
-    let policy = resolve_config(settings, &json!("backlogQuotaDefaultRetentionPolicy"));
-    quota_json(bytes, quota.seconds, policy.as_str().unwrap_or_default())
+    let policy = setting(settings, "backlogQuotaDefaultRetentionPolicy");
+    quota_json(bytes, quota.seconds, &policy.unwrap_or_default())
 }
 
-fn resolve_config(settings: &BrokerSettings, template: &Value) -> Value {
-    Policy::resolve_settings(template, &|key| {
-        let found = settings.configuration.iter().find(|(name, _)| name == key);
-        found.map(|(_, value)| value.clone())
-    })
+/// A policy's value on the broker's level. Null if `?applied=true` does not apply to it.
+pub fn of_broker(settings: &BrokerSettings, policy: &Policy) -> Value {
+    policy.of_broker(settings.ledgers.is_clustered, &|key| setting(settings, key))
+}
+
+fn setting(settings: &BrokerSettings, key: &str) -> Option<String> {
+    let found = settings.configuration.iter().find(|(name, _)| name == key);
+    found.map(|(_, value)| value.clone())
 }
 
 /// The value of a policy that applies to a topic, or null.

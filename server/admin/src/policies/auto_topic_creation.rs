@@ -2,6 +2,7 @@
 
 use super::table::coerce;
 use crate::http::error::{ApiError, ApiResult};
+use hulse_resources::policy_table::Shape;
 use serde_json::{Value, json};
 
 /// Validates and normalizes the policy using Pulsar's rules and error messages. `max` is the
@@ -13,13 +14,13 @@ pub fn normalize(mut value: Value, max: u32) -> ApiResult<Value> {
             "invalid autoTopicCreation policy: {value}"
         )));
     }
-    for (field, template) in [
-        ("allowAutoTopicCreation", json!(false)),
-        ("topicType", json!("")),
-        ("defaultNumPartitions", json!(0)),
+    for (field, shape) in [
+        ("allowAutoTopicCreation", Shape::Switch),
+        ("topicType", Shape::Text),
+        ("defaultNumPartitions", Shape::Long(0)),
     ] {
         if let Some(given) = value.get_mut(field).filter(|given| !given.is_null()) {
-            *given = coerce(&template, given.take()).map_err(bad_request)?;
+            *given = coerce(field, shape, given.take()).map_err(bad_request)?;
         }
     }
     if let Some(fields) = value.as_object_mut() {

@@ -5,8 +5,10 @@ mod fields;
 
 pub use fields::{Unit, short_name};
 
-use super::Policy;
+pub use hulse_resources::policy_table::Encoding;
+
 use axum::http::Method;
+use hulse_resources::policy_table::{POLICIES, Policy, Source, Unset};
 use serde_json::{Value, json};
 
 const QUOTA_ACTIONS: &str = "producer_request_hold|producer_exception|consumer_backlog_eviction";
@@ -34,26 +36,10 @@ pub struct Entry {
     quota: Option<&'static [&'static str; 4]>,
 }
 
-/// How a request carries a policy's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Encoding {
-    /// As the body.
-    Json,
-    /// As the body, without quotes.
-    Text,
-    /// As a parameter with the name of the route.
-    Query,
-    /// As the last segment.
-    Path,
-    /// Setting it means true, and deleting it false.
-    Flag,
-}
-
 impl Entry {
     /// Every policy.
     pub fn all() -> impl Iterator<Item = Entry> {
-        Policy::all().flat_map(|policy| {
+        POLICIES.iter().flat_map(|policy| {
             let quotas = match policy.field {
                 "backlog_quota_map" => QUOTAS.iter().map(Some).collect(),
                 _ => vec![None],
@@ -66,7 +52,7 @@ impl Entry {
     pub fn find(text: &str) -> Option<Entry> {
         let plain = |name: &str| name.replace(['-', '_'], "").to_lowercase();
         Entry::all().find(|it| {
-            let names = [&it.name(), it.policy.namespace_path, it.policy.topic_path];
+            let names = [&it.name(), it.policy.path(false), it.policy.path(true)];
             (names.iter()).any(|name| !name.is_empty() && plain(name) == plain(text))
         })
     }
@@ -76,7 +62,7 @@ impl Entry {
         if let Some([_, name, ..]) = self.quota {
             return (*name).to_owned();
         }
-        let route = self.read_route(false).unwrap_or(self.policy.topic_path);
+        let route = self.read_route(false).unwrap_or(self.policy.path(true));
         let (mut name, mut is_in_word) = (String::new(), false);
         for letter in route.chars() {
             name.extend((is_in_word && letter.is_uppercase()).then_some('-'));
@@ -101,19 +87,11 @@ impl Entry {
         self.read_route(true).is_some()
     }
 
-    /// The shape of the value. The table has none where the broker has code of its own.
+    /// The shape of the value.
     pub fn template(self) -> Value {
-        match (self.quota, self.policy.field) {
-            (Some([.., limit, _]), _) => json!({*limit: 0, "policy": QUOTA_ACTIONS}),
-            (_, "autoTopicCreationOverride") => json!({
-                "allowAutoTopicCreation": false,
-                "topicType": "non-partitioned|partitioned",
-                "defaultNumPartitions": 0,
-            }),
-            (_, "offload_policies") => json!({}),
-            (_, "resource_group_name") => json!(""),
-            _ if self.policy.template().is_null() => json!(0),
-            _ => self.policy.template().clone(),
+        match self.quota {
+            Some([.., limit, _]) => json!({*limit: 0, "policy": QUOTA_ACTIONS}),
+            None => self.policy.shape.template(),
         }
     }
 
@@ -131,11 +109,7 @@ impl Entry {
 
     /// The last segment of the route that reads it, if the level has the policy.
     pub fn read_route(self, is_topic: bool) -> Option<&'static str> {
-        let route = match is_topic {
-            true => self.policy.topic_path,
-            false => self.policy.namespace_path,
-        };
-        Some(route).filter(|route| !route.is_empty())
+        Some(self.policy.route(is_topic)?.path)
     }
 
     /// What follows the path of the namespace or topic.
@@ -155,7 +129,7 @@ impl Entry {
 
     /// The method that sets it.
     pub fn method(self, is_topic: bool) -> Method {
-        match self.methods(is_topic).contains(&Method::PUT) {
+        match self.methods(is_topic).contains(&"PUT") {
             true => Method::PUT,
             false => Method::POST,
         }
@@ -163,13 +137,7 @@ impl Entry {
 
     /// How that request carries the value.
     pub fn encoding(self, is_topic: bool) -> Encoding {
-        match self.read_route(is_topic) {
-            Some("messageTTL" | "subscriptionExpirationTime") if is_topic => Encoding::Query,
-            Some("dispatcherPauseOnAckStatePersistent") => Encoding::Flag,
-            Some("resourcegroup") => Encoding::Path,
-            Some("antiAffinity") => Encoding::Text,
-            _ => Encoding::Json,
-        }
+        (self.policy.route(is_topic)).map_or(Encoding::Json, |it| it.encoding)
     }
 
     /// The route to delete, or the route and the default to set where Pulsar has no deletion.
@@ -178,7 +146,7 @@ impl Entry {
     /// The level does not have the policy, or always has a value.
     pub fn removal(self, is_topic: bool) -> Result<(String, Option<Value>), String> {
         let route = self.write_route(is_topic)?;
-        if self.methods(is_topic).contains(&Method::DELETE) {
+        if self.methods(is_topic).contains(&"DELETE") {
             return Ok((route, None));
         }
         match self.policy.field {
@@ -206,7 +174,7 @@ impl Entry {
 
     fn unset_values(self, is_topic: bool) -> [Value; 6] {
         let initial = match is_topic {
-            true => json!((self.policy.unset == "false").then_some(false)),
+            true => json!((self.policy.unset == Unset::False).then_some(false)),
             false => self.initial(),
         };
         let undefined = json!("UNDEFINED");
@@ -230,15 +198,18 @@ impl Entry {
                     .map(Value::to_string)
             })
         };
-        let template = match self.quota {
-            Some([.., limit, key]) => {
-                json!({*limit: key, "policy": "backlogQuotaDefaultRetentionPolicy"})
-            }
-            None if self.policy.field == "persistence" => Policy::cluster_persistence(),
-            None if self.policy.broker.is_null() => return self.initial(),
-            None => self.policy.broker.clone(),
+        let stores = ["metadataStoreUrl", "zookeeperServers"].map(setting);
+        let is_clustered = stores.iter().flatten().any(|it| !it.is_empty());
+        let Some([.., limit, key]) = self.quota else {
+            let value = self.policy.of_broker(is_clustered, &setting);
+            return if value.is_null() {
+                self.initial()
+            } else {
+                value
+            };
         };
-        Policy::resolve_settings(&template, &setting)
+        let read = |key| Source::Key(key).resolve(is_clustered, &setting);
+        json!({*limit: read(key), "policy": read("backlogQuotaDefaultRetentionPolicy")})
     }
 
     /// Everything above, for the console.
@@ -283,22 +254,10 @@ impl Entry {
 
     /// What a new namespace has, for the policies that are never absent.
     fn initial(self) -> Value {
-        match self.policy.field {
-            "allowed_clusters" => json!([]),
-            "encryption_required" | "schema_validation_enforced" => json!(false),
-            "is_allow_auto_update_schema" => json!(true),
-            "max_topics_per_namespace" => json!(0),
-            "offload_threshold" | "offload_threshold_in_seconds" => json!(-1),
-            "schema_compatibility_strategy" => json!("UNDEFINED"),
-            "subscription_auth_mode" => json!("None"),
-            _ => Value::Null,
-        }
+        serde_json::from_str(self.policy.initial).unwrap_or_default()
     }
 
-    fn methods(self, is_topic: bool) -> &'static [Method] {
-        match is_topic {
-            true => &self.policy.topic_writes,
-            false => &self.policy.namespace_writes,
-        }
+    fn methods(self, is_topic: bool) -> &'static [&'static str] {
+        self.policy.route(is_topic).map_or(&[], |it| it.writes)
     }
 }

@@ -2,9 +2,10 @@
 //! individual endpoints.
 
 use super::LEGACY_ALIAS;
+use super::Policy;
 use super::auto_topic_creation;
 use super::backlog_quota::normalize_quota;
-use super::table::Policy;
+use super::table::coerce_policy;
 use super::validation::check;
 use crate::http::error::{ApiError, ApiResult};
 use crate::http::json;
@@ -76,12 +77,10 @@ fn normalize_field(
 }
 
 fn normalize_value(policy: &Policy, value: Value) -> ApiResult<Value> {
-    let value = policy
-        .coerce(value)
-        .map_err(|reason| ApiError::new(400, reason))?;
+    let value = coerce_policy(policy, value).map_err(|reason| ApiError::new(400, reason))?;
     // Other negative values mean unset, which is how older brokers report them.
     if policy.field == "message_ttl_in_seconds"
-        && let Some(text) = policy.negative_error(&value, true)
+        && let Some(text) = super::table::negative_error(policy, &value, true)
     {
         return Err(ApiError::new(412, text));
     }

@@ -21,10 +21,11 @@ pub(super) fn is_configured(settings: &BrokerSettings) -> bool {
 /// The broker's settings as the fields of a policy. Tenants read them, so credentials and paths are
 /// left out, as is a URL with a password.
 pub(super) fn of_broker(settings: &BrokerSettings) -> Map<String, Value> {
-    if !is_configured(settings) {
+    let offload = &settings.ledgers.offload;
+    let has_threshold = offload.threshold_bytes >= 0 || offload.threshold_seconds >= 0;
+    if !is_configured(settings) && !has_threshold {
         return Map::new();
     }
-    let offload = &settings.ledgers.offload;
     let priority = match offload.reads_local_first {
         true => "BOOKKEEPER_FIRST",
         false => "TIERED_STORAGE_FIRST",

@@ -2,6 +2,7 @@
 
 use super::applied::{PolicyEntry, default_backlog_quota};
 use super::backlog_quota::{QUOTA_TYPES, QUOTAS, check_quota_type, normalize_quota};
+use super::table::{coerce_policy, is_scalar, negative_error};
 use super::{Policy, auto_topic_creation};
 use crate::facade::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
@@ -19,7 +20,7 @@ pub async fn validate_namespace_policy(
 ) -> ApiResult<Value> {
     if value.is_null() {
         // An empty body removes most policies that are objects, as in Pulsar.
-        return match policy.namespace_path {
+        return match policy.path(false) {
             "retention" => Err(ApiError::new(
                 400,
                 "retentionTimeInMinutes and retentionSizeInMB are required; use DELETE to remove the retention policy",
@@ -29,19 +30,17 @@ pub async fn validate_namespace_policy(
             "persistence" | "offloadPolicies" | "replication" => {
                 check(policy.field, &value).and(Ok(value))
             }
-            _ if policy.is_scalar() => check(policy.field, &value).and(Ok(value)),
+            _ if is_scalar(policy) => check(policy.field, &value).and(Ok(value)),
             _ => Ok(value),
         };
     }
-    let value = policy
-        .coerce(value)
-        .map_err(|reason| ApiError::new(400, reason))?;
-    if let Some(text) = policy.negative_error(&value, false) {
+    let value = coerce_policy(policy, value).map_err(|reason| ApiError::new(400, reason))?;
+    if let Some(text) = negative_error(policy, &value, false) {
         return Err(ApiError::new(412, text));
     }
     check_quorum_limits(broker, &value)?;
     check(policy.field, &value)?;
-    match policy.namespace_path {
+    match policy.path(false) {
         "allowedClusters" => check_tenant_allows(broker, namespace, &value)
             .await
             .and(Ok(value)),
@@ -69,10 +68,8 @@ pub async fn validate_topic_policy(
         return validate_topic_quota(broker, topic, entry, scope, value).await;
     }
     let policy = entry.policy;
-    let value = policy
-        .coerce(value)
-        .map_err(|reason| ApiError::new(400, reason))?;
-    if let Some(text) = policy.negative_error(&value, true) {
+    let value = coerce_policy(policy, value).map_err(|reason| ApiError::new(400, reason))?;
+    if let Some(text) = negative_error(policy, &value, true) {
         return Err(ApiError::new(412, text));
     }
     check_quorum_limits(broker, &value)?;
@@ -80,7 +77,7 @@ pub async fn validate_topic_policy(
     match entry.field {
         "max_message_size" => {
             let max = i64::from(broker.settings().message_size_max);
-            let text = policy.negative_error(&json!(-1), true).unwrap_or_default();
+            let text = negative_error(policy, &json!(-1), true).unwrap_or_default();
             if value.as_i64() > Some(max) {
                 return Err(ApiError::new(412, text));
             }

@@ -65,7 +65,10 @@ fn cluster(target: &Target) -> String {
 }
 
 async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
-    broker.metadata(ResourceRequest::Clusters).await.map(Json)
+    let mut names: Vec<String> = broker.metadata(ResourceRequest::Clusters).await?;
+    // Pulsar reserves this name, and older releases of it have stored such a cluster.
+    names.retain(|name| name != "global");
+    Ok(Json(names))
 }
 
 async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<ClusterData>> {

@@ -17,7 +17,7 @@ use std::time::Duration;
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/hulse/lag/{topic-domain}/{tenant}/{namespace}/{topic}")
-        .route(GET, "", OnTopic(TopicOp::GetStats), Forwardable, lag);
+        .route(GET, "", OnTopic(TopicOp::GetStats), TopicOwner, lag);
 }
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
 //! Namespace policies: retention, TTL, backlog quotas, rates and the other rows of
-//! `policies/policies.tsv`. Every policy is stored and returned; setting one that is not enforced
+//! the policy table. Every policy is stored and returned; setting one that is not enforced
 //! adds a warning to the response.
 
 use super::anti_affinity;
@@ -14,9 +14,9 @@ use serde_json::{Map, Value};
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     let mut routes = routes.under(NAMESPACE);
-    for policy in Policy::of_namespaces() {
-        let path = format!("/{}", policy.namespace_path);
-        let (read, write) = policy.permissions(false);
+    for (policy, route) in Policy::of_level(false) {
+        let path = format!("/{}", route.path);
+        let (read, write) = crate::policies::permissions(policy, false);
         let remove = move |broker, namespace| remove(policy, broker, namespace);
         if policy.field == ANTI_AFFINITY {
             routes
@@ -33,10 +33,10 @@ pub fn declare(routes: &mut Routes) {
                 .route(DELETE, "/backlogQuota", write, AnyBroker, remove_backlog_quota);
             continue;
         }
-        for method in &policy.namespace_writes {
-            match *method {
+        for method in route.writes.iter().flat_map(|it| it.parse()) {
+            match method {
                 DELETE => routes.route(DELETE, &path, write, AnyBroker, remove),
-                _ => routes.route(method.clone(), &path, write, AnyBroker, set),
+                _ => routes.route(method, &path, write, AnyBroker, set),
             };
         }
         if policy.field == "offload_policies" {
@@ -69,7 +69,7 @@ async fn get(
     if policy.is_by_cluster {
         value = value[&broker.settings().cluster].clone();
     }
-    match policy.namespace_path {
+    match policy.path(false) {
         "schemaValidationEnforced" if query.applied.is_true() && value == false => {
             value = broker.settings().schema_validation_enforced.into();
         }

@@ -135,6 +135,7 @@ async fn expand(
 }
 
 async fn create_missed(api: Api, Topic(topic): Topic) -> ApiResult<Empty> {
+    refuse_partition(&topic)?;
     api.workflows.create_missed_partitions(topic).await?;
     Ok(Empty::NoContent)
 }
@@ -144,6 +145,7 @@ async fn delete(
     Topic(topic): Topic,
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Empty> {
+    refuse_partition(&topic)?;
     if topic.domain() == Domain::NonPersistent
         && api.broker.partition_count(&topic, false).await == Ok(0)
     {

@@ -1,8 +1,9 @@
 //! Pulsar's REST produce.
 
 use super::prelude::*;
+use crate::policies::applied::applied_field;
 use axum::body::Bytes;
-use hulse_gateway::{Caller, Published};
+use hulse_gateway::{Caller, Destination, Published};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -28,9 +29,9 @@ async fn produce(
         let missing = || ApiError::new(404, format!("Topic {topic} has no partition {index}"));
         partitions.names = vec![one.ok_or_else(missing)?.clone()];
     }
-    Ok(Json(
-        api.gateway
-            .publish(caller, &partitions.names, &body)
-            .await?,
-    ))
+    let destination = Destination {
+        partitions: &partitions.names,
+        deduplicates: applied_field(&api.broker, &topic, "deduplicationEnabled").await? == true,
+    };
+    Ok(Json(api.gateway.publish(caller, destination, &body).await?))
 }

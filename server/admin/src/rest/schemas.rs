@@ -6,7 +6,7 @@ use super::prelude::*;
 use crate::policies::applied::applied_schema_strategy;
 use axum::http::StatusCode;
 use hulse_events::{
-    ErrorCode, SchemaData, SchemaPurpose, SchemaRequest, VersionedSchema, schema_owner,
+    AdminOp, ErrorCode, SchemaData, SchemaPurpose, SchemaRequest, VersionedSchema, schema_owner,
 };
 use hulse_model::{TopicName, paths};
 use hulse_schema_registry::formats::Locator;
@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 pub fn declare(routes: &mut Routes) {
     let may_read = OnTopic(TopicOp::GetMetadata);
     routes.under("/admin/v2/schemas/{tenant}/{namespace}/{topic}")
-        .route(GET, "/schema", may_read, Forwardable, latest)
-        .route(GET, "/schema/{version}", may_read, Forwardable, by_version)
+        .route(GET, "/schema", may_read, TopicOwner, latest)
+        .route(GET, "/schema/{version}", may_read, TopicOwner, by_version)
         .route(GET, "/schemas", may_read, TopicOwner, all)
         .route(GET, "/metadata", may_read, TopicOwner, metadata)
         .route(POST, "/schema", OnTopic(TopicOp::Produce), TopicOwner, upload)
@@ -164,6 +164,16 @@ async fn delete(
     let found = broker
         .schema(&topic, SchemaRequest::Delete { force })
         .await?;
+    if force {
+        let owner = schema_owner(&topic).map_err(|error| ApiError::new(412, error.to_string()))?;
+        match broker
+            .execute_on_partitions(&owner, AdminOp::ForgetSchemaVersions)
+            .await
+        {
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => {}
+        }
+    }
     let version = found.map_or(-1, |found| found.version);
     Ok(Json(SchemaVersion { version }))
 }

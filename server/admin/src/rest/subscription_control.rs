@@ -1,24 +1,24 @@
 //! Pauses a subscription, skips or releases its messages, and returns its dead letters. These are Hulse
 //! extensions.
 
-use super::message_id::MessageId;
 use super::messages::batch_size;
 use super::prelude::*;
 use hulse_events::dead_letter::{
     DEAD_LETTER_TOPIC, RedriveRequest, default_dead_letter_topic, redrive_cursor,
 };
 use hulse_events::{AdminOp, AdminResult, Control, EntrySelector};
+use hulse_model::MessageId;
 use hulse_model::{Domain, TopicName};
 use std::collections::BTreeSet;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/hulse/control/{topic-domain}/{tenant}/{namespace}/{topic}/subscription/{subName}")
-        .route(POST, "/pause", OnTopic(TopicOp::ResetCursor), Forwardable, pause::<true>)
-        .route(POST, "/resume", OnTopic(TopicOp::ResetCursor), Forwardable, pause::<false>)
-        .route(POST, "/skip", OnTopic(TopicOp::Skip), Forwardable, skip)
-        .route(POST, "/release", OnTopic(TopicOp::ResetCursor), Forwardable, release)
-        .route(POST, "/redrive", OnTopic(TopicOp::ResetCursor), Forwardable, redrive);
+        .route(POST, "/pause", OnTopic(TopicOp::ResetCursor), TopicOwner, pause::<true>)
+        .route(POST, "/resume", OnTopic(TopicOp::ResetCursor), TopicOwner, pause::<false>)
+        .route(POST, "/skip", OnTopic(TopicOp::Skip), TopicOwner, skip)
+        .route(POST, "/release", OnTopic(TopicOp::ResetCursor), TopicOwner, release)
+        .route(POST, "/redrive", OnTopic(TopicOp::ResetCursor), TopicOwner, redrive);
 }
 
 /// A misspelt `message` must not release all.
@@ -70,11 +70,10 @@ async fn find(
     topic: &TopicName,
     id: &str,
 ) -> ApiResult<(TopicName, MessageId)> {
-    let id = MessageId::parse(id)?;
-    Ok((
-        id.partition_of(topic, broker.partition_count(topic, false).await?)?,
-        id,
-    ))
+    let invalid = |text| ApiError::new(400, text);
+    let id = MessageId::parse(id).map_err(invalid)?;
+    let count = broker.partition_count(topic, false).await?;
+    Ok((id.partition_of(topic, count).map_err(invalid)?, id))
 }
 
 async fn skip(

@@ -14,12 +14,12 @@ pub fn declare(routes: &mut Routes) {
     routes.under(TOPIC)
         .route(POST, "/all_subscription/expireMessages/{expireTimeInSeconds}", may_expire, TopicOwner, expire_all);
     routes.under(&format!("{TOPIC}/subscription/{{subName}}"))
-        .route(POST, "/skip/{numMessages}", OnTopic(TopicOp::Skip), Forwardable, skip)
-        .route(POST, "/skip_all", OnTopic(TopicOp::Skip), Forwardable, skip_all)
+        .route(POST, "/skip/{numMessages}", OnTopic(TopicOp::Skip), TopicOwner, skip)
+        .route(POST, "/skip_all", OnTopic(TopicOp::Skip), TopicOwner, skip_all)
         .route(POST, "/expireMessages", may_expire, TopicOwner, expire_to_position)
         .route(POST, "/expireMessages/{expireTimeInSeconds}", may_expire, TopicOwner, expire_by_age)
-        .route(POST, "/resetcursor", OnTopic(TopicOp::ResetCursor), Forwardable, reset_to_position)
-        .route(POST, "/resetcursor/{timestamp}", OnTopic(TopicOp::ResetCursor), Forwardable, reset_to_time);
+        .route(POST, "/resetcursor", OnTopic(TopicOp::ResetCursor), TopicOwner, reset_to_position)
+        .route(POST, "/resetcursor/{timestamp}", OnTopic(TopicOp::ResetCursor), TopicOwner, reset_to_time);
 }
 
 /// Pulsar's `ResetCursorData`. As a body it may also be `"earliest"` or `"latest"`.

@@ -13,8 +13,8 @@ pub fn declare(routes: &mut Routes) {
     routes.under(TOPIC)
         .route(GET, "/subscriptions", OnTopic(TopicOp::GetSubscriptions), TopicOwner, list);
     routes.under(&format!("{TOPIC}/subscription/{{subName}}"))
-        .route(PUT, "", OnTopic(TopicOp::Subscribe), Forwardable, create)
-        .route(DELETE, "", OnTopic(TopicOp::Unsubscribe), Forwardable, delete)
+        .route(PUT, "", OnTopic(TopicOp::Subscribe), TopicOwner, create)
+        .route(DELETE, "", OnTopic(TopicOp::Unsubscribe), TopicOwner, delete)
         .route(GET, "/properties", OnTopic(TopicOp::Consume), TopicOwner, properties)
         .route(PUT, "/properties", OnTopic(TopicOp::Subscribe), TopicOwner, set_properties)
         .route(GET, "/replicatedSubscriptionStatus", OnTopic(TopicOp::GetReplicatedSubscriptionStatus), TopicOwner, replicated)

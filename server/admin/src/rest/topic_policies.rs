@@ -1,4 +1,4 @@
-//! Topic-level policies: the rows of `policies/policies.tsv` that have a topic path. They override
+//! Topic-level policies: the rows of the policy table that have a topic route. They override
 //! namespace policies, which override broker settings; `?applied=true` returns the effective value.
 //! A partitioned topic's policies apply to all its partitions.
 
@@ -14,26 +14,27 @@ use crate::policies::{Policy, is_enforced, warn_if_unenforced};
 use axum::body::Bytes;
 use axum::http::Method;
 use hulse_model::TopicName;
+use hulse_resources::policy_table::{EmptyBody, Unset};
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     let mut routes = routes.under(TOPIC);
     routes.route(DELETE, "/policies", WritePolicy("ALL"), AnyBroker, remove_all);
-    for policy in Policy::of_topics() {
-        let (read, write) = policy.permissions(true);
+    for (policy, route) in Policy::of_level(true) {
+        let (read, write) = crate::policies::permissions(policy, true);
         let get = move |broker, topic, target, query| get(policy, broker, topic, target, query);
         let set = move |broker, method, topic, target, query, body| set(policy, broker, method, topic, target, query, body);
-        let path = format!("/{}", policy.topic_path);
-        let paths: &[(&str, &str)] = match policy.topic_path {
+        let path = format!("/{}", route.path);
+        let paths: &[(&str, &str)] = match route.path {
             "backlogQuotaMap" => &[(&path, "/backlogQuota")],
             "dispatchRate" => &[(&path, &path), ("/{subName}/dispatchRate", "/{subName}/dispatchRate")],
             _ => &[(&path, &path)],
         };
         for (read_path, write_path) in paths {
-            routes.route(GET, read_path, read, Forwardable, get);
-            for method in &policy.topic_writes {
-                routes.route(method.clone(), write_path, write, Forwardable, set);
+            routes.route(GET, read_path, read, TopicOwner, get);
+            for method in route.writes.iter().flat_map(|it| it.parse()) {
+                routes.route(method, write_path, write, TopicOwner, set);
             }
         }
     }
@@ -87,7 +88,10 @@ async fn get(
                 .name()
                 .into(),
         ),
-        (None, true) if !policy.broker.is_null() || policy.field == QUOTAS => {
+        (None, true)
+            if !crate::policies::applied::of_broker(broker.settings(), policy).is_null()
+                || policy.field == QUOTAS =>
+        {
             applied_policy(&broker, &topic, &entry, &stored).await?
         }
         (None, _) => return Ok(unset(policy.unset, !stored.is_null())),
@@ -115,7 +119,7 @@ async fn set(
     let from_query = |value: &Option<String>, unit| {
         // Ignoring the body would remove the topic's value and apply the namespace's.
         if value.is_none() && !json::parse(&body)?.is_null() {
-            let name = policy.topic_path;
+            let name = policy.path(true);
             let text = format!("{name} is required as a query parameter: ?{name}={unit}");
             return Err(ApiError::new(400, text));
         }
@@ -144,10 +148,10 @@ async fn set(
         }
         value = validate_topic_policy(&broker, &topic, &entry, query.scope(), value).await?;
     } else if method != DELETE {
-        match policy.empty {
-            "keeps" => return Ok(Warned(Empty::NoContent, None)),
-            "refused" => check(policy.field, &value)?,
-            _ => {}
+        match policy.empty_body {
+            EmptyBody::Keeps => return Ok(Warned(Empty::NoContent, None)),
+            EmptyBody::Refused => check(policy.field, &value)?,
+            EmptyBody::Removes => {}
         }
     }
     let warning = warn_if_unenforced(&broker.current_settings(), &topic, &[entry.field], &value);
@@ -190,10 +194,12 @@ async fn require_policies_allowed(broker: &BrokerFacade, topic: &TopicName) -> A
 }
 
 /// The response for a policy that is not set, from the table's `unset` column.
-fn unset(column: &str, has_policies: bool) -> Response {
-    match column {
-        "204 []" if has_policies => Json(json!([])).into_response(),
-        "204" | "204 []" => Empty::NoContent.into_response(),
-        json => JsonOrEmpty(serde_json::from_str::<Value>(json).ok()).into_response(),
+fn unset(response: Unset, has_policies: bool) -> Response {
+    match response {
+        Unset::NoContentOrList if has_policies => Json(json!([])).into_response(),
+        Unset::NoContent | Unset::NoContentOrList => Empty::NoContent.into_response(),
+        Unset::EmptyMap => Json(json!({})).into_response(),
+        Unset::False => Json(false).into_response(),
+        Unset::Blank => JsonOrEmpty(None::<Value>).into_response(),
     }
 }

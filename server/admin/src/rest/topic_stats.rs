@@ -21,8 +21,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn declare(routes: &mut Routes) {
     let may_read = OnTopic(TopicOp::GetStats);
     routes.under(TOPIC)
-        .route(GET, "/stats", may_read, Forwardable, stats)
-        .route(GET, "/internalStats", may_read, Forwardable, internal_stats)
+        .route(GET, "/stats", may_read, TopicOwner, stats)
+        .route(GET, "/internalStats", may_read, TopicOwner, internal_stats)
         .route(GET, "/partitioned-stats", may_read, ServingCluster, partitioned_stats)
         .route(GET, "/partitioned-internalStats", may_read, ServingCluster, partitioned_internal_stats)
         .route(PUT, "/backlogSize", OnTopic(TopicOp::GetBacklogSize), TopicOwner, backlog_size);
@@ -65,6 +65,7 @@ async fn partitioned_stats(
     Topic(topic): Topic,
     Query(query): Query<StatsQuery>,
 ) -> ApiResult<Json<Value>> {
+    refuse_partition(&topic)?;
     let partitions = require_partitioned(&broker, &topic).await?;
     let mut sum = AggregatedStats::default();
     let mut per_partition = Map::new();

@@ -13,8 +13,8 @@ pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2/{domain}/{tenant}/{namespace}")
         .route(GET, "", OnNamespace(NamespaceOp::GetTopics), AnyBroker, list);
     routes.under(TOPIC)
-        .route(PUT, "", OnNamespace(NamespaceOp::CreateTopic), Forwardable, create)
-        .route(DELETE, "", OnNamespace(NamespaceOp::DeleteTopic), Forwardable, delete);
+        .route(PUT, "", OnNamespace(NamespaceOp::CreateTopic), TopicOwner, create)
+        .route(DELETE, "", OnNamespace(NamespaceOp::DeleteTopic), TopicOwner, delete);
 }
 
 #[derive(Default, Deserialize)]
@@ -32,7 +32,11 @@ async fn list(
 ) -> ApiResult<Json<Vec<String>>> {
     let with_system = query.include_system_topic.is_true();
     let mut names = match target.domain() {
-        Some(Domain::NonPersistent) => broker.non_persistent_topics(&namespace).await?,
+        Some(Domain::NonPersistent) => {
+            // For the error of a missing namespace.
+            broker.namespace_policies(&namespace).await?;
+            broker.non_persistent_topics(&namespace).await?
+        }
         _ => broker.persistent_topics(&namespace, with_system).await?,
     };
     // As in Pulsar, this list does not have them even among the system topics.

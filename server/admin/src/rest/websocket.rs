@@ -2,7 +2,7 @@
 //! and follows its revocation.
 
 use super::prelude::*;
-use crate::http::upgrade::Upgrade;
+use crate::http::upgrade::WebSocketUpgrade;
 use hulse_gateway::{Caller, Parameters, Source};
 
 #[rustfmt::skip]
@@ -19,7 +19,7 @@ pub fn declare(routes: &mut Routes) {
 
 async fn produce(
     api: Api,
-    upgrade: Upgrade,
+    upgrade: WebSocketUpgrade,
     caller: Caller,
     Topic(topic): Topic,
     QueryPairs(query): QueryPairs,
@@ -30,7 +30,7 @@ async fn produce(
 
 async fn consume(
     api: Api,
-    upgrade: Upgrade,
+    upgrade: WebSocketUpgrade,
     caller: Caller,
     target: Target,
     QueryPairs(query): QueryPairs,

@@ -2,17 +2,16 @@
 //! /hulse/why/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME][&message=LEDGER:ENTRY[:PARTITION[:INDEX]]]`:
 //! explains what blocks delivery or publishing. This is a Hulse extension.
 
-use super::message_id::MessageId;
 use super::prelude::*;
 use hulse_events::{AdminOp, AdminResult, Explanation};
-use hulse_model::TopicName;
+use hulse_model::{MessageId, TopicName};
 use std::time::Duration;
 use tokio::time::timeout;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/hulse/why/{topic-domain}/{tenant}/{namespace}/{topic}")
-        .route(GET, "", OnTopic(TopicOp::GetStats), Forwardable, why);
+        .route(GET, "", OnTopic(TopicOp::GetStats), TopicOwner, why);
 }
 
 /// Short, so that diagnosing a topic that is stuck loading does not get stuck too.
@@ -38,7 +37,8 @@ async fn why(
     Topic(topic): Topic,
     Query(query): Query<WhyQuery>,
 ) -> ApiResult<Json<Vec<Reason>>> {
-    let message = query.message.as_deref().map(MessageId::parse).transpose()?;
+    let invalid = |text| ApiError::new(400, text);
+    let message = (query.message.as_deref().map(MessageId::parse).transpose()).map_err(invalid)?;
     let count = match timeout(METADATA_TIMEOUT, broker.partition_count(&topic, false)).await {
         Ok(Ok(count)) => count,
         Ok(Err(error)) if error.is_not_found() => return Err(error),
@@ -47,7 +47,7 @@ async fn why(
     };
     let (mut all, mut missing) = (Vec::new(), None);
     let partitions = match message {
-        Some(id) => vec![id.partition_of(&topic, count)?],
+        Some(id) => vec![id.partition_of(&topic, count).map_err(invalid)?],
         None if count == 0 => vec![topic.clone()],
         None => topic.partitions(count).collect(),
     };

@@ -109,6 +109,7 @@ impl Forwarder {
         let url = urls.select(peers.needs_tls);
         let url = url.ok_or("its broker has no TLS port, but brokerClientTlsEnabled is set")?;
         let settings = ConnectionSettings {
+            named: None,
             pending_sends_max: usize::MAX,
             tls: peers.connector.clone(),
             credentials: peers.credentials.clone(),

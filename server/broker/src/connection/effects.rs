@@ -74,7 +74,14 @@ impl Connection {
                     subscription,
                 } => {
                     let (id, now) = ((self.id, consumer_id), self.broker.now().wall);
-                    (self.broker.consumer_groups).join(id, &topic, &subscription, now);
+                    if let Err(error) =
+                        (self.broker.consumer_groups).join(id, &topic, &subscription, now)
+                    {
+                        let event = hulse_events::SessionEvent::NotRanked { consumer_id, error };
+                        let session = self.id;
+                        (self.broker.registry)
+                            .dispatch([hulse_events::ToSession { session, event }].into_iter());
+                    }
                 }
                 SessionEffect::LeaveGroup { consumer_id } => {
                     (self.broker.consumer_groups).leave(self.id, Some(consumer_id));

@@ -11,6 +11,7 @@ use super::MetadataClient;
 use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
 use hulse_model::paths;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use thiserror::Error;
 
@@ -114,6 +115,20 @@ pub(super) async fn check_name(
 ) -> Result<(), IncompatibleCluster> {
     let (marker, _) = metadata.get(MARKER).await?.unzip();
     check_marked_name(&parse(&marker.unwrap_or_default()), cluster)
+}
+
+/// A text that the brokers of a cluster share with no others, and that tells nothing about it.
+pub(crate) async fn cluster_id(
+    metadata: &MetadataClient,
+    cluster: &str,
+) -> Result<String, MetadataError> {
+    let (marker, _) = metadata.get(MARKER).await?.unzip();
+    let instance = parse(&marker.unwrap_or_default())
+        .get("bookkeeperInstance")
+        .cloned();
+    let hash = Sha256::digest(json!([instance, cluster]).to_string());
+    let digits = hash.iter().take(8).map(|byte| format!("{byte:02x}"));
+    Ok(format!("cluster-{}", String::from_iter(digits)))
 }
 
 fn check_marked_name(marker: &Value, cluster: &str) -> Result<(), IncompatibleCluster> {

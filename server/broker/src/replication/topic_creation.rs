@@ -1,21 +1,18 @@
 //! Creates a replicated topic on another cluster through its REST API.
 
 use super::endpoint::{Endpoint, Endpoints};
+use hulse_http::reqwest::header::CONTENT_TYPE;
+use hulse_http::reqwest::{Method, StatusCode, Url};
 use hulse_model::name::url_encode;
 use hulse_model::{TopicName, paths};
-use reqwest::header::{CONTENT_TYPE, LOCATION};
-use reqwest::{Method, StatusCode, Url};
 use serde_json::Value;
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// After this time the next host is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-
-const REDIRECTS_MAX: usize = 5;
 
 /// Creates the topic, or gives its partitioned topic the local number of partitions. Returns false
 /// if that is left to the producer.
@@ -56,8 +53,7 @@ pub(crate) async fn create(
         let Err(error) = send(&endpoint, &method, &format!("{url}{path}"), &body).await else {
             return Ok(true);
         };
-        let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
-        failures.extend(causes.last().map(ToString::to_string));
+        failures.push(hulse_http::root_cause(&*error));
     }
     Err(failures.join("; "))
 }
@@ -69,16 +65,12 @@ async fn send(
     body: &str,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut url = Url::parse(url)?;
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(Arc::unwrap_or_clone(endpoint.connector.config()))
-        .no_proxy()
-        // The built-in policy drops the credentials when a broker redirects to another.
-        .redirect(reqwest::redirect::Policy::none())
+    let client = hulse_http::builder(&endpoint.connector.config())
         .timeout(REQUEST_TIMEOUT)
         .connect_timeout(CONNECT_TIMEOUT)
         .build()?;
     let headers = endpoint.credentials.http_headers().await?;
-    for _ in 0..=REDIRECTS_MAX {
+    for _ in 0..=hulse_http::REDIRECTS_MAX {
         let mut request = client.request(method.clone(), url.clone());
         for (name, value) in &headers {
             request = request.header(*name, value);
@@ -90,17 +82,12 @@ async fn send(
         if status.is_success() || status == StatusCode::CONFLICT {
             return Ok(());
         }
-        let location = response.headers().get(LOCATION);
-        let Some(location) = location.filter(|_| status.is_redirection()) else {
+        let Some(next) = hulse_http::redirect_of(&response)? else {
             let body = response.chunk().await?.unwrap_or_default();
             let body: Value = serde_json::from_slice(&body).unwrap_or_default();
             let reason = body["reason"].as_str().unwrap_or_default();
             return Err(format!("HTTP {status} {reason}").trim_end().into());
         };
-        let next = url.join(location.to_str()?)?;
-        if url.scheme() == "https" && next.scheme() != "https" {
-            return Err(format!("it redirects to {next}, without TLS").into());
-        }
         url = next;
     }
     Err("it redirects too often".into())

@@ -4,12 +4,13 @@ use crate::connections::CallerClient;
 use crate::json::decode_id;
 use crate::{Parameters, Refusal};
 use hulse_broker::authorization::{Access, Denial};
-use hulse_client::gateway::ConsumerOptions;
+use hulse_client::gateway::{ConsumerOptions, Demand};
 use hulse_client::{
     ConsumerBuilder, DeadLetter, InitialPosition, OnUnreadable, Position, SubscriptionType,
 };
 use hulse_model::TopicName;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The default and the limit of `receiverQueueSize`, as in Pulsar.
@@ -43,7 +44,9 @@ impl Source {
         &self,
         client: &CallerClient,
         query: &Parameters,
+        demand: Arc<Demand>,
     ) -> Result<ConsumerBuilder, Refusal> {
+        let account = Arc::clone(client.account());
         let actions = [
             ("FAIL", Some(OnUnreadable::Fail)),
             ("DISCARD", Some(OnUnreadable::Discard)),
@@ -54,15 +57,22 @@ impl Source {
         let options = ConsumerOptions {
             is_non_durable: query.choice("subscriptionMode", modes)?,
             keeps_encrypted: action.is_none(),
-            max_message_bytes: Some(client.gateway().memory.message_bytes_max()),
+            meter: Some(account),
+            demand: Some(demand),
         };
         let subscribe = |name, first| {
-            subscription(client, options.consumer(client, name), (first, name), query)
+            subscription(
+                client,
+                options.clone().consumer(client, name),
+                (first, name),
+                query,
+            )
         };
         let builder = match (self, query.text("topics"), query.text("topicsPattern")) {
-            (Source::Reader(topic), ..) => {
-                options.reader(client, start(query)?).topic(topic.as_str())
-            }
+            (Source::Reader(topic), ..) => options
+                .clone()
+                .reader(client, start(query)?)
+                .topic(topic.as_str()),
             (Source::Topic(topic, name), ..) => {
                 subscribe(name, Some(topic.as_str()))?.topic(topic.as_str())
             }

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn the_holder_that_has_gone_longest_without_progress_is_evicted() {
-    let memory = Memory::new(10 * UNIT_BYTES);
+    let memory = Memory::new(10 * UNIT_BYTES, 0);
     let accounts = [(); 4].map(|()| memory.open());
     let [small, quiet, busy, stalled] = &accounts;
     small.set(UNIT_BYTES - 1);

@@ -5,7 +5,6 @@ use super::pulsar::Endpoints;
 use anyhow::{Context, Result, bail, ensure};
 use hulse_test_servers::{Broker, CLUSTER_NAME};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 const REDIRECTS_MAX: usize = 10;
 
@@ -113,20 +112,10 @@ pub fn split(broker: &Broker, topic: &str, unload: bool) -> Result<()> {
 
 /// Sends a GET request and returns the status and body.
 pub fn get(http: &str, path: &str) -> Result<(u16, String)> {
-    let request = ureq::get(format!("{http}{path}"))
-        .config()
-        .proxy(None)
-        .http_status_as_error(false)
-        .timeout_global(Some(Duration::from_secs(60)))
-        .build();
-    let mut response = request
-        .call()
-        .with_context(|| format!("GET {http}{path} failed"))?;
-    let body = response.body_mut().with_config().read_to_vec()?;
-    Ok((
-        response.status().as_u16(),
-        String::from_utf8_lossy(&body).into_owned(),
-    ))
+    let response =
+        hulse_admin_compare::http::call(http.trim_start_matches("http://"), "GET", path, "");
+    let response = response.with_context(|| format!("GET {http}{path} failed"))?;
+    Ok((response.status, response.body))
 }
 
 /// Calls `/admin/v2/PATH`. A status other than 2xx is an error.

@@ -4,6 +4,7 @@ use super::{run_with_probe, sum};
 use crate::BenchError;
 use crate::broker::Broker;
 use crate::report::Report;
+use hulse_http::reqwest::{Client, RequestBuilder};
 use tokio::task::JoinSet;
 
 const TOPICS: u64 = 100_000;
@@ -19,17 +20,17 @@ pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), B
     report.heading("100 000 topics, created in a burst and then deleted");
     let creating = crate::topic_setup::create_topics(&broker.url, TOPICS);
     run_with_probe(broker, "making topics", report, creating).await?;
-    let before = IterationHistogram::fetch(web)?;
+    let before = IterationHistogram::fetch(web).await?;
     let deleting = async {
         let mut all = JoinSet::new();
         for first in 0..DELETERS {
             let web = web.clone();
-            all.spawn_blocking(move || delete(&web, first));
+            all.spawn(async move { delete(&web, first).await });
         }
         sum(all).await.map(drop)
     };
     run_with_probe(broker, "deleting topics", report, deleting).await?;
-    let after = IterationHistogram::fetch(web)?;
+    let after = IterationHistogram::fetch(web).await?;
     report.add(
         "deleting topics: turns of a desk",
         after.count - before.count,
@@ -48,16 +49,13 @@ pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), B
 }
 
 /// Deletes every `DELETERS`-th topic, starting at `first`.
-fn delete(web: &str, first: u64) -> Result<u64, BenchError> {
-    let client = http_client();
+async fn delete(web: &str, first: u64) -> Result<u64, BenchError> {
+    let client = http_client()?;
     let mut count = 0;
     for number in (first..TOPICS).step_by(DELETERS as usize) {
         let url =
             format!("http://{web}/admin/v2/persistent/public/default/topic-{number}?force=true");
-        client
-            .delete(url)
-            .call()
-            .map_err(|error| rejected(&error))?;
+        send(client.delete(url)).await?;
         count += 1;
     }
     Ok(count)
@@ -71,13 +69,8 @@ struct IterationHistogram {
 }
 
 impl IterationHistogram {
-    fn fetch(web: &str) -> Result<IterationHistogram, BenchError> {
-        let text = http_client()
-            .get(format!("http://{web}/metrics"))
-            .call()
-            // The metrics of 100,000 topics exceed the default body limit.
-            .and_then(|response| response.into_body().into_with_config().read_to_string())
-            .map_err(|error| rejected(&error))?;
+    async fn fetch(web: &str) -> Result<IterationHistogram, BenchError> {
+        let text = send(http_client()?.get(format!("http://{web}/metrics"))).await?;
         let lines = text.lines().filter_map(|line| {
             let (name, value) = line.rsplit_once(' ')?;
             let name = name.strip_prefix("hulse_desk_turn_seconds_")?;
@@ -103,9 +96,15 @@ impl IterationHistogram {
     }
 }
 
-/// An HTTP client that keeps its connection open and fails on a status other than 2xx.
-fn http_client() -> ureq::Agent {
-    ureq::Agent::config_builder().proxy(None).build().into()
+fn http_client() -> Result<Client, BenchError> {
+    let builder = hulse_http::builder(&crate::connect::settings().tls.config());
+    builder.build().map_err(|error| rejected(&error))
+}
+
+/// Returns the body. A status other than 2xx is an error.
+async fn send(request: RequestBuilder) -> Result<String, BenchError> {
+    let text = async { request.send().await?.error_for_status()?.text().await };
+    text.await.map_err(|error| rejected(&error))
 }
 
 fn rejected(reason: &dyn std::fmt::Display) -> BenchError {

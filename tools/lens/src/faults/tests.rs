@@ -66,6 +66,7 @@ impl Peer {
 async fn start(rules: &str) -> (Peer, TcpListener) {
     let broker = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let settings = RecordSettings {
+        named: None,
         listen: "127.0.0.1:0".to_owned(),
         to: format!("pulsar://{}", broker.local_addr().unwrap()),
         ..RecordSettings::default()
@@ -145,10 +146,7 @@ fn each_bad_line_is_reported_with_its_cause() {
         ("refuse *", "refuse applies to"),
         ("refuse SEND error=Nope", "error must be a ServerError"),
     ];
-    let text = format!(
-        "\u{feff}# rules\r\n{}",
-        cases.map(|case| case.0).join("\r\n")
-    );
+    let text = format!("# rules\r\n{}", cases.map(|case| case.0).join("\r\n"));
     let errors = Faults::parse(&text, 1).unwrap_err();
     assert_eq!(errors.len(), cases.len());
     for ((line, error), (_, expected)) in (2..).zip(errors).zip(cases) {

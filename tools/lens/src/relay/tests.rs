@@ -104,6 +104,7 @@ async fn transcript_write_failure_does_not_block_forwarding() {
 async fn transcript_write_failure_stops_the_recorder() {
     let broker = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let settings = RecordSettings {
+        named: None,
         listen: "127.0.0.1:0".to_owned(),
         to: format!("pulsar://{}", broker.local_addr().unwrap()),
         ..RecordSettings::default()

@@ -5,6 +5,9 @@ use crate::units::{exact_duration, exact_size, parse_duration, parse_size};
 use hulse_admin::catalog::{Entry, Unit, short_name};
 use serde_json::{Map, Value, json};
 
+/// Shown instead of a secret.
+const HIDDEN: &str = "(hidden)";
+
 /// A bare number other than 0 and -1 is refused where Pulsar's unit would surprise.
 fn parse_number(unit: Unit, text: &str) -> Result<Value, String> {
     let (amount, step) = match (unit, text.parse::<i64>()) {
@@ -14,7 +17,11 @@ fn parse_number(unit: Unit, text: &str) -> Result<Value, String> {
         }
         (Unit::Count, Err(_)) => return Err("expected a whole number".to_owned()),
         (Unit::Millis(step), _) => (parse_duration(text)?.as_millis(), step),
-        (Unit::Bytes(step), _) => (parse_size(text)?.into(), step),
+        // Rounding up keeps more.
+        (Unit::Bytes(step), _) => (
+            u128::from(parse_size(text)?).next_multiple_of(step.into()),
+            step,
+        ),
     };
     match i64::try_from(amount / u128::from(step)) {
         Ok(number) if amount.is_multiple_of(step.into()) => Ok(json!(number)),
@@ -34,6 +41,17 @@ fn format_number(unit: Unit, number: u64) -> String {
 /// Converts the words of a command line to Pulsar's JSON, with only the fields that they give.
 pub fn parse(entry: Entry, words: &[String]) -> Result<Value, String> {
     let template = entry.template();
+    // What `get` prints may be given as one word.
+    let split = |word: &String| Vec::from_iter(word.split(' ').map(str::to_owned));
+    let is_fields = |it: &Vec<String>| {
+        it.iter()
+            .all(|word| word.contains('=') && !word.starts_with('{'))
+    };
+    let fields = Some(words)
+        .filter(|it| it.len() == 1)
+        .map(|it| split(&it[0]))
+        .filter(is_fields);
+    let words = fields.as_deref().unwrap_or(words);
     let value = match (&template, words) {
         (Value::Object(_) | Value::Array(_), [text]) if text.starts_with(['{', '[']) => {
             serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))
@@ -72,6 +90,11 @@ fn parse_fields(fields: &Map<String, Value>, words: &[String]) -> Result<Value, 
             None if matches!(Unit::of(name), Unit::Count) => (name, text.into()),
             None => (name, parse_one(name, &json!(0), text)?),
         };
+        if text == HIDDEN {
+            return Err(format!(
+                "{HIDDEN} only stands for a secret: give {name} itself"
+            ));
+        }
         if given.insert(field.to_owned(), value).is_some() {
             return Err(format!("{name} is given twice"));
         }
@@ -119,7 +142,7 @@ pub fn format(entry: Entry, value: &Value) -> String {
     let fields = members(value).filter(is_shown).map(|(field, value)| {
         let is_secret = field.contains("Secret") || field.contains("Credential");
         let text = if is_secret {
-            "(hidden)".to_owned()
+            HIDDEN.to_owned()
         } else {
             one(field, value)
         };

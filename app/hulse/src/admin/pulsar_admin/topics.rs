@@ -57,6 +57,7 @@ pub fn topics(api: &Api, command: &str, mut words: Words) -> Outcome {
             pretty(api.get(&route(words, &format!("/{command}?{query}"))?))
         }
         "stats-internal" => pretty(api.get(&route(words, "/internalStats")?)),
+        "truncate" => silent(api.call(Method::DELETE, &route(words, "/truncate")?)),
         "unload" => silent(api.call(Method::PUT, &route(words, "/unload")?)),
         "compact" => {
             let name = TopicName::parse(&words.name("topic")?)?;
@@ -137,7 +138,7 @@ pub fn schemas(api: &Api, command: &str, mut words: Words) -> Outcome {
     match command {
         "upload" => {
             let file = words.required::<String>("-f|--filename")?;
-            let text = std::fs::read_to_string(&file);
+            let text = hulse_text_file::read(file.as_ref());
             let text = text.map_err(|error| format!("cannot read {file}: {error}"))?;
             silent(api.send_text(Method::POST, &path(words)?, Some(text)))
         }
@@ -184,7 +185,7 @@ fn message_id(text: Option<&String>) -> Result<Value> {
     let (ledger, entry) = match text.map_or(Ok(Start::Latest), |it| parse_start(it)) {
         Ok(Start::Earliest) => (-1, -1),
         Ok(Start::Latest) => (i64::MAX, i64::MAX),
-        Ok(Start::Entry(ledger, entry)) => (ledger.cast_signed(), entry.cast_signed()),
+        Ok(Start::Message(id)) => return Ok(subscriptions::id_json(id)),
         _ => {
             return Err(AdminError::usage(
                 "--messageId takes earliest, latest or LEDGER:ENTRY",

@@ -1,13 +1,16 @@
 //! An overview as text.
 
 use super::Source;
+use crate::admin::lag::format_duration;
 use crate::admin::report::Report;
-use crate::lag::format_duration;
 use crate::units::rounded_size;
 use hulse_admin::overview::{Figures, Overview, Resources, Row, Table};
 use serde_json::Value;
 use terminal_size::{Height, Width, terminal_size};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+/// A subscription whose oldest message is younger is just at work.
+const BEHIND_MILLIS: u64 = 10_000;
 
 /// The lines that fit the terminal.
 pub fn screen(overview: &Overview, source: Source) -> Vec<String> {
@@ -137,6 +140,10 @@ fn state(figures: &Figures) -> &'static str {
     match figures {
         Figures { stalled: true, .. } => "STALLED",
         Figures { lag: 0, .. } => "ok",
+        Figures {
+            oldest_age_millis: Some(..BEHIND_MILLIS),
+            ..
+        } => "ok",
         _ => "behind",
     }
 }

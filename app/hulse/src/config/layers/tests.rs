@@ -146,7 +146,7 @@ fn oversized_input_is_rejected_without_echo() {
     let text = read_error(&vec![b'#'; 16 * 1024 * 1024 + 1]);
     assert_eq!(
         text,
-        "configuration file conf exceeds the limit of 16777216 bytes: is this the right file?"
+        "cannot read configuration file conf: the file is larger than 16 MiB"
     );
 }
 

@@ -261,7 +261,7 @@ fn a_policy_takes_units_keeps_its_other_fields_and_names_its_level() {
         for value in [
             "time=7",
             "time=90s",
-            "size=1GB",
+            "size=1XB",
             "tim=1h",
             "time=1h time=2h",
         ] {

@@ -161,3 +161,38 @@ fn hulse_stores_nothing_of_an_invalid_request_and_deduplicates_a_repeated_one() 
         assert_eq!(it.subscription("t-partition-2")["msgBacklog"], 4);
     });
 }
+
+#[test]
+fn hulse_stores_each_sequence_id_once_and_every_message_without_one() {
+    run_with(&["brokerDeduplicationEnabled=true"], async |it| {
+        if !it.is_hulse {
+            return;
+        }
+        let numbered = |payload: u32, id: u32| json!({"payload": payload, "sequenceId": id});
+        let of_java = |payload: u32| json!({"payload": payload, "sequenceId": 0, "deliverAt": 0, "deliverAfterMs": 0, "disableReplication": false});
+        let messages = [
+            numbered(0, 0),
+            numbered(0, 0),
+            numbered(1, 1),
+            json!({"payload": 2}),
+            numbered(3, 2),
+            of_java(4),
+            of_java(5),
+            numbered(6, 3),
+        ];
+        for per_request in [1, messages.len()] {
+            let topic = format!("t{per_request}");
+            let consumer = it.consumer(&topic).subscribe().await.unwrap();
+            for messages in messages.chunks(per_request) {
+                let (_, answer) = post(
+                    it,
+                    &topic,
+                    &json!({"producerName": "p", "messages": messages}),
+                );
+                assert!(!answer.to_string().contains("errorMsg"), "{answer}");
+            }
+            assert_eq!(it.subscription(&topic)["msgBacklog"], 7);
+            assert_eq!(consume(&consumer, 7).await, all(0..7));
+        }
+    });
+}

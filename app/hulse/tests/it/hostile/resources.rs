@@ -11,8 +11,23 @@ pub const MIB: u64 = 1024 * 1024;
 
 /// The broker's resident memory in bytes.
 pub fn resident(broker: &Broker) -> u64 {
+    status_bytes(broker, "VmRSS:")
+}
+
+/// The most that it has been.
+pub fn peak(broker: &Broker) -> u64 {
+    status_bytes(broker, "VmHWM:")
+}
+
+/// The same without the pages of the program's file, which are 50 MiB and more in a test build, and
+/// vary with the page cache.
+pub fn peak_of_data(broker: &Broker) -> u64 {
+    peak(broker) - status_bytes(broker, "RssFile:")
+}
+
+fn status_bytes(broker: &Broker, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kibibytes = line.unwrap().trim().strip_suffix(" kB").unwrap();
     kibibytes.parse::<u64>().unwrap() * 1024
 }

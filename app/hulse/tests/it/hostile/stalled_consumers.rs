@@ -3,7 +3,9 @@
 //! Even one in-flight entry per consumer would exceed the broker's memory bound.
 
 use crate::hostile::canary::{Canary, entry};
-use crate::hostile::resources::{MIB, assert_memory_growth_below, await_cleanup, resident};
+use crate::hostile::resources::{
+    MIB, assert_memory_growth_below, await_cleanup, peak_of_data, resident,
+};
 use crate::peer::Peer;
 use crate::support::Broker;
 use hulse_pulsar_wire::proto::CommandSend;
@@ -13,8 +15,8 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The broker's peak memory bound, even with a thousand stalled consumers.
-const RESIDENT_MAX: u64 = 256_000_000;
+/// The six budgets that this load fills, which are 206 MB, and a little for the connections.
+const RESIDENT_MAX: u64 = 216_000_000;
 
 /// Just under the maximum message size.
 const MESSAGE_BYTES: usize = 5 * 1024 * 1024 - 1024;
@@ -64,7 +66,7 @@ fn consumers_that_never_read_take_no_memory_from_others() {
         }
         ended.store(true, Ordering::Relaxed);
     });
-    let peak = peak(&broker);
+    let peak = peak_of_data(&broker);
     println!(
         "{} messages of 5 MiB, {rounds} canary round trips, the slowest took {longest:?}; peak {} MiB",
         stored.load(Ordering::Relaxed),
@@ -146,12 +148,4 @@ fn publish(broker: &Broker, number: usize, ended: &AtomicBool, stored: &AtomicU6
         confirmed += 1;
         stored.fetch_add(1, Ordering::Relaxed);
     }
-}
-
-/// The broker's peak resident memory in bytes.
-fn peak(broker: &Broker) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kibibytes = line.unwrap().trim().strip_suffix(" kB").unwrap();
-    kibibytes.parse::<u64>().unwrap() * 1024
 }

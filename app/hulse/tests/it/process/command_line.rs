@@ -69,7 +69,7 @@ fn client_commands_need_a_valid_reachable_url() {
         "--url",
         "pulsar://127.0.0.1:1",
     ])));
-    assert_eq!(code, Some(1));
+    assert_eq!(code, Some(6));
     assert!(
         output.contains("127.0.0.1:1") && output.contains("hulse standalone"),
         "{output}"
@@ -110,7 +110,7 @@ fn rejected_connection_fails_with_the_reason() {
     let rejected = |address: &str, reason: &str| {
         let url = format!("pulsar://{address}");
         let (code, output) = failure(run(&mut hulse(&["produce", "t", "-m", "x", "--url", &url])));
-        assert_eq!(code, Some(1));
+        assert_eq!(code, Some(6));
         assert!(
             output.contains(address) && output.contains(reason),
             "{output}"

@@ -152,7 +152,7 @@ fn a_partitioned_topic_is_selected_whole_and_a_missing_one_is_not_created() {
     assert_eq!(rows(&broker, &["--topic", "p", count]), json!([{"n": 2}]));
     let (code, error) = failure(run(&mut sql(&broker, &["--topic", "missing", count])));
     assert!(
-        code == Some(1) && error.contains("missing does not exist"),
+        code == Some(3) && error.contains("missing does not exist"),
         "{error}"
     );
     assert!(

@@ -236,6 +236,46 @@ fn schemas_get_the_versions_of_the_remote() {
 }
 
 #[test]
+fn a_replica_names_the_right_schema_after_a_forced_deletion_on_either_side() {
+    let folder = tempfile::tempdir().unwrap();
+    let compatible = "schemaCompatibilityStrategy=ALWAYS_COMPATIBLE";
+    let [a, b] = ["a", "b"].map(|name| region(&folder, name, &[compatible]));
+    replicate(&a, "b", record(&b));
+    a.run("topics create t");
+    let peeked = |broker: &Broker| {
+        get(
+            broker,
+            &format!("/hulse/peek/{TOPICS}/t?backward=true&count=1"),
+        )["entries"][0]
+            .take()
+    };
+    for (count, (deleted_on, kind)) in
+        (1..).zip([(None, "STRING"), (Some(&a), "INT8"), (Some(&b), "INT8")])
+    {
+        if let Some(broker) = deleted_on {
+            broker.run("schemas delete t --force -y");
+            broker.run(&format!(
+                "schemas create t -t {}",
+                if broker.web == a.web { kind } else { "INT64" }
+            ));
+        } else {
+            a.run(&format!("schemas create t -t {kind}"));
+        }
+        a.run("produce t --encode -m 1");
+        assert_eq!(peeked(&a)["schemaVersion"], 0);
+        wait_for(|| stats(&b, "t")["msgInCounter"].take(), count);
+        let version = &peeked(&b)["schemaVersion"];
+        assert_eq!(
+            get(
+                &b,
+                &format!("/admin/v2/schemas/public/default/t/schema/{version}")
+            )["type"],
+            kind
+        );
+    }
+}
+
+#[test]
 fn chunks_delays_and_non_persistent_messages_arrive() {
     let folder = tempfile::tempdir().unwrap();
     let (a, b) = (region(&folder, "a", &[]), region(&folder, "b", &[]));

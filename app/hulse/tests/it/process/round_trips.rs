@@ -192,7 +192,7 @@ fn broker_errors_are_printed() {
     let broker = Broker::start(folder.path(), &["allowAutoTopicCreation=false"]);
     let mut produce = hulse(&["produce", "no-such-topic", "-m", "x", "--url", &broker.url]);
     let (code, output) = failure(run(&mut produce));
-    assert_eq!(code, Some(1));
+    assert_eq!(code, Some(3));
     assert!(output.contains("no-such-topic"), "{output}");
     let mut produce = hulse(&[
         "produce",
@@ -203,7 +203,7 @@ fn broker_errors_are_printed() {
         &broker.url,
     ]);
     let (code, output) = failure(run(&mut produce));
-    assert_eq!(code, Some(1));
+    assert_eq!(code, Some(3));
     assert!(output.contains("no-such-tenant/n"), "{output}");
 }
 
@@ -231,7 +231,7 @@ fn why_explains_undelivered_messages() {
         "subscription 's': everything is acknowledged\n"
     );
     let (code, error) = failure(why(&["other"]));
-    assert_eq!(code, Some(1));
+    assert_eq!(code, Some(3));
     assert!(error.contains("Subscription other not found"), "{error}");
     let (_, error) = failure(why(&["s", "x"]));
     assert!(error.contains("'x' is not a message id"), "{error}");

@@ -108,6 +108,24 @@ fn an_unloaded_topic_keeps_its_lag_and_stays_unloaded() {
 }
 
 #[test]
+fn a_fresh_message_is_not_behind_and_q_ends_the_view() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    for line in [
+        "topics create t",
+        "subscriptions create t s",
+        "produce t -m x",
+    ] {
+        broker.run(line);
+    }
+    let shown = on_terminal(&broker, "top; stty -a", "q");
+    assert!(
+        shown.contains("\nok ") && shown.contains(" icanon") && shown.contains(" echo "),
+        "{shown}"
+    );
+}
+
+#[test]
 fn a_token_in_the_wrong_place_is_not_printed() {
     for options in [
         [

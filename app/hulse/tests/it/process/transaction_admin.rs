@@ -67,7 +67,7 @@ fn commands_and_peeks_show_open_and_aborted_messages() {
     let listed = output(&["transactions", "list"]);
     assert!(listed.contains(&format!("(0,{open})  ")), "{listed}");
     let described = output(&["transactions", "describe", &format!("(0,{open})")]);
-    assert!(described.contains("public/default/t\n"), "{described}");
+    assert!(described.contains("PRODUCED TO\nt\n"), "{described}");
     let (lag, why) = (output(&["lag", "t"]), output(&["why", "t", "s"]));
     assert!(
         lag.contains(&format!(":1 by transaction (0,{open}), open for ")),

@@ -251,25 +251,26 @@ fn a_producer_does_not_wait_for_the_backlog_quota() {
 }
 
 #[test]
-fn a_message_that_exceeds_the_memory_limit_is_kept_for_another_client() {
+fn a_large_message_is_delivered_and_one_beyond_the_limit_is_kept_for_another_client() {
     run_with(&["webSocketPulsarClientMemoryLimitInMB=8"], async |it| {
-        for (name, producer) in [
-            (
-                "compressed",
-                it.producer("compressed").compression(Compression::Zstd),
-            ),
-            ("chunked", it.producer("chunked").max_chunk_bytes(100_000)),
-        ] {
+        for name in ["compressed", "chunked"] {
+            let producer = || match name {
+                "compressed" => it.producer(name).compression(Compression::Zstd),
+                _ => it.producer(name).max_chunk_bytes(100_000),
+            };
             let path = format!(
                 "v2/consumer/persistent/{}/{name}/s?cryptoFailureAction=DISCARD",
                 it.namespace
             );
             let mut socket = Socket::open(&it.web, &path).await.unwrap();
-            publish_padded(producer, 0..1, |_| 2 << 20).await;
+            publish_padded(producer(), 0..1, |_| 4 << 20).await;
+            assert_eq!(socket.consume().await.len(), 4 << 20);
+            eventually(|| it.subscription(name)["msgBacklog"] == 0).await;
+            publish_padded(producer(), 1..2, |_| 6 << 20).await;
             assert_eq!(socket.receive().await["closed"], 1009);
             eventually(|| it.subscription(name)["consumers"] == json!([])).await;
             let message = it.consumer(name).subscribe().await.unwrap().receive().await;
-            assert_eq!(message.unwrap().payload().len(), 2 << 20);
+            assert_eq!(message.unwrap().payload().len(), 6 << 20);
         }
     });
 }
@@ -334,6 +335,41 @@ fn a_socket_is_not_read_while_its_answers_are_not() {
                 accepted += message.as_payload().len();
                 // More than the kernel's buffers hold.
                 assert!(accepted < 96 << 20, "the broker applied no backpressure");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_busy_worker_holds_no_job_that_a_free_one_could_take() {
+    run_with(&[], async |it| {
+        it.partition("wide", 3);
+        for (topic, name, query) in [
+            ("plain", "a", "pullMode=true&receiverQueueSize=0"),
+            ("plain", "b", "pullMode=true"),
+            ("plain", "c", "receiverQueueSize=1"),
+            ("wide", "d", "pullMode=true"),
+            ("wide", "e", "receiverQueueSize=1"),
+        ] {
+            let path = format!(
+                "v2/consumer/persistent/{}/{topic}/{name}?subscriptionType=Shared",
+                it.namespace
+            );
+            let mut busy = Socket::open(&it.web, &format!("{path}&{query}"))
+                .await
+                .unwrap();
+            busy.send(json!({"type": "permit", "permitMessages": 1}))
+                .await;
+            publish_padded(it.producer(topic).batching(None), 0..6, |_| 2).await;
+            let first = busy.receive().await;
+            let mut free = Socket::open(&it.web, &path).await.unwrap();
+            for _ in 0..5 {
+                let message = free.receive().await;
+                assert_ne!(message["payload"], first["payload"]);
+                assert!(
+                    topic == "wide" || message["redeliveryCount"] == 0,
+                    "{query}: {message}"
+                );
             }
         }
     });

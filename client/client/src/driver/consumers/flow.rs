@@ -56,7 +56,11 @@ impl Slot {
     fn limit(&self) -> u32 {
         match () {
             () if self.is_seeking || self.is_draining || self.partition.is_paused() => 0,
-            () => self.partition.window_limit.load(Relaxed),
+            () => {
+                let demand = self.partition.options.gateway.demand.as_ref();
+                (self.partition.window_limit.load(Relaxed))
+                    .min(demand.map_or(u32::MAX, |it| it.get()))
+            }
         }
     }
 
@@ -156,7 +160,12 @@ impl State {
         if !std::mem::replace(&mut slot.has_arrivals, true) {
             self.consumers.with_arrivals.push(id);
         }
-        if slot.is_draining {
+        let gateway = &partition.options.gateway;
+        if slot.is_draining
+            || received
+                .as_ref()
+                .is_some_and(|it| !gateway.keeps(&it.metadata))
+        {
             return;
         }
         if !has_room && partition.is_persistent && !slot.intake.needs_recovery() {

@@ -1,33 +1,6 @@
 //! The short names and the units of the fields of policies.
 
-/// Short names of Pulsar's fields. Each is unique within its policy.
-const SHORT_NAMES: [(&str, &str); 25] = [
-    ("allowAutoSubscriptionCreation", "allow"),
-    ("allowAutoTopicCreation", "allow"),
-    ("bookkeeperAckQuorum", "ack-quorum"),
-    ("bookkeeperEnsemble", "ensemble"),
-    ("bookkeeperWriteQuorum", "write-quorum"),
-    ("defaultNumPartitions", "partitions"),
-    ("deleteWhileInactive", "delete"),
-    ("dispatchThrottlingRateInByte", "bytes"),
-    ("dispatchThrottlingRateInMsg", "messages"),
-    ("entryFilterNames", "names"),
-    ("inactiveTopicDeleteMode", "mode"),
-    ("limitSize", "size"),
-    ("limitTime", "age"),
-    ("managedLedgerMaxMarkDeleteRate", "mark-delete-rate"),
-    ("maxDeliveryDelayInMillis", "max-delay"),
-    ("maxInactiveDurationSeconds", "after"),
-    ("publishThrottlingRateInByte", "bytes"),
-    ("publishThrottlingRateInMsg", "messages"),
-    ("ratePeriodInSecond", "period"),
-    ("relativeToPublishRate", "relative"),
-    ("retentionSizeInMB", "size"),
-    ("retentionTimeInMinutes", "time"),
-    ("subscribeThrottlingRatePerConsumer", "subscribes"),
-    ("tickTime", "tick"),
-    ("topicType", "type"),
-];
+use hulse_resources::policy_table::{POLICIES, Shape};
 
 /// What a number counts.
 #[derive(Clone, Copy, Debug, serde::Serialize)]
@@ -59,6 +32,13 @@ impl Unit {
 
 /// The name of a field as people write it.
 pub fn short_name(field: &str) -> &str {
-    let found = SHORT_NAMES.iter().find(|(long, _)| *long == field);
-    found.map_or(field, |(_, short)| short)
+    let mut all = POLICIES.iter().flat_map(|policy| match policy.shape {
+        Shape::Fields(fields) => fields,
+        _ => &[],
+    });
+    match field {
+        "limitSize" => "size",
+        "limitTime" => "age",
+        _ => all.find(|it| it.name == field).map_or(field, |it| it.label),
+    }
 }

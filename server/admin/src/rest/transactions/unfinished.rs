@@ -6,6 +6,7 @@ use crate::rest::prelude::*;
 use hulse_events::transaction_reports::{TxnQuery, TxnReport, UnfinishedTxn};
 use hulse_events::transactions::{Outcome, Participant, TxnId};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -97,12 +98,17 @@ fn to_json(found: &UnfinishedTxn, positions: &[TxnReport]) -> Value {
     if let Some(owner) = &found.info.owner {
         json["owner"] = json!(owner);
     }
+    let short_names = BTreeMap::from_iter(
+        found
+            .short_names
+            .iter()
+            .map(|(topic, name)| (topic, &**name)),
+    );
     for ((topic, subscription), position) in found.participants.iter().zip(positions) {
+        let topic = short_names.get(topic).copied().unwrap_or(topic.as_str());
         match subscription {
-            Some(name) => json["ackedPartitions"][topic.as_str()][name] = in_acks_json(position),
-            None => {
-                json["producedPartitions"][topic.as_str()] = in_buffer_json(position, is_aborted)
-            }
+            Some(name) => json["ackedPartitions"][topic][name] = in_acks_json(position),
+            None => json["producedPartitions"][topic] = in_buffer_json(position, is_aborted),
         }
     }
     json

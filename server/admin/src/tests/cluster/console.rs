@@ -58,9 +58,6 @@ async fn any_broker_serves_the_console_without_a_redirect() {
     direct(other, "POST", &reset, r#""earliest""#).await;
     assert_eq!(peek(other, "/subscription/s?count=1").await.0, "a");
 
-    // Routes that are not declared as forwardable still redirect.
-    let reply = other.send("PUT", &format!("{TOPICS}/t/unload"), "").await;
-    assert_eq!(reply.status, 307);
     let overview = direct(other, "GET", "/hulse/cluster", "").await;
     assert_eq!(overview["brokers"][owner.id()]["brokerId"], owner.id());
     assert_eq!(overview["bundles"].as_object().unwrap().len(), 4);
@@ -170,4 +167,44 @@ async fn publish_and_peek_create_nothing_and_obey_policies() {
     assert_eq!(reply.status, 412, "{reply:?}");
     assert!(reply.body.to_string().contains("Encryption"), "{reply:?}");
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn no_route_of_a_topic_redirects_a_request_that_asks_to_be_forwarded() {
+    let cluster = Cluster::start_with(Default::default(), FORWARD).await;
+    let (_, other) = cluster.owner_and_other("t");
+    let routes = crate::rest::routes().into_iter();
+    let of_topics = routes.filter(|it| {
+        it.runs_on == crate::ownership::RunsOn::TopicOwner && !it.path.contains("non-persistent")
+    });
+    for route in of_topics {
+        other
+            .send("PUT", &format!("{TOPICS}/t/subscription/1"), "")
+            .await;
+        let segments = route.path.split('/').map(|it| match it {
+            "{topic-domain}" => "persistent",
+            "{tenant}" => "public",
+            "{namespace}" => "default",
+            "{topic}" => "t",
+            _ if it.starts_with('{') => "1",
+            _ => it,
+        });
+        let reply = other
+            .send(
+                route.method.as_str(),
+                &Vec::from_iter(segments).join("/"),
+                "",
+            )
+            .await;
+        let is_off = reply
+            .body
+            .to_string()
+            .contains("transactionCoordinatorEnabled");
+        assert!(
+            reply.status != 307 && (reply.status < 500 || reply.status == 501 || is_off),
+            "{} {}: {reply:?}",
+            route.method,
+            route.path
+        );
+    }
 }

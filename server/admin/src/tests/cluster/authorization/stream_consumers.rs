@@ -68,3 +68,34 @@ async fn the_consumers_of_a_subscription_divide_its_partitions_while_they_are_pe
     }
     futures_util::future::join_all(brokers.map(Broker::stop)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_refuses_stream_consumers_beyond_its_limit_until_one_leaves() {
+    let (brokers, _) = start().await;
+    change(&brokers[0], "PUT", &format!("{TOPICS}/p/partitions"), "1").await;
+    let mut client = Client::connect(&brokers[0], SUPERUSER).await;
+    let subscribe = |id| {
+        let fields = r#"topic="p" consumer_name="c" consumer_type=STREAM"#;
+        format!(
+            r#"SCALABLE_TOPIC_SUBSCRIBE request_id={id} consumer_id={id} subscription="s{id}" {fields}"#
+        )
+    };
+    for first in (0..3000).step_by(500) {
+        for id in first..first + 500 {
+            client.send(&subscribe(id)).await;
+        }
+        for _ in 0..500 {
+            assert!(client.receive().await.contains("assignment="));
+        }
+    }
+    client.send(&subscribe(3000)).await;
+    assert!(
+        client
+            .receive()
+            .await
+            .contains("may have 3000 stream consumers")
+    );
+    // The same id replaces the first consumer.
+    client.send(&subscribe(0)).await;
+    assert!(client.receive().await.contains("assignment="));
+}

@@ -234,6 +234,7 @@ async fn routes_and_metrics_describe_a_transaction() {
 
     let fill = |text: &str| {
         text.replace("$T", &format!("public/default/{topic}"))
+            .replace("$N", &topic)
             .replace("$I", &id.to_string())
             .replace("$L", &ledger.to_string())
     };
@@ -258,8 +259,8 @@ async fn routes_and_metrics_describe_a_transaction() {
         ("coordinatorInternalStats/0", "/transactionLogStats/managedLedgerInternalStats/numberOfEntries", "0"),
         ("transactionMetadata/0/$I", "/owner", r#""app""#),
         ("transactionMetadata/0/$I", "/timeoutAt", "600000"),
-        ("transactionMetadata/0/$I", "/producedPartitions", r#"{"persistent://$T": {"startPosition": "$L:1", "aborted": false}}"#),
-        ("transactionMetadata/0/$I", "/ackedPartitions", r#"{"persistent://$T": {"s": {"cumulativeAckPosition": "$L:0"}}}"#),
+        ("transactionMetadata/0/$I", "/producedPartitions", r#"{"$N": {"startPosition": "$L:1", "aborted": false}}"#),
+        ("transactionMetadata/0/$I", "/ackedPartitions", r#"{"$N": {"s": {"cumulativeAckPosition": "$L:0"}}}"#),
         ("slowTransactions/0", "/(0,$I)/status", r#""OPEN""#),
         ("slowTransactions/0?coordinatorId=1", "", "{}"),
         ("slowTransactions/600000", "", "{}"),

@@ -1,0 +1,138 @@
+//! `hulse topics peek` and `hulse subscriptions peek`.
+
+use super::api::Api;
+use super::error::unless;
+use super::report::{Report, cell, items};
+use super::target::{Topic, topic_path};
+use super::{AdminError, Result};
+use crate::exit;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use clap::{Args, value_parser};
+use hulse_model::{MessageId, TopicName};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+/// The most of a value that a table shows.
+const VALUE_CHARACTERS_MAX: usize = 200;
+
+#[derive(Args, Clone, Copy)]
+pub struct Count {
+    /// How many messages
+    #[arg(short = 'n', long = "messages", value_name = "N", default_value_t = 10, value_parser = value_parser!(u8).range(1..=100))]
+    count: u8,
+}
+
+/// The latest messages of all partitions, oldest first.
+pub fn topic(api: &Api, topic: &Topic, count: Count) -> Result<Report> {
+    read(api, &topic.parts(), "?backward=true&", count)
+}
+
+/// The next messages of a subscription, whose name is encoded, on these partitions.
+pub fn subscription(api: &Api, parts: &[TopicName], name: &str, count: Count) -> Result<Report> {
+    read(api, parts, &format!("/subscription/{name}?"), count)
+}
+
+fn read(api: &Api, parts: &[TopicName], route: &str, Count { count }: Count) -> Result<Report> {
+    let (is_backward, count, mut all) =
+        (route.contains("backward"), usize::from(count), Vec::new());
+    for part in parts {
+        let (mut start, mut found) = (Some(String::new()), Vec::new());
+        while let Some(query) = start.take().filter(|_| found.len() < count) {
+            let path = format!("{}{route}count={count}{query}", topic_path(part)?);
+            // A partition may not have been created yet.
+            let page =
+                unless(exit::NOT_FOUND, api.get_extension("peek", &path))?.unwrap_or_default();
+            for entry in items(&page["entries"]) {
+                let at = if is_backward { 0 } else { found.len() };
+                found.splice(at..at, messages(part, entry)?);
+            }
+            start = page["next"].as_str().map(|it| format!("&start={it}"));
+        }
+        all.extend(found);
+        if parts.len() > 1 {
+            all.sort_by_key(|(time, _)| *time);
+        }
+        let excess = all.len().saturating_sub(count);
+        all.drain(if is_backward {
+            0..excess
+        } else {
+            all.len() - excess..all.len()
+        });
+    }
+    let rows = all.iter().map(|(_, it)| {
+        let [id, time, key] = ["id", "publishTime", "key"].map(|field| cell(&it[field]));
+        [id, time, key, shown_value(it)]
+    });
+    let report = Report::new(all.iter().map(|(_, it)| it.clone()).collect());
+    Ok(match all.is_empty() {
+        true => report.text("there is no message"),
+        false => report.table(["ID", "PUBLISHED", "KEY", "VALUE"], rows),
+    })
+}
+
+/// An entry's messages with their times, in the form of `consume --json`.
+fn messages(topic: &TopicName, entry: &Value) -> Result<Vec<(i64, Value)>> {
+    let id = MessageId::parse(entry["id"].as_str().unwrap_or_default());
+    let id = id.map_err(|cause| AdminError::new(exit::FAILED, cause))?;
+    if let Some(cause) = entry["error"].as_str() {
+        tracing::warn!("entry {id} is not shown whole: {cause}");
+    }
+    let is_hidden = !entry["markerType"].is_null()
+        || entry["txnState"] == "aborted"
+        || entry["chunkId"].as_u64() > Some(0);
+    let time = |millis: &Value| {
+        Some(
+            Timestamp::from_millisecond(millis.as_i64()?)
+                .ok()?
+                .to_string(),
+        )
+    };
+    let all = (0..)
+        .zip(items(&entry["messages"]))
+        .filter(|_| !is_hidden)
+        .map(|(index, it)| {
+            let index = Some(index).filter(|_| !entry["batchSize"].is_null());
+            let id = MessageId {
+                partition: topic.partition(),
+                index,
+                ..id
+            };
+            let mut json = json!({
+                "id": id.to_string(),
+                "topic": topic,
+                "key": it["key"],
+                "properties": it["properties"],
+                "publishTime": time(&entry["publishTime"]),
+                "eventTime": time(&it["eventTime"]),
+                "producer": entry["producer"],
+                "size": it["size"],
+            });
+            let payload = it["payload"]
+                .as_str()
+                .and_then(|it| BASE64_STANDARD.decode(it).ok());
+            if entry["chunks"].as_u64() > Some(1)
+                || payload
+                    .as_ref()
+                    .is_some_and(|payload| it["size"] != payload.len())
+            {
+                json["truncated"] = true.into();
+            }
+            match payload.map(String::from_utf8).transpose() {
+                Ok(text) => json["value"] = json!(text),
+                Err(_) => json["valueBase64"] = it["payload"].clone(),
+            }
+            (entry["publishTime"].as_i64().unwrap_or(0), json)
+        });
+    Ok(all.collect())
+}
+
+fn shown_value(message: &Value) -> String {
+    let text = match (message.get("value"), &message["size"]) {
+        (Some(value), _) => cell(value),
+        (None, size) => return format!("({size} bytes that are not text)"),
+    };
+    match text.char_indices().nth(VALUE_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}
