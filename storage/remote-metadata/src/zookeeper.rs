@@ -312,8 +312,11 @@ fn failure(path: &str, error: Error) -> Failure {
         | Error::InvalidAcl
         | Error::NoAuth
         | Error::NoChildrenForEphemerals
-        | Error::QuotaExceeded
-        | Error::Unimplemented => MetadataError::Io(path.to_owned(), error.to_string()).into(),
+        | Error::QuotaExceeded => MetadataError::Io(path.to_owned(), error.to_string()).into(),
+        Error::Unimplemented => {
+            let reason = format!("{error}; Hulse needs ZooKeeper 3.6 or later");
+            MetadataError::Io(path.to_owned(), reason).into()
+        }
         _ => Failure::Unavailable(error.to_string()),
     }
 }

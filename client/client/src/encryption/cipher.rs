@@ -183,9 +183,13 @@ impl Decryptor {
 const UNSUPPORTED: &str =
     "not an RSA key of 2048 to 8192 bits; elliptic-curve keys are not supported";
 
+fn text(pem: &[u8]) -> Result<String, String> {
+    hulse_text_file::decode_lossy(pem).map_err(|error| format!("not PEM: {error}"))
+}
+
 fn wrap(reader: &dyn KeyReader, name: &str, secret: &[u8]) -> Result<Vec<u8>, String> {
     let pem = reader.public_key(name).map_err(|error| error.to_string())?;
-    let der = SubjectPublicKeyInfoDer::from_pem_slice(&pem)
+    let der = SubjectPublicKeyInfoDer::from_pem_slice(text(&pem)?.as_bytes())
         .map_err(|_| "not PEM with a PUBLIC KEY section")?;
     let key = PublicEncryptingKey::from_der(&der).map_err(|_| UNSUPPORTED)?;
     let key = OaepPublicEncryptingKey::new(key).map_err(|_| UNSUPPORTED)?;
@@ -196,7 +200,7 @@ fn wrap(reader: &dyn KeyReader, name: &str, secret: &[u8]) -> Result<Vec<u8>, St
 
 fn unwrap(pem: &[u8], wrapped: &[u8]) -> Result<RandomizedNonceKey, String> {
     const WRONG_KEY: &str = "it does not decrypt the message's data key";
-    let der = PrivateKeyDer::from_pem_slice(pem)
+    let der = PrivateKeyDer::from_pem_slice(text(pem)?.as_bytes())
         .map_err(|_| "not PEM with a PRIVATE KEY or RSA PRIVATE KEY section")?;
     let key = match der {
         PrivateKeyDer::Pkcs1(der) => {

@@ -619,3 +619,71 @@ fn a_compacted_topic_gets_more_partitions() {
         true,
     );
 }
+
+#[test]
+fn reserved_and_partition_names_and_defaults_are_answered_as_by_pulsar() {
+    let (_folder, broker) = start(&["managedLedgerOffloadAutoTriggerSizeThresholdBytes=5000"]);
+    expect(&broker, 204, "PUT", TOPIC, "");
+    let applied = get_json(&broker, &format!("{TOPIC}/offloadPolicies?applied=true"));
+    assert_eq!(applied["managedLedgerOffloadThresholdInBytes"], 5000);
+
+    let wide = "persistent/public/default/u";
+    expect(&broker, 204, "PUT", &format!("{wide}/partitions"), "1");
+    for topic in [TOPIC, wide] {
+        let properties = || {
+            call(
+                &broker.web,
+                "GET",
+                &format!("/admin/v2/{topic}/properties"),
+                "",
+            )
+            .unwrap()
+            .body
+        };
+        let before = properties();
+        expect(
+            &broker,
+            204,
+            "DELETE",
+            &format!("{topic}/properties?key=a"),
+            "",
+        );
+        assert_eq!(properties(), before);
+    }
+    for (method, route) in [
+        ("DELETE", "partitions"),
+        ("POST", "createMissedPartitions"),
+        ("GET", "partitioned-stats"),
+    ] {
+        expect(
+            &broker,
+            412,
+            method,
+            &format!("{wide}-partition-0/{route}"),
+            "",
+        );
+    }
+    expect(&broker, 404, "GET", "non-persistent/public/missing", "");
+    expect(
+        &broker,
+        200,
+        "PUT",
+        "clusters/global",
+        r#"{"serviceUrl":"http://x:1"}"#,
+    );
+    assert_eq!(get_json(&broker, "clusters"), json!(["standalone"]));
+}
+
+#[test]
+fn a_warning_of_too_little_memory_names_each_key_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("log");
+    let mut command = standalone(
+        &folder.path().join("data"),
+        &["managedLedgerCacheSizeMB=1000000"],
+    );
+    let _broker = Broker::spawn(command.stderr(std::fs::File::create(&log).unwrap()));
+    let read = || std::fs::read_to_string(&log).unwrap();
+    crate::process::regions::wait_for(|| read().contains("may be killed"), true);
+    assert_eq!(read().matches("hulse.shards").count(), 1, "{}", read());
+}

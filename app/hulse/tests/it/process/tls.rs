@@ -183,3 +183,20 @@ fn the_recorder_reaches_a_broker_over_tls() {
             .contains("B SEND_RECEIPT")
     );
 }
+
+#[test]
+fn a_plain_web_port_does_not_carry_a_binary_protocol_that_needs_tls() {
+    let setup = Setup::new();
+    let broker = setup.start(&["brokerServicePort="]);
+    let url = |scheme| {
+        broker
+            .urls
+            .iter()
+            .find(|it| it.starts_with(scheme))
+            .unwrap()
+    };
+    let answer = hulse_admin_compare::http::call(&url("http:")[7..], "GET", "/hulse/connect", "");
+    assert_eq!(answer.unwrap().status, 412);
+    failure(run(&mut setup.client("produce t -m x", url("http:"))));
+    text(run(&mut setup.client("produce t -m x", url("https:"))));
+}

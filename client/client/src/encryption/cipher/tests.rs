@@ -66,6 +66,20 @@ fn a_pkcs1_private_key_decrypts() {
 }
 
 #[test]
+fn keys_are_taken_however_they_were_saved() {
+    let [public, private] = [public(0), private(0)].map(|it| hulse_text_file::saved_forms(&it));
+    for ((name, public), (_, private)) in public.into_iter().zip(private) {
+        let keys = Arc::new(Keys::new().public("a", public));
+        let message = seal(&mut Encryptor::new(keys, vec!["a".into()]).unwrap());
+        assert_eq!(
+            open(Keys::new().private("a", private), &message).unwrap(),
+            "secret",
+            "{name}"
+        );
+    }
+}
+
+#[test]
 fn failures_name_their_cause() {
     let message = seal(&mut encryptor());
     let right = || Keys::new().private("a", private(0));
