@@ -58,7 +58,7 @@ pub async fn connect(broker: &BrokerOptions) -> Result<Client, ConnectError> {
         .prefer_service_url(service_url.starts_with("pulsar"));
     client.connect().await.map_err(|error| match error.kind() {
         ErrorKind::InvalidInput if error.to_string().starts_with(url) => {
-            ConnectError::Usage(format!("--url {error}"))
+            ConnectError::Usage(format!("the broker's URL {error}"))
         }
         ErrorKind::InvalidInput => ConnectError::Usage(error.to_string()),
         ErrorKind::Unreachable => ConnectError::Unreachable(error),

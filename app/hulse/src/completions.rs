@@ -20,7 +20,8 @@ const BASH: &str = r#"
     if names=$("${COMP_WORDS[0]}" completions bash -- "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null); then
         COMPREPLY=()
         while IFS= read -r name; do
-            [[ -z $name ]] || COMPREPLY+=("$(printf %q "$name")")
+            [[ -z $name || ${COMP_WORDS[COMP_CWORD]} == [\"\']* ]] || printf -v name %q "$name"
+            [[ -z $name ]] || COMPREPLY+=("$name")
         done <<<"$names"
         compopt +o default +o bashdefault 2>/dev/null
         [[ ${COMPREPLY[0]} != */ ]] || compopt -o nospace 2>/dev/null
@@ -37,9 +38,10 @@ const ZSH: &str = r#"
 const FISH: &str = r#"
 function __hulse_names
     set -l words (commandline -opc)
-    $words[1] completions fish -- $words[2..] (commandline -ct) 2>/dev/null
+    $words[1] completions fish -- $words[2..] "$(commandline -ct | string unescape)" 2>/dev/null
 end
 complete -c hulse -n 'set -g __hulse_found (__hulse_names)' -f -a '$__hulse_found'
+complete -c hulse -n 'set -g __hulse_found (__hulse_names)' -l context -l topic -l subscription -s s -x -a '$__hulse_found'
 "#;
 
 #[derive(Args)]
@@ -103,12 +105,13 @@ fn names(program: &Command, given: &[String], shell: Shell) -> Option<Vec<String
     };
     all.retain(|it| it.starts_with(word) && !it.contains(is_unsafe));
     let whole = words.last()?;
-    // What the shell replaces: bash only what follows the last separator.
-    let kept = whole
-        .rfind([':', '='])
-        .filter(|_| shell == Shell::Bash)
-        .map_or(0, |at| at + 1);
     let option = &whole[..whole.len() - word.len()];
+    // What the shell keeps: bash up to the last separator, and fish the option.
+    let kept = match shell {
+        Shell::Bash => whole.rfind([':', '=']).map_or(0, |at| at + 1),
+        Shell::Fish => option.len(),
+        _ => 0,
+    };
     Some(
         all.iter()
             .map(|it| format!("{option}{it}")[kept..].to_owned())

@@ -275,7 +275,7 @@ impl ConsoleConsumer<'_> {
 fn hint(position: Position) {
     match position {
         Position::Latest => tracing::info!(
-            "no message yet: a new subscription starts at the end of the topic; for earlier messages, use another one with --position earliest, or `hulse tail --from earliest`"
+            "no message yet; if the subscription is new, it starts at the end of the topic, and `hulse tail --from earliest` shows the earlier ones"
         ),
         Position::Earliest => tracing::info!(
             "no message yet: --position applies only to a new subscription, and a topic keeps messages only for its subscriptions, or by a retention policy"

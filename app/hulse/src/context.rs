@@ -16,14 +16,21 @@ const CURRENT: &str = "current";
 
 /// The settings of a `client.conf`.
 #[derive(Default)]
-pub struct Context(BTreeMap<String, String>);
+pub struct Context {
+    values: BTreeMap<String, String>,
+    /// `None` unless it was read from a file.
+    file: Option<String>,
+}
 
 impl Context {
     pub fn read(path: &Path) -> Result<Context, String> {
         let name = path.display();
         let all = properties::read(path).map_err(|error| format!("cannot read {name}: {error}"))?;
         let all = all.into_iter().map(|it| (it.key, it.value.trim().into()));
-        let context = Context(all.collect());
+        let context = Context {
+            values: all.collect(),
+            file: Some(name.to_string()),
+        };
         match context.flag("useKeyStoreTls") {
             Some(true) => Err(format!(
                 "{name}: useKeyStoreTls is not supported; use PEM files"
@@ -32,8 +39,24 @@ impl Context {
         }
     }
 
-    /// The URL of the first of `keys` that has one. `None` only if the file does not try to name a
-    /// broker, because the caller then takes `localhost`.
+    /// The URL of the first of `keys` that has one. `default` is only for a user without a file.
+    pub fn required_url<'a>(
+        &'a self,
+        keys: [&str; 2],
+        default: &'a str,
+    ) -> Result<&'a str, String> {
+        let url = self.url(keys)?.or(self.file.is_none().then_some(default));
+        url.ok_or_else(|| self.lacks_url(&format!("it has no {WEB_URL} or {BROKER_URL}")))
+    }
+
+    fn lacks_url(&self, cause: &str) -> String {
+        format!(
+            "{} names no broker: {cause}",
+            self.file.as_deref().unwrap_or_default()
+        )
+    }
+
+    /// The same, or `None` if the file does not try to name a broker.
     pub fn url(&self, keys: [&str; 2]) -> Result<Option<&str>, String> {
         let keys = [keys[0], keys[1], "serviceUrl"];
         if let Some(url) = keys.iter().find_map(|key| self.get(key)) {
@@ -46,18 +69,21 @@ impl Context {
             let is_other = ["authParams", "proxyServiceUrl"].contains(&key.as_str());
             !is_other && (has_url || key.to_lowercase().contains("serviceurl"))
         };
-        match self.0.iter().find(is_attempt) {
-            Some((key, _)) => Err(format!(
-                "the client configuration names no broker: its key {:?} is not {WEB_URL} or {BROKER_URL} with a URL",
+        match self.values.iter().find(is_attempt) {
+            Some((key, _)) if keys.contains(&key.as_str()) => {
+                Err(self.lacks_url(&format!("its {key} is empty")))
+            }
+            Some((key, _)) => Err(self.lacks_url(&format!(
+                "its key {:?} is not {WEB_URL} or {BROKER_URL}",
                 printable(key)
-            )),
+            ))),
             None => Ok(None),
         }
     }
 
     /// An empty value counts as missing.
     pub fn get(&self, key: &str) -> Option<&str> {
-        (self.0.get(key).map(String::as_str)).filter(|value| !value.is_empty())
+        (self.values.get(key).map(String::as_str)).filter(|value| !value.is_empty())
     }
 
     pub fn flag(&self, key: &str) -> Option<bool> {
@@ -65,7 +91,7 @@ impl Context {
     }
 
     pub fn set(&mut self, key: &str, value: impl Into<String>) {
-        self.0.insert(key.to_owned(), value.into());
+        self.values.insert(key.to_owned(), value.into());
     }
 
     fn to_text(&self) -> String {
@@ -73,7 +99,7 @@ impl Context {
             let value = value.replace('\\', r"\\").replace('\n', r"\n");
             format!("{key}={}\n", value.replace('\r', r"\r"))
         };
-        self.0.iter().map(line).collect()
+        self.values.iter().map(line).collect()
     }
 }
 

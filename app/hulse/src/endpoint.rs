@@ -59,7 +59,7 @@ impl BrokerOptions {
         }
         let url = match other {
             Some(url) => url,
-            None => context.url(keys)?.unwrap_or(default).to_owned(),
+            None => context.required_url(keys, default)?.to_owned(),
         };
         let options = self.connection.with_defaults(&context, &url);
         Ok(Endpoint { url, options })

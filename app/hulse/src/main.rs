@@ -111,10 +111,17 @@ enum Command {
 impl Command {
     /// Whether a person reads its warnings as they come, so that they need no time.
     fn is_for_people(&self) -> bool {
-        use Command::{Admin, Config, Consume, Produce, PulsarClient, Tail, Tokens};
+        use Command::{Admin, Config, Consume, Metadata, Produce, PulsarClient, Tail, Tokens};
         matches!(
             self,
-            Admin(_) | Config(_) | Consume(_) | Produce(_) | PulsarClient(_) | Tail(_) | Tokens(_)
+            Admin(_)
+                | Config(_)
+                | Consume(_)
+                | Metadata(_)
+                | Produce(_)
+                | PulsarClient(_)
+                | Tail(_)
+                | Tokens(_)
         )
     }
 }

@@ -111,6 +111,9 @@ fn object(message: &Message, value: hulse_client::Result<Option<Value>>) -> Valu
         "producer": message.producer_name(),
         "redeliveryCount": message.redelivery_count(),
     });
+    if let Some(key) = message.ordering_key() {
+        object["orderingKeyBase64"] = BASE64_STANDARD.encode(key).into();
+    }
     let value = value.unwrap_or_else(|error| {
         object["error"] = error.to_string().into();
         None

@@ -141,7 +141,7 @@ async fn print_all(
             },
         }
     }
-    if count == 0 && arguments.exit {
+    if count == 0 && arguments.exit && arguments.messages != Some(0) {
         hint(arguments.from);
     }
     Ok(())

@@ -202,6 +202,12 @@ impl Encoder {
                 SchemaType::Int64 | SchemaType::Date | SchemaType::Time | SchemaType::Timestamp,
                 _,
             ) => parse(Int64, &text),
+            (SchemaType::Float, _) if overflows(&text, f32::is_infinite) => {
+                Err(SchemaError::new("the number is too large"))
+            }
+            (SchemaType::Double, _) if overflows(&text, f64::is_infinite) => {
+                Err(SchemaError::new("the number is too large"))
+            }
             (SchemaType::Float, _) => parse(Float, &text),
             (SchemaType::Double, _) => parse(Double, &text),
             (SchemaType::String, _) => {
@@ -227,6 +233,15 @@ impl Schema for Encoder {
     fn decode(&self, payload: &Bytes, _: Option<&SchemaInfo>) -> Result<Bytes, SchemaError> {
         Ok(payload.clone())
     }
+}
+
+/// Whether digits parse as an infinity.
+fn overflows<T: std::str::FromStr>(text: &[u8], is_infinite: fn(T) -> bool) -> bool {
+    text.iter().any(u8::is_ascii_digit)
+        && String::from_utf8_lossy(text)
+            .trim()
+            .parse()
+            .is_ok_and(is_infinite)
 }
 
 /// JSON has no number for NaN and the infinities.

@@ -68,6 +68,19 @@ async fn relay_connection(
         return Ok(Endpoint::Client);
     };
     let (target, client_version) = route_first_frame(&mut first, shared)?;
+    // Hulse's commands ask who the broker is, which is no traffic of the protocol.
+    if let Chunk::Bytes(request) = &first
+        && request.starts_with(b"OPTIONS ")
+    {
+        let mut broker = shared.upstream.connect(&target).await?;
+        send(&mut broker, request).await?;
+        timeout(
+            FIRST_FRAME_TIMEOUT,
+            tokio::io::copy(&mut broker, &mut to_client),
+        )
+        .await??;
+        return Ok(Endpoint::Broker);
+    }
     let injector = Injector::new(&shared.faults);
     let action = injector.select(Endpoint::Client, &first);
     if let Some(refusal) = faults::refusal_of(action, &first) {

@@ -17,7 +17,7 @@ const VALUE_CHARACTERS_MAX: usize = 200;
 
 #[derive(Args, Clone, Copy)]
 pub struct Count {
-    /// How many messages
+    /// How many messages, up to 100
     #[arg(short = 'n', long = "messages", value_name = "N", default_value_t = 10, value_parser = value_parser!(u8).range(1..=100))]
     count: u8,
 }

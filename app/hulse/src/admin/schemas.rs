@@ -47,7 +47,8 @@ pub enum Command {
     Delete {
         #[command(flatten)]
         topic: Name,
-        /// Remove them from storage, also if they are unreadable. Version numbers then start again
+        /// Remove them from storage, also if they are unreadable. Version numbers then start again, so
+        /// stored messages and connected producers name the wrong schema once there is a new one
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -275,12 +275,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
 }
 
 fn reset(api: &Api, mut change: Change, to: Start) -> Result<Report> {
-    if let Start::Message(
-        id @ MessageId {
-            partition: Some(_), ..
-        },
-    ) = to
-    {
+    if let Start::Message(id) = to {
         let topic = change.names.topic.find(api)?;
         change.names.topic = id.partition_of(&topic.name, topic.partitions)?.into();
     }

@@ -149,6 +149,12 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         Command::Peek { topic, count } => peek::topic(api, &topic.find(api)?, count),
         Command::Truncate { topic, consent } => {
             let Topic { name, path, .. } = topic.find(api)?;
+            if name.domain() == hulse_model::Domain::NonPersistent {
+                return Err(super::error::AdminError::new(
+                    crate::exit::USAGE,
+                    format!("{name} stores no messages"),
+                ));
+            }
             api.confirm(&consent, &format!("delete all messages of {name}"))?;
             // The route keeps the open ledger, and unloading closes that.
             api.call(Method::PUT, &format!("{path}/unload"))?;

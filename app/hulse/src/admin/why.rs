@@ -39,7 +39,8 @@ fn reasons(arguments: &Arguments) -> Result<Report> {
         ("subscription", &arguments.subscription),
         ("message", &arguments.message),
     ];
-    let all = api.query_topic("why", topic, &query)?;
+    let mut all = api.query_topic("why", topic, &query)?;
+    all.iter_mut().for_each(add_partition);
     let report = Report::new(json!(all));
     Ok(match all.is_empty() {
         true => report.text(&format!("{topic}: nothing is blocked")),
@@ -47,6 +48,16 @@ fn reasons(arguments: &Arguments) -> Result<Report> {
             .iter()
             .fold(report, |report, it| report.text(&line(it, topic))),
     })
+}
+
+/// So that the other commands take the id with the partitioned topic's name.
+fn add_partition(explanation: &mut Value) {
+    let topic = explanation["topic"].as_str().map(TopicName::parse);
+    if let Some(partition) = topic.and_then(|it| it.ok()?.partition())
+        && let Some(Value::String(id)) = explanation.get_mut("message")
+    {
+        *id += &format!(":{partition}");
+    }
 }
 
 fn line(explanation: &Value, requested: &TopicName) -> String {

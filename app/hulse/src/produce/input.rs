@@ -35,7 +35,10 @@ struct Fields {
     properties: BTreeMap<String, String>,
     event_time: Option<String>,
     value_base64: Option<String>,
+    ordering_key_base64: Option<String>,
     truncated: bool,
+    #[serde(skip)]
+    ordering_key: Option<Vec<u8>>,
     #[serde(skip)]
     parsed_time: Option<Timestamp>,
 }
@@ -68,9 +71,22 @@ impl Input {
             Unfit::Form(format!("invalid {field}: {cause}"))
         };
         let json: Value = serde_json::from_slice(line).map_err(|it| invalid("JSON", &it))?;
+        if !json.is_object() {
+            return Err(invalid(
+                "JSON",
+                &"each line must be one object; `jq -c '.[]'` splits an array",
+            ));
+        }
         let mut fields = Fields::deserialize(&json).map_err(|it| invalid("JSON", &it))?;
         let time = fields.event_time.as_deref().map(str::parse).transpose();
         fields.parsed_time = time.map_err(|it| invalid("eventTime", &it))?;
+        let key = fields
+            .ordering_key_base64
+            .take()
+            .map(|it| BASE64_STANDARD.decode(it));
+        fields.ordering_key = key
+            .transpose()
+            .map_err(|it| invalid("orderingKeyBase64", &it))?;
         let payload = match (&fields.value_base64, json.get("value")) {
             _ if fields.truncated => return Err(Unfit::Form("its value is truncated".to_owned())),
             (Some(text), _) => Some(
@@ -114,6 +130,9 @@ impl Input {
         }
         if let Some(time) = self.fields.parsed_time.and_then(|it| it.try_into().ok()) {
             message = message.event_time(time);
+        }
+        if let Some(key) = self.fields.ordering_key {
+            message = message.ordering_key(key);
         }
         match arguments.delay {
             Some(delay) => message.deliver_after(delay),

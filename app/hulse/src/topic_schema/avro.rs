@@ -33,7 +33,14 @@ pub fn decode(schema: &Schema, mut payload: &[u8]) -> Result<Value, SchemaError>
 
 fn widen_floats(value: &mut Avro) {
     match value {
-        Avro::Float(number) => *value = Avro::Double(super::widened(*number)),
+        Avro::Float(number) => {
+            *value = Avro::Double(super::widened(*number));
+            widen_floats(value);
+        }
+        // JSON has no number for these. The names are Avro's.
+        Avro::Double(number) if !number.is_finite() => {
+            *value = Avro::String(number.to_string().replace("inf", "Infinity"));
+        }
         Avro::Union(_, inner) => widen_floats(inner),
         Avro::Array(all) => all.iter_mut().for_each(widen_floats),
         Avro::Map(all) => all.values_mut().for_each(widen_floats),
@@ -81,7 +88,14 @@ impl Converter<'_> {
             }
             (Schema::Union(union), _) => {
                 let mut cause = format!("{} fits no type of the union", shortened(json));
-                for (index, variant) in (0..).zip(union.variants()) {
+                let is_rounded = json
+                    .as_f64()
+                    .is_some_and(|it| super::widened(it as f32) != it);
+                let needs_double = is_rounded && union.variants().contains(&Schema::Double);
+                let variants = (0..).zip(union.variants());
+                for (index, variant) in
+                    variants.filter(|(_, it)| !needs_double || **it != Schema::Float)
+                {
                     match convert(variant, json) {
                         Ok(value) => return Ok(Avro::Union(index, value.into())),
                         Err(error) if *variant != Schema::Null => cause = error,

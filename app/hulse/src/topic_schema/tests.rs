@@ -51,6 +51,28 @@ fn a_union_takes_the_record_that_has_the_fields_and_defaults_follow_the_specific
 }
 
 #[test]
+fn a_number_is_not_changed_on_its_way() {
+    for (definition, values) in [
+        (r#"["float", "double"]"#, json!([1234567.891, 0.5, 1e300])),
+        (r#""double""#, json!(["NaN", "Infinity", "-Infinity"])),
+        (r#""float""#, json!(["NaN", "Infinity", "-Infinity"])),
+    ] {
+        let info = SchemaInfo::new(SchemaType::Avro, definition);
+        for value in values.as_array().unwrap() {
+            let encoded = Encoder::new(info.clone())
+                .unwrap()
+                .convert(value.to_string().into());
+            assert_eq!(
+                decode(&info, None, &encoded.unwrap()),
+                Ok(Some(value.clone()))
+            );
+        }
+    }
+    let float = Encoder::new(SchemaInfo::new(SchemaType::Float, "")).unwrap();
+    assert!(float.convert("1e39".into()).is_err() && float.convert("inf".into()).is_ok());
+}
+
+#[test]
 fn json_that_does_not_fit_is_refused() {
     for kind in [SchemaType::Avro, SchemaType::Json] {
         let encoder = Encoder::new(SchemaInfo::new(kind, RECORD)).unwrap();

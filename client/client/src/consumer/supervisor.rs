@@ -125,6 +125,8 @@ impl Supervisor {
                 failure = self.serve(&mut started) => error = failure,
             }
             subscription.queue.end(error.clone());
+            // A partition may have ended it first, with the cause.
+            error = (subscription.queue.end_error()).map_or(error.clone(), Error::clone);
             // Those that are left are redelivered.
             let patience = subscription.client.operation_timeout() / 2;
             let _ = timeout(patience, subscription.mailbox.flush()).await;

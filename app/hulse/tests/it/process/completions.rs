@@ -32,6 +32,7 @@ fn bash_completes_the_names_of_the_broker_on_the_command_line() {
             "//public/default/orders",
         ),
         ("tail|URL|public/d", "public/default/"),
+        ("topics|describe|URL|'o$", "o$(id)"),
         ("why|URL|orders|", "audit"),
         ("consume|orders|URL|-s|a", "audit"),
         (

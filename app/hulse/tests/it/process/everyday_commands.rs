@@ -280,3 +280,24 @@ fn a_client_of_a_partitioned_topic_counts_once() {
         });
     });
 }
+
+#[test]
+fn the_id_of_why_and_an_ordering_key_are_taken_back() {
+    with_broker(|broker| {
+        broker.run("topics create t -p 1");
+        broker.run("subscriptions create t s");
+        let line = br#"{"value": "a", "orderingKeyBase64": "/w=="}"#;
+        text(run_with_input(
+            &mut broker.command("produce t --from-json"),
+            line,
+        ));
+        let message = objects(&broker.run("tail t --from earliest --exit --json")).remove(0);
+        assert_eq!(message["orderingKeyBase64"], "/w==");
+        let id = objects(&broker.run("why t s --json"))[0][0]["message"].take();
+        broker.run(&format!(
+            "subscriptions skip t s -y --message-id {}",
+            id.as_str().unwrap()
+        ));
+        assert!(broker.run("why t s").contains("everything is acknowledged"));
+    });
+}

@@ -121,6 +121,9 @@ fn a_configuration_that_fails_to_name_its_broker_is_an_error() {
         "\u{200b}webServiceUrl=http://127.0.0.1:1",
         "export webServiceUrl=http://127.0.0.1:1",
         "webServiceUrl=",
+        "#webServiceUrl=http://127.0.0.1:1",
+        "authPlugin=token",
+        "",
         "http://127.0.0.1:1",
         r#"{"url": "pulsar://127.0.0.1:1"}"#,
     ] {

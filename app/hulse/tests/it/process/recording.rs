@@ -98,3 +98,18 @@ fn a_recorder_that_cannot_work_says_why() {
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot listen on 203.0.113.1:1"), "{text}");
 }
+
+#[test]
+fn the_question_of_a_command_for_its_broker_is_not_recorded() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(&folder.path().join("data"), &[]);
+    let file = folder.path().join("said.txt");
+    let (recorder, url) = record(&broker, &file);
+    assert!(
+        run(&mut hulse(&["topics", "list", "--url", &url]))
+            .status
+            .success()
+    );
+    stop(recorder);
+    assert!(run(hulse(&["lens", "explain"]).arg(&file)).status.success());
+}
