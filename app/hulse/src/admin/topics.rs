@@ -150,8 +150,8 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         Command::Truncate { topic, consent } => {
             let Topic { name, path, .. } = topic.find(api)?;
             if name.domain() == hulse_model::Domain::NonPersistent {
-                return Err(super::error::AdminError::new(
-                    crate::exit::USAGE,
+                return Err(AdminError::new(
+                    exit::USAGE,
                     format!("{name} stores no messages"),
                 ));
             }

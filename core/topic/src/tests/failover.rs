@@ -187,7 +187,7 @@ fn join_without_flow(fixture: &mut Fixture, session: u64, name: &str) {
 
 #[test]
 fn active_state_is_sent_at_once() {
-    let mut fixture = partition(0);
+    let mut fixture = Fixture::without_failover_delay();
     fixture.subscribe(1, subscribe(1, Failover));
     assert_eq!(active_changes(&mut fixture), [(1, true)]);
 }

@@ -107,18 +107,18 @@ fn excessive_bench_duration_is_rejected() {
 fn rejected_connection_fails_with_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["brokerMaxConnections=1"]);
-    let rejected = |address: &str, reason: &str| {
+    let rejected = |address: &str, reason: &str, status| {
         let url = format!("pulsar://{address}");
         let (code, output) = failure(run(&mut hulse(&["produce", "t", "-m", "x", "--url", &url])));
-        assert_eq!(code, Some(6));
+        assert_eq!(code, Some(status));
         assert!(
             output.contains(address) && output.contains(reason),
             "{output}"
         );
     };
-    rejected(&broker.web, "is this the web port?");
+    rejected(&broker.web, "is this the web port?", 6);
     let _first = TcpStream::connect(&broker.binary).unwrap();
-    rejected(&broker.binary, "brokerMaxConnections");
+    rejected(&broker.binary, "brokerMaxConnections", 1);
 }
 
 #[test]

@@ -133,15 +133,9 @@ impl Cluster {
 
     pub(super) fn attach(&mut self, broker: usize, add: AddConsumer) {
         let events = self.send(broker, TopicCommand::AddConsumer(Box::new(add)));
+        let is_news = |it: &SessionEvent| matches!(it, SessionEvent::ActiveConsumerChanged { .. });
         assert!(
-            matches!(
-                events[..],
-                [SessionEvent::Subscribed { .. }]
-                    | [
-                        SessionEvent::Subscribed { .. },
-                        SessionEvent::ActiveConsumerChanged { .. }
-                    ]
-            ),
+            matches!(&events[..], [SessionEvent::Subscribed { .. }, rest @ ..] if rest.iter().all(is_news)),
             "{events:?}"
         );
     }

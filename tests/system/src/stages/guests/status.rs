@@ -85,7 +85,8 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
         let has_none = has_none || absent.iter().any(|end| row[1].ends_with(end));
         let wanted = match row[1] {
             // The request is no handshake, and entry metadata is off.
-            route if route.starts_with("/ws/") => 400,
+            route if route.starts_with("/ws/") || route == "/hulse/connect" => 400,
+            "/" => 307,
             route if route.ends_with("/getMessageIdByIndex") => 412,
             route if has_none && !route.ends_with("/metadata") => 404,
             _ => 200,
