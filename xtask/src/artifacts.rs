@@ -34,6 +34,8 @@ pub struct TestProgram {
 pub struct Tests<'a> {
     /// The packages, each of which must have such tests; if empty, any that have them.
     pub packages: &'a [&'a str],
+    /// Packages whose tests run at the same time as the others'.
+    pub beside: &'a [&'a str],
     /// The top-level module, followed by `::`.
     pub module: &'a str,
     /// The test harness's filters: parts of names, or `--skip` and a part.
@@ -102,7 +104,17 @@ impl Artifacts {
             runs.len() >= packages.len().max(1),
             "{module} has no test for the filters {filters:?} in one of {packages:?}"
         );
-        run_each(runs, tests.environment)
+        let is_beside = |(it, _): &(&TestProgram, _)| tests.beside.contains(&it.package.as_str());
+        let (beside, others): (Vec<_>, _) = runs.into_iter().partition(is_beside);
+        std::thread::scope(|scope| {
+            let beside =
+                (!beside.is_empty()).then(|| scope.spawn(|| run_each(beside, tests.environment)));
+            let others = run_each(others, tests.environment);
+            others.and(beside.map_or(Ok(()), |it| {
+                it.join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            }))
+        })
     }
 }
 

@@ -28,6 +28,7 @@ fn messages_name_the_package() {
 fn a_selection_without_tests_fails() {
     let run = |packages, module, options| {
         let tests = Tests {
+            beside: &[],
             packages,
             module,
             options,

@@ -197,6 +197,7 @@ fn run_tests(
     environment: &[(&str, &str)],
 ) -> Result<()> {
     workspace.test_build()?.run(&Tests {
+        beside: &[],
         packages: &["hulse"],
         module: "client::",
         filters,

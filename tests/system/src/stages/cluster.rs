@@ -81,7 +81,9 @@ impl Options {
             Part::Clients => store == Store::Zookeeper || all_clients,
             Part::Proxy => store == Store::Etcd && all_clients,
             Part::Moves => store == Store::Etcd || all_clients,
-            Part::Console | Part::Offload | Part::JavaBrokers => store == Store::Zookeeper,
+            // So that both stores take about as long.
+            Part::Console | Part::Offload => store == Store::Etcd,
+            Part::JavaBrokers => store == Store::Zookeeper,
             Part::Faults | Part::Servers => true,
         }
     }
@@ -336,6 +338,7 @@ fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> R
         module: "servers::",
         // They mostly wait for sessions to expire.
         options: &["--ignored", "--test-threads=4"],
+        beside: &["hulse-remote-metadata", "hulse-jetstream"],
         environment: &variables,
         ..Tests::default()
     })?;

@@ -25,6 +25,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
         report.step(&name, || {
             let path = format!("{}:{}", build(release)?.display(), std::env::var("PATH")?);
             workspace.test_build()?.run(&Tests {
+                beside: &[],
                 packages: &["hulse-remote-metadata", "hulse"],
                 module: "servers::",
                 filters: &["etcd"],

@@ -57,6 +57,7 @@ fn run_tests(
     environment: &[(&str, &str)],
 ) -> Result<()> {
     workspace.test_build()?.run(&Tests {
+        beside: &[],
         packages: &["hulse"],
         module: "process::",
         filters: &[filter],
