@@ -4,7 +4,7 @@
 
 use crate::hostile::canary::{Canary, entry};
 use crate::hostile::resources::{
-    MIB, assert_memory_growth_below, await_cleanup, peak_of_data, resident,
+    MIB, assert_memory_growth_below, await_cleanup, peak, peak_of_data, resident,
 };
 use crate::peer::Peer;
 use crate::support::Broker;
@@ -15,8 +15,11 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+/// The broker's peak memory bound, even with a thousand stalled consumers.
+const RESIDENT_MAX: u64 = 256_000_000;
+
 /// The six budgets that this load fills, which are 206 MB, and a little for the connections.
-const RESIDENT_MAX: u64 = 216_000_000;
+const DATA_MAX: u64 = 216_000_000;
 
 /// Just under the maximum message size.
 const MESSAGE_BYTES: usize = 5 * 1024 * 1024 - 1024;
@@ -66,12 +69,13 @@ fn consumers_that_never_read_take_no_memory_from_others() {
         }
         ended.store(true, Ordering::Relaxed);
     });
-    let peak = peak_of_data(&broker);
+    let (peak, data) = (peak(&broker), peak_of_data(&broker));
     println!(
         "{} messages of 5 MiB, {rounds} canary round trips, the slowest took {longest:?}; peak {} MiB",
         stored.load(Ordering::Relaxed),
         peak / MIB
     );
+    assert!(data < DATA_MAX, "the data took {} MiB", data / MIB);
     assert!(peak < RESIDENT_MAX, "peak memory was {} MiB", peak / MIB);
     drop(consumers);
     let _canary = Canary::connect(&broker);
