@@ -18,3 +18,14 @@ fn the_holder_that_has_gone_longest_without_progress_is_evicted() {
     );
     assert_eq!(memory.holders().units, 0);
 }
+
+#[test]
+fn a_parsed_entry_evicts_nobody_while_an_evicted_socket_still_holds_its_memory() {
+    let memory = Memory::new(10 * UNIT_BYTES, 0);
+    let [first, second, third, fourth] = [(); 4].map(|()| memory.open());
+    let entry = 6 * UNIT_BYTES;
+    assert!(first.keeps(entry) && second.keeps(entry) && first.is_evicted());
+    assert!(!third.keeps(entry) && !second.is_evicted());
+    drop(first);
+    assert!(fourth.keeps(entry) && second.is_evicted());
+}
