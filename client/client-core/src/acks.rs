@@ -1,6 +1,6 @@
 //! Acknowledgement of whole entries and of batch indexes.
 
-use crate::interface::{Ack, MessageId};
+use crate::interface::{Ack, MessageId, PendingAck};
 use hulse_model::{AckSet, Position};
 use hulse_pulsar_wire::proto::MessageIdData;
 use hulse_pulsar_wire::proto::command_ack::AckType;
@@ -55,20 +55,19 @@ impl AckTracker {
     }
 
     /// The id for an ack in a transaction, which conflicts if it repeats earlier ones.
-    pub fn record_pending(&mut self, id: MessageId, kind: AckType) -> MessageIdData {
-        let (position, is_cumulative) = (id.position, kind == AckType::Cumulative);
+    pub fn record_pending(&mut self, ack: &PendingAck) -> MessageIdData {
+        let position = ack.position;
         self.is_exact = true;
-        let Some((index, size)) = id.batch else {
+        let Some(&(ref remaining, size)) = ack.batch.as_ref() else {
+            self.partly_acked.remove(&position);
+            self.requested.remove(&position);
             return to_wire_id(position);
         };
-        let mut remaining = AckSet::full(size);
-        let first = if is_cumulative { 0 } else { index };
-        (first..=index).for_each(|acked| remaining.clear(acked));
         let batch = self
             .partly_acked
             .entry(position)
             .or_insert_with(|| Batch::new(size));
-        batch.expected.intersect(&remaining);
+        batch.expected.intersect(remaining);
         if batch.expected.is_empty() {
             self.partly_acked.remove(&position);
             self.requested.remove(&position);

@@ -3,7 +3,7 @@
 mod pool;
 mod routing;
 
-pub use pool::{ConnectionId, Pool};
+pub use pool::{ClusterId, ConnectionId, Pool};
 
 use crate::connection::{CloseReason, Connection, Incoming};
 use crate::consumer::{Consumer, reject_ack};
@@ -20,6 +20,7 @@ use bytes::Bytes;
 use hulse_model::{ConsumerId, Instant, Now, ProducerId, RequestId};
 use hulse_pulsar_wire::frame::{Frame, max_frame_size};
 use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_topic_migrated::ResourceType;
 use pool::Handover;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -285,7 +286,24 @@ impl Client {
                 consumer_id: end.consumer_id(),
             }),
             // CLOSE_PRODUCER or CLOSE_CONSUMER follows.
-            Cmd::TopicMigrated(_) => {}
+            Cmd::TopicMigrated(_) if self.handovers.is_none() => {}
+            Cmd::TopicMigrated(migrated) => ctx.emit(ClientEvent::TopicMigrated {
+                handle: match migrated.resource_type() {
+                    ResourceType::Producer => Handle::Producer(migrated.resource_id()),
+                    ResourceType::Consumer => Handle::Consumer(migrated.resource_id()),
+                },
+                url: match self.settings.use_tls {
+                    true => migrated.broker_service_url_tls,
+                    false => migrated.broker_service_url,
+                },
+            }),
+            Cmd::WatchTopicUpdate(update) if self.handovers.is_some() => {
+                ctx.emit(ClientEvent::TopicsChanged {
+                    watcher_id: update.watcher_id(),
+                    created: update.new_topics,
+                    deleted: update.deleted_topics,
+                });
+            }
             // The call has timed out.
             other if self.handovers.is_some() && response_id(&other).is_some() => {}
             other => {
@@ -506,6 +524,7 @@ fn response_id(command: &Cmd) -> Option<RequestId> {
         Cmd::PartitionMetadataResponse(it) => it.request_id,
         Cmd::GetTopicsOfNamespaceResponse(it) => it.request_id,
         Cmd::GetSchemaResponse(it) => it.request_id,
+        Cmd::WatchTopicListSuccess(it) => it.request_id,
         Cmd::GetOrCreateSchemaResponse(it) => it.request_id,
         Cmd::GetLastMessageIdResponse(it) => it.request_id,
         Cmd::ConsumerStatsResponse(it) => it.request_id,

@@ -25,6 +25,7 @@ pub struct Connection {
     failures: u32,
     max_message_size: u32,
     is_hulse: bool,
+    supports_topic_watchers: bool,
     requests: PendingRequests,
     auth_data: Option<AuthData>,
 }
@@ -71,6 +72,7 @@ impl Connection {
             failures: 0,
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
             is_hulse: false,
+            supports_topic_watchers: false,
             requests: PendingRequests::default(),
             auth_data: None,
         }
@@ -89,6 +91,15 @@ impl Connection {
     /// Whether the broker is Hulse, and so needs no workaround for a fault of Apache Pulsar.
     pub fn is_hulse(&self) -> bool {
         self.is_hulse
+    }
+
+    /// Whether the broker takes WATCH_TOPIC_LIST.
+    pub fn supports_topic_watchers(&self) -> bool {
+        self.is_up() && self.supports_topic_watchers
+    }
+
+    pub(crate) fn listener_name(&self) -> Option<String> {
+        self.settings.listener_name.clone()
     }
 
     /// When to call `keepalive` and `take_expired_requests`.
@@ -195,6 +206,8 @@ impl Connection {
         };
         self.failures = 0;
         self.is_hulse = connected.server_version().starts_with("Hulse/");
+        let flags = connected.feature_flags.as_ref();
+        self.supports_topic_watchers = flags.is_some_and(FeatureFlags::supports_topic_watchers);
         if let Some(size) = connected
             .max_message_size
             .and_then(|size| u32::try_from(size).ok())

@@ -3,7 +3,7 @@
 use crate::acks::{AckTracker, to_wire_id};
 use crate::connection::{CloseReason, Connection};
 use crate::context::Context;
-use crate::interface::{Ack, ClientError, ClientEvent, MessageId, Subscribe};
+use crate::interface::{Ack, ClientError, ClientEvent, PendingAck, Subscribe};
 use crate::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
 use crate::outgoing::properties;
 use crate::received::{DecodeFailure, InvalidPermits, Received, decode_entry, decode_whole};
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use hulse_model::{AckSet, ConsumerId, Position, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::{AckType, ValidationError};
-use hulse_pulsar_wire::proto::command_subscribe::SubType;
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use hulse_pulsar_wire::proto::{
     CommandAck, CommandFlow, CommandMessage, CommandRedeliverUnacknowledgedMessages,
     CommandSubscribe, MessageIdData,
@@ -77,6 +77,9 @@ impl Consumer {
         if is_lost && self.lifecycle.is_open() && self.options.whole_entries {
             ctx.emit(ClientEvent::ConsumerDetached { consumer_id });
         }
+        if input == LifecycleInput::Moved {
+            self.forget_positions();
+        }
         match self.lifecycle.handle(ctx, connection, input) {
             Some(Transition::Opening(request_id)) => self.send_subscribe(ctx, request_id),
             Some(Transition::Accepted) => {
@@ -88,6 +91,20 @@ impl Consumer {
             }
             Some(Transition::Closed) => ctx.emit(ClientEvent::ConsumerClosed { consumer_id }),
             None => {}
+        }
+    }
+
+    /// In another cluster, only the oldest message is sure not to follow one that was missed.
+    fn forget_positions(&mut self) {
+        let (options, was_open) = (&mut self.options, self.lifecycle.was_open());
+        match options
+            .start
+            .as_mut()
+            .or(options.non_durable_start.as_mut())
+        {
+            Some(&mut Position::LATEST) if !was_open => {}
+            Some(start) => *start = Position::EARLIEST,
+            None => options.initial_position = InitialPosition::Earliest,
         }
     }
 
@@ -383,10 +400,8 @@ impl Consumer {
 
     /// The ids for an ACK in a transaction, which the caller sends. The messages do not count as
     /// acked if they are delivered again.
-    pub fn pending_ack_ids(&mut self, ids: &[MessageId], kind: AckType) -> Vec<MessageIdData> {
-        ids.iter()
-            .map(|id| self.acks.record_pending(*id, kind))
-            .collect()
+    pub fn pending_ack_ids(&mut self, acks: &[PendingAck]) -> Vec<MessageIdData> {
+        acks.iter().map(|it| self.acks.record_pending(it)).collect()
     }
 
     /// See [`ClientRequest::Redeliver`](crate::ClientRequest::Redeliver).

@@ -1,8 +1,9 @@
 //! The client's input, effect and event types.
 
 use crate::received::Received;
+use crate::requests::Handle;
 use bytes::Bytes;
-use hulse_model::{ConsumerId, Instant, Position, ProducerId};
+use hulse_model::{AckSet, ConsumerId, Instant, Position, ProducerId};
 use hulse_pulsar_wire::frame::{Frame, FrameError};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
@@ -256,6 +257,25 @@ pub struct MessageId {
     pub batch: Option<(u32, u32)>,
 }
 
+/// What an ack in a transaction takes of one entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingAck {
+    /// Position of the entry.
+    pub position: Position,
+    /// The messages of a batch that it leaves, and the batch size. `None` takes all.
+    pub batch: Option<(AckSet, u32)>,
+}
+
+impl PendingAck {
+    /// Takes the messages with these indexes.
+    pub fn of_batch(position: Position, size: u32, indexes: impl Iterator<Item = u32>) -> Self {
+        let mut remaining = AckSet::full(size);
+        indexes.for_each(|index| remaining.clear(index));
+        let batch = Some((remaining, size));
+        PendingAck { position, batch }
+    }
+}
+
 /// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
@@ -435,6 +455,25 @@ pub enum ClientEvent {
         token: u64,
         /// An error if the broker sent ERROR or did not respond.
         result: Result<Box<Cmd>, ClientError>,
+    },
+    /// The broker of a [`Pool`](crate::Pool) has named a topic's new cluster. To follow, call
+    /// [`Pool::migrate`](crate::Pool::migrate).
+    TopicMigrated {
+        /// The producer or consumer.
+        handle: Handle,
+        /// The cluster's service URL, if it has one with the scheme in use.
+        url: Option<String>,
+    },
+    /// A producer or consumer has left its cluster, whose positions have no meaning in the next.
+    Moved(Handle),
+    /// A watched namespace has changed.
+    TopicsChanged {
+        /// The id in WATCH_TOPIC_LIST.
+        watcher_id: u64,
+        /// The new topics and partitions.
+        created: Vec<String>,
+        /// Those that are gone.
+        deleted: Vec<String>,
     },
     /// The topic is terminated and all its messages were delivered.
     ReachedEndOfTopic {

@@ -36,7 +36,7 @@ mod outgoing;
 mod producer;
 mod requests;
 
-pub use client::{Client, ConnectionId, Pool};
+pub use client::{Client, ClusterId, ConnectionId, Pool};
 pub use connection::{CloseReason, Connection, Incoming};
 pub use consumer::Consumer;
 pub use context::Context;
@@ -44,7 +44,8 @@ pub use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 pub use hulse_pulsar_wire::proto::{IntRange, KeySharedMeta, KeySharedMode};
 pub use interface::{
     Ack, AuthData, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
-    ClientRequest, CreateProducer, EncodedEntry, MessageId, Origin, OutMessage, Subscribe,
+    ClientRequest, CreateProducer, EncodedEntry, MessageId, Origin, OutMessage, PendingAck,
+    Subscribe,
 };
 pub use lifecycle::{LifecycleInput, Stage};
 pub use lookup::{Lookup, LookupOutcome, Route};

@@ -63,6 +63,10 @@ pub enum LifecycleInput {
     ClosedByBroker,
     /// The connection was lost, which completes a close.
     Disconnected,
+    /// It is to be looked up in another cluster, and has no connection to the previous one.
+    Moved,
+    /// An attempt that is scheduled is to wait no longer than the first backoff.
+    RetrySoon,
     /// The application closes it.
     Close,
 }
@@ -164,6 +168,14 @@ impl Lifecycle {
             (Input::Fail(error), _) => return self.finish(Transition::Failed(error)),
             (Input::Disconnected, Stage::Closing(_)) => return self.finish(Transition::Closed),
             (Input::Disconnected, _) => self.stage = Stage::Scheduled(Instant(0)),
+            (Input::Moved, _) => {
+                self.schedule_retry(ctx);
+                ctx.emit(ClientEvent::Moved(self.handle));
+            }
+            (Input::RetrySoon, Stage::Scheduled(at)) => {
+                let soon = ctx.instant().after(self.settings.backoff_initial);
+                self.stage = Stage::Scheduled(at.min(soon));
+            }
             (Input::Close, stage) if stage.is_attached() => {
                 let id = self.send_close(ctx, connection, Request::Close(self.handle));
                 self.stage = Stage::Closing(id);
@@ -172,6 +184,7 @@ impl Lifecycle {
             // The input is stale.
             (
                 Input::LookupTimedOut
+                | Input::RetrySoon
                 | Input::ClosedByBroker
                 | Input::Completed(_)
                 | Input::TimedOut(_),

@@ -152,6 +152,7 @@ impl Lookup {
             topic: Some(self.topic.clone()),
             request_id: self.pending,
             authoritative: self.authoritative.then_some(true),
+            advertised_listener_name: connection.listener_name(),
             ..Default::default()
         }));
     }

@@ -4,7 +4,8 @@ use crate::interface::OutMessage;
 use bytes::Bytes;
 use hulse_model::Now;
 use hulse_pulsar_wire::batch::BatchBuilder;
-use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata, SingleMessageMetadata};
 
 pub(crate) fn single_entry(name: &str, sequence_id: u64, now: Now, message: OutMessage) -> Bytes {
@@ -51,6 +52,14 @@ pub(crate) fn batch_entry(
         ..metadata(name, sequence_id, now)
     };
     encode_entry(&metadata, &batch.finish())
+}
+
+/// The entry with this version in place of its own. `None` if nothing has to change.
+pub(crate) fn with_schema_version(entry: &Bytes, version: &Option<Bytes>) -> Option<Bytes> {
+    let headers = EntryHeaders::parse(entry).ok()?;
+    let mut metadata = lenient::message_metadata(headers.metadata).ok()?;
+    let own = std::mem::replace(&mut metadata.schema_version, version.clone());
+    (own != *version).then(|| encode_entry(&metadata, headers.payload))
 }
 
 fn metadata(name: &str, sequence_id: u64, now: Now) -> MessageMetadata {

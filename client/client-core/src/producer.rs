@@ -6,7 +6,7 @@ use crate::interface::{
     ClientError, ClientEvent, CreateProducer, EncodedEntry, Origin, OutMessage,
 };
 use crate::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
-use crate::outgoing::{batch_entry, properties, single_entry};
+use crate::outgoing::{batch_entry, properties, single_entry, with_schema_version};
 use crate::requests::{Handle, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
@@ -36,11 +36,15 @@ pub struct Producer {
     initial_subscription: Option<String>,
     schema: Option<Schema>,
     schema_version: Option<Bytes>,
+    /// Whether entries may have been encoded with an earlier `schema_version`.
+    has_new_schema_version: bool,
     access_mode: ProducerAccessMode,
     /// The epoch of its exclusive access, which tells the broker whether another has had it since.
     topic_epoch: Option<u64>,
     /// The PRODUCER request that waits for exclusive access.
     queued_request: Option<RequestId>,
+    /// Whether its close waits for the response to PRODUCER.
+    must_close: bool,
     is_encrypted: bool,
     /// Incremented with each PRODUCER command, starting at 0.
     epoch: u64,
@@ -99,6 +103,8 @@ impl Producer {
             initial_subscription: options.initial_subscription,
             schema: options.schema,
             schema_version: None,
+            has_new_schema_version: false,
+            must_close: false,
             access_mode: options.access_mode,
             topic_epoch: None,
             queued_request: None,
@@ -160,20 +166,52 @@ impl Producer {
         connection: &mut Connection,
         input: LifecycleInput,
     ) {
+        // If a close overtakes the grant of exclusive access, Apache Pulsar can keep that for nobody.
+        let awaits_access = |it: &Producer| {
+            it.access_mode != ProducerAccessMode::Shared
+                && matches!(it.stage(), Stage::Opening(_))
+                && !it.is_queued()
+        };
+        match input {
+            LifecycleInput::Close if awaits_access(self) => return self.must_close = true,
+            LifecycleInput::Moved => self.leave_cluster(ctx),
+            _ => {}
+        }
         let producer_id = self.id;
         match self.lifecycle.handle(ctx, connection, input) {
             Some(Transition::Opening(request_id)) => self.send_producer(ctx, request_id),
-            Some(Transition::Failed(error)) => {
+            Some(Transition::Failed(error)) if !self.must_close => {
                 self.fail_sends(ctx, &error);
                 ctx.emit(ClientEvent::ProducerFailed { producer_id, error });
             }
-            Some(Transition::Closed) => {
+            Some(Transition::Closed | Transition::Failed(_)) => {
                 self.fail_sends(ctx, &ClientError::local("The producer was closed"));
                 ctx.emit(ClientEvent::ProducerClosed { producer_id });
             }
             // Only PRODUCER_SUCCESS opens a producer.
             Some(Transition::Accepted) | None => {}
         }
+        if !awaits_access(self) {
+            self.close_if_asked(ctx, connection);
+        }
+    }
+
+    fn close_if_asked(&mut self, ctx: &mut Context<'_>, connection: &mut Connection) {
+        if std::mem::take(&mut self.must_close) {
+            self.handle(ctx, connection, LifecycleInput::Close);
+        }
+    }
+
+    /// Exclusive access and transactions stay behind.
+    fn leave_cluster(&mut self, ctx: &mut Context<'_>) {
+        (self.topic_epoch, self.written) = (None, 0);
+        let text = "The producer has moved to another cluster than that of the transaction";
+        self.in_flight.retain(|sent| {
+            if sent.transaction.is_some() {
+                ctx.fail_send(self.id, sent.token, ClientError::local(text));
+            }
+            sent.transaction.is_none()
+        });
     }
 
     fn send_producer(&mut self, ctx: &mut Context<'_>, request_id: RequestId) {
@@ -211,10 +249,19 @@ impl Producer {
         if !success.producer_ready() {
             self.queued_request = Some(request_id);
             let request = Request::Open(Handle::Producer(producer_id));
-            return connection.keep_request(request_id, request);
+            connection.keep_request(request_id, request);
+            return self.close_if_asked(ctx, connection);
+        }
+        if self.must_close {
+            self.lifecycle.set_open();
+            return self.close_if_asked(ctx, connection);
         }
         self.abandoned.clear();
-        self.schema_version = success.schema_version.clone().filter(|it| !it.is_empty());
+        let version = success.schema_version.clone().filter(|it| !it.is_empty());
+        self.has_new_schema_version |= self.schema.is_some()
+            && self.schema_version.is_some()
+            && version != self.schema_version;
+        self.schema_version = version;
         if self.access_mode != ProducerAccessMode::Shared {
             self.topic_epoch = success.topic_epoch.or(self.topic_epoch);
         }
@@ -312,6 +359,12 @@ impl Producer {
             && (next.transaction.is_some() || !follows_transaction)
         {
             follows_transaction = next.transaction.is_some();
+            if self.has_new_schema_version
+                && next.origin.is_none()
+                && let Some(entry) = with_schema_version(&next.entry, &self.schema_version)
+            {
+                next.entry = entry;
+            }
             send(ctx, self.id, next);
             self.written += 1;
         }

@@ -27,6 +27,8 @@ pub struct ClientSettings {
     pub batch_index_acks: bool,
     /// Whether connections use TLS, and so the TLS addresses from lookups.
     pub use_tls: bool,
+    /// The listener whose addresses lookups return.
+    pub listener_name: Option<String>,
     /// Announces that replicated entries carry their source position, by which brokers then
     /// deduplicate and confirm them.
     pub is_replicator: bool,
@@ -64,6 +66,7 @@ impl Default for ClientSettings {
             follow_lookups: false,
             batch_index_acks: true,
             use_tls: false,
+            listener_name: None,
             is_replicator: false,
             original: None,
         }

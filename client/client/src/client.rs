@@ -1,13 +1,15 @@
 //! The client and its options.
 
-use crate::driver::{self, Connector, DriverHandle};
+use crate::closing::Closing;
+use crate::driver::{self, DriverHandle};
+use crate::failover::Selector;
 use crate::gateway;
-use crate::service_url::ServiceUrl;
+
 use crate::transaction::Coordinators;
 use crate::util::random;
 use crate::{
-    ConsumerBuilder, Credentials, Error, ProducerBuilder, ReaderBuilder, Result, TableViewBuilder,
-    Transaction, TransactionId,
+    ClientStats, Cluster, ConsumerBuilder, Credentials, Error, Failover, ProducerBuilder,
+    ReaderBuilder, Result, TableViewBuilder, Transaction, TransactionId,
 };
 use hulse_client_core::ClientSettings;
 use hulse_model::TopicName;
@@ -35,7 +37,10 @@ struct Shared {
     discovery_interval: Duration,
     last_id: AtomicU64,
     coordinators: Coordinators,
-    /// The task of each producer and consumer holds a receiver until it has closed.
+    selector: Arc<Selector>,
+    closing: Closing,
+    has_spans: bool,
+    /// The task of each producer, consumer and ending transaction holds a receiver until it is done.
     is_closing: watch::Sender<bool>,
 }
 
@@ -49,10 +54,10 @@ impl Drop for Shared {
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ClientBuilder {
-    url: String,
-    credentials: Credentials,
-    #[cfg(feature = "tls")]
-    tls: crate::Tls,
+    cluster: Cluster,
+    failover: Option<Failover>,
+    listener_name: Option<String>,
+    has_spans: bool,
     operation_timeout: Duration,
     keepalive_interval: Duration,
     reconnect_timeout: Option<Duration>,
@@ -73,10 +78,10 @@ impl Client {
     /// separated by commas or semicolons, are tried in turn. As in Java, a path has no meaning.
     pub fn builder(url: impl Into<String>) -> ClientBuilder {
         ClientBuilder {
-            url: url.into(),
-            credentials: Credentials::default(),
-            #[cfg(feature = "tls")]
-            tls: crate::Tls::default(),
+            cluster: Cluster::new(url),
+            failover: None,
+            listener_name: None,
+            has_spans: false,
             operation_timeout: Duration::from_secs(30),
             keepalive_interval: Duration::from_secs(30),
             reconnect_timeout: None,
@@ -117,7 +122,7 @@ impl Client {
     /// commit cannot wait for what was done through the other handle: [flush](Transaction::flush)
     /// that first. The id is checked when it is used.
     pub fn resume_transaction(&self, id: TransactionId) -> Transaction {
-        Transaction::new(self.clone(), id, None)
+        Transaction::new(self.clone(), self.driver().cluster(), id, None)
     }
 
     /// The number of partitions of a topic; 0 if it is not partitioned.
@@ -134,8 +139,32 @@ impl Client {
         }
     }
 
-    /// Closes all producers and consumers as their own `close` does, and then the connections.
-    /// Call it before the runtime ends, or queued messages and acknowledgements are not sent.
+    /// Moves all producers, consumers and readers to another cluster, as a [`Failover`] does, and makes
+    /// that the primary one. If it does not accept a connection, nothing changes.
+    pub async fn switch_cluster(&self, cluster: impl Into<Cluster>) -> Result<()> {
+        self.0
+            .selector
+            .switch_primary(self.driver(), cluster.into())
+            .await
+    }
+
+    /// The URL of the cluster in use. Topics that have migrated may be in others.
+    pub fn service_url(&self) -> String {
+        self.0.selector.service_url()
+    }
+
+    /// The statistics of its connections.
+    pub fn stats(&self) -> ClientStats {
+        self.driver().stats()
+    }
+
+    /// Closes all producers and consumers as their own `close` does, waits for the transactions that are
+    /// ending, and closes the connections. Call it before the runtime ends, or queued messages and
+    /// acknowledgements are not sent.
+    ///
+    /// Without a broker it gives up after about the operation timeout, or a longer send timeout. It
+    /// logs what has failed, and a later
+    /// `close` of that producer or consumer returns it.
     pub async fn close(&self) {
         let client = self.clone();
         let closing = self.0.runtime.spawn(async move {
@@ -155,6 +184,14 @@ impl Client {
 
     pub(crate) fn coordinators(&self) -> &Coordinators {
         &self.0.coordinators
+    }
+
+    pub(crate) fn closing(&self) -> &Closing {
+        &self.0.closing
+    }
+
+    pub(crate) fn has_spans(&self) -> bool {
+        self.0.has_spans
     }
 
     pub(crate) fn operation_timeout(&self) -> Duration {
@@ -191,14 +228,39 @@ impl fmt::Debug for Client {
 impl ClientBuilder {
     /// The credentials to present. Default: none.
     pub fn credentials(mut self, credentials: Credentials) -> Self {
-        self.credentials = credentials;
+        self.cluster = self.cluster.credentials(credentials);
         self
     }
 
     /// The options of `pulsar+ssl://` and `https://` URLs. With a plain URL they are an error.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, tls: crate::Tls) -> Self {
-        self.tls = tls;
+        self.cluster = self.cluster.tls(tls);
+        self
+    }
+
+    /// Other clusters to use while this one is down. Default: none.
+    pub fn failover(mut self, failover: Failover) -> Self {
+        self.failover = Some(failover);
+        self
+    }
+
+    /// Has lookups return the addresses of this one of the brokers' `advertisedListeners`. By default the
+    /// broker chooses.
+    pub fn listener_name(mut self, name: impl Into<String>) -> Self {
+        self.listener_name = Some(name.into());
+        self
+    }
+
+    /// Whether each message has a `tracing` span at the level INFO: `send` until its receipt, and
+    /// [`process`](crate::Message::span) until it is dropped. Their attributes are those of the Java
+    /// client's. Default: false.
+    ///
+    /// With the feature `opentelemetry` and a `tracing-opentelemetry` 0.34 layer, the context of `send`
+    /// travels in the message's properties and becomes the parent of `process`. The format is that of
+    /// OpenTelemetry's global propagator, or else W3C Trace Context.
+    pub fn tracing(mut self, has_spans: bool) -> Self {
+        self.has_spans = has_spans;
         self
     }
 
@@ -224,7 +286,8 @@ impl ClientBuilder {
     }
 
     /// How often to look for added partitions and for topics that match a pattern. The client also
-    /// looks after each reconnect. Default: 60 s.
+    /// looks after each reconnect, and a broker at a `pulsar://` or `pulsar+ssl://` URL reports the
+    /// persistent topics for a pattern at once. Default: 60 s.
     pub fn discovery_interval(mut self, interval: Duration) -> Self {
         self.discovery_interval = interval;
         self
@@ -239,12 +302,11 @@ impl ClientBuilder {
     }
 
     /// Connects. Each host of the URL is tried once, for at most the operation timeout; if none
-    /// accepts, the last error is returned.
+    /// accepts, the [failover](Self::failover) clusters are, and then the first one's error is returned.
     ///
     /// # Panics
     /// If it is not called on a tokio runtime with I/O and time enabled.
     pub async fn connect(self) -> Result<Client> {
-        let url = ServiceUrl::parse(&self.url)?;
         let times = [
             self.operation_timeout,
             self.keepalive_interval,
@@ -255,15 +317,9 @@ impl ClientBuilder {
                 "operation_timeout, keepalive_interval and discovery_interval must be above zero";
             return Err(Error::invalid(text));
         }
-        if url.is_http && self.prefer_service_url {
-            let text = "prefer_service_url needs a pulsar:// or pulsar+ssl:// URL";
-            return Err(Error::invalid(text));
-        }
-        let tls = match self.gateway {
-            None => self.connector(&url)?,
-            Some(_) => None,
-        };
-        let (driver, connected) = driver::start(driver::Settings {
+        let primary = self.cluster.endpoint(self.gateway.is_some())?;
+        let is_tls = primary.url.is_tls;
+        let settings = driver::Settings {
             protocol: ClientSettings {
                 operation_timeout: self.operation_timeout,
                 keepalive_interval: self.keepalive_interval,
@@ -273,50 +329,32 @@ impl ClientBuilder {
                 backoff_max: BACKOFF_MAX,
                 // Producers limit their pending bytes.
                 pending_sends_max: usize::MAX,
-                use_tls: url.is_tls,
+                use_tls: is_tls,
+                listener_name: self.listener_name.clone(),
                 original: self.gateway.as_ref().and_then(|it| it.0.clone()),
                 ..ClientSettings::default()
             },
-            addresses: url.addresses,
-            is_http: url.is_http,
-            tls,
+
             dialer: self.dialer,
             is_gateway: self.gateway.is_some(),
-            credentials: self.credentials,
+
             reconnect_timeout: self.reconnect_timeout,
             prefer_service_url: self.prefer_service_url,
-        });
-        let client = Client(Arc::new(Shared {
+        };
+        let selector = Selector::new(settings, self.cluster, primary, self.failover)?;
+        let driver = selector.connect().await?;
+        Ok(Client(Arc::new(Shared {
             driver,
             runtime: Handle::current(),
             operation_timeout: self.operation_timeout,
             discovery_interval: self.discovery_interval,
             last_id: AtomicU64::new(0),
-            coordinators: Coordinators::new(url.is_tls, self.prefer_service_url),
+            coordinators: Coordinators::new(is_tls, self.prefer_service_url, self.listener_name),
+            selector,
+            closing: Closing::default(),
+            has_spans: self.has_spans,
             is_closing: watch::Sender::new(false),
-        }));
-        connected.await?;
-        Ok(client)
-    }
-
-    #[cfg(feature = "tls")]
-    fn connector(&self, url: &ServiceUrl) -> Result<Option<Connector>> {
-        if !url.is_tls && self.tls != crate::Tls::default() {
-            return Err(Error::invalid(
-                "TLS options need a pulsar+ssl:// or https:// URL",
-            ));
-        }
-        let tls = url.is_tls.then(|| self.tls.clone());
-        tls.map(|tls| tls.connector(&self.credentials)).transpose()
-    }
-
-    #[cfg(not(feature = "tls"))]
-    fn connector(&self, url: &ServiceUrl) -> Result<Option<Connector>> {
-        let text = "TLS needs the Cargo feature `tls-aws-lc-rs`, `tls-ring` or `tls`";
-        match url.is_tls {
-            true => Err(Error::invalid(text)),
-            false => Ok(None),
-        }
+        })))
     }
 }
 

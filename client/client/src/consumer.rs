@@ -17,6 +17,7 @@ mod coverage;
 mod dead_letter;
 mod envelope;
 mod events;
+mod hooks;
 mod options;
 mod partition;
 mod permits;
@@ -27,12 +28,14 @@ mod timers;
 mod topics;
 mod transactional_ack;
 mod unacked;
+mod unanswered;
 mod unpack;
 mod window;
 mod writer_schemas;
 
 pub use dead_letter::DeadLetter;
 pub use events::ConsumerEvent;
+pub use hooks::AckKind;
 pub use options::{ConsumerBuilder, InitialPosition, OnUnreadable, SubscriptionType};
 
 pub(crate) use budget::{Budget, Charge, RESERVE_BYTES, Use};
@@ -50,7 +53,9 @@ pub(crate) use window::Window;
 
 use crate::schema::Raw;
 use crate::util::lock;
-use crate::{Coverage, Error, ErrorKind, Message, MessageId, Position, Result, Transaction};
+use crate::{
+    ConsumerStats, Coverage, Error, ErrorKind, Message, MessageId, Position, Result, Transaction,
+};
 use futures_util::Stream;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::fmt;
@@ -140,7 +145,9 @@ impl<S> Consumer<S> {
     /// It fails with [`ErrorKind::Revoked`] if the partition was shed or a seek has happened since
     /// the message arrived. The consumer is still usable then.
     pub fn ack(&self, message: &Message<S>) -> Result<()> {
-        message.envelope.ack()
+        message.envelope.ack()?;
+        message.record_answer("acknowledge");
+        Ok(())
     }
 
     /// Acknowledges a message that is no longer at hand, by its [`topic`](Message::topic) and
@@ -159,47 +166,55 @@ impl<S> Consumer<S> {
             let text = "a cumulative ack needs an Exclusive or Failover subscription";
             return Err(Error::invalid(text));
         }
-        message.envelope.ack_cumulative()
+        message.envelope.ack_cumulative()?;
+        message.record_answer("cumulative_acknowledge");
+        Ok(())
     }
 
     /// Acknowledges a message when the transaction commits, and waits until the broker holds it for
     /// that. Its ack timeout ends here. Calls for several messages may run concurrently.
     ///
-    /// If the call fails or is dropped, the transaction cannot be committed. The message is
-    /// redelivered then, as after an abort, unless the error is [`ErrorKind::Conflict`].
-    pub async fn ack_in(&self, message: &Message<S>, transaction: &Transaction) -> Result<()> {
-        transactional_ack::run(
-            &message.envelope,
-            AckType::Individual,
-            transaction,
-            &self.subscription().client,
-        )
-        .await
-    }
-
-    /// Like [`Consumer::ack_in`], with all earlier messages of its partition. Only for Exclusive and
-    /// Failover subscriptions, and one transaction at a time. It fails if an earlier message is
-    /// unreadable or lacks chunks. After an abort, the partition's messages that the application
-    /// still holds are [revoked](ErrorKind::Revoked).
-    pub async fn ack_cumulative_in(
+    /// If the call fails or its future is dropped, even before the first poll, the transaction cannot be
+    /// committed. The message is redelivered then, as after an abort, unless the error is
+    /// [`ErrorKind::Conflict`]: it came twice.
+    ///
+    /// An abort raises the redelivery count, but only a nack or an ack timeout makes a dead letter. An
+    /// ack can be committed after staging has shed its partition.
+    pub fn ack_in(
         &self,
         message: &Message<S>,
         transaction: &Transaction,
-    ) -> Result<()> {
-        transactional_ack::run(
-            &message.envelope,
-            AckType::Cumulative,
-            transaction,
-            &self.subscription().client,
-        )
-        .await
+    ) -> impl Future<Output = Result<()>> {
+        let client = &self.subscription().client;
+        transactional_ack::run(&message.envelope, AckType::Individual, transaction, client)
+    }
+
+    /// Like [`Consumer::ack_in`], with all messages that were received before it from its partition and
+    /// have no answer. Only for Exclusive and Failover subscriptions. It waits for the outcome of an
+    /// earlier transaction that is ending. A message that is given up needs a nack, or a later call
+    /// stands for it too.
+    ///
+    /// | Event | Result |
+    /// | --- | --- |
+    /// | The transaction is aborted or times out | The partition goes back, and the messages in hand are [revoked](ErrorKind::Revoked) |
+    /// | The partition has gone back for another reason, such as a reconnect | [`ErrorKind::Revoked`] for a message from before. If any had no ack, [`ErrorKind::Conflict`] once for a later one, since the application may have processed both copies. |
+    /// | It stands for over 8,192 separate ranges of entries | [`ErrorKind::NotAllowed`] if it would leave out an earlier message, or on Apache Pulsar the rest of a batch |
+    pub fn ack_cumulative_in(
+        &self,
+        message: &Message<S>,
+        transaction: &Transaction,
+    ) -> impl Future<Output = Result<()>> {
+        let client = &self.subscription().client;
+        transactional_ack::run(&message.envelope, AckType::Cumulative, transaction, client)
     }
 
     /// Has a message redelivered after the [backoff](ConsumerBuilder::nack_backoff), or makes it a
     /// [dead letter](DeadLetter). On an Exclusive or Failover subscription, all unacknowledged
     /// messages of its partition are redelivered.
     pub fn nack(&self, message: &Message<S>) {
+        message.record_answer("negative_acknowledge");
         let message = &message.envelope;
+        message.report(AckKind::Negative);
         match message.delivery.is_last_attempt() {
             // It is on its way back already.
             true if message.is_stale() || message.is_exhausted() => {}
@@ -214,7 +229,9 @@ impl<S> Consumer<S> {
     pub async fn retry_later(&self, message: &Message<S>, delay: Duration) -> Result<()> {
         let dead_letters = self.subscription().dead_letters.as_ref();
         let dead_letters = dead_letters.ok_or_else(dead_letter::no_retry_topic)?;
-        dead_letters.retry_later(&message.envelope, delay).await
+        dead_letters
+            .retry_later(&self.subscription().queue, &message.envelope, delay)
+            .await
     }
 
     /// Moves the waiting dead letters, sends the queued acknowledgements and waits until the broker has
@@ -265,6 +282,22 @@ impl<S> Consumer<S> {
         (subscription.partitions().iter()).for_each(|partition| partition.replenish());
     }
 
+    /// Its statistics, for all clones together.
+    pub fn stats(&self) -> ConsumerStats {
+        let subscription = self.subscription();
+        let (messages_received, bytes_received) = lock(&subscription.unpacker).received();
+        let counters = &subscription.queue.counters;
+        ConsumerStats {
+            messages_received,
+            bytes_received,
+            acks: counters.acks.get(),
+            nacks: counters.nacks.get(),
+            ack_timeouts: counters.ack_timeouts.get(),
+            dead_letters: counters.dead_letters.get(),
+            prefetched_bytes: subscription.held_bytes(),
+        }
+    }
+
     /// The partitions and the memory pressure of a consumer with
     /// [staging](ConsumerBuilder::staging).
     pub fn coverage(&self) -> Option<Coverage> {
@@ -284,10 +317,11 @@ impl<S> Consumer<S> {
         self.handle.run(Operation::Unsubscribe).await
     }
 
-    /// Flushes, and closes the consumer with all its clones. If the call is dropped or times out, it
-    /// goes on in the background.
+    /// Flushes, and closes the consumer with all its clones. It fails if a dead letter could not be
+    /// moved or an ack may be lost, now or within the last operation timeout. If the call is dropped or
+    /// times out, it goes on in the background.
     pub async fn close(&self) -> Result<()> {
-        self.handle.run(Operation::Close).await
+        self.handle.close().await
     }
 
     pub(crate) fn subscription(&self) -> &Subscription {
@@ -296,8 +330,24 @@ impl<S> Consumer<S> {
 
     pub(crate) fn message(&self, envelope: Envelope) -> Message<S> {
         envelope.track();
-        let schema = self.schema.clone();
-        Message { envelope, schema }
+        let options = &self.subscription().options;
+        match options.has_spans || !options.hooks.after_receive.is_empty() {
+            true => self.observed_message(envelope),
+            false => Message::new(envelope, self.schema.clone()),
+        }
+    }
+
+    #[cold]
+    fn observed_message(&self, envelope: Envelope) -> Message<S> {
+        let options = &self.subscription().options;
+        let span = options.has_spans.then(|| crate::spans::process(&envelope));
+        let entered = span.as_ref().map(tracing::Span::enter);
+        let envelope = options.hooks.received(envelope);
+        drop(entered);
+        Message {
+            span: span.map(Box::new),
+            ..Message::new(envelope, self.schema.clone())
+        }
     }
 
     /// Calls `take` whenever the queue may have changed, until it returns a value.

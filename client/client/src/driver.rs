@@ -4,6 +4,7 @@
 //! acks, never per batched message. The channel is not bounded itself: sends are limited by each
 //! producer's pending bytes, and everything else by permits or by callers that wait for a reply.
 
+mod clusters;
 mod consumers;
 mod http;
 mod http_lookup;
@@ -12,24 +13,31 @@ mod outbound;
 mod producers;
 mod state;
 mod transport;
+mod watches;
 
+pub(crate) use clusters::Endpoint;
 pub(crate) use consumers::{SeekTarget, Skip, reader_subscription};
 pub(crate) use producers::OpenedProducer;
 pub(crate) use state::State;
 pub(crate) use transport::Connector;
+pub(crate) use watches::TopicWatch;
 
 use crate::gateway::Dialer;
 use crate::producer::PendingSend;
+use crate::stats::Counter;
 use crate::util::unix_millis;
-use crate::{Credentials, Error, ErrorKind, Result};
+use crate::{ClientStats, Error, ErrorKind, Result};
+use clusters::Clusters;
 use hulse_client_core::{
-    ClientEffect, ClientEvent, ClientInput, ClientSettings, ConnectionId, EncodedEntry, Pool,
+    ClientEffect, ClientEvent, ClientInput, ClientSettings, ClusterId, ConnectionId, EncodedEntry,
+    Pool,
 };
 use hulse_model::{Now, ProducerId, WallTime};
 use link::{Link, LinkEvent};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
@@ -45,17 +53,13 @@ const ROUNDS_PER_POLL: usize = 4;
 /// Longer waits are split, because a timer cannot represent every instant.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
+#[derive(Clone)]
 pub(crate) struct Settings {
     pub protocol: ClientSettings,
-    /// The hosts of the service URL.
-    pub addresses: Vec<String>,
-    /// Whether they are web services.
-    pub is_http: bool,
-    pub tls: Option<Connector>,
     /// Opens the connections instead of `transport`.
     pub dialer: Option<Arc<dyn Dialer>>,
     pub is_gateway: bool,
-    pub credentials: Credentials,
+
     pub reconnect_timeout: Option<Duration>,
     pub prefer_service_url: bool,
 }
@@ -63,6 +67,7 @@ pub(crate) struct Settings {
 pub(crate) enum Command {
     Send(ProducerId, EncodedEntry, PendingSend),
     Run(Box<dyn FnOnce(&mut State) + Send>),
+    Switch(Box<Endpoint>, Reply<()>),
 }
 
 /// The way to return a result to a caller, which may have stopped waiting.
@@ -73,6 +78,10 @@ impl<T> Reply<T> {
     pub fn new() -> (Reply<T>, impl Future<Output = Option<Result<T>>>) {
         let (sender, receiver) = oneshot::channel();
         (Reply(sender), async { receiver.await.ok() })
+    }
+
+    pub fn is_unwanted(&self) -> bool {
+        self.0.is_closed()
     }
 
     pub fn send(self, result: Result<T>) {
@@ -87,6 +96,16 @@ pub(crate) struct DriverHandle {
     /// Why the driver stopped.
     end: Arc<OnceLock<Error>>,
     reconnects: watch::Receiver<()>,
+    status: Arc<Status>,
+}
+
+/// What the driver tells without being asked.
+#[derive(Default)]
+struct Status {
+    cluster: AtomicU32,
+    connections: Counter,
+    connection_failures: Counter,
+    cluster_switches: Counter,
 }
 
 impl DriverHandle {
@@ -114,6 +133,28 @@ impl DriverHandle {
         }
     }
 
+    /// Moves everything to another cluster.
+    pub fn switch_to(&self, endpoint: Endpoint) -> impl Future<Output = Result<()>> {
+        let (reply, result) = Reply::new();
+        let _ = self
+            .commands
+            .send(Command::Switch(Box::new(endpoint), reply));
+        async { result.await.unwrap_or_else(|| Err(end_error(&self.end))) }
+    }
+
+    /// The cluster of new producers, consumers and transactions.
+    pub fn cluster(&self) -> ClusterId {
+        self.status.cluster.load(SeqCst)
+    }
+
+    pub fn stats(&self) -> ClientStats {
+        ClientStats {
+            connections: self.status.connections.get() * u64::from(!self.has_stopped()),
+            connection_failures: self.status.connection_failures.get(),
+            cluster_switches: self.status.cluster_switches.get(),
+        }
+    }
+
     pub fn has_stopped(&self) -> bool {
         self.commands.is_closed()
     }
@@ -137,7 +178,10 @@ fn end_error(end: &OnceLock<Error>) -> Error {
 }
 
 /// Starts the driver. The future completes with the first handshake, or its failure.
-pub(crate) fn start(settings: Settings) -> (DriverHandle, impl Future<Output = Result<()>>) {
+pub(crate) fn start(
+    settings: Settings,
+    endpoint: Endpoint,
+) -> (DriverHandle, impl Future<Output = Result<()>>) {
     let (handle, commands, reconnects) = channel();
     let (connected, result) = Reply::new();
     let pool = Pool::new(settings.protocol.clone(), settings.prefer_service_url);
@@ -149,7 +193,8 @@ pub(crate) fn start(settings: Settings) -> (DriverHandle, impl Future<Output = R
         effects: Vec::new(),
         links: BTreeMap::new(),
         connected: Some(connected),
-        failed_attempts: 0,
+        clusters: Clusters::new(endpoint),
+        status: handle.status.clone(),
         disconnected_since: None,
         reconnects,
         origin: Instant::now(),
@@ -172,6 +217,7 @@ pub(crate) fn channel() -> (
         commands,
         end: Arc::default(),
         reconnects,
+        status: Arc::default(),
     };
     (handle, receiver, reconnected)
 }
@@ -185,8 +231,8 @@ struct Driver {
     links: BTreeMap<ConnectionId, Link>,
     /// Present until the first handshake.
     connected: Option<Reply<()>>,
-    /// Failed connections to the service URL. Each moves on to its next host.
-    failed_attempts: usize,
+    clusters: Clusters,
+    status: Arc<Status>,
     /// Set while no connection is up.
     disconnected_since: Option<hulse_model::Instant>,
     reconnects: watch::Sender<()>,
@@ -245,19 +291,20 @@ impl Driver {
     }
 
     fn poll_commands(&mut self, cx: &mut Context<'_>) -> bool {
-        let received = &mut self.received;
-        match (self.commands).poll_recv_many(cx, received, COMMANDS_PER_ROUND) {
-            Poll::Pending => return false,
-            Poll::Ready(0) => self.state.stop(Error::closed("client")),
-            Poll::Ready(_) => {}
+        let mut received = std::mem::take(&mut self.received);
+        let polled = (self.commands).poll_recv_many(cx, &mut received, COMMANDS_PER_ROUND);
+        if polled == Poll::Ready(0) {
+            self.state.stop(Error::closed("client"));
         }
         for command in received.drain(..) {
             match command {
                 Command::Send(id, entry, pending) => self.state.send(id, entry, pending),
                 Command::Run(action) => action(&mut self.state),
+                Command::Switch(endpoint, reply) => reply.send(self.switch_to(*endpoint)),
             }
         }
-        true
+        self.received = received;
+        polled.is_ready()
     }
 
     fn handle_link_event(&mut self, id: ConnectionId, event: Result<LinkEvent>) {
@@ -309,26 +356,34 @@ impl Driver {
                 }
             }
             ClientEffect::Event(ClientEvent::Ready { .. }) => self.handle_ready(id),
+            ClientEffect::Event(ClientEvent::TopicMigrated { handle, url }) => {
+                self.follow_migration(id, handle, url);
+            }
             ClientEffect::Event(event) => self.state.handle_event(event),
+            ClientEffect::Close { .. } if self.state.pool.is_retired(id) => {
+                self.links.remove(&id);
+                self.count_connections();
+            }
             ClientEffect::Close { reason } => {
                 if let Some(link) = self.links.get(&id) {
                     self.remove_link(id, link.close_error(&reason));
                 }
             }
             ClientEffect::AuthChallenge => {
+                let cluster = self.clusters.get(self.state.pool.cluster_of_connection(id));
                 if let Some(link) = self.links.get_mut(&id) {
-                    link.refresh_credentials(self.settings.credentials.clone());
+                    link.refresh_credentials(cluster.endpoint().credentials.clone());
                 }
                 return true;
             }
             ClientEffect::Reconnect { after } => {
-                let hosts = &self.settings.addresses;
-                let service = &hosts[self.failed_attempts % hosts.len()];
-                let address = self.state.pool.address(id).unwrap_or(service);
-                let is_http = self.settings.is_http && id == Pool::SERVICE;
+                let cluster = self.clusters.get(self.state.pool.cluster_of_connection(id));
+                let address = self.state.pool.address(id).unwrap_or(cluster.host());
+                let is_http = cluster.endpoint().url.is_http && self.state.pool.is_service(id);
                 // The first round over the hosts needs no backoff.
                 let delay = self.connected.as_ref().map_or(after, |_| Duration::ZERO);
-                let link = Link::connect(address, is_http, delay, &self.settings);
+                let link =
+                    Link::connect(address, is_http, delay, cluster.endpoint(), &self.settings);
                 self.links.insert(id, link);
                 return true;
             }
@@ -342,12 +397,22 @@ impl Driver {
         if let Some(link) = self.links.get_mut(&id) {
             link.set_ready();
         }
+        self.count_connections();
         self.disconnected_since = None;
+        let pool = &self.state.pool;
         match self.connected.take() {
             Some(connected) => connected.send(Ok(())),
-            None if id == Pool::SERVICE => self.reconnects.send_replace(()),
+            None if pool.is_service(id) && pool.cluster_of_connection(id) == pool.cluster() => {
+                self.reconnects.send_replace(());
+                self.state.renew_watches();
+            }
             None => {}
         }
+    }
+
+    fn count_connections(&self) {
+        let ready = self.links.values().filter(|it| it.is_ready());
+        self.status.connections.set(ready.count() as u64);
     }
 
     fn lose_connection(&mut self, id: ConnectionId, error: Error) {
@@ -358,11 +423,15 @@ impl Driver {
 
     fn remove_link(&mut self, id: ConnectionId, error: Error) {
         let was_ready = self.links.remove(&id).is_some_and(|link| link.is_ready());
-        if id == Pool::SERVICE && !was_ready {
-            self.failed_attempts += 1;
+        self.count_connections();
+        self.status.connection_failures.add(1);
+        let pool = &self.state.pool;
+        if pool.is_service(id) && !was_ready {
+            self.clusters.note_failure(pool.cluster_of_connection(id));
         }
+        let cluster = self.clusters.get(pool.cluster());
         if self.connected.is_some() {
-            if self.failed_attempts >= self.settings.addresses.len() {
+            if cluster.has_tried_all_hosts() {
                 self.connected.take().into_iter().for_each(|connected| {
                     connected.send(Err(error.clone()));
                 });
@@ -379,7 +448,7 @@ impl Driver {
         if let Some(timeout) = self.settings.reconnect_timeout
             && now.since(since) > timeout
         {
-            let address = self.settings.addresses.join(",");
+            let address = cluster.endpoint().url.addresses.join(",");
             let text =
                 format!("the broker at {address} has been unreachable for {timeout:?}; giving up");
             self.state.stop(Error::new(ErrorKind::Unreachable, text));

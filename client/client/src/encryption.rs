@@ -2,22 +2,38 @@
 
 #[cfg_attr(not(feature = "encryption"), path = "encryption/disabled.rs")]
 mod cipher;
+#[cfg(feature = "encryption")]
+mod ecies;
 
 pub(crate) use cipher::{Decryptor, Encryptor, NO_KEYS};
 
 use std::collections::BTreeMap;
 use std::{fmt, io};
 
-/// Supplies the RSA keys (2048 to 8192 bits) for end-to-end encryption. The methods are called when
-/// a data key changes, on the client's tasks, and should not block for long.
+/// Supplies the keys for end-to-end encryption. The methods are called when a data key changes, on the
+/// client's tasks, and should not block for long.
+///
+/// The format is the Java client's: AES-256-GCM for the payload, and RSA-OAEP or ECIES for the data key,
+/// which changes every four hours. Keys and properties of a message that is not batched stay readable.
+///
+/// | Key | Supported |
+/// | --- | --- |
+/// | RSA with 2048 to 8192 bits; the curves P-256, P-384 and P-521, also with explicit parameters | Yes |
+/// | Other sizes and curves, compressed points, certificates, `RSA PUBLIC KEY`, a passphrase | No; the error names the key |
+/// | Key metadata (`EncryptionKeyInfo.getMetadata`) | Not sent, and ignored on receipt |
+///
+/// ```sh
+/// openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out billing.key
+/// openssl pkey -in billing.key -pubout -out billing.pub
+/// ```
 ///
 /// Without the feature `encryption`, encrypting and decrypting fail with an error that says so.
 pub trait KeyReader: Send + Sync + 'static {
     /// A producer's key as PEM: `BEGIN PUBLIC KEY`.
     fn public_key(&self, name: &str) -> io::Result<Vec<u8>>;
 
-    /// A consumer's key as PEM: `BEGIN PRIVATE KEY` or `BEGIN RSA PRIVATE KEY`. The name comes from
-    /// the message, so it must not be used as a path unchecked.
+    /// A consumer's key as PEM: `BEGIN PRIVATE KEY`, `RSA PRIVATE KEY` or `EC PRIVATE KEY`. The name
+    /// comes from the message, so it must not be used as a path unchecked.
     fn private_key(&self, name: &str) -> io::Result<Vec<u8>>;
 }
 

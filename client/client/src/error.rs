@@ -36,7 +36,8 @@ pub enum ErrorKind {
     Timeout,
     /// The subscription or producer name is in use. Retryable.
     Busy,
-    /// The topic's backlog quota is exceeded. Retryable.
+    /// The topic's backlog quota is exceeded. A message that was on its way when that began may have been
+    /// stored. Retryable.
     QuotaExceeded,
     /// The credentials or certificates are missing, invalid or not accepted.
     Authentication,
@@ -58,8 +59,8 @@ pub enum ErrorKind {
     Encryption,
     /// A message cannot be decompressed, or its batch is malformed.
     Corrupt,
-    /// The consumer has given up the message's partition, or has moved past it with a seek. The
-    /// message was not acknowledged.
+    /// The consumer has given up the message's partition, or has left its position by a seek, an abort
+    /// or a move to another cluster. The message was not acknowledged.
     Revoked,
     /// The client, producer or consumer is closed.
     Closed,
@@ -67,6 +68,8 @@ pub enum ErrorKind {
     Conflict,
     /// The transaction cannot be committed. Its work can be repeated in a new one.
     Aborted,
+    /// The producer has no room for the message now. Retryable.
+    QueueFull,
 }
 
 impl Error {
@@ -126,6 +129,7 @@ impl Error {
                 | ErrorKind::Timeout
                 | ErrorKind::Busy
                 | ErrorKind::QuotaExceeded
+                | ErrorKind::QueueFull
         )
     }
 

@@ -49,15 +49,19 @@
 //! | `zstd` | Yes | Zstandard compression |
 //! | `avro`, `protobuf` | | Those [`schema`]s |
 //! | `schemars` | | A JSON schema derived from the type |
+//! | `opentelemetry` | | The trace context of [spans](ClientBuilder::tracing) in message properties |
 //!
 //! A provider installed with rustls's `CryptoProvider::install_default` before the first TLS
 //! connection takes precedence. Without default features the crate needs no C compiler.
 
 mod client;
+mod closing;
+mod cluster;
 mod consumer;
 mod driver;
 mod encryption;
 mod error;
+mod failover;
 #[doc(hidden)]
 pub mod gateway;
 mod memory;
@@ -69,25 +73,30 @@ mod requests;
 pub mod schema;
 mod security;
 mod service_url;
+mod spans;
 mod staging;
+mod stats;
 mod table_view;
+mod test_message;
 mod transaction;
 mod util;
 
 pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};
+pub use cluster::Cluster;
 pub use consumer::{
-    Consumer, ConsumerBuilder, ConsumerEvent, DeadLetter, InitialPosition, OnUnreadable,
+    AckKind, Consumer, ConsumerBuilder, ConsumerEvent, DeadLetter, InitialPosition, OnUnreadable,
     SubscriptionType,
 };
 pub use encryption::{EncryptionError, KeyReader, Keys};
 pub use error::{Error, ErrorKind, Result};
+pub use failover::Failover;
 pub use memory::{Memory, MemoryUsage};
 pub use message::Message;
 pub use message_id::{MessageId, Position};
 pub use producer::{
-    AccessMode, Batching, Compression, KeyHash, MessageBuilder, Producer, ProducerBuilder, Receipt,
-    RoutedMessage,
+    AccessMode, Batching, Compression, KeyHash, MessageBuilder, OutgoingMessage, Producer,
+    ProducerBuilder, Receipt, RoutedMessage,
 };
 pub use reader::{Reader, ReaderBuilder};
 pub use schema::Schema;
@@ -97,7 +106,9 @@ pub use security::OAuth2;
 #[cfg(feature = "tls")]
 pub use security::Tls;
 pub use staging::{Coverage, CoverageState, Staging};
+pub use stats::{ClientStats, ConsumerStats, Latency, ProducerStats};
 pub use table_view::{TableView, TableViewBuilder};
+pub use test_message::TestMessage;
 pub use transaction::{Transaction, TransactionId};
 
 #[cfg(doctest)]

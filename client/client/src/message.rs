@@ -1,7 +1,7 @@
 //! Received messages.
 
 use crate::consumer::Envelope;
-use crate::schema::{Parts, Raw, Schema, SchemaError};
+use crate::schema::{Parts, Raw, Schema, SchemaError, SchemaInfo};
 use crate::{Error, ErrorKind, MessageId, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,6 +9,7 @@ use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tracing::Span;
 
 /// A received message. Its payload shares the memory of its batch.
 ///
@@ -17,6 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub struct Message<S = Raw> {
     pub(crate) envelope: Envelope,
     pub(crate) schema: Arc<S>,
+    pub(crate) span: Option<Box<Span>>,
 }
 
 impl<S: Schema> Message<S> {
@@ -40,20 +42,34 @@ impl<S: Schema> Message<S> {
 
     fn parts(&self, payload: &Bytes) -> Result<Parts, SchemaError> {
         let metadata = self.envelope.metadata();
-        let key = self.key().filter(|_| !metadata.null_partition_key());
-        let key = key.map(|key| match metadata.partition_key_b64_encoded() {
-            true => STANDARD.decode(key).map(Bytes::from),
-            false => Ok(Bytes::copy_from_slice(key.as_bytes())),
-        });
-        let invalid = |_| SchemaError::new("the message's key is not valid base64");
+        let key = self.key_bytes();
+        if key.is_none() && self.key().is_some() && !metadata.null_partition_key() {
+            return Err(SchemaError::new("the message's key is not valid base64"));
+        }
         Ok(Parts {
-            key: key.transpose().map_err(invalid)?,
+            key,
             payload: (!metadata.null_value()).then(|| payload.clone()),
         })
     }
 }
 
 impl<S> Message<S> {
+    #[inline]
+    pub(crate) fn new(envelope: Envelope, schema: Arc<S>) -> Message<S> {
+        Message {
+            envelope,
+            schema,
+            span: None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn record_answer(&self, kind: &str) {
+        if let Some(span) = &self.span {
+            span.record("messaging.pulsar.acknowledgment.type", kind);
+        }
+    }
+
     /// The payload, decrypted and decompressed.
     pub fn payload(&self) -> &Bytes {
         &self.envelope.payload
@@ -69,9 +85,20 @@ impl<S> Message<S> {
         self.envelope.delivery.partition.name.as_str()
     }
 
-    /// The partition key.
+    /// The partition key. A binary one is in base64.
     pub fn key(&self) -> Option<&str> {
         self.envelope.metadata().partition_key.as_deref()
+    }
+
+    /// The bytes of a [binary](crate::MessageBuilder::key_bytes) or textual partition key. `None` also for
+    /// a binary one that is not valid base64.
+    pub fn key_bytes(&self) -> Option<Bytes> {
+        let metadata = self.envelope.metadata();
+        let key = self.key().filter(|_| !metadata.null_partition_key())?;
+        match metadata.partition_key_b64_encoded() {
+            true => STANDARD.decode(key).ok().map(Bytes::from),
+            false => Some(Bytes::copy_from_slice(key.as_bytes())),
+        }
     }
 
     /// The key that a Key_Shared subscription uses instead of the partition key.
@@ -106,6 +133,28 @@ impl<S> Message<S> {
         self.envelope.delivery.metadata.producer_name()
     }
 
+    /// The cluster that it was published in, if it was replicated from there.
+    pub fn replicated_from(&self) -> Option<&str> {
+        self.envelope.delivery.metadata.replicated_from.as_deref()
+    }
+
+    /// The schema that it was written with, if it names one and the consumer's schema
+    /// [asks for it](Schema::needs_writer_schema).
+    pub fn writer_schema(&self) -> Option<&SchemaInfo> {
+        self.envelope
+            .delivery
+            .writer_schema
+            .as_ref()?
+            .as_deref()
+            .ok()
+    }
+
+    /// Its span, in which to process it. It is disabled without
+    /// [`ClientBuilder::tracing`](crate::ClientBuilder::tracing).
+    pub fn span(&self) -> Span {
+        self.span.as_deref().cloned().unwrap_or_else(Span::none)
+    }
+
     /// Its number among the messages that its producer sent to this partition.
     pub fn sequence_id(&self) -> u64 {
         self.envelope.sequence_id.unwrap_or_else(|| {
@@ -129,8 +178,7 @@ impl<S> Message<S> {
     /// Whether it can no longer be acknowledged; see [`ErrorKind::Revoked`]. Work on it can be
     /// abandoned.
     pub fn is_revoked(&self) -> bool {
-        let delivery = &self.envelope.delivery;
-        delivery.partition.is_revoked(delivery.generation)
+        self.envelope.is_revoked()
     }
 }
 

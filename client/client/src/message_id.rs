@@ -1,6 +1,7 @@
 //! Message ids, and positions to read from.
 
 use crate::{Error, Result};
+use hulse_client_core::ClusterId;
 use hulse_model::Position as EntryPosition;
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::MessageIdData;
@@ -31,6 +32,8 @@ pub(crate) struct Context {
     pub batch_size: u32,
     /// The first chunk of the messages that began before this one and end after it.
     pub resume_at: Option<EntryPosition>,
+    /// Where it was received. It is not serialized.
+    pub cluster: Option<ClusterId>,
 }
 
 /// Follows the fields of `MessageIdData`. Other clients skip it.
@@ -131,6 +134,7 @@ impl MessageId {
             context: Context {
                 batch_size: data.batch_size().try_into().unwrap_or(0),
                 resume_at: extension.resume_at.as_ref().map(from_wire),
+                cluster: None,
             },
         })
     }

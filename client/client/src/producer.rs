@@ -2,12 +2,18 @@
 //! the entries and completes their receipts.
 
 mod batcher;
+mod draft;
 mod encoder;
+mod hooks;
+mod message_builder;
 mod options;
 mod receipt;
 mod router;
 mod supervisor;
 
+pub use draft::Draft;
+pub use hooks::OutgoingMessage;
+pub use message_builder::MessageBuilder;
 pub use options::{AccessMode, Batching, Compression, KeyHash, ProducerBuilder};
 pub use receipt::Receipt;
 pub use router::RoutedMessage;
@@ -15,78 +21,28 @@ pub use router::RoutedMessage;
 pub(crate) use receipt::{PendingSend, Reservation};
 pub(crate) use supervisor::Shared as SharedProducer;
 
-use crate::driver::Reply;
-use crate::schema::{Parts, Raw, Schema};
+use crate::schema::{Raw, Schema};
 use crate::transaction::Operation;
-use crate::util::{lock, set_property, unix_millis};
-use crate::{Error, ErrorKind, MessageId, Result, Transaction};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use crate::util::lock;
+use crate::{Error, ErrorKind, MessageId, ProducerStats, Result};
 use bytes::Bytes;
 use encoder::PAYLOAD_BYTES_MAX;
-use hulse_pulsar_wire::Message as _;
-use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
+use options::Grouping;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
-
-/// What a batch adds to a message's metadata: its length, payload size and sequence id.
-const BATCHED_OVERHEAD: usize = 20;
+use tokio::sync::TryAcquireError;
 
 /// The memory that a pending entry takes besides its message.
 const ENTRY_OVERHEAD: usize = 400;
+
+/// The same for its span, and for the copy that hooks get with its result.
+const OBSERVER_OVERHEAD: usize = 600;
 
 /// What the broker told a partition's producer when it last connected.
 #[derive(Clone, Default)]
 pub(crate) struct Registration {
     pub max_message_size: usize,
     pub schema_version: Option<Bytes>,
-}
-
-/// A message to send, without its schema.
-#[doc(hidden)]
-pub struct Draft {
-    pub metadata: SingleMessageMetadata,
-    pub payload: Bytes,
-    /// Milliseconds since 1970.
-    pub deliver_at: Option<u64>,
-    pub partition: Option<u32>,
-    /// Fields that only an entry has. With them, the message is not batched.
-    pub entry: Option<Box<MessageMetadata>>,
-}
-
-impl Draft {
-    pub fn new(payload: Bytes) -> Draft {
-        Draft {
-            metadata: SingleMessageMetadata::default(),
-            payload,
-            deliver_at: None,
-            partition: None,
-            entry: None,
-        }
-    }
-
-    fn size(&self) -> usize {
-        self.payload.len() + self.metadata.encoded_len() + BATCHED_OVERHEAD
-    }
-
-    fn can_be_batched(&self) -> bool {
-        self.deliver_at.is_none() && self.entry.is_none()
-    }
-
-    fn from_parts(Parts { key, payload }: Parts) -> Draft {
-        let metadata = SingleMessageMetadata {
-            null_value: payload.is_none().then_some(true),
-            null_partition_key: key.is_none().then_some(true),
-            partition_key_b64_encoded: key.is_some().then_some(true),
-            partition_key: key.map(|key| STANDARD.encode(key)),
-            ..SingleMessageMetadata::default()
-        };
-        Draft {
-            metadata,
-            ..Draft::new(payload.unwrap_or_default())
-        }
-    }
 }
 
 /// Publishes to a topic and all partitions that it has or gets; see
@@ -122,27 +78,15 @@ impl<S: Schema> Producer<S> {
         self.message(value).send()
     }
 
+    /// Queues a value without waiting; see [`MessageBuilder::try_send`].
+    pub fn try_send(&self, value: impl Into<S::Value>) -> Result<Receipt> {
+        self.message(value).try_send()
+    }
+
     /// Starts a message with this value.
     pub fn message(&self, value: impl Into<S::Value>) -> MessageBuilder<'_> {
-        let (value, uses_key) = (value.into(), self.schema.uses_key());
-        let draft = match uses_key {
-            true => self.schema.encode_parts(&value).map(Draft::from_parts),
-            false => self.schema.encode(&value).map(Draft::new),
-        };
-        let (draft, error) = match draft {
-            Ok(draft) => (draft, None),
-            Err(error) => (
-                Draft::new(Bytes::new()),
-                Some(Error::new(ErrorKind::Schema, error)),
-            ),
-        };
-        MessageBuilder {
-            producer: &self.handle.shared,
-            draft,
-            error,
-            is_key_in_value: uses_key,
-            transaction: None,
-        }
+        let draft = Draft::of_value(&*self.schema, &value.into());
+        MessageBuilder::new(&self.handle.shared, draft, self.schema.uses_key())
     }
 }
 
@@ -152,14 +96,7 @@ impl<S> Producer<S> {
     pub fn tombstone(&self, key: impl Into<String>) -> MessageBuilder<'_> {
         let mut draft = Draft::new(Bytes::new());
         draft.metadata.null_value = Some(true);
-        let builder = MessageBuilder {
-            producer: &self.handle.shared,
-            draft,
-            error: None,
-            is_key_in_value: false,
-            transaction: None,
-        };
-        builder.key(key)
+        MessageBuilder::new(&self.handle.shared, (draft, None), false).key(key)
     }
 
     /// Sends the open batches, and waits until all queued messages are stored or have failed.
@@ -169,13 +106,19 @@ impl<S> Producer<S> {
         self.handle.shared.flush().await
     }
 
-    /// Flushes, and closes the producer with all its clones. If the call is dropped, it goes on in
-    /// the background.
+    /// Flushes, and closes the producer with all its clones. Without a
+    /// [send timeout](ProducerBuilder::send_timeout) it waits for the operation timeout. If the call is
+    /// dropped or times out, it goes on in the background.
     pub async fn close(&self) -> Result<()> {
-        let (reply, result) = Reply::new();
-        // If it is already closed, the reply is dropped.
-        let _ = self.handle.closes.send(reply);
-        result.await.unwrap_or(Ok(()))
+        self.handle.close().await
+    }
+
+    /// Its statistics, for all partitions and clones together.
+    pub fn stats(&self) -> ProducerStats {
+        let shared = &self.handle.shared;
+        shared.pending.stats(shared.options.max_pending_bytes, || {
+            lock(&shared.batcher).queued()
+        })
     }
 
     /// The number of partitions that it publishes to; 1 if the topic has none.
@@ -238,123 +181,47 @@ impl<S> fmt::Debug for Producer<S> {
     }
 }
 
-/// A message that is not yet queued; see [`Producer::message`].
-#[must_use]
-pub struct MessageBuilder<'a> {
-    producer: &'a Arc<supervisor::Shared>,
-    draft: Draft,
-    error: Option<Error>,
-    is_key_in_value: bool,
-    transaction: Option<Transaction>,
+/// Returns the encoded size of a message, and its share of `max_pending_bytes`.
+#[inline]
+fn prepare(producer: &supervisor::Shared, draft: &Draft) -> Result<(usize, usize)> {
+    let size = draft.size();
+    if size > PAYLOAD_BYTES_MAX {
+        let text = format!("The message size of {size} bytes exceeds {PAYLOAD_BYTES_MAX}");
+        return Err(Error::new(ErrorKind::MessageTooLarge, text));
+    }
+    let options = &producer.options;
+    let batching = options.batching.filter(|_| draft.can_be_batched());
+    let may_be_alone = batching.is_none_or(|it| it.grouping != Grouping::Mixed && draft.has_key());
+    let mut reserved = size + if may_be_alone { ENTRY_OVERHEAD } else { 0 };
+    if producer.is_observed {
+        reserved += OBSERVER_OVERHEAD
+            + if options.after_send.is_empty() {
+                0
+            } else {
+                size
+            };
+    }
+    let reserved = reserved.min(options.max_pending_bytes);
+    if producer.pending.memory.available_permits() < reserved && batching.is_some() {
+        // The memory may be held by a batch that waits for more messages.
+        lock(&producer.batcher).flush_if_idle();
+    }
+    Ok((size, reserved))
 }
 
-impl MessageBuilder<'_> {
-    /// The partition key. It selects the partition, and identifies the message for compaction.
-    /// With a schema that [takes it from the value](Schema::uses_key), it is an error.
-    pub fn key(mut self, key: impl Into<String>) -> Self {
-        if self.is_key_in_value {
-            let text = "the schema takes the message's key from its value";
-            self.error = Some(Error::invalid(text));
+fn try_enqueue(producer: &supervisor::Shared, draft: Draft) -> Result<Receipt> {
+    let (size, reserved) = prepare(producer, &draft)?;
+    let permit = producer.pending.memory.try_acquire_many(reserved as u32);
+    let permit = permit.map_err(|error| match error {
+        TryAcquireError::Closed => Error::closed("producer"),
+        TryAcquireError::NoPermits => {
+            let text = format!("the messages for {} fill max_pending_bytes", producer.topic);
+            Error::new(ErrorKind::QueueFull, text)
         }
-        self.draft.metadata.partition_key = Some(key.into());
-        self
-    }
-
-    /// A key that Key_Shared subscriptions use instead of the partition key.
-    pub fn ordering_key(mut self, key: impl Into<Bytes>) -> Self {
-        self.draft.metadata.ordering_key = Some(key.into());
-        self
-    }
-
-    /// Sets a property.
-    pub fn property(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        let properties = &mut self.draft.metadata.properties;
-        set_property(properties, key.into(), value.into());
-        self
-    }
-
-    /// When the event that it describes happened.
-    pub fn event_time(mut self, time: SystemTime) -> Self {
-        self.draft.metadata.event_time = Some(unix_millis(time));
-        self
-    }
-
-    /// Delays it for Shared and Key_Shared subscriptions until this time. It is not batched.
-    pub fn deliver_at(mut self, time: SystemTime) -> Self {
-        self.draft.deliver_at = Some(unix_millis(time));
-        self
-    }
-
-    /// Like [`MessageBuilder::deliver_at`], from now.
-    pub fn deliver_after(mut self, delay: Duration) -> Self {
-        let time = SystemTime::now().checked_add(delay);
-        self.draft.deliver_at = Some(time.map_or(u64::MAX, unix_millis));
-        self
-    }
-
-    /// Its sequence id, below 2^63. A topic that deduplicates drops it unless the id is above all
-    /// earlier ones from this producer name on its partition. By default messages are numbered
-    /// consecutively.
-    pub fn sequence_id(mut self, sequence_id: u64) -> Self {
-        if i64::try_from(sequence_id).is_err() {
-            self.error = Some(Error::invalid("a sequence id must be below 2^63"));
-        }
-        self.draft.metadata.sequence_id = Some(sequence_id);
-        self
-    }
-
-    /// The partition to send it to, below [`Producer::partitions`], whatever its key and router.
-    pub fn partition(mut self, index: u32) -> Self {
-        self.draft.partition = Some(index);
-        self
-    }
-
-    /// Makes it part of a transaction, which cannot be committed if the message fails or its
-    /// [`enqueue`](MessageBuilder::enqueue) is dropped. It also fails if a reconnect may have stored
-    /// it twice. A transaction's messages without a key share one partition.
-    pub fn transaction(mut self, transaction: &Transaction) -> Self {
-        self.transaction = Some(transaction.clone());
-        self
-    }
-
-    /// Waits for room among the pending messages, and queues this one. Cancel safe: if the call is
-    /// dropped or fails, the message is not sent.
-    pub async fn enqueue(mut self) -> Result<Receipt> {
-        if let Some(transaction) = self.transaction.take() {
-            // Boxed, so that the future of a plain message stays small.
-            return Box::pin(self.enqueue_in(transaction)).await;
-        }
-        match self.error {
-            Some(error) => Err(error),
-            None => enqueue(self.producer, self.draft, None).await,
-        }
-    }
-
-    async fn enqueue_in(mut self, transaction: Transaction) -> Result<Receipt> {
-        let operation = transaction.start()?;
-        operation.add_producer(self.producer);
-        let queued = async {
-            self.error.map_or_else(|| operation.check(), Err)?;
-            let topic = lock(&self.producer.batcher).assign(&mut self.draft, transaction.turn())?;
-            transaction.add(topic, None).await?;
-            enqueue(self.producer, self.draft, Some(&operation)).await
-        };
-        let result = queued.await;
-        operation.finish(&result);
-        result
-    }
-
-    /// Queues the message and waits until it is stored. If the call is dropped, the message may
-    /// still be sent.
-    pub async fn send(self) -> Result<MessageId> {
-        self.enqueue().await?.await
-    }
-}
-
-impl fmt::Debug for MessageBuilder<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MessageBuilder").finish_non_exhaustive()
-    }
+    })?;
+    let receipt = push(producer, draft, size, reserved, None)?;
+    permit.forget();
+    Ok(receipt)
 }
 
 async fn enqueue(
@@ -362,21 +229,8 @@ async fn enqueue(
     draft: Draft,
     operation: Option<&Operation>,
 ) -> Result<Receipt> {
-    let size = draft.size();
-    if size > PAYLOAD_BYTES_MAX {
-        let text = format!("The message size of {size} bytes exceeds {PAYLOAD_BYTES_MAX}");
-        return Err(Error::new(ErrorKind::MessageTooLarge, text));
-    }
-    let options = &producer.options;
-    let is_batched = options.batching.is_some() && draft.can_be_batched();
-    let reserved = size + if is_batched { 0 } else { ENTRY_OVERHEAD };
-    let reserved = reserved.min(options.max_pending_bytes);
-    let memory = &producer.pending.memory;
-    if memory.available_permits() < reserved && is_batched {
-        // The memory may be held by a batch that waits for more messages.
-        lock(&producer.batcher).flush_if_idle();
-    }
-    let permit = memory.acquire_many(reserved as u32).await;
+    let (size, reserved) = prepare(producer, &draft)?;
+    let permit = producer.pending.memory.acquire_many(reserved as u32).await;
     let permit = permit.map_err(|_| Error::closed("producer"))?;
     operation.map_or(Ok(()), Operation::check)?;
     let receipt = push(producer, draft, size, reserved, operation)?;

@@ -5,21 +5,24 @@ use crate::driver::reader_subscription;
 use crate::schema::{Raw, Schema};
 use crate::util::lock;
 use crate::{
-    Client, Consumer, ConsumerBuilder, KeyReader, Message, OnUnreadable, Position, Result,
+    Client, Consumer, ConsumerBuilder, ConsumerStats, Error, ErrorKind, KeyReader, Message,
+    OnUnreadable, Position, Result,
 };
 use futures_util::{Stream, StreamExt};
+use hulse_client_core::ClusterId;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// The last entry of each partition at some moment.
-pub(crate) type Ends = Vec<(Arc<Partition>, hulse_model::Position)>;
+/// The cluster and the last entry of each partition at some moment.
+pub(crate) type Ends = Vec<(Arc<Partition>, ClusterId, hulse_model::Position)>;
 
 /// Reads a topic from a chosen position without a durable subscription; see [`Client::reader`].
 ///
 /// It resumes where it was after a reconnect. Messages need no acknowledgement, and the broker
-/// keeps none for it while it is not connected.
+/// keeps none for it while it is not connected. In [another cluster](crate::Failover) it starts
+/// again at the oldest message.
 ///
 /// ```no_run
 /// # async fn example(client: hulse_client::Client) -> hulse_client::Result<()> {
@@ -87,6 +90,11 @@ impl<S: Schema> ReaderBuilder<S> {
         ReaderBuilder(self.0.on_unreadable(action))
     }
 
+    /// See [`ConsumerBuilder::after_receive`].
+    pub fn after_receive(self, hook: impl Fn(&Message) + Send + Sync + 'static) -> Self {
+        ReaderBuilder(self.0.after_receive(hook))
+    }
+
     /// Opens the reader. If the future is dropped, whatever it has opened is closed.
     pub async fn open(self) -> Result<Reader<S>> {
         self.0.subscribe().await.map(Reader)
@@ -118,6 +126,11 @@ impl<S> Reader<S> {
         self.0.seek(position).await
     }
 
+    /// Its statistics, for all clones together.
+    pub fn stats(&self) -> ConsumerStats {
+        self.0.stats()
+    }
+
     /// Closes the reader with all its clones.
     pub async fn close(&self) -> Result<()> {
         self.0.close().await
@@ -129,16 +142,21 @@ impl<S> Reader<S> {
 
     /// Returns `None` once all messages up to `ends` have been returned.
     pub(crate) async fn receive_until(&self, ends: &mut Ends) -> Result<Option<Message<S>>> {
-        let mut is_done = |unpacker: &Unpacker| {
-            while ends.pop_if(|(it, end)| it.has_passed(*end)).is_some() {}
-            ends.is_empty() && unpacker.is_between_entries()
+        let mut end = |unpacker: &Unpacker| {
+            while let Some((partition, cluster, end)) = ends.last() {
+                if partition.cluster() != *cluster {
+                    let text = "the reader has moved to another cluster";
+                    return Some(Some(Err(Error::new(ErrorKind::Unavailable, text))));
+                }
+                if !partition.has_passed(*end) {
+                    return None;
+                }
+                ends.pop();
+            }
+            unpacker.is_between_entries().then_some(None)
         };
-        let take = |unpacker: &mut Unpacker| match is_done(unpacker) {
-            true => Some(None),
-            false => match unpacker.take() {
-                None => is_done(unpacker).then_some(None),
-                message => Some(message),
-            },
+        let take = |unpacker: &mut Unpacker| {
+            (end(unpacker).or_else(|| unpacker.take().map(Some))).or_else(|| end(unpacker))
         };
         let envelope = self.0.wait_for(take).await.transpose()?;
         Ok(envelope.map(|envelope| self.0.message(envelope)))

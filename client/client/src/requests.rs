@@ -149,6 +149,16 @@ impl Client {
         topic: &str,
         version: Option<&Bytes>,
     ) -> Result<proto::Schema> {
+        self.schema_at(None, topic, version).await
+    }
+
+    /// Asks a consumer's own broker, since each cluster numbers the versions by itself.
+    pub(crate) async fn schema_at(
+        &self,
+        consumer: Option<ConsumerId>,
+        topic: &str,
+        version: Option<&Bytes>,
+    ) -> Result<proto::Schema> {
         self.retry(|| async {
             let (topic, schema_version) = (Some(topic.to_owned()), version.cloned());
             let request = |request_id| {
@@ -158,7 +168,7 @@ impl Client {
                     schema_version,
                 })
             };
-            match self.call(None, request).await? {
+            match self.call(consumer, request).await? {
                 Cmd::GetSchemaResponse(it) => match it.schema {
                     Some(schema) => Ok(schema),
                     None => Err(Error::from_broker(it.error_code, it.error_message())),

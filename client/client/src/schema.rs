@@ -11,11 +11,18 @@
 //! | [`Json`] | serde types | `Schema.JSON` | `schemars` for `Json::derive` |
 //! | `Avro` | serde types | `Schema.AVRO` | `avro` |
 //! | `Protobuf` | prost messages | `Schema.PROTOBUF_NATIVE` | `protobuf` |
+//! | [`Dynamic`] | `serde_json::Value` | `Schema.AUTO_CONSUME`, `Schema.generic` | Those of its type |
+//! | [`SchemaInfo`] | `Bytes` that are encoded already | `Schema.AUTO_PRODUCE_BYTES`, without its check | |
+//!
+//! An `Arc` of a schema is one too, so `Arc<dyn Schema<Value = T>>` chooses among formats at run time.
+//! [`Message::value`](crate::Message::value) decodes on demand, so a message that does not decode can
+//! still be acknowledged or rejected.
 
 #[cfg(feature = "avro")]
 mod avro;
 #[cfg(feature = "schemars")]
 mod derive;
+mod dynamic;
 mod info;
 mod key_value;
 mod primitive;
@@ -24,6 +31,7 @@ mod protobuf;
 
 #[cfg(feature = "avro")]
 pub use avro::Avro;
+pub use dynamic::Dynamic;
 pub use info::{SchemaInfo, SchemaType};
 pub use key_value::KeyValue;
 pub(crate) use key_value::part_info;
@@ -38,6 +46,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 /// Converts between values and payloads. Implement it for another format or encoder:
 ///
@@ -151,6 +160,62 @@ impl Schema for Raw {
 
     fn decode(&self, payload: &Bytes, _: Option<&SchemaInfo>) -> Result<Bytes, SchemaError> {
         Ok(payload.clone())
+    }
+}
+
+impl Schema for SchemaInfo {
+    type Value = Bytes;
+
+    fn info(&self) -> Option<SchemaInfo> {
+        Some(self.clone()).filter(|it| it.kind != SchemaType::None)
+    }
+
+    fn encode(&self, value: &Bytes) -> Result<Bytes, SchemaError> {
+        Raw.encode(value)
+    }
+
+    fn decode(&self, payload: &Bytes, _: Option<&SchemaInfo>) -> Result<Bytes, SchemaError> {
+        Raw.decode(payload, None)
+    }
+}
+
+impl<S: Schema + ?Sized> Schema for Arc<S> {
+    type Value = S::Value;
+
+    fn info(&self) -> Option<SchemaInfo> {
+        (**self).info()
+    }
+
+    fn encode(&self, value: &S::Value) -> Result<Bytes, SchemaError> {
+        (**self).encode(value)
+    }
+
+    fn decode(
+        &self,
+        payload: &Bytes,
+        writer: Option<&SchemaInfo>,
+    ) -> Result<S::Value, SchemaError> {
+        (**self).decode(payload, writer)
+    }
+
+    fn needs_writer_schema(&self) -> bool {
+        (**self).needs_writer_schema()
+    }
+
+    fn uses_key(&self) -> bool {
+        (**self).uses_key()
+    }
+
+    fn encode_parts(&self, value: &S::Value) -> Result<Parts, SchemaError> {
+        (**self).encode_parts(value)
+    }
+
+    fn decode_parts(
+        &self,
+        parts: &Parts,
+        writer: Option<&SchemaInfo>,
+    ) -> Result<S::Value, SchemaError> {
+        (**self).decode_parts(parts, writer)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{Error, Result};
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServiceUrl {
     /// Each is `host:port`. There is at least one.
     pub addresses: Vec<String>,

@@ -2,6 +2,7 @@
 
 use crate::driver::Reply;
 use crate::schema::{Raw, Schema};
+use crate::util::call_hook;
 use crate::{Client, Error, KeyReader, Message, Position, Reader, ReaderBuilder, Result};
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -28,8 +29,15 @@ use tokio::sync::{mpsc, watch};
 /// ```
 pub struct TableView<S: Schema = Raw> {
     table: watch::Receiver<Result<Table<S>>>,
-    refreshes: mpsc::UnboundedSender<Reply<()>>,
+    requests: mpsc::UnboundedSender<Request<S>>,
 }
+
+enum Request<S: Schema> {
+    Refresh(Reply<()>),
+    Listen(Listener<S>),
+}
+
+type Listener<S> = Box<dyn FnMut(&str, Result<Option<<S as Schema>::Value>>) + Send>;
 
 /// A value that does not decode is kept as its error.
 type Table<S> = HashMap<String, Result<<S as Schema>::Value>>;
@@ -64,16 +72,19 @@ impl<S: Schema> TableViewBuilder<S> {
     {
         let reader = self.1.open().await?;
         let (sender, table) = watch::channel(Ok(HashMap::new()));
-        let (refreshes, mut requests) = mpsc::unbounded_channel();
+        let (requests, receiver) = mpsc::unbounded_channel();
         self.0.spawn(async move {
+            let follower = Follower {
+                reader,
+                table: &sender,
+                listeners: Vec::new(),
+            };
             tokio::select! {
                 () = sender.closed() => {}
-                Err(error) = follow(&reader, &sender, &mut requests) => {
-                    sender.send_modify(|table| *table = Err(error));
-                }
+                error = follower.run(receiver) => sender.send_modify(|table| *table = Err(error)),
             }
         });
-        let mut view = TableView { table, refreshes };
+        let mut view = TableView { table, requests };
         view.refresh().await?;
         view.table.mark_unchanged();
         Ok(view)
@@ -96,8 +107,23 @@ impl<S: Schema<Value: Clone>> TableView<S> {
     pub async fn refresh(&self) -> Result<()> {
         let (reply, result) = Reply::new();
         // If the task has ended, the reply is dropped.
-        let _ = self.refreshes.send(reply);
+        let _ = self.requests.send(Request::Refresh(reply));
         result.await.unwrap_or_else(|| Err(self.end_error()))
+    }
+
+    /// Calls `listener` with each key and value that the view has, and then with each change, in order and
+    /// for as long as the view is open: Java's `forEachAndListen`. The value is what [`TableView::get`]
+    /// returns after the change.
+    ///
+    /// It runs on the view's task, so it must not block, and a panic in it is logged. Once
+    /// [`refresh`](TableView::refresh) has returned, it has had all that the view has. A clone of the view
+    /// that it holds keeps the view open until the client closes.
+    pub fn listen(
+        &self,
+        listener: impl FnMut(&str, Result<Option<S::Value>>) + Send + 'static,
+    ) -> Result<()> {
+        let sent = self.requests.send(Request::Listen(Box::new(listener)));
+        sent.map_err(|_| self.end_error())
     }
 
     /// Waits until a key has been set or removed since the view was opened or this method last
@@ -119,57 +145,75 @@ impl<S: Schema<Value: Clone>> TableView<S> {
     }
 }
 
-async fn follow<S: Schema>(
-    reader: &Reader<S>,
-    table: &watch::Sender<Result<Table<S>>>,
-    refreshes: &mut mpsc::UnboundedReceiver<Reply<()>>,
-) -> Result<()> {
-    loop {
-        let reply = tokio::select! {
-            biased;
-            Some(reply) = refreshes.recv() => reply,
-            message = reader.receive() => {
-                apply(table, &message?);
-                continue;
-            }
-        };
-        let mut ends = match reader.ends().await {
-            Ok(ends) => ends,
-            Err(error) => {
-                reply.send(Err(error));
-                continue;
-            }
-        };
+/// The task of a view.
+struct Follower<'a, S: Schema> {
+    reader: Reader<S>,
+    table: &'a watch::Sender<Result<Table<S>>>,
+    listeners: Vec<Listener<S>>,
+}
+
+impl<S: Schema<Value: Clone>> Follower<'_, S> {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request<S>>) -> Error {
         loop {
-            match reader.receive_until(&mut ends).await {
-                Ok(Some(message)) => apply(table, &message),
-                Ok(None) => break reply.send(Ok(())),
-                Err(error) => {
-                    reply.send(Err(error.clone()));
-                    return Err(error);
-                }
+            let result = tokio::select! {
+                biased;
+                Some(request) = requests.recv() => self.serve(request).await,
+                message = self.reader.receive() => message.map(|it| self.apply(&it)),
+            };
+            if let Err(error) = result {
+                return error;
             }
         }
     }
-}
 
-fn apply<S: Schema>(table: &watch::Sender<Result<Table<S>>>, message: &Message<S>) {
-    let Some(key) = message.key() else { return };
-    // A value that shared its batch would keep all of it in memory.
-    let value = (!message.is_tombstone())
-        .then(|| message.decode(&Bytes::copy_from_slice(message.payload())));
-    table.send_modify(|table| match (table, value) {
-        (Ok(table), Some(value)) => drop(table.insert(key.to_owned(), value)),
-        (Ok(table), None) => drop(table.remove(key)),
-        (Err(_), _) => {}
-    });
+    async fn serve(&mut self, request: Request<S>) -> Result<()> {
+        match request {
+            Request::Listen(mut listener) => {
+                for (key, value) in self.table.borrow().iter().flatten() {
+                    call_hook(|| listener(key, value.clone().map(Some)));
+                }
+                self.listeners.push(listener);
+            }
+            Request::Refresh(reply) => {
+                let result = self.refresh().await;
+                reply.send(result.clone());
+                // Any other error is returned by the next receive too.
+                return result.or_else(|it| it.message_id().map_or(Ok(()), |_| Err(it)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn refresh(&mut self) -> Result<()> {
+        let mut ends = self.reader.ends().await?;
+        while let Some(message) = self.reader.receive_until(&mut ends).await? {
+            self.apply(&message);
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, message: &Message<S>) {
+        let Some(key) = message.key() else { return };
+        // A value that shared its batch would keep all of it in memory.
+        let value = (!message.is_tombstone())
+            .then(|| message.decode(&Bytes::copy_from_slice(message.payload())));
+        let copy = (!self.listeners.is_empty()).then(|| value.clone().transpose());
+        self.table.send_modify(|table| match (table, value) {
+            (Ok(table), Some(value)) => drop(table.insert(key.to_owned(), value)),
+            (Ok(table), None) => drop(table.remove(key)),
+            (Err(_), _) => {}
+        });
+        for (listener, value) in self.listeners.iter_mut().zip(copy.iter().cycle()) {
+            call_hook(|| listener(key, value.clone()));
+        }
+    }
 }
 
 impl<S: Schema> Clone for TableView<S> {
     fn clone(&self) -> TableView<S> {
         TableView {
             table: self.table.clone(),
-            refreshes: self.refreshes.clone(),
+            requests: self.requests.clone(),
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Transactions. `progress` tracks the sends and acks of one, and `coordinators` takes its
-//! `requests` to the right broker.
+//! Transactions. `progress` tracks the sends and acks of one, `ending` commits or aborts it, and
+//! `coordinators` takes its `requests` to the right broker.
 
 mod coordinators;
+mod ending;
 mod id;
 mod progress;
 mod requests;
@@ -9,32 +10,40 @@ mod requests;
 pub use id::TransactionId;
 
 pub(crate) use coordinators::Coordinators;
-pub(crate) use progress::Operation;
+pub(crate) use progress::{Operation, Progress};
 pub(crate) use requests::check;
 
 use crate::consumer::Partition;
 use crate::util::{lock, random};
-use crate::{Client, Error, Result};
+use crate::{Client, Error, ErrorKind, Result};
+use ending::Ending;
+use hulse_client_core::ClusterId;
 use hulse_model::{Domain, TopicName};
 use hulse_pulsar_wire::proto::TxnAction;
 use hulse_pulsar_wire::proto::command_ack::AckType;
-use progress::Progress;
+
 use requests::{Participant, Request};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::Instant;
 
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Sends and acknowledgements that take effect together or not at all; see [`Client::transaction`].
 ///
-/// Clones share it. Dropping it does not end it, and while it is open, its partitions deliver nothing
-/// after its first message. Each method returns within the
-/// [operation timeout](crate::ClientBuilder::operation_timeout), and can be repeated if it timed
-/// out or was dropped.
+/// Clones share it. While it is open, its partitions deliver nothing after its first message. Each
+/// method returns within the [operation timeout](crate::ClientBuilder::operation_timeout).
+///
+/// Dropping the last clone aborts it, unless it is handed over: the application has taken its
+/// [`id`](Transaction::id), and has [flushed](Transaction::flush) its sends and acks. A
+/// [resumed](Client::resume_transaction) one is aborted only if a send or an ack has failed.
+///
+/// A batch has the messages of one transaction, or plain ones, and a plain message waits for the
+/// receipts of transactional ones. A message that had to be sent again fails its transaction, unless
+/// the topic reports it as a duplicate. So does an ack whose response was lost.
 ///
 /// ```no_run
 /// # use hulse_client::{Client, Consumer, Producer, Result};
@@ -52,11 +61,18 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 pub struct Transaction(Arc<Shared>);
 
 struct Shared {
-    client: Client,
-    progress: Arc<Progress>,
+    ending: Ending,
     turn: usize,
     /// Each is set once the coordinator knows it.
     participants: Mutex<BTreeMap<Participant, Arc<OnceCell<()>>>>,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        if self.ending.progress.note_dropped() {
+            self.ending.start(TxnAction::Abort, true);
+        }
+    }
 }
 
 impl Transaction {
@@ -67,14 +83,19 @@ impl Transaction {
             ));
         }
         let deadline = Instant::now() + timeout;
-        let id = client.open_transaction(timeout.as_millis() as u64).await?;
-        Ok(Transaction::new(client, id, Some(deadline)))
+        let (cluster, id) = client.open_transaction(timeout.as_millis() as u64).await?;
+        Ok(Transaction::new(client, cluster, id, Some(deadline)))
     }
 
-    pub(crate) fn new(client: Client, id: TransactionId, deadline: Option<Instant>) -> Transaction {
+    pub(crate) fn new(
+        client: Client,
+        cluster: ClusterId,
+        id: TransactionId,
+        deadline: Option<Instant>,
+    ) -> Transaction {
+        let progress = Progress::new(id, cluster, deadline);
         Transaction(Arc::new(Shared {
-            client,
-            progress: Progress::new(id, deadline),
+            ending: Ending { client, progress },
             turn: random() as usize,
             participants: Mutex::default(),
         }))
@@ -82,76 +103,61 @@ impl Transaction {
 
     /// The id, for [`Client::resume_transaction`].
     pub fn id(&self) -> TransactionId {
-        self.0.progress.id()
+        self.0.ending.progress.note_id_known();
+        self.0.ending.progress.id()
     }
 
     /// Sends its open batches, and waits until all its sends and acks are stored. It fails with
-    /// [`Aborted`](crate::ErrorKind::Aborted) if one has failed or was cancelled; abort it then.
+    /// [`Aborted`](ErrorKind::Aborted) if one has failed or was cancelled; abort it then.
     pub async fn flush(&self) -> Result<()> {
-        let settled = self.0.progress.settle();
-        (self.0.client.in_time("confirm the sends and acks", settled)).await
+        let Ending { client, progress } = &self.0.ending;
+        (client.in_time("confirm the sends and acks", progress.settle())).await?;
+        progress.note_flushed();
+        Ok(())
     }
 
     /// Flushes and commits, or aborts if a send or an ack has failed or was cancelled. No further
-    /// one can start.
+    /// one can start. If the call times out or is dropped, it goes on in the background.
     ///
     /// | Error | Outcome |
     /// | --- | --- |
-    /// | [`Aborted`](crate::ErrorKind::Aborted) | Nothing takes effect |
-    /// | [Retryable](Error::is_retryable) | Unknown; commit again |
-    /// | [`NotFound`](crate::ErrorKind::NotFound) | It timed out, was aborted, is another role's or is forgotten. Apache Pulsar forgets a commit at once, even if its response was lost. |
+    /// | [`Aborted`](ErrorKind::Aborted) | Nothing takes effect |
+    /// | [Retryable](Error::is_retryable) | Unknown so far; call it again to wait for it |
+    /// | [`NotFound`](ErrorKind::NotFound) | Unknown. It timed out, was aborted, is another role's, is in a cluster that the client has left, or is forgotten. Apache Pulsar forgets a commit at once, even if its response was lost. |
     pub async fn commit(&self) -> Result<()> {
-        let progress = &self.0.progress;
-        self.end(TxnAction::Commit, async {
-            if progress.outcome() == Some(TxnAction::Abort) {
-                return Err(progress.aborted("it was aborted"));
-            }
-            if let Err(failure) = progress.settle().await {
-                // If this fails, the timeout aborts it.
-                let _ = self.decide(TxnAction::Abort).await;
-                return Err(failure);
-            }
-            self.decide(TxnAction::Commit).await
-        })
-        .await
+        let progress = &self.0.ending.progress;
+        match (self.end(TxnAction::Commit).await, progress.certain_abort()) {
+            (Ok(TxnAction::Commit), _) => Ok(()),
+            (_, Some(error)) | (Err(error), None) => Err(error),
+            (Ok(TxnAction::Abort), None) => Err(progress.aborted("it was aborted")),
+        }
     }
 
     /// Discards its messages, and has those that it acknowledged delivered again. An Exclusive or
-    /// Failover consumer goes back to the first unacknowledged message of their partitions.
+    /// Failover consumer goes back to the first unacknowledged message of their partitions. If the call
+    /// times out or is dropped, it goes on in the background.
     pub async fn abort(&self) -> Result<()> {
-        self.end(TxnAction::Abort, async {
-            // See `Operation::check`.
-            let patience = self.0.client.operation_timeout() / 2;
-            let _ = timeout(patience, self.0.progress.settle()).await;
-            self.decide(TxnAction::Abort).await
-        })
-        .await
-    }
-
-    async fn end(&self, action: TxnAction, ending: impl Future<Output = Result<()>>) -> Result<()> {
-        /// The transaction may be aborted although the call is dropped.
-        struct Rewind<'a>(&'a Progress);
-        impl Drop for Rewind<'_> {
-            fn drop(&mut self) {
-                drop(self.0.rewind());
+        match self.end(TxnAction::Abort).await? {
+            TxnAction::Abort => Ok(()),
+            TxnAction::Commit => {
+                let text = format!("transaction {} is committed", self.0.ending.progress.id());
+                Err(Error::new(ErrorKind::NotAllowed, text))
             }
         }
-        self.0.progress.close(action);
-        let _rewind = Rewind(&self.0.progress);
-        let result = self.0.client.in_time("end the transaction", ending).await;
-        self.0.progress.rewind().await;
-        result
     }
 
-    async fn decide(&self, action: TxnAction) -> Result<()> {
-        if self.0.progress.outcome() != Some(action) {
-            self.0
-                .client
-                .ask_coordinator(self.id(), Request::End(action))
-                .await?;
-            self.0.progress.set_outcome(action);
-        }
-        Ok(())
+    async fn end(&self, action: TxnAction) -> Result<TxnAction> {
+        let Ending { client, progress } = &self.0.ending;
+        self.0.ending.start(action, true);
+        let ended = async {
+            tokio::select! {
+                biased;
+                outcome = progress.ended() => outcome,
+                // The task has ended with its runtime.
+                () = client.driver().stopped() => Err(Error::closed("client")),
+            }
+        };
+        client.in_time("end the transaction", ended).await
     }
 
     /// Selects the partition of its messages without a key, so that few partitions take part.
@@ -160,7 +166,7 @@ impl Transaction {
     }
 
     pub(crate) fn start(&self) -> Result<Operation> {
-        self.0.progress.start()
+        self.0.ending.progress.start()
     }
 
     /// Tells the coordinator of a partition or a subscription, unless it knows.
@@ -168,39 +174,30 @@ impl Transaction {
         if topic.domain() != Domain::Persistent {
             return Err(Error::invalid("a transaction needs persistent topics"));
         }
-        let (client, participant) = (&self.0.client, (topic, subscription));
+        let (Ending { client, progress }, participant) = (&self.0.ending, (topic, subscription));
         let cell = lock(&self.0.participants)
             .entry(participant.clone())
             .or_default()
             .clone();
-        let add = || Box::pin(client.ask_coordinator(self.id(), Request::Add(participant)));
+        let request = Request::Add(participant);
+        let attempt = || client.ask_once(progress.cluster(), progress.id(), request.clone());
+        let add = || Box::pin(async { client.retry(attempt).await.map(drop) });
         client
             .in_time("respond", cell.get_or_try_init(add))
             .await
             .copied()
     }
 
-    /// Has a partition of an ordered subscription go back unless the transaction commits. No broker
-    /// does that by itself after a cumulative ack.
+    /// Has a partition of an ordered subscription go back unless the transaction commits.
     pub(crate) fn add_ordered(&self, partition: &Arc<Partition>, kind: AckType) {
-        if self.0.progress.add_ordered(partition, kind)
-            && kind == AckType::Cumulative
-            && let Some(deadline) = self.0.progress.deadline()
-        {
-            let (progress, driver) = (self.0.progress.clone(), self.0.client.driver().clone());
-            self.0.client.spawn(async move {
-                tokio::select! {
-                    () = sleep_until(deadline) => drop(progress.rewind()),
-                    () = progress.ended() => {}
-                    () = driver.stopped() => {}
-                }
-            });
+        if self.0.ending.progress.add_ordered(partition, kind) && kind == AckType::Cumulative {
+            self.0.ending.watch_deadline();
         }
     }
 }
 
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Transaction{}", self.id())
+        write!(f, "Transaction{}", self.0.ending.progress.id())
     }
 }

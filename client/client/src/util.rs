@@ -30,3 +30,10 @@ pub(crate) fn set_property(properties: &mut Vec<KeyValue>, key: String, value: S
         value: Some(value),
     });
 }
+
+/// Calls a function of the application, whose panic must not end a task of the client.
+pub(crate) fn call_hook(hook: impl FnOnce()) {
+    if std::panic::catch_unwind(std::panic::AssertUnwindSafe(hook)).is_err() {
+        tracing::error!("a hook or listener of the application has panicked");
+    }
+}

@@ -1,10 +1,12 @@
 use super::*;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hulse_client::schema::Utf8;
+use hulse_client::schema::{Int8, KeyValue};
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
 };
+use serde_json::json;
 
 /// The record of the Avro specification's example, with two more fields.
 const RECORD: &str = r#"{"type": "record", "name": "test", "fields": [

@@ -3,6 +3,13 @@
 //! Each connection has its own [`Client`], which holds the producers and consumers that use it now.
 //! Those that wait for a lookup are on the connection to the service URL. The pool moves them to
 //! the broker that a lookup names, and back when they must be looked up again.
+//!
+//! New ones start in the current cluster. Each cluster that any of them is in has its own connection
+//! to its service URL; see `clusters`.
+
+mod clusters;
+
+pub use clusters::ClusterId;
 
 use super::Client;
 use crate::connection::Connection;
@@ -23,7 +30,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Identifies a connection of a [`Pool`]. Only [`Pool::SERVICE`] is used again after it has ended.
+/// Identifies a connection of a [`Pool`]. Only that to a service URL is used again after it is lost.
 pub type ConnectionId = u64;
 
 /// What a [`Client`] in a pool leaves for the pool to decide.
@@ -45,8 +52,11 @@ pub struct Pool {
     last_id: ConnectionId,
     /// The connection of each producer and consumer.
     homes: BTreeMap<Handle, ConnectionId>,
-    /// The host of the service URL that was last connected.
-    service_address: String,
+    /// The current cluster, and the connection to its service URL.
+    cluster: ClusterId,
+    service: ConnectionId,
+    /// The producers and consumers that are to move to another cluster.
+    migrations: BTreeMap<Handle, ClusterId>,
     prefer_service: bool,
     /// Whether something may have to be moved, opened or looked up.
     is_unsettled: bool,
@@ -54,14 +64,19 @@ pub struct Pool {
 }
 
 struct Member {
+    cluster: ClusterId,
     /// `None` for the service URL.
     route: Option<Route>,
+    /// The host that was last connected.
+    address: String,
     client: Client,
     effects: Vec<ClientEffect>,
     /// What to do with the producers and consumers that moved here, once connected.
     arrivals: BTreeMap<Handle, Step>,
     /// It is removed once its effects are taken.
     has_ended: bool,
+    /// It has ended because its cluster is no longer used.
+    is_retired: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -71,16 +86,19 @@ enum Step {
 }
 
 impl Member {
-    fn new(settings: &ClientSettings, route: Option<Route>) -> Member {
+    fn new(settings: &ClientSettings, cluster: ClusterId, route: Option<Route>) -> Member {
         let mut client = Client::new(settings.clone());
         client.handovers = Some(Vec::new());
         let after = Duration::ZERO;
         Member {
+            cluster,
             route,
+            address: String::new(),
             client,
             effects: vec![ClientEffect::Reconnect { after }],
             arrivals: BTreeMap::new(),
             has_ended: false,
+            is_retired: false,
         }
     }
 
@@ -91,7 +109,7 @@ impl Member {
 }
 
 impl Pool {
-    /// The connection to the service URL.
+    /// The connection to the first service URL.
     pub const SERVICE: ConnectionId = 0;
 
     /// With `prefer_service`, a topic is tried at the service URL before the address that its
@@ -99,18 +117,20 @@ impl Pool {
     pub fn new(mut settings: ClientSettings, prefer_service: bool) -> Pool {
         settings.follow_lookups = false;
         Pool {
-            members: BTreeMap::from([(Pool::SERVICE, Member::new(&settings, None))]),
+            members: BTreeMap::from([(Pool::SERVICE, Member::new(&settings, 0, None))]),
             settings,
             last_id: Pool::SERVICE,
             homes: BTreeMap::new(),
-            service_address: String::new(),
+            cluster: 0,
+            service: Pool::SERVICE,
+            migrations: BTreeMap::new(),
             prefer_service,
             is_unsettled: false,
             next_lookup: None,
         }
     }
 
-    /// The `host:port` that a connection goes to; `None` means the service URL.
+    /// The `host:port` that a connection goes to; `None` means its cluster's service URL.
     pub fn address(&self, id: ConnectionId) -> Option<&str> {
         let route = self.members.get(&id)?.route.as_ref()?;
         route.proxy_target().is_none().then(|| route.broker())
@@ -136,10 +156,8 @@ impl Pool {
         address: &str,
         auth_data: Option<AuthData>,
     ) {
-        if id == Pool::SERVICE {
-            address.clone_into(&mut self.service_address);
-        }
         if let Some(member) = self.members.get_mut(&id) {
+            address.clone_into(&mut member.address);
             let ctx = &mut Context::new(now, &mut member.effects);
             let proxy_target = member.route.as_ref().and_then(Route::proxy_target);
             member.client.set_auth_data(auth_data);
@@ -216,7 +234,7 @@ impl Pool {
         let is_open = |id| self.consumer(id).map(Consumer::stage) == Some(Stage::Open);
         let home = match consumer {
             Some(id) => is_open(id).then(|| self.home(Handle::Consumer(id))),
-            None => Some(Pool::SERVICE),
+            None => Some(self.service),
         };
         self.call_on(now, home, token, build)
     }
@@ -243,7 +261,7 @@ impl Pool {
         token: u64,
         build: impl FnOnce(RequestId) -> Cmd,
     ) -> Result<(), ClientError> {
-        let home = self.connection_to(route);
+        let home = self.connection_to(self.cluster, route);
         self.call_on(now, Some(home), token, build)
     }
 
@@ -296,6 +314,21 @@ impl Pool {
         home
     }
 
+    /// Brings the next attempt to open a producer forward, if it waits for one.
+    pub fn retry_soon(&mut self, now: Now, id: ProducerId) {
+        let handle = Handle::Producer(id);
+        if let Some(member) = self.members.get_mut(&self.home(handle)) {
+            member.advance(now, handle, LifecycleInput::RetrySoon);
+            self.is_unsettled = true;
+        }
+    }
+
+    /// Whether a [`Pool::call`] to the service URL may be WATCH_TOPIC_LIST.
+    pub fn supports_topic_watchers(&self) -> bool {
+        let service = self.members.get(&self.service);
+        service.is_some_and(|it| it.client.connection.supports_topic_watchers())
+    }
+
     /// A consumer that has not finished.
     pub fn consumer(&self, id: ConsumerId) -> Option<&Consumer> {
         let member = self.members.get(&self.home(Handle::Consumer(id)))?;
@@ -341,7 +374,7 @@ impl Pool {
     }
 
     fn home(&self, handle: Handle) -> ConnectionId {
-        self.homes.get(&handle).copied().unwrap_or(Pool::SERVICE)
+        self.homes.get(&handle).copied().unwrap_or(self.service)
     }
 
     fn ids(&self) -> Vec<ConnectionId> {
@@ -376,16 +409,17 @@ impl Pool {
         });
         let reason = lost.or(closed).unwrap_or_default();
         member.arrivals.clear();
-        if id != Pool::SERVICE {
+        let is_service = member.route.is_none();
+        if !is_service {
             member.has_ended = true;
             (member.effects).retain(|it| !matches!(it, ClientEffect::Reconnect { .. }));
         }
         for (handle, _) in member.client.stages().collect::<Vec<_>>() {
-            match (id == Pool::SERVICE, was_up) {
+            match (is_service, was_up) {
                 // The connection itself backs off.
                 (true, true) => {}
                 (true, false) => {
-                    let broker = self.service_address.clone();
+                    let broker = member.address.clone();
                     member.advance(now, handle, LifecycleInput::Unreachable(broker));
                 }
                 (false, true) => {
@@ -412,15 +446,17 @@ impl Pool {
                 self.decide(now, id, handle, handover);
             }
         }
-        let others = self.members.iter().filter(|(id, _)| **id != Pool::SERVICE);
+        self.move_between_clusters(now);
+        let others = self.members.iter().filter(|(_, it)| it.route.is_some());
         let scheduled = others.flat_map(|(id, member)| {
             let stages = member.client.stages();
             stages.filter_map(|(handle, it)| {
-                matches!(it, Stage::Scheduled(_)).then_some((*id, handle))
+                matches!(it, Stage::Scheduled(_)).then_some((*id, member.cluster, handle))
             })
         });
-        for (id, handle) in scheduled.collect::<Vec<_>>() {
-            self.relocate(handle, id, Pool::SERVICE);
+        for (id, cluster, handle) in scheduled.collect::<Vec<_>>() {
+            let service = self.service_of(cluster);
+            self.relocate(handle, id, service);
         }
         (self.members).retain(|_, member| !member.has_ended || !member.effects.is_empty());
         for member in self.members.values_mut() {
@@ -443,9 +479,11 @@ impl Pool {
                 }
             }
         }
-        if let Some(service) = self.members.get_mut(&Pool::SERVICE) {
+        self.next_lookup = None;
+        for service in self.members.values_mut().filter(|it| it.route.is_none()) {
             (service.client).start_due_lookups(&mut Context::new(now, &mut service.effects));
-            self.next_lookup = service.client.scheduled().map(|(_, at)| at).min();
+            let next = service.client.scheduled().map(|(_, at)| at).min();
+            self.next_lookup = Instant::earliest(&[self.next_lookup, next]);
         }
         let members = &self.members;
         self.homes.retain(|handle, home| {
@@ -467,7 +505,10 @@ impl Pool {
         let Some(lookup) = member.client.lookups.get_mut(&handle) else {
             return;
         };
-        let tries_service = self.prefer_service && id == Pool::SERVICE;
+        let (cluster, tries_service) = (
+            member.cluster,
+            self.prefer_service && member.route.is_none(),
+        );
         let (route, step) = match handover {
             Handover::LookedUp(LookupOutcome::Found) if tries_service => (None, Step::Open),
             Handover::LookedUp(LookupOutcome::Found) => (lookup.take_route(), Step::Open),
@@ -485,7 +526,7 @@ impl Pool {
             Handover::Rejected(error) => match lookup.take_route() {
                 Some(route)
                     if error.code == Some(ServerError::ServiceNotReady)
-                        && route.broker() != self.service_address =>
+                        && route.broker() != member.address =>
                 {
                     member.advance(now, handle, LifecycleInput::LookupStarted);
                     (Some(route), Step::Open)
@@ -493,25 +534,35 @@ impl Pool {
                 _ => return member.advance(now, handle, LifecycleInput::Rejected(error)),
             },
         };
-        let target = route.map_or(id, |route| self.connection_to(route));
+        let target = route.map_or(id, |route| self.connection_to(cluster, route));
         self.relocate(handle, id, target);
         if let Some(member) = self.members.get_mut(&target) {
             member.arrivals.insert(handle, step);
         }
     }
 
-    fn connection_to(&mut self, route: Route) -> ConnectionId {
-        let service = self.members.get(&Pool::SERVICE);
-        let is_service_up = service.is_some_and(|it| it.client.connection.is_up());
-        if is_service_up && route.broker() == self.service_address {
-            return Pool::SERVICE;
+    fn connection_to(&mut self, cluster: ClusterId, route: Route) -> ConnectionId {
+        let id = self.service_of(cluster);
+        let service = self.members.get(&id);
+        match service.is_some_and(|it| it.client.connection.is_up() && it.address == route.broker())
+        {
+            true => id,
+            false => self.member_for(cluster, Some(route)),
         }
+    }
+
+    fn service_of(&mut self, cluster: ClusterId) -> ConnectionId {
+        self.member_for(cluster, None)
+    }
+
+    /// Opens the connection unless it exists.
+    fn member_for(&mut self, cluster: ClusterId, route: Option<Route>) -> ConnectionId {
         let mut members = self.members.iter().filter(|(_, it)| !it.has_ended);
-        if let Some((id, _)) = members.find(|(_, it)| it.route.as_ref() == Some(&route)) {
+        if let Some((id, _)) = members.find(|(_, it)| it.cluster == cluster && it.route == route) {
             return *id;
         }
         self.last_id += 1;
-        let member = Member::new(&self.settings, Some(route));
+        let member = Member::new(&self.settings, cluster, route);
         self.members.insert(self.last_id, member);
         self.last_id
     }

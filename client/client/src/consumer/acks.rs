@@ -1,19 +1,26 @@
-//! The acknowledgements of a partition that wait to be sent.
+//! The acknowledgements of a partition that wait to be sent, and what a cumulative one stands for.
 
+use super::unanswered::{Run, Unanswered};
+use crate::transaction::Progress;
 use hulse_client_core::MessageId as AckId;
 use hulse_model::Position;
-use std::collections::VecDeque;
-
-/// Entries beyond a gap that are remembered. Older ones are acknowledged when the gap closes.
-const BEYOND_GAP_MAX: usize = 16 * 1024;
+use std::sync::{Arc, Weak};
 
 #[derive(Default)]
 pub(super) struct Acks {
     individual: Vec<AckId>,
     cumulative: Option<AckId>,
-    /// The entries that were opened while an earlier one was undelivered, each with the position
-    /// of its message.
-    beyond_gap: VecDeque<(Position, Position)>,
+    /// These two are empty unless the subscription is ordered.
+    pub unanswered: Unanswered,
+    holders: Vec<Holder>,
+}
+
+/// A transaction with acks that may yet be aborted.
+pub(super) struct Holder {
+    transaction: Weak<Progress>,
+    first: Position,
+    /// Whether it has used the broker's cumulative ack, after which Apache Pulsar commits no other.
+    pub is_cumulative: bool,
 }
 
 impl Acks {
@@ -22,38 +29,59 @@ impl Acks {
     }
 
     pub fn add(&mut self, ids: impl Iterator<Item = AckId>) {
-        self.individual.extend(ids);
+        (self.individual).extend(ids.inspect(|id| self.unanswered.remove(*id)));
     }
 
-    /// Acknowledges the delivered messages up to `id`. A cumulative ack must end before `gap`, the
-    /// first entry that was not delivered, so those after it are acknowledged one by one.
-    pub fn add_cumulative(&mut self, id: AckId, gap: Option<Position>) {
-        let is_whole = id.batch.is_none_or(|(index, size)| index + 1 == size);
-        let last = match is_whole {
-            true => id.position,
-            false => id.position.before(),
-        };
-        while let Some((_, entry)) = (self.beyond_gap).pop_front_if(|(message, _)| *message <= last)
-        {
-            self.individual.extend(gap.map(|_| whole_entry(entry)));
+    /// Acknowledges what was delivered up to `id`, whose entry has this serial. The broker's cumulative
+    /// ack must end before `gap` and whatever else it would wrongly cover, so the messages from there on
+    /// are acknowledged one by one.
+    pub fn add_cumulative(&mut self, id: AckId, serial: Option<u64>, gap: Option<Position>) {
+        self.forget_ended();
+        let held = self.holders.iter().map(|it| it.first);
+        let end = held.filter(|it| *it <= id.position).chain(gap).min();
+        let mut taken = Vec::new();
+        let is_plain = end.is_none() && self.unanswered.first_before(Position::LATEST).is_none();
+        if let Some(serial) = serial {
+            let keep = |run| taken.extend((!is_plain).then_some(run));
+            self.unanswered.take_up_to(serial, id.batch, keep);
         }
-        let id = gap.map_or(id, |gap| whole_entry(gap.before()));
+        let end = end
+            .into_iter()
+            .chain(self.unanswered.first_before(id.position))
+            .min();
+        let first_single = end.unwrap_or(id.position.after());
+        let ids = taken
+            .iter()
+            .filter(|it| it.last() >= first_single)
+            .flat_map(Run::ids);
+        (self.individual).extend(ids.filter(|it| it.position >= first_single));
+        let id = end.map_or(id, |end| whole_entry(end.before()));
         self.cumulative = self.cumulative.max(Some(id));
     }
 
-    pub fn record_beyond_gap(
-        &mut self,
-        message: Position,
-        entries: impl Iterator<Item = Position>,
-    ) {
-        self.beyond_gap
-            .extend(entries.map(|entry| (message, entry)));
-        let excess = self.beyond_gap.len().saturating_sub(BEYOND_GAP_MAX);
-        self.beyond_gap.drain(..excess);
+    /// Notes that a transaction acknowledges something of this entry.
+    pub fn hold(&mut self, transaction: &Arc<Progress>, position: Position) -> &mut Holder {
+        self.forget_ended();
+        let transaction = Arc::downgrade(transaction);
+        let found = (self.holders.iter()).position(|it| it.transaction.ptr_eq(&transaction));
+        let at = found.unwrap_or(self.holders.len());
+        self.holders.extend(found.is_none().then_some(Holder {
+            transaction,
+            first: position,
+            is_cumulative: false,
+        }));
+        let holder = &mut self.holders[at];
+        holder.first = holder.first.min(position);
+        holder
     }
 
-    pub fn forget_gap(&mut self) {
-        self.beyond_gap.clear();
+    pub fn holders(&self) -> Vec<Arc<Progress>> {
+        let holders = self.holders.iter();
+        holders.filter_map(|it| it.transaction.upgrade()).collect()
+    }
+
+    fn forget_ended(&mut self) {
+        (self.holders).retain(|it| it.transaction.upgrade().is_some_and(|it| !it.has_ended()));
     }
 
     /// The individual acks and the cumulative one.

@@ -7,6 +7,8 @@ use crate::producer::Draft;
 use crate::util::{lock, set_property, unix_millis};
 use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
 use bytes::Bytes;
+use futures_util::future::join_all;
+use hulse_client_core::ClusterId;
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::collections::HashMap;
@@ -171,8 +173,8 @@ pub(super) struct DeadLetters {
     failure: std::sync::Mutex<Option<Error>>,
 }
 
-/// The destination, the source topic and the schema version.
-type ProducerKey = (String, String, Option<Bytes>);
+/// The destination, the source topic, and its cluster and schema version.
+type ProducerKey = (String, String, Option<(ClusterId, Bytes)>);
 
 impl DeadLetters {
     pub fn new(client: &Client, options: &Options) -> Result<Option<DeadLetters>> {
@@ -232,6 +234,10 @@ impl DeadLetters {
                 let Letter::Message(message, _) = letter else {
                     continue;
                 };
+                // It comes again, and its schema version may be that of another cluster.
+                if message.is_revoked() {
+                    continue;
+                }
                 let receipt = match receipts.last() {
                     // Each attempt could take the whole operation timeout.
                     Some((_, Err(error))) if error.is_retryable() => Err(error.clone()),
@@ -240,11 +246,14 @@ impl DeadLetters {
                 receipts.push((message, receipt));
             }
             for (message, receipt) in receipts {
-                if let Err(error) = async { receipt?.await.and_then(|_| message.ack()) }.await {
+                let stored = async { receipt?.await }.await;
+                queue.counters.dead_letters.add(stored.is_ok().into());
+                if let Err(error) = stored.and_then(|_| message.ack()) {
                     let (id, topic) = (message.id(), &message.delivery.partition.name);
                     tracing::warn!("the dead letter {id} of {topic} will be redelivered: {error}");
                     message.nack();
                     lock(&self.failure).get_or_insert(error);
+                    queue.note_failure();
                 }
             }
             group.clear();
@@ -260,7 +269,12 @@ impl DeadLetters {
         })
     }
 
-    pub async fn retry_later(&self, message: &Envelope, delay: Duration) -> Result<()> {
+    pub async fn retry_later(
+        &self,
+        queue: &Queue,
+        message: &Envelope,
+        delay: Duration,
+    ) -> Result<()> {
         let retry_topic = self.retry_topic().ok_or_else(no_retry_topic)?;
         let earlier = message.property(RETRIES).and_then(|it| it.parse().ok());
         let retries = earlier.unwrap_or(0_u32).saturating_add(1);
@@ -275,6 +289,7 @@ impl DeadLetters {
         let due = SystemTime::now().checked_add(delay);
         draft.deliver_at = topic.map(|_| due.map_or(u64::MAX, unix_millis));
         self.publish(message, draft, topic).await?.await?;
+        queue.counters.dead_letters.add(topic.is_none().into());
         message.ack()
     }
 
@@ -304,6 +319,16 @@ impl DeadLetters {
                 replicated_from: None,
                 ..it.clone()
             });
+        // A copy must not reach a cluster that the message was kept from.
+        let clusters = &message.delivery.metadata.replicate_to;
+        let is_limited =
+            !clusters.is_empty() && message.delivery.metadata.replicated_from.is_none();
+        let entry = entry.or_else(|| {
+            is_limited.then(|| MessageMetadata {
+                replicate_to: clusters.clone(),
+                ..MessageMetadata::default()
+            })
+        });
         Draft {
             metadata,
             entry: entry.map(Box::new),
@@ -318,11 +343,11 @@ impl DeadLetters {
         draft: Draft,
         retry_topic: Option<&str>,
     ) -> Result<Receipt> {
-        let partition = &message.delivery.partition.name;
-        let source = partition.base();
+        let partition = &message.delivery.partition;
+        let source = partition.name.base();
         let topic = retry_topic.or(self.policy.topic.as_deref());
         let default = || match self.policy.is_per_partition {
-            true => format!("{partition}-{}-DLQ", self.subscription),
+            true => format!("{}-{}-DLQ", partition.name, self.subscription),
             false => format!("{source}-{}-DLQ", self.subscription),
         };
         let topic = topic.map_or_else(default, str::to_owned);
@@ -330,7 +355,9 @@ impl DeadLetters {
         let key = (
             topic,
             source.to_owned(),
-            version.filter(|it| !it.is_empty()),
+            version
+                .filter(|it| !it.is_empty())
+                .map(|it| (message.delivery.cluster, it)),
         );
         let mut producers = self.producers.lock().await;
         if let Some(producer) = producers.get(&key).filter(|it| !it.has_failed()).cloned() {
@@ -339,12 +366,17 @@ impl DeadLetters {
         }
         let mut builder = self.client.producer(&key.0).batching(None).chunking(true);
         builder.options.encryption = self.policy.encryption.clone();
-        builder.options.gateway.is_encrypted = draft.entry.is_some();
+        builder.options.gateway.is_encrypted = message.delivery.opaque_metadata().is_some();
+        builder.options.is_internal = true;
         if retry_topic.is_none() {
             builder.options.initial_subscription = self.policy.initial_subscription.clone();
         }
-        if let Some(version) = &key.2 {
-            builder.options.wire_schema = match self.client.schema(source, Some(version)).await {
+        if let Some((_, version)) = &key.2 {
+            builder.options.wire_schema = match self
+                .client
+                .schema_at(Some(partition.id), source, Some(version))
+                .await
+            {
                 Err(error) if error.kind() == ErrorKind::NotFound => None,
                 schema => Some(schema?),
             };
@@ -358,9 +390,17 @@ impl DeadLetters {
         producer.enqueue(draft).await
     }
 
-    /// The producers close in the background.
+    /// Producers that are in use by then close in the background.
     pub async fn close(&self) {
-        self.producers.lock().await.clear();
+        let Ok(producers) = self
+            .producers
+            .try_lock()
+            .map(|mut it| std::mem::take(&mut *it))
+        else {
+            return;
+        };
+        // Whoever has sent a message has its result.
+        join_all(producers.values().map(Producer::close)).await;
     }
 }
 

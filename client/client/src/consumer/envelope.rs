@@ -1,14 +1,15 @@
 //! A received message without its schema, and what it shares with the others of its entry.
 
 use super::acks::whole_entry;
+use super::hooks::AckKind;
 use super::{Nack, Partition};
 use crate::message_id::Context;
 use crate::schema::SchemaInfo;
 use crate::util::lock;
 use crate::{MessageId, Result};
 use bytes::Bytes;
-use hulse_client_core::MessageId as AckId;
-use hulse_model::Position;
+use hulse_client_core::{ClusterId, MessageId as AckId};
+use hulse_model::{AckSet, Position};
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -21,7 +22,10 @@ use tokio::time::Instant;
 pub(crate) struct Delivery {
     pub partition: Arc<Partition>,
     pub generation: u64,
+    pub(super) cluster: ClusterId,
     pub(super) position: Position,
+    /// Its place in `Unanswered`.
+    pub(super) serial: Option<u64>,
     /// The other entries of a chunked message, starting with its first chunk.
     pub(super) chunks: Vec<Position>,
     /// The first earlier entry that had not been delivered when this one was opened.
@@ -57,12 +61,46 @@ impl Answers {
 }
 
 impl Delivery {
+    /// A message that no broker has delivered.
+    pub fn detached(
+        partition: Arc<Partition>,
+        id: MessageId,
+        metadata: MessageMetadata,
+        redelivery_count: u32,
+    ) -> Arc<Delivery> {
+        let delivery = Delivery {
+            partition,
+            generation: 0,
+            cluster: 0,
+            position: id.position,
+            serial: None,
+            chunks: id.first_chunk.into_iter().collect(),
+            gap: None,
+            resume_at: id.context.resume_at,
+            metadata: Arc::new(metadata),
+            redelivery_count,
+            writer_schema: None,
+            is_tracked: false,
+            answers: Answers::new(None),
+        };
+        delivery.share()
+    }
+
     pub(super) fn share(self) -> Arc<Delivery> {
         self.partition.deliveries.fetch_add(1, Relaxed);
-        if self.gap.is_some() {
-            self.partition.record_beyond_gap(&self);
-        }
         Arc::new(self)
+    }
+
+    /// Has cumulative acks cover it, with these messages of its batch.
+    pub(super) fn add_to_unanswered(&mut self, size: Option<u32>, only: Option<&AckSet>) {
+        self.serial = self.partition.with_acks(|acks| {
+            (!self.is_stale()).then(|| {
+                for chunk in &self.chunks {
+                    acks.unanswered.add(*chunk, 0, None);
+                }
+                acks.unanswered.add(self.position, size.unwrap_or(0), only)
+            })
+        });
     }
 
     pub(super) fn id(&self, batch: Option<(u32, u32)>) -> MessageId {
@@ -72,6 +110,7 @@ impl Delivery {
             context: Context {
                 batch_size: batch.map_or(0, |(_, size)| size),
                 resume_at: self.resume_at,
+                cluster: Some(self.cluster),
             },
             partition: self.partition.name.partition(),
             first_chunk: self.chunks.first().copied(),
@@ -173,7 +212,7 @@ pub(crate) struct Envelope {
 impl Envelope {
     /// For a message that was not batched, `metadata` is taken from the entry's.
     #[inline]
-    pub(super) fn new(
+    pub fn new(
         delivery: Arc<Delivery>,
         batch: Option<(u32, u32)>,
         metadata: SingleMessageMetadata,
@@ -260,21 +299,39 @@ impl Envelope {
     pub fn ack(&self) -> Result<()> {
         self.delivery.ack(self.batch)?;
         self.delivery.settle(self.answer().into());
+        self.report(AckKind::Individual);
         Ok(())
     }
 
     pub fn ack_cumulative(&self) -> Result<()> {
         let (delivery, id) = (&self.delivery, self.ack_id());
         let partition = &delivery.partition;
-        partition.ack_cumulative(delivery.generation, id, delivery.gap)?;
+        partition.ack_cumulative(delivery.generation, id, delivery.serial, delivery.gap)?;
         lock(&partition.unacked).remove_up_to(id);
         if self.batch.is_none_or(|(index, size)| index + 1 == size) {
             delivery.settle(u32::MAX);
         }
+        self.report(AckKind::Cumulative);
         Ok(())
     }
 
+    /// Keeps later cumulative acks in transactions from standing for it.
+    pub(super) fn leave_unanswered(&self) {
+        let chunks = self.delivery.chunks.iter().copied().map(whole_entry);
+        self.delivery.partition.with_acks(|acks| {
+            let ids = chunks.chain([self.ack_id()]).filter(|_| !self.is_stale());
+            ids.for_each(|id| acks.unanswered.remove(id));
+        });
+    }
+
+    pub(super) fn report(&self, kind: AckKind) {
+        self.delivery.partition.report(|| self.id(), kind);
+    }
+
     pub fn nack(&self) {
+        if self.delivery.serial.is_some() {
+            self.leave_unanswered();
+        }
         self.delivery.nack();
         self.delivery.settle(self.answer().into());
     }
@@ -299,6 +356,10 @@ impl Envelope {
 
     pub(super) fn is_stale(&self) -> bool {
         self.delivery.is_stale()
+    }
+
+    pub fn is_revoked(&self) -> bool {
+        self.delivery.partition.is_revoked(self.delivery.generation)
     }
 
     /// Returns whether this is its first answer.

@@ -1,9 +1,10 @@
 //! The options of a consumer, and its builder.
 
-use super::{Budget, Consumer, supervisor};
+use super::hooks::Hooks;
+use super::{AckKind, Budget, Consumer, supervisor};
 use crate::client::parse_topic;
 use crate::schema::{Raw, Schema};
-use crate::{Client, DeadLetter, Error, KeyReader, Position, Result, Staging};
+use crate::{Client, DeadLetter, Error, KeyReader, Message, MessageId, Position, Result, Staging};
 use hulse_model::Domain;
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -67,6 +68,7 @@ pub(crate) struct Options {
     pub name: Option<String>,
     pub priority_level: u32,
     pub properties: Vec<(String, String)>,
+    pub subscription_properties: Vec<(String, String)>,
     pub read_compacted: bool,
     pub is_replicated: bool,
     pub prefetch_messages: u32,
@@ -80,6 +82,8 @@ pub(crate) struct Options {
     pub dead_letter: Option<DeadLetter>,
     pub keys: Option<Arc<dyn KeyReader>>,
     pub on_unreadable: OnUnreadable,
+    pub hooks: Hooks,
+    pub has_spans: bool,
     pub gateway: crate::gateway::ConsumerOptions,
 }
 
@@ -96,6 +100,7 @@ impl Options {
             name: None,
             priority_level: 0,
             properties: Vec::new(),
+            subscription_properties: Vec::new(),
             read_compacted: false,
             is_replicated: false,
             prefetch_messages: 1000,
@@ -109,6 +114,8 @@ impl Options {
             dead_letter: None,
             keys: None,
             on_unreadable: OnUnreadable::default(),
+            hooks: Hooks::default(),
+            has_spans: false,
             gateway: Default::default(),
         }
     }
@@ -195,8 +202,11 @@ pub struct ConsumerBuilder<S = Raw> {
 impl ConsumerBuilder {
     pub(crate) fn new(client: Client, subscription: String) -> ConsumerBuilder {
         ConsumerBuilder {
+            options: Options {
+                has_spans: client.has_spans(),
+                ..Options::new(subscription)
+            },
             client,
-            options: Options::new(subscription),
             schema: Raw,
         }
     }
@@ -270,6 +280,19 @@ impl<S: Schema> ConsumerBuilder<S> {
     /// Adds a property, which the topic's statistics show and filters can use.
     pub fn property(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.properties.push((key.into(), value.into()));
+        self
+    }
+
+    /// Adds a property of the subscription, which the broker stores if it creates the subscription.
+    /// Filters can use it.
+    pub fn subscription_property(
+        mut self,
+        key: impl Into<String>,
+        value: impl Into<String>,
+    ) -> Self {
+        let (key, properties) = (key.into(), &mut self.options.subscription_properties);
+        properties.retain(|(other, _)| *other != key);
+        properties.push((key, value.into()));
         self
     }
 
@@ -358,6 +381,24 @@ impl<S: Schema> ConsumerBuilder<S> {
     /// Default: [`OnUnreadable::Fail`].
     pub fn on_unreadable(mut self, action: OnUnreadable) -> Self {
         self.options.on_unreadable = action;
+        self
+    }
+
+    /// Adds a function that sees each message just before the application does, on the task that
+    /// receives it. A panic in it is logged.
+    pub fn after_receive(mut self, hook: impl Fn(&Message) + Send + Sync + 'static) -> Self {
+        self.options.hooks.after_receive.push(Arc::new(hook));
+        self
+    }
+
+    /// Adds a function that gets the topic and id of each message that is acknowledged, is nacked or
+    /// times out. That is before the broker has confirmed a plain ack, or committed one in a transaction.
+    /// It must not block, and a panic in it is logged.
+    pub fn after_ack(
+        mut self,
+        hook: impl Fn(&str, MessageId, AckKind) + Send + Sync + 'static,
+    ) -> Self {
+        self.options.hooks.after_ack.push(Arc::new(hook));
         self
     }
 

@@ -3,14 +3,15 @@
 use super::acks::Acks;
 use super::budget::{Budget, Use};
 use super::events::Status;
+use super::hooks::AckKind;
 use super::unacked::Unacked;
 use super::window::Load;
 use super::{Delivery, Entry, Options, Queue};
 use crate::driver::{DriverHandle, Skip};
 use crate::staging::Observation;
 use crate::util::lock;
-use crate::{Error, ErrorKind, Result};
-use hulse_client_core::MessageId as AckId;
+use crate::{Error, ErrorKind, MessageId, Result};
+use hulse_client_core::{ClusterId, MessageId as AckId};
 use hulse_model::{ConsumerId, Domain, Position, TopicName};
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -42,6 +43,10 @@ pub(crate) struct Partition {
     pub is_on_hulse: AtomicBool,
     /// Whether an incarnation ended with acks that no receipt covers.
     pub has_lost_acks: AtomicBool,
+    /// Where it was last opened, plus one.
+    cluster: AtomicU32,
+    /// The transactions that are being aborted. Until then, the broker would leave out their messages.
+    suspensions: AtomicU32,
     /// What is left to skip of a reader's start or of a seek.
     pub skip: Mutex<Option<Skip>>,
     /// Opened entries of which the application may hold an unanswered message.
@@ -97,6 +102,8 @@ impl Partition {
             is_deleted: AtomicBool::new(false),
             is_on_hulse: AtomicBool::new(false),
             has_lost_acks: AtomicBool::new(false),
+            cluster: AtomicU32::new(0),
+            suspensions: AtomicU32::new(0),
             skip: Mutex::default(),
             deliveries: AtomicU64::new(0),
             unacked: Mutex::default(),
@@ -127,6 +134,36 @@ impl Partition {
         self.set_active(false);
         self.budget().remove_partition();
         self.is_open.store(false, SeqCst);
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster.load(SeqCst).saturating_sub(1)
+    }
+
+    /// Forgets all positions if its consumer was in another cluster.
+    pub fn set_cluster(&self, cluster: ClusterId) {
+        let has_moved = ![0, cluster + 1].contains(&self.cluster.load(SeqCst));
+        if has_moved {
+            self.revoke();
+            if self.has_acks() {
+                self.lose_acks();
+            }
+            self.restart();
+            self.set_ended(false);
+            *lock(&self.skip) = None;
+            *lock(&self.unacked) = Unacked::default();
+        }
+        self.cluster.store(cluster + 1, SeqCst);
+        if has_moved {
+            self.queue.changed.notify_waiters();
+        }
+    }
+
+    pub fn lose_acks(&self) {
+        if !self.options.is_reader {
+            self.has_lost_acks.store(true, Relaxed);
+            self.queue.note_failure();
+        }
     }
 
     /// Reports that the broker refuses to reopen its consumer.
@@ -164,10 +201,44 @@ impl Partition {
 
     /// Discards the messages that the application has not received yet.
     pub fn discard_entries(&self) {
-        self.generation.fetch_add(1, SeqCst);
+        self.with_acks(|acks| {
+            self.generation.fetch_add(1, SeqCst);
+            acks.unanswered.restart();
+        });
         self.queue.remove(self.id);
         self.is_assembling.store(false, Relaxed);
-        lock(&self.progress).acks.forget_gap();
+    }
+
+    /// Notes that the application has discarded its work on the messages that come again.
+    pub fn forget_repeats(&self) {
+        self.with_acks(|acks| acks.unanswered.take_repeats());
+    }
+
+    /// Revokes the messages, and delivers none until `end_suspension`.
+    pub fn suspend(&self) {
+        if self.is_redelivered() {
+            self.suspensions.fetch_add(1, SeqCst);
+            self.revoke();
+        }
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        self.suspensions.load(SeqCst) > 0
+    }
+
+    pub(super) fn with_acks<T>(&self, action: impl FnOnce(&mut Acks) -> T) -> T {
+        action(&mut lock(&self.progress).acks)
+    }
+
+    /// Counts an answer, and tells the application's hooks.
+    pub(super) fn report(&self, id: impl Fn() -> MessageId, kind: AckKind) {
+        let counters = &self.queue.counters;
+        match kind {
+            AckKind::Individual | AckKind::Cumulative => counters.acks.add(1),
+            AckKind::Negative => counters.nacks.add(1),
+            AckKind::Timeout => counters.ack_timeouts.add(1),
+        }
+        (self.options.hooks).answered(self.name.as_str(), id, kind);
     }
 
     /// Also refuses further acks for the messages that it has received.
@@ -266,16 +337,10 @@ impl Partition {
         &self,
         generation: u64,
         id: AckId,
+        serial: Option<u64>,
         gap: Option<Position>,
     ) -> Result<()> {
-        self.queue_acks(generation, |acks| acks.add_cumulative(id, gap))
-    }
-
-    pub(super) fn record_beyond_gap(&self, delivery: &Delivery) {
-        let acks = &mut lock(&self.progress).acks;
-        if !delivery.is_stale() {
-            acks.record_beyond_gap(delivery.position, delivery.entries());
-        }
+        self.queue_acks(generation, |acks| acks.add_cumulative(id, serial, gap))
     }
 
     /// Wakes the driver only for the first ack of a group, and when the group is full.
@@ -328,16 +393,24 @@ impl Partition {
         lock(&self.progress).acks.take()
     }
 
-    pub(super) fn driver(&self) -> &DriverHandle {
-        &self.driver
-    }
-
     /// Has an ordered subscription go back, because a transaction's acks may not take effect. The
     /// future need not be awaited.
     pub fn take_back(&self, kind: AckType) -> impl Future<Output = Result<()>> + use<> {
         let id = self.id;
         self.driver.ask(move |state, reply| {
             state.take_back(id, kind);
+            reply.send(Ok(()));
+        })
+    }
+
+    /// Like `take_back`, after `suspend`.
+    pub fn end_suspension(self: &Arc<Partition>) -> impl Future<Output = Result<()>> + use<> {
+        let partition = self.clone();
+        self.driver.ask(move |state, reply| {
+            if partition.is_redelivered() {
+                partition.suspensions.fetch_sub(1, SeqCst);
+                state.take_back(partition.id, AckType::Cumulative);
+            }
             reply.send(Ok(()));
         })
     }

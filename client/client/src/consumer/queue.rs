@@ -7,8 +7,9 @@
 use super::budget::Budget;
 use super::permits::Lease;
 use crate::Error;
+use crate::stats::Counter;
 use crate::util::lock;
-use hulse_client_core::Received;
+use hulse_client_core::{ClusterId, Received};
 use hulse_model::{ConsumerId, Position};
 use hulse_pulsar_wire::Message as _;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// The memory that an entry takes besides its encoded bytes.
 const ENTRY_OVERHEAD: usize =
@@ -30,6 +32,7 @@ pub(crate) struct Entry {
     pub lease: Lease,
     /// See `Partition::generation`.
     pub(super) generation: u64,
+    pub(super) cluster: ClusterId,
     pub(super) position: Position,
     /// `None` if the entry was unreadable and is already acknowledged.
     pub(super) received: Option<Box<Received>>,
@@ -56,6 +59,7 @@ impl Entry {
     ) -> Entry {
         Entry {
             generation: lease.partition().generation(),
+            cluster: lease.partition().cluster(),
             lease,
             position,
             received,
@@ -79,6 +83,17 @@ pub(crate) struct Queue {
     end: OnceLock<Error>,
     ended: Notify,
     pub(super) is_paused: AtomicBool,
+    pub(super) counters: Counters,
+    /// When an ack was last lost, or a dead letter not moved.
+    pub(super) failed_at: Mutex<Option<Instant>>,
+}
+
+#[derive(Default)]
+pub(super) struct Counters {
+    pub acks: Counter,
+    pub nacks: Counter,
+    pub ack_timeouts: Counter,
+    pub dead_letters: Counter,
 }
 
 #[derive(Default)]
@@ -121,6 +136,8 @@ impl Queue {
             end: OnceLock::new(),
             ended: Notify::new(),
             is_paused: AtomicBool::new(false),
+            counters: Counters::default(),
+            failed_at: Mutex::default(),
         }
     }
 
@@ -180,6 +197,10 @@ impl Queue {
         self.changed.notify_waiters();
         self.status_changed.notify_waiters();
         self.ended.notify_one();
+    }
+
+    pub(super) fn note_failure(&self) {
+        *lock(&self.failed_at) = Some(Instant::now());
     }
 
     pub(super) fn end_error(&self) -> Option<&Error> {

@@ -2,9 +2,10 @@
 
 use super::acks::whole_entry;
 use super::dead_letter::DeadLetters;
-use super::{Mailbox, Options, Partition, Queue, SubscriptionType, Unpacker};
+use super::{AckKind, Mailbox, Options, Partition, Queue, SubscriptionType, Unpacker};
 use crate::client::parse_topic;
 use crate::driver::{SeekTarget, Skip};
+use crate::reader::Ends;
 use crate::staging::Planner;
 use crate::util::{lock, unix_millis};
 use crate::{Client, Error, ErrorKind, MessageId, Position, Result};
@@ -39,6 +40,8 @@ pub(crate) struct Subscription {
     pub(super) planner: Option<Mutex<Planner>>,
     pub(super) dead_letters: Option<DeadLetters>,
     pub(super) mailbox: Mailbox,
+    /// Why its close has failed, until a caller is told.
+    pub(super) close_failure: Mutex<Option<Error>>,
 }
 
 impl Subscription {
@@ -89,6 +92,7 @@ impl Subscription {
             name: self.consumer_name.clone(),
             priority_level: options.priority_level.try_into().unwrap_or(i32::MAX),
             properties: options.properties.clone(),
+            subscription_properties: options.subscription_properties.clone(),
             key_shared_meta: options.key_ranges.as_deref().map(sticky),
             needs_redelivery_count: options.dead_letter.is_some(),
             read_compacted: options.read_compacted,
@@ -166,6 +170,13 @@ impl Subscription {
         let unknown = || Error::invalid(format!("the consumer does not receive {id} from {name}"));
         let partition = partition.ok_or_else(unknown)?;
         let generation = partition.generation();
+        if id
+            .context
+            .cluster
+            .is_some_and(|it| it != partition.cluster())
+        {
+            return Err(partition.revoked());
+        }
         let batch = id.batch_index.map(|index| (index, id.context.batch_size));
         if batch.is_some_and(|(index, size)| index >= size || size > BATCH_SIZE_MAX) {
             let text = format!("the id {id} does not tell the size of its batch");
@@ -181,20 +192,26 @@ impl Subscription {
             None if id.first_chunk.is_some() || !partition.is_open() => Err(partition.revoked()),
             None => partition.ack(generation, [ack].into_iter()),
         }
+        .inspect(|()| partition.report(|| id, AckKind::Individual))
     }
 
     pub(super) async fn flush(&self) -> Result<()> {
         self.mailbox.flush().await;
         let partitions = self.partitions();
         let confirmed = join_all(partitions.iter().map(|it| self.confirm_acks(it.id))).await;
+        self.take_failure()?;
+        confirmed.into_iter().collect::<Result<()>>()?;
+        self.queue.end_error().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Fails if an ack was lost or a dead letter not moved since the last call.
+    pub(super) fn take_failure(&self) -> Result<()> {
         let is_lost = |it: &&Arc<Partition>| it.has_lost_acks.swap(false, Relaxed);
-        if partitions.iter().filter(is_lost).count() > 0 {
+        if self.partitions().iter().filter(is_lost).count() > 0 {
             let text = "The connection was lost before the ack was confirmed";
             return Err(Error::new(ErrorKind::Unavailable, text));
         }
-        confirmed.into_iter().collect::<Result<()>>()?;
-        self.dead_letters.iter().try_for_each(DeadLetters::check)?;
-        self.queue.end_error().cloned().map_or(Ok(()), Err)
+        self.dead_letters.iter().try_for_each(DeadLetters::check)
     }
 
     /// Waits until the broker has confirmed the acks so far.
@@ -283,11 +300,12 @@ impl Subscription {
     }
 
     /// The last entry of each partition that has any.
-    pub async fn ends(&self) -> Result<Vec<(Arc<Partition>, EntryPosition)>> {
+    pub async fn ends(&self) -> Result<Ends> {
         let partitions = self.partitions().into_iter();
         let ends = partitions.filter(|it| it.is_persistent).map(|it| async {
+            let cluster = it.cluster();
             let last = self.client.last_positions(it.id).await?.last;
-            Ok((last.entry >= 0).then_some((it, last)))
+            Ok((last.entry >= 0).then_some((it, cluster, last)))
         });
         let ends = join_all(ends).await.into_iter();
         ends.filter_map(Result::transpose).collect()

@@ -6,10 +6,11 @@ use super::topics::Topics;
 use super::writer_schemas::WriterSchemas;
 use super::{Mailbox, Options, Queue, Subscription, Unpacker, coverage, timers};
 use crate::client::{CloseSignal, DiscoveryTimer};
+use crate::closing::{Claim, Claimed};
 use crate::driver::Reply;
 use crate::staging::Planner;
-use crate::util::random;
-use crate::{Client, Error, Position, Result};
+use crate::util::{lock, random};
+use crate::{Client, Error, ErrorKind, Position, Result, SubscriptionType};
 use futures_util::future::join_all;
 use hulse_pulsar_wire::proto;
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ use std::future::pending;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 pub(super) enum Operation {
     Seek(Position),
@@ -30,9 +31,17 @@ pub(super) enum Operation {
 pub(super) struct Handle {
     pub subscription: Arc<Subscription>,
     operations: UnboundedSender<(Operation, Reply<()>)>,
+    _claim: Option<Arc<Claim>>,
 }
 
 impl Handle {
+    pub async fn close(&self) -> Result<()> {
+        self.run(Operation::Close).await?;
+        lock(&self.subscription.close_failure)
+            .take()
+            .map_or(Ok(()), Err)
+    }
+
     /// Waits for the result for the operation timeout.
     pub async fn run(&self, operation: Operation) -> Result<()> {
         let (what, if_closed) = match operation {
@@ -75,13 +84,22 @@ pub(super) async fn start(
         partitions: Mutex::default(),
         dead_letters,
         mailbox,
+        close_failure: Mutex::default(),
     });
+    let name = format!(
+        "{:?}",
+        (&options.subscription, &options.topics, &options.pattern)
+    );
+    let is_exclusive =
+        options.subscription_type == SubscriptionType::Exclusive && !options.is_reader;
+    let (claim, claimed) = client.claim(name, is_exclusive);
     let (operations, receiver) = unbounded_channel();
     let (started, result) = Reply::new();
     let supervisor = Supervisor {
         subscription: subscription.clone(),
         topics,
         discovery: client.discovery_timer(),
+        claimed,
     };
     client.spawn(supervisor.run(started, receiver, letters, client.close_signal()));
     let result = async { result.await.unwrap_or_else(|| Err(Error::closed("client"))) };
@@ -89,6 +107,7 @@ pub(super) async fn start(
     Ok(Handle {
         subscription,
         operations,
+        _claim: claim,
     })
 }
 
@@ -96,6 +115,7 @@ struct Supervisor {
     subscription: Arc<Subscription>,
     topics: Topics,
     discovery: DiscoveryTimer,
+    claimed: Claimed,
 }
 
 impl Supervisor {
@@ -109,6 +129,7 @@ impl Supervisor {
         let subscription = &*self.subscription.clone();
         let mut started = Some(started);
         let (mut error, mut closed) = (Error::closed("consumer"), None);
+        let (mut moved, mut ended_at) = (Ok(()), Instant::now());
         let move_dead_letters = async move {
             match &subscription.dead_letters {
                 Some(dead_letters) => dead_letters.run(&subscription.queue, &mut letters).await,
@@ -129,35 +150,65 @@ impl Supervisor {
             error = (subscription.queue.end_error()).map_or(error.clone(), Error::clone);
             // Those that are left are redelivered.
             let patience = subscription.client.operation_timeout() / 2;
-            let _ = timeout(patience, subscription.mailbox.flush()).await;
+            ended_at = Instant::now();
+            moved = (timeout(patience, subscription.mailbox.flush()).await).map_err(|_| {
+                Error::new(
+                    ErrorKind::Timeout,
+                    "the dead letters were not moved in time",
+                )
+            });
         };
         tokio::select! {
             () = serve => {}
             () = move_dead_letters => {}
         }
         let partitions = subscription.partitions();
-        let results = join_all(partitions.iter().map(|it| subscription.close_partition(it))).await;
-        if let Some(dead_letters) = &subscription.dead_letters {
-            dead_letters.close().await;
-        }
+        let patience = subscription.client.operation_timeout();
+        let (results, _) = tokio::join!(
+            join_all(partitions.iter().map(|it| subscription.close_partition(it))),
+            timeout(
+                patience / 2,
+                join_all(subscription.dead_letters.iter().map(DeadLetters::close))
+            ),
+        );
         started
             .into_iter()
             .for_each(|it| it.send(Err(error.clone())));
-        if let Some(closed) = closed {
-            closed.send(results.into_iter().collect());
+        // The messages of an earlier failure have come again since.
+        let failed_at = *lock(&subscription.queue.failed_at);
+        let is_recent = failed_at.is_some_and(|at| ended_at.duration_since(at) < patience);
+        let recent = is_recent.then(|| subscription.take_failure());
+        if let Some(failure) = [moved]
+            .into_iter()
+            .chain(results)
+            .chain(recent)
+            .find_map(Result::err)
+        {
+            if closed.is_none() {
+                let name = &subscription.options.subscription;
+                tracing::warn!("messages of subscription {name} may be redelivered: {failure}");
+            }
+            *lock(&subscription.close_failure) = Some(failure);
         }
+        drop(self.claimed);
+        closed.into_iter().for_each(|it| it.send(Ok(())));
     }
 
     /// Returns only if the consumer cannot be started.
     async fn serve(&mut self, started: &mut Option<Reply<()>>) -> Error {
         let (subscription, topics) = (&*self.subscription, &mut self.topics);
+        self.claimed.wait_for_earlier().await;
         if let Err(error) = update(subscription, topics, subscription.options.start).await {
             return error;
         }
         started.take().into_iter().for_each(|it| it.send(Ok(())));
+        let watch = topics.watch(&subscription.client);
         let discover = async {
             loop {
-                self.discovery.tick().await;
+                tokio::select! {
+                    () = self.discovery.tick() => {}
+                    () = topics.changed(watch.as_ref()) => {}
+                }
                 // Messages may have been published before the partition was found.
                 if let Err(error) = update(subscription, topics, Position::Earliest).await {
                     let name = &subscription.options.subscription;

@@ -1,6 +1,6 @@
 //! A consumer's periodic work: ack timeouts, and chunked messages that have stalled.
 
-use super::Subscription;
+use super::{AckKind, Subscription};
 use crate::util::lock;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -34,7 +34,8 @@ async fn expire_acks(subscription: &Subscription) {
         sleep((timeout / 10).clamp(ACK_TICK.0, ACK_TICK.1)).await;
         for partition in subscription.partitions() {
             let expired = lock(&partition.unacked).take_expired(Instant::now());
-            for delivery in expired {
+            for (id, delivery) in expired {
+                partition.report(|| delivery.id(id.batch), AckKind::Timeout);
                 delivery.redeliver(Duration::ZERO);
                 delivery.settle(1);
             }

@@ -1,6 +1,7 @@
 //! Finds the partitions that a consumer's topics and pattern stand for.
 
 use crate::client::parse_topic;
+use crate::driver::TopicWatch;
 use crate::{Client, Error, Result};
 use futures_util::future::try_join_all;
 use hulse_model::{Domain, TopicName};
@@ -12,6 +13,8 @@ pub(super) struct Topics {
     /// Each with its partition count, once known.
     named: Vec<(TopicName, Option<u32>)>,
     pattern: Option<Pattern>,
+    /// The matching topics that the broker has reported as new. Its list may lag behind.
+    created: BTreeSet<TopicName>,
 }
 
 struct Pattern {
@@ -33,6 +36,7 @@ impl Topics {
         Ok(Topics {
             named: named.collect::<Result<_>>()?,
             pattern: pattern.map(Pattern::parse).transpose()?,
+            created: BTreeSet::new(),
         })
     }
 
@@ -57,11 +61,43 @@ impl Topics {
                 count => named.extend(topic.partitions(count)),
             }
         }
-        let matching = match &self.pattern {
+        let mut matching = match &self.pattern {
             Some(it) => it.filter(&client.topics(&it.namespace, it.domain).await?),
             None => BTreeSet::new(),
         };
+        matching.append(&mut self.created);
         Ok([named, matching])
+    }
+
+    /// Has the broker report the changes of the pattern's namespace. It reports no non-persistent topics.
+    pub fn watch(&self, client: &Client) -> Option<TopicWatch> {
+        let pattern = self
+            .pattern
+            .as_ref()
+            .filter(|it| it.domain == Domain::Persistent)?;
+        Some(TopicWatch::start(
+            client.driver(),
+            client.next_id(),
+            pattern.namespace.clone(),
+        ))
+    }
+
+    /// Waits until `list` may return other topics.
+    pub async fn changed(&mut self, watch: Option<&TopicWatch>) {
+        let Some((pattern, watch)) = self.pattern.as_ref().zip(watch) else {
+            return std::future::pending().await;
+        };
+        loop {
+            let changes = watch.changes().await;
+            let (created, deleted) = (
+                pattern.filter(&changes.created),
+                pattern.filter(&changes.deleted),
+            );
+            self.created.extend(created.difference(&deleted).cloned());
+            if changes.is_incomplete || !created.is_empty() || !deleted.is_empty() {
+                return;
+            }
+        }
     }
 }
 

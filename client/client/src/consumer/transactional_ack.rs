@@ -1,20 +1,31 @@
 //! An ack in a transaction. It is sent at once and never repeated, which would be a conflict.
+//!
+//! A cumulative one names each message that it stands for. The broker then reports one that another
+//! consumer has had too, and leaves out what was not delivered. Apache Pulsar would also forget where
+//! within a batch its own cumulative ack ends, and acknowledge the rest when it loads the topic again.
 
 use super::Envelope;
-use super::acks::whole_entry;
+
+use super::hooks::AckKind;
+use super::unanswered::{RUNS_MAX, Run};
 use crate::transaction::Operation;
 use crate::util::lock;
 use crate::{Client, Error, ErrorKind, Result, Transaction, TransactionId};
-use hulse_client_core::MessageId as AckId;
+use hulse_client_core::{ClusterId, PendingAck};
 use hulse_pulsar_wire::proto::command_ack::AckType;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+
+/// The entries in one ACK. For more, Hulse gets a cumulative one, because it limits the others.
+const ENTRIES_MAX: usize = 1000;
 
 #[derive(Clone)]
 pub(crate) struct TransactionalAck {
     pub transaction: TransactionId,
+    pub cluster: ClusterId,
     pub generation: u64,
     pub kind: AckType,
-    pub ids: Vec<AckId>,
+    pub entries: Vec<PendingAck>,
 }
 
 /// Settles a message when it is dropped, so that staging keeps the partition until then.
@@ -42,70 +53,183 @@ impl Drop for Answer<'_> {
     }
 }
 
-pub(super) async fn run(
+/// It becomes a part of the transaction here, and not when the future is first polled.
+pub(super) fn run(
     message: &Envelope,
     kind: AckType,
     transaction: &Transaction,
     client: &Client,
-) -> Result<()> {
-    let mut answer = Answer {
+) -> impl Future<Output = Result<()>> {
+    let (operation, partition) = (transaction.start(), &message.delivery.partition);
+    let goes_back = operation.is_ok()
+        && !partition.options.is_shared()
+        && !partition.is_revoked(message.delivery.generation);
+    if goes_back {
+        transaction.add_ordered(partition, kind);
+    }
+    let answer = Answer {
         message,
         kind,
         is_first: message.answer(),
-        must_return: true,
+        must_return: !goes_back,
     };
-    let operation = transaction.start()?;
-    let partition = &message.delivery.partition;
-    if !partition.options.is_shared() && !partition.is_revoked(message.delivery.generation) {
-        transaction.add_ordered(partition, kind);
-        answer.must_return = false;
+    async move {
+        let (mut answer, operation) = (answer, operation?);
+        let sender = Sender {
+            message,
+            transaction,
+            operation: &operation,
+            client,
+        };
+        let result = client.in_time("confirm the ack", sender.run(kind)).await;
+        answer.must_return &= result.is_err();
+        operation.finish(&result);
+        result.inspect(|()| {
+            message.report(match kind {
+                AckType::Individual => AckKind::Individual,
+                AckType::Cumulative => AckKind::Cumulative,
+            });
+        })
     }
-    let sent = send(message, kind, transaction, &operation, client);
-    let result = client.in_time("confirm the ack", sent).await;
-    answer.must_return &= result.is_err();
-    operation.finish(&result);
-    result
 }
 
-async fn send(
-    message: &Envelope,
-    kind: AckType,
-    transaction: &Transaction,
-    operation: &Operation,
-    client: &Client,
-) -> Result<()> {
-    let (delivery, partition) = (&message.delivery, &message.delivery.partition);
-    let chunks = match (kind, delivery.gap) {
-        (AckType::Individual, _) => delivery.chunks.as_slice(),
-        _ if partition.options.is_shared() => {
+struct Sender<'a> {
+    message: &'a Envelope,
+    transaction: &'a Transaction,
+    operation: &'a Operation,
+    client: &'a Client,
+}
+
+impl Sender<'_> {
+    async fn run(&self, kind: AckType) -> Result<()> {
+        let (message, delivery) = (self.message, &self.message.delivery);
+        let partition = &delivery.partition;
+        if kind == AckType::Cumulative && partition.options.is_shared() {
             let text = "a cumulative ack needs an Exclusive or Failover subscription";
             return Err(Error::invalid(text));
         }
-        (_, Some(gap)) => {
-            let text = format!("a cumulative ack would cover the undelivered entry {gap}");
-            return Err(Error::new(ErrorKind::NotAllowed, text));
+        let subscription = Some(partition.options.subscription.clone());
+        (self.transaction.add(partition.name.clone(), subscription)).await?;
+        if kind == AckType::Cumulative {
+            return self.run_cumulative().await;
         }
-        (_, None) => {
-            lock(&partition.unacked).remove_up_to(message.ack_id());
-            &[]
+        if delivery.serial.is_some() {
+            message.leave_unanswered();
+            let first = delivery.entries().min().unwrap_or(delivery.position);
+            partition.with_acks(|acks| _ = acks.hold(self.operation.progress(), first));
         }
-    };
-    let ack = TransactionalAck {
-        transaction: transaction.id(),
-        generation: delivery.generation,
-        kind,
-        ids: (chunks.iter().copied().map(whole_entry))
-            .chain([message.ack_id()])
-            .collect(),
-    };
-    let subscription = Some(partition.options.subscription.clone());
-    transaction
-        .add(partition.name.clone(), subscription)
-        .await?;
-    let attempt = || async {
-        operation.check()?;
-        let (driver, partition, ack) = (partition.driver(), partition.clone(), ack.clone());
-        (driver.ask(move |state, reply| state.ack_in_transaction(&partition, ack, reply))).await
-    };
-    client.retry(attempt).await?
+        let chunks = delivery.chunks.iter();
+        let chunks = chunks.map(|&position| PendingAck {
+            position,
+            batch: None,
+        });
+        let entries = chunks.chain([self.own(kind)]).collect();
+        self.send(kind, entries).await
+    }
+
+    async fn run_cumulative(&self) -> Result<()> {
+        let (message, delivery) = (self.message, &self.message.delivery);
+        let (partition, progress) = (&delivery.partition, self.operation.progress());
+        // If an earlier transaction is aborted, its messages must be committed before this one.
+        for earlier in partition.with_acks(|acks| acks.holders()) {
+            if earlier.id() != progress.id() && earlier.is_ending() {
+                let _ = earlier.ended().await;
+            }
+        }
+        lock(&partition.unacked).remove_up_to(message.ack_id());
+        let is_hulse = partition.is_on_hulse.load(Relaxed);
+        let covered = partition.with_acks(|acks| {
+            let serial = delivery.serial.filter(|_| !delivery.is_stale())?;
+            let mut runs = Vec::new();
+            let is_complete =
+                (acks.unanswered).take_up_to(serial, message.batch, |it| runs.push(it));
+            let has_gap = delivery.gap.is_some()
+                || acks.unanswered.first_before(delivery.position).is_some()
+                || runs.iter().any(|it| it.last() > delivery.position);
+            let is_long = runs.iter().map(Run::len).sum::<usize>() > ENTRIES_MAX;
+            let has_repeats = acks.unanswered.take_repeats();
+            let first = runs
+                .iter()
+                .map(Run::first)
+                .fold(delivery.position, Ord::min);
+            let holder = acks.hold(progress, first);
+            holder.is_cumulative = match is_hulse {
+                true => !is_complete || is_long && !has_gap,
+                false => !is_complete || holder.is_cumulative,
+            };
+            Some((runs, has_repeats, holder.is_cumulative.then_some(has_gap)))
+        });
+        let (runs, has_repeats, unlisted) = covered.ok_or_else(|| partition.revoked())?;
+        let is_within_batch = message.batch.is_some_and(|(index, size)| index + 1 < size);
+        match unlisted {
+            _ if has_repeats => {
+                let text = format!(
+                    "the ack would cover messages of {} that came twice",
+                    partition.name
+                );
+                Err(Error::new(ErrorKind::Conflict, text))
+            }
+            Some(has_gap) if has_gap || is_within_batch && !is_hulse => {
+                let text = format!(
+                    "a cumulative ack for over {RUNS_MAX} ranges of entries cannot leave out a message"
+                );
+                Err(Error::new(ErrorKind::NotAllowed, text))
+            }
+            Some(_) => (self.send(AckType::Cumulative, vec![self.own(AckType::Cumulative)])).await,
+            None if runs.is_empty() => {
+                let text = format!("the message {} is acknowledged already", message.id());
+                Err(Error::new(ErrorKind::Conflict, text))
+            }
+            None => self.send_all(runs).await,
+        }
+    }
+
+    async fn send_all(&self, runs: Vec<Run>) -> Result<()> {
+        let mut entries = Vec::new();
+        for run in &runs {
+            for entry in run.pending_acks() {
+                if entries.len() == ENTRIES_MAX {
+                    self.send(AckType::Individual, std::mem::take(&mut entries))
+                        .await?;
+                }
+                entries.push(entry);
+            }
+        }
+        self.send(AckType::Individual, entries).await
+    }
+
+    /// What an ack of this kind takes of the message's own entry.
+    fn own(&self, kind: AckType) -> PendingAck {
+        let position = self.message.delivery.position;
+        let Some((index, size)) = self.message.batch else {
+            return PendingAck {
+                position,
+                batch: None,
+            };
+        };
+        let first = if kind == AckType::Cumulative {
+            0
+        } else {
+            index
+        };
+        PendingAck::of_batch(position, size, first..=index)
+    }
+
+    async fn send(&self, kind: AckType, entries: Vec<PendingAck>) -> Result<()> {
+        let (delivery, progress) = (&self.message.delivery, self.operation.progress());
+        let ack = TransactionalAck {
+            transaction: progress.id(),
+            cluster: progress.cluster(),
+            generation: delivery.generation,
+            kind,
+            entries,
+        };
+        let attempt = || async {
+            self.operation.check()?;
+            let (partition, ack) = (delivery.partition.clone(), ack.clone());
+            let driver = self.client.driver();
+            (driver.ask(move |state, reply| state.ack_in_transaction(&partition, ack, reply))).await
+        };
+        self.client.retry(attempt).await?
+    }
 }

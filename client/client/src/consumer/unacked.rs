@@ -40,8 +40,8 @@ impl Unacked {
         self.messages.clear();
     }
 
-    /// Removes the messages that have timed out, and returns the delivery of each.
-    pub fn take_expired(&mut self, now: Instant) -> Vec<Arc<Delivery>> {
+    /// Removes the messages that have timed out, and returns each with its delivery.
+    pub fn take_expired(&mut self, now: Instant) -> Vec<(AckId, Arc<Delivery>)> {
         let is_due = |_: &AckId, (deadline, _): &mut (Option<Instant>, _)| {
             deadline.is_some_and(|deadline| deadline <= now)
         };
@@ -53,7 +53,7 @@ impl Unacked {
             {
                 self.exhausted.pop_first();
             }
-            delivery
+            (id, delivery)
         });
         expired.collect()
     }

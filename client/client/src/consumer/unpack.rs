@@ -40,6 +40,8 @@ pub(crate) struct Unpacker {
     decryptor: Option<Decryptor>,
     writer_schemas: Option<WriterSchemas>,
     dead_letters: Mailbox,
+    /// The messages that were returned, and their bytes.
+    received: (u64, u64),
 }
 
 /// The first message that a generation of a partition could not deliver.
@@ -82,11 +84,28 @@ impl Unpacker {
             options,
             writer_schemas,
             dead_letters,
+            received: (0, 0),
         }
     }
 
     /// The next message, if one is prefetched.
     pub fn take(&mut self) -> Option<Result<Envelope>> {
+        let message = self.next()?;
+        message.iter().for_each(|it| self.count(it));
+        Some(message)
+    }
+
+    fn count(&mut self, message: &Envelope) {
+        self.received.0 += 1;
+        self.received.1 += message.payload.len() as u64;
+    }
+
+    pub fn received(&self) -> (u64, u64) {
+        self.received
+    }
+
+    #[inline]
+    fn next(&mut self) -> Option<Result<Envelope>> {
         if let Some(error) = self.queue.end_error() {
             return Some(Err(error.clone()));
         }
@@ -124,7 +143,8 @@ impl Unpacker {
         let messages = self.ready.iter().take(count).take_while(|it| it.is_ok());
         // An error is returned alone, once it is first.
         let length = messages.count().max(1).min(self.ready.len());
-        let messages = self.ready.drain(..length).collect();
+        let messages: Result<Vec<_>> = self.ready.drain(..length).collect();
+        messages.iter().flatten().for_each(|it| self.count(it));
         self.ready_charge.set(self.ready.iter().map(size).sum());
         Some(messages)
     }
@@ -201,7 +221,7 @@ impl Unpacker {
         writer_schema: Option<Result<Arc<SchemaInfo>>>,
     ) -> Option<Result<Envelope>> {
         let (generation, mut position, skip) = (entry.generation, entry.position, entry.skip);
-        let partition = entry.lease.partition().clone();
+        let (partition, cluster) = (entry.lease.partition().clone(), entry.cluster);
         let skipped = self.skipped.get(&partition.id);
         let skipped = skipped.filter(|it| it.generation == generation);
         if skipped.is_some_and(|it| it.is_blocking) {
@@ -211,7 +231,7 @@ impl Unpacker {
         // These acks fail only if the entry has just become stale.
         if self.options.is_reader {
             // The ack lets the broker delete what only this reader held.
-            let _ = partition.ack_cumulative(generation, whole_entry(position), None);
+            let _ = partition.ack_cumulative(generation, whole_entry(position), None, None);
             partition.pass(generation, position);
         }
         let Received {
@@ -260,9 +280,12 @@ impl Unpacker {
         let single = size.is_none().then(|| take_single(&mut metadata));
         let gap = incomplete.into_iter().chain(skipped).min();
         let options = &self.options;
-        let delivery = Delivery {
+        let is_cumulative = matches!(payload, Some(Ok(_))) && is_ordered(&partition);
+        let mut delivery = Delivery {
             is_tracked: options.ack_timeout.is_some() || !chunks.is_empty() && !options.is_reader,
-            gap: gap.filter(|_| matches!(payload, Some(Ok(_))) && is_ordered(&partition)),
+            gap: gap.filter(|_| is_cumulative),
+            serial: None,
+            cluster,
             partition,
             generation,
             position,
@@ -272,8 +295,11 @@ impl Unpacker {
             redelivery_count,
             writer_schema,
             answers: Answers::new(size),
+        };
+        if is_cumulative {
+            delivery.add_to_unanswered(size, ack_set.as_ref());
         }
-        .share();
+        let delivery = delivery.share();
         match (payload, size) {
             (None, _) => self.evicted(&delivery),
             (Some(Err(error)), _) => self.readable(&delivery, Err(error)),
@@ -374,6 +400,8 @@ impl OpenBatch {
             let message = match message {
                 Ok(message) => message,
                 Err(error) => {
+                    let (partition, position) = (&self.delivery.partition, self.delivery.position);
+                    partition.with_acks(|it| it.unanswered.truncate(position, (index, self.size)));
                     let text = format!("malformed batch: {error}");
                     return Some(Err(Error::new(ErrorKind::Corrupt, text)));
                 }
@@ -442,6 +470,7 @@ fn take_single(metadata: &mut Arc<MessageMetadata>) -> SingleMessageMetadata {
         ordering_key: metadata.ordering_key.take(),
         event_time: metadata.event_time,
         null_value: metadata.null_value,
+        null_partition_key: metadata.null_partition_key,
         ..SingleMessageMetadata::default()
     }
 }

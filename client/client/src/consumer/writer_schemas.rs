@@ -4,6 +4,7 @@ use super::{Partition, Queue};
 use crate::schema::SchemaInfo;
 use crate::{Client, Result};
 use bytes::Bytes;
+use hulse_client_core::ClusterId;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
@@ -16,7 +17,7 @@ type Fetched = Result<Arc<SchemaInfo>>;
 pub(crate) struct WriterSchemas {
     client: Client,
     queue: Arc<Queue>,
-    schemas: HashMap<(u64, Bytes), Arc<OnceLock<Fetched>>>,
+    schemas: HashMap<(u64, ClusterId, Bytes), Arc<OnceLock<Fetched>>>,
 }
 
 impl WriterSchemas {
@@ -30,7 +31,7 @@ impl WriterSchemas {
 
     /// After `Pending`, the queue's receivers are woken when it is worth asking again.
     pub(super) fn get(&mut self, partition: &Partition, version: &Bytes) -> Poll<Fetched> {
-        let key = (partition.id, version.clone());
+        let key = (partition.id, partition.cluster(), version.clone());
         match self.schemas.get(&key).map(|slot| slot.get()) {
             Some(None) => return Poll::Pending,
             Some(Some(Err(error))) if error.is_retryable() => {}
@@ -41,9 +42,11 @@ impl WriterSchemas {
         let slot = Arc::new(OnceLock::new());
         self.schemas.insert(key, slot.clone());
         let (client, queue) = (self.client.clone(), self.queue.clone());
-        let (topic, version) = (partition.name.clone(), version.clone());
+        let (id, topic, version) = (partition.id, partition.name.clone(), version.clone());
         self.client.spawn(async move {
-            let schema = client.schema(topic.as_str(), Some(&version)).await;
+            let schema = client
+                .schema_at(Some(id), topic.as_str(), Some(&version))
+                .await;
             if let Err(error) = &schema {
                 tracing::warn!("cannot get a schema of {topic}: {error}");
             }

@@ -19,7 +19,7 @@ use crate::util::{lock, random};
 use crate::{Error, ErrorKind, SubscriptionType};
 use acks::Outbox;
 use flow::{Promise, Waiting};
-use hulse_client_core::{ClientError, ClientRequest, Stage, Subscribe};
+use hulse_client_core::{ClientError, ClientRequest, Handle, Stage, Subscribe};
 use hulse_model::{ConsumerId, Instant};
 use intake::Intake;
 use placeholders::Placeholders;
@@ -68,7 +68,7 @@ struct Slot {
 impl Slot {
     fn lose_unconfirmed_acks(&mut self) {
         if std::mem::take(&mut self.has_unconfirmed_acks) {
-            self.partition.has_lost_acks.store(true, Relaxed);
+            self.partition.lose_acks();
         }
     }
 }
@@ -84,6 +84,7 @@ impl State {
             let text = format!("{} is still being closed", partition.name);
             return reply.send(Err(Error::new(ErrorKind::Busy, text)));
         }
+        partition.set_cluster(self.pool.cluster());
         partition.set_open();
         partition.is_waiting.store(false, Relaxed);
         let skip = *lock(&partition.skip);
@@ -195,6 +196,28 @@ impl State {
         self.keep_non_durable_position(id);
     }
 
+    /// Revokes whatever has a position in the previous cluster. Its ack would hit another message.
+    pub(super) fn handle_moved(&mut self, id: ConsumerId) {
+        self.release_place(id);
+        let Some(slot) = self.consumers.slots.get_mut(&id) else {
+            return;
+        };
+        slot.lose_unconfirmed_acks();
+        (slot.partition).set_cluster(self.pool.cluster_of(Handle::Consumer(id)));
+        (slot.skip, slot.credit) = (None, None);
+        slot.intake.reset();
+    }
+
+    /// The consumers whose acks a switch to another cluster would lose.
+    pub fn open_consumers(&self) -> Vec<ConsumerId> {
+        let durable =
+            (self.consumers.slots.iter()).filter(|(_, it)| it.partition.options.is_durable());
+        durable
+            .map(|(id, _)| *id)
+            .filter(|id| self.is_open(*id))
+            .collect()
+    }
+
     /// The broker forgets a non-durable subscription together with its last consumer.
     fn keep_non_durable_position(&mut self, id: ConsumerId) {
         if let Some(passed) = self
@@ -260,6 +283,13 @@ impl Consumers {
         ])
     }
 
+    /// Notes that the subscription has no backlog, so that all acks have arrived.
+    pub fn note_drained(&mut self, id: ConsumerId) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.has_unconfirmed_acks = false;
+        }
+    }
+
     /// Logs the first of consecutive rejections.
     pub fn warn(&mut self, id: ConsumerId, error: &ClientError) {
         if let Some(slot) = self.slots.get_mut(&id)
@@ -279,7 +309,7 @@ impl Consumers {
             return;
         };
         if slot.has_unconfirmed_acks || slot.partition.has_acks() {
-            slot.partition.has_lost_acks.store(true, Relaxed);
+            slot.partition.lose_acks();
         }
         slot.partition.set_closed();
         let error = failure.clone().unwrap_or_else(|| Error::closed("consumer"));

@@ -201,7 +201,10 @@ fn topic_path(topic: &str) -> Option<String> {
 }
 
 fn lookup_path(request: &proto::CommandLookupTopic) -> Option<String> {
-    Some(format!("/lookup/v2/topic/{}", topic_path(request.topic())?))
+    let listener = request.advertised_listener_name.as_deref();
+    let query = listener.map(|name| format!("?listenerName={}", url_encode(name)));
+    let (topic, query) = (topic_path(request.topic())?, query.unwrap_or_default());
+    Some(format!("/lookup/v2/topic/{topic}{query}"))
 }
 
 fn partitions_path(request: &proto::CommandPartitionedTopicMetadata) -> Option<String> {

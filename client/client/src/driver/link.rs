@@ -1,10 +1,10 @@
 //! One socket: connecting, TLS, credentials, and its buffers.
 
-use super::Settings;
 use super::http::Http;
 use super::http_lookup::HttpLookup;
 use super::outbound::Outbound;
 use super::transport::{open, unreachable};
+use super::{Endpoint, Settings};
 use crate::gateway::{Dialed, Io};
 use crate::producer::Reservation;
 use crate::{Credentials, Error, ErrorKind, Result};
@@ -64,8 +64,14 @@ pub(super) enum LinkEvent {
 }
 
 impl Link {
-    pub fn connect(address: &str, is_http: bool, delay: Duration, settings: &Settings) -> Link {
-        let (tls, credentials) = (settings.tls.clone(), settings.credentials.clone());
+    pub fn connect(
+        address: &str,
+        is_http: bool,
+        delay: Duration,
+        endpoint: &Endpoint,
+        settings: &Settings,
+    ) -> Link {
+        let (tls, credentials) = (endpoint.tls.clone(), endpoint.credentials.clone());
         let (target, limit) = (address.to_owned(), settings.protocol.operation_timeout);
         let dialer = settings.dialer.clone();
         let connecting = async move {

@@ -5,8 +5,11 @@ use crate::client::BACKOFF_MAX;
 use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
-use hulse_client_core::{ClientRequest, ConnectionId, CreateProducer, EncodedEntry};
+use hulse_client_core::{
+    ClientError, ClientRequest, ConnectionId, CreateProducer, EncodedEntry, Handle,
+};
 use hulse_model::{Instant, Position, ProducerId};
+use hulse_pulsar_wire::proto::ServerError;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -44,6 +47,8 @@ struct Slot {
     waits_for_quota: bool,
     /// When the backlog quota last held it.
     blocked_at: Option<Instant>,
+    /// Why the broker has last refused to open it, while it is not open.
+    rejection: Option<Error>,
 }
 
 struct Pending {
@@ -88,6 +93,7 @@ impl State {
             has_warned: false,
             waits_for_quota,
             blocked_at: None,
+            rejection: None,
         };
         self.producers.slots.insert(options.producer_id, slot);
         (self.pool).request(self.now, ClientRequest::CreateProducer(options));
@@ -108,6 +114,12 @@ impl State {
         (self.pool).request(self.now, ClientRequest::CloseProducer(id));
     }
 
+    /// Fails its sends when the client closes.
+    pub fn fail_producer(&mut self, id: ProducerId, error: Error) {
+        self.pool.abandon_sends(id);
+        self.producers.fail(id, error);
+    }
+
     pub(super) fn send(&mut self, producer_id: ProducerId, entry: EncodedEntry, send: PendingSend) {
         let token = self.next_token();
         let Some(slot) = self.producers.slots.get_mut(&producer_id) else {
@@ -115,6 +127,16 @@ impl State {
         };
         if let Some(error) = &slot.failure {
             return send.complete(Err(error.clone()));
+        }
+        if (send.cluster)
+            .is_some_and(|it| it != self.pool.cluster_of(Handle::Producer(producer_id)))
+        {
+            let text = format!("{} is in another cluster than the transaction", slot.topic);
+            return send.complete(Err(Error::new(ErrorKind::NotAllowed, text)));
+        }
+        if slot.pending.is_empty() && slot.rejection.is_some() {
+            // The next attempt tells whether the message fails.
+            self.pool.retry_soon(self.now, producer_id);
         }
         let deadline = slot.send_timeout.map(|it| self.now.instant.after(it));
         slot.pending.push_back(Pending {
@@ -150,12 +172,28 @@ impl State {
         let Some(slot) = self.producers.slots.get_mut(&id) else {
             return;
         };
-        slot.has_warned = false;
+        (slot.has_warned, slot.rejection) = (false, None);
         if let Some(producer) = self.pool.producer(id) {
             *lock(&slot.registration) = Registration {
                 max_message_size: producer.max_message_size() as usize,
                 schema_version: producer.schema_version().cloned(),
             };
+        }
+    }
+
+    /// Under the quota policy `producer_exception`, the waiting messages fail, and the producer goes on.
+    pub(super) fn handle_producer_rejected(&mut self, id: ProducerId, error: ClientError) {
+        self.producers.warn(id, |topic| {
+            format!("cannot create a producer on {topic} now: {error}; trying again")
+        });
+        let Some(slot) = self.producers.slots.get_mut(&id) else {
+            return;
+        };
+        let is_over_quota = error.code == Some(ServerError::ProducerBlockedQuotaExceededException);
+        let error = slot.rejection.insert(Error::from_core(error)).clone();
+        if is_over_quota {
+            self.pool.abandon_sends(id);
+            slot.fail_sends(&error);
         }
     }
 
@@ -174,7 +212,10 @@ impl State {
                 continue;
             }
             let (topic, timeout) = (&slot.topic, slot.send_timeout.unwrap_or_default());
-            let text = format!("the broker did not confirm a message to {topic} in {timeout:?}");
+            let cause = slot.rejection.as_ref().map(|it| format!(": {it}"));
+            let cause = cause.unwrap_or_default();
+            let text =
+                format!("the broker did not confirm a message to {topic} in {timeout:?}{cause}");
             let connection = self.pool.abandon_sends(*id);
             let memory = slot.pending.iter_mut().map(|it| it.send.take_memory());
             (self.producers.expired).extend(memory.map(|memory| (connection, memory)));
@@ -204,7 +245,7 @@ impl Producers {
 
     pub fn set_blocked(&mut self, id: ProducerId, now: Instant, error: Error) {
         if let Some(slot) = self.slots.get_mut(&id) {
-            slot.blocked_at = Some(now);
+            (slot.blocked_at, slot.rejection) = (Some(now), Some(error.clone()));
             if slot.opened.is_some() && !slot.waits_for_quota {
                 slot.has_warned = true;
                 slot.fail(error);

@@ -2,8 +2,9 @@
 
 use super::consumers::Consumers;
 use super::producers::Producers;
+use super::watches::{Changes, Watches};
 use crate::{Error, Result};
-use hulse_client_core::{ClientEvent, Pool, Route};
+use hulse_client_core::{ClientEvent, ClusterId, Handle, Pool, Route};
 use hulse_model::{ConsumerId, Instant, Now, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ pub(crate) struct State {
     pub(super) now: Now,
     pub(super) producers: Producers,
     pub(super) consumers: Consumers,
+    pub(super) watches: Watches,
     calls: BTreeMap<u64, Continuation>,
     last_token: u64,
     end: Arc<OnceLock<Error>>,
@@ -28,6 +30,7 @@ impl State {
             now: Now::default(),
             producers: Producers::default(),
             consumers: Consumers::default(),
+            watches: Watches::default(),
             calls: BTreeMap::new(),
             last_token: 0,
             end,
@@ -41,6 +44,17 @@ impl State {
 
     pub(super) fn has_stopped(&self) -> bool {
         self.end.get().is_some()
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.pool.cluster()
+    }
+
+    pub(super) fn migrate(&mut self, handle: Handle, to: ClusterId) {
+        if let Handle::Consumer(id) = handle {
+            self.consumers.note_drained(id);
+        }
+        self.pool.migrate(handle, to);
     }
 
     pub(super) fn next_token(&mut self) -> u64 {
@@ -114,9 +128,7 @@ impl State {
                 });
             }
             Event::ProducerRetrying { producer_id, error } => {
-                self.producers.warn(producer_id, |topic| {
-                    format!("cannot create a producer on {topic} now: {error}; trying again")
-                });
+                self.handle_producer_rejected(producer_id, error);
             }
             Event::ProducerFailed { producer_id, error } => {
                 self.producers.fail(producer_id, Error::from_core(error));
@@ -156,7 +168,26 @@ impl State {
                 is_active,
             } => self.handle_active_change(consumer_id, is_active),
             Event::ReachedEndOfTopic { consumer_id } => self.handle_end_of_topic(consumer_id),
-            Event::Ready { .. } | Event::Disconnected => {}
+            Event::Moved(Handle::Consumer(id)) => self.handle_moved(id),
+            Event::TopicsChanged {
+                watcher_id,
+                created,
+                deleted,
+            } => {
+                let is_incomplete = false;
+                self.watches.report(
+                    watcher_id,
+                    Changes {
+                        created,
+                        deleted,
+                        is_incomplete,
+                    },
+                );
+            }
+            Event::Moved(Handle::Producer(_))
+            | Event::TopicMigrated { .. }
+            | Event::Ready { .. }
+            | Event::Disconnected => {}
         }
     }
 

@@ -92,7 +92,7 @@ impl World {
         World::with(setup, |_| {})
     }
 
-    fn with(setup: Setup, adjust: fn(&mut Options)) -> World {
+    fn with(setup: Setup, adjust: impl FnOnce(&mut Options)) -> World {
         let mut options = Options::new("s".to_owned());
         options.is_reader = setup.is_reader && !setup.is_shared;
         options.nack_backoff = (Duration::ZERO, Duration::ZERO);
@@ -456,8 +456,12 @@ fn a_shared_subscription_of_apache_pulsar_keeps_a_consumer_while_one_subscribes_
 }
 
 #[test]
-fn a_dry_key_shared_consumer_still_wakes_apache_pulsar_much_later() {
-    for is_hulse in [false, true] {
+fn a_dry_consumer_still_wakes_apache_pulsar_much_later() {
+    for (is_hulse, kind, expected) in [
+        (false, SubscriptionType::KeyShared, [4, 4, 0]),
+        (false, SubscriptionType::Shared, [2, 4, 0]),
+        (true, SubscriptionType::KeyShared, [0; 3]),
+    ] {
         let setup = Setup {
             sends_permit_count: is_hulse,
             is_shared: true,
@@ -465,18 +469,13 @@ fn a_dry_key_shared_consumer_still_wakes_apache_pulsar_much_later() {
             discards: false,
             has_byte_budget: false,
         };
-        let mut world = World::with(setup, |options| {
-            options.subscription_type = SubscriptionType::KeyShared
-        });
+        let mut world = World::with(setup, |options| options.subscription_type = kind);
         let mut granted_in = |checks| {
             let before = world.balance.unwrap();
             (0..checks).for_each(|_| world.act(Action::Wait));
             world.balance.unwrap() - before
         };
-        assert_eq!(
-            [20, 300, 300].map(&mut granted_in),
-            if is_hulse { [0; 3] } else { [4, 4, 0] }
-        );
+        assert_eq!([20, 300, 300].map(&mut granted_in), expected);
     }
 }
 

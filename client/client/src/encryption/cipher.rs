@@ -1,11 +1,10 @@
 //! End-to-end encryption in the format of the Java client's `MessageCryptoBc`.
 //!
 //! The payload is encrypted with AES-256-GCM under a random data key, and the 12-byte nonce goes
-//! into `encryption_param`. The data key is encrypted with RSA-OAEP (SHA-1) once for each recipient
-//! and goes into `encryption_keys`. Java also accepts elliptic-curve keys, with Bouncy Castle's own
-//! variant of ECIES; aws-lc-rs has no such scheme, so they are refused.
+//! into `encryption_param`. The data key is encrypted with RSA-OAEP (SHA-1) or ECIES once for
+//! each recipient and goes into `encryption_keys`.
 
-use super::{EncryptionError, KeyReader};
+use super::{EncryptionError, KeyReader, ecies};
 use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use aws_lc_rs::rsa::{
@@ -181,7 +180,7 @@ impl Decryptor {
 }
 
 const UNSUPPORTED: &str =
-    "not an RSA key of 2048 to 8192 bits; elliptic-curve keys are not supported";
+    "neither an RSA key of 2048 to 8192 bits nor one of the curves P-256, P-384 and P-521";
 
 fn text(pem: &[u8]) -> Result<String, String> {
     hulse_text_file::decode_lossy(pem).map_err(|error| format!("not PEM: {error}"))
@@ -191,17 +190,33 @@ fn wrap(reader: &dyn KeyReader, name: &str, secret: &[u8]) -> Result<Vec<u8>, St
     let pem = reader.public_key(name).map_err(|error| error.to_string())?;
     let der = SubjectPublicKeyInfoDer::from_pem_slice(text(&pem)?.as_bytes())
         .map_err(|_| "not PEM with a PUBLIC KEY section")?;
-    let key = PublicEncryptingKey::from_der(&der).map_err(|_| UNSUPPORTED)?;
+    let Ok(key) = PublicEncryptingKey::from_der(&der) else {
+        return Ok(ecies::encrypt(&der, secret).ok_or(UNSUPPORTED)?);
+    };
     let key = OaepPublicEncryptingKey::new(key).map_err(|_| UNSUPPORTED)?;
     let mut buffer = vec![0; key.ciphertext_size()];
     let wrapped = key.encrypt(&OAEP_SHA1_MGF1SHA1, secret, &mut buffer, None);
     Ok(wrapped.map_err(|_| UNSUPPORTED)?.to_vec())
 }
 
+const WRONG_KEY: &str = "it does not decrypt the message's data key";
+
 fn unwrap(pem: &[u8], wrapped: &[u8]) -> Result<RandomizedNonceKey, String> {
-    const WRONG_KEY: &str = "it does not decrypt the message's data key";
     let der = PrivateKeyDer::from_pem_slice(text(pem)?.as_bytes())
-        .map_err(|_| "not PEM with a PRIVATE KEY or RSA PRIVATE KEY section")?;
+        .map_err(|_| "not PEM with a PRIVATE KEY, RSA PRIVATE KEY or EC PRIVATE KEY section")?;
+    let secret = match ecies::Private::parse(der.secret_der()) {
+        Some(key) => key.decrypt(wrapped).ok_or(WRONG_KEY)?,
+        None => unwrap_rsa(der, wrapped)?,
+    };
+    // Java runtimes with a restricted cryptography policy use 128 bits.
+    let algorithm = match secret.len() {
+        16 => &AES_128_GCM,
+        _ => &AES_256_GCM,
+    };
+    Ok(RandomizedNonceKey::new(algorithm, &secret).map_err(|_| WRONG_KEY)?)
+}
+
+fn unwrap_rsa(der: PrivateKeyDer<'_>, wrapped: &[u8]) -> Result<Vec<u8>, String> {
     let key = match der {
         PrivateKeyDer::Pkcs1(der) => {
             let pair = KeyPair::from_der(der.secret_pkcs1_der()).map_err(|_| UNSUPPORTED)?;
@@ -214,13 +229,7 @@ fn unwrap(pem: &[u8], wrapped: &[u8]) -> Result<RandomizedNonceKey, String> {
     let key = OaepPrivateDecryptingKey::new(key).map_err(|_| UNSUPPORTED)?;
     let mut buffer = vec![0; key.min_output_size()];
     let secret = key.decrypt(&OAEP_SHA1_MGF1SHA1, wrapped, &mut buffer, None);
-    let secret = secret.map_err(|_| WRONG_KEY)?;
-    // Java runtimes with a restricted cryptography policy use 128 bits.
-    let algorithm = match secret.len() {
-        16 => &AES_128_GCM,
-        _ => &AES_256_GCM,
-    };
-    Ok(RandomizedNonceKey::new(algorithm, secret).map_err(|_| WRONG_KEY)?)
+    Ok(secret.map_err(|_| WRONG_KEY)?.to_vec())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! driver in the order of their sequence ids.
 
 use super::encoder::Encoder;
-use super::options::Options;
+use super::options::{Grouping, Options};
 use super::receipt::{Outcome, Pending, PendingSend};
 use super::router::{RoutedMessage, Router};
 use super::{Draft, Registration};
@@ -34,6 +34,8 @@ pub(super) struct Batcher {
     /// Whether a batch was opened since the last `flush`.
     needs_flush: bool,
     is_closed: bool,
+    /// The messages so far.
+    queued: u64,
 }
 
 struct Sink {
@@ -94,6 +96,7 @@ impl Batcher {
             turn: (random() >> 48) as usize,
             needs_flush: false,
             is_closed: false,
+            queued: 0,
         })
     }
 
@@ -118,6 +121,10 @@ impl Batcher {
 
     pub fn producers(&self) -> impl Iterator<Item = &OpenedProducer> {
         self.partitions.iter().map(|partition| &partition.producer)
+    }
+
+    pub fn queued(&self) -> u64 {
+        self.queued
     }
 
     pub fn needs_flush(&self) -> bool {
@@ -145,7 +152,7 @@ impl Batcher {
             at = self.turn % self.partitions.len();
         }
         let (partition, sink) = (&mut self.partitions[at], &mut self.sink);
-        let transaction = operation.map(Operation::id);
+        let transaction = operation.map(|it| it.progress().id());
         if partition.transaction != transaction {
             partition.flush(sink);
             partition.transaction = transaction;
@@ -158,14 +165,16 @@ impl Batcher {
             .batching
             .filter(|_| is_new && draft.can_be_batched() && size <= partition.max_batch_bytes);
         let mut has_sent = batching.is_none() || partition.bytes + size > partition.max_batch_bytes;
-        if has_sent {
+        let is_consecutive = batching.is_some_and(|it| it.grouping == Grouping::Consecutive);
+        let has_other_key = |it: &Batch| !it.keys.select_same_consumer(&draft.metadata);
+        if has_sent || is_consecutive && partition.batches.first().is_some_and(has_other_key) {
             partition.flush(sink);
         }
         let receipt = match batching {
             None => partition.send_alone(sink, draft, reserved, operation)?,
             Some(batching) => {
-                let receipt =
-                    partition.add_to_batch(sink, batching.by_key, draft, reserved, operation);
+                let by_key = batching.grouping == Grouping::ByKey;
+                let receipt = partition.add_to_batch(sink, by_key, draft, reserved, operation);
                 (partition.messages, partition.bytes) =
                     (partition.messages + 1, partition.bytes + size);
                 if partition.messages >= batching.max_messages {
@@ -176,6 +185,7 @@ impl Batcher {
                 receipt
             }
         };
+        self.queued += 1;
         partition.next_sequence_id = next.max(sequence_id.saturating_add(1));
         self.turn = self.turn.wrapping_add(usize::from(is_turn && has_sent));
         Ok(receipt)
@@ -277,9 +287,11 @@ impl Partition {
             deliver_at_time: (draft.deliver_at).map(|it| it.try_into().unwrap_or(i64::MAX)),
             ..draft.entry.map_or_else(MessageMetadata::default, |it| *it)
         };
+        let payload_bytes = draft.payload.len();
         self.encode(sink, metadata, draft.payload)?;
         let outcome = Outcome::new(self.index);
-        let send = PendingSend::new(&sink.pending, outcome.clone(), reserved).part_of(operation);
+        let mut send = PendingSend::new(&sink.pending, outcome.clone()).part_of(operation);
+        send.add_message(payload_bytes, reserved);
         self.send(sink, send);
         Ok(Receipt::new(outcome, None))
     }
@@ -306,15 +318,14 @@ impl Partition {
                 first_sequence_id: metadata.sequence_id(),
                 last_sequence_id: 0,
                 keys: Keys::of(&metadata),
-                send: PendingSend::new(&sink.pending, Outcome::new(self.index), 0)
-                    .part_of(operation),
+                send: PendingSend::new(&sink.pending, Outcome::new(self.index)).part_of(operation),
             });
         }
         let batch = &mut self.batches[at];
         let receipt = Receipt::new(batch.send.outcome.clone(), Some(batch.payload.count()));
         batch.keys.keep_shared_with(&metadata);
         batch.last_sequence_id = metadata.sequence_id();
-        batch.send.bytes += reserved;
+        batch.send.add_message(draft.payload.len(), reserved);
         batch.payload.push(metadata, &draft.payload);
         receipt
     }
@@ -372,9 +383,8 @@ impl Partition {
             return;
         };
         for chunk in sink.entries.drain(..) {
-            let mut earlier = PendingSend::new(&sink.pending, send.outcome.clone(), 0);
-            earlier.is_last = false;
-            sink.driver.send(self.producer.id, chunk, earlier);
+            sink.driver
+                .send(self.producer.id, chunk, send.earlier_chunk());
         }
         self.last = Some(send.outcome.clone());
         sink.driver.send(self.producer.id, last, send);
@@ -388,6 +398,14 @@ impl Keys {
             is_base64: metadata.partition_key_b64_encoded,
             ordering_key: metadata.ordering_key.clone(),
         }
+    }
+
+    /// Whether a Key_Shared subscription must treat a message as it does those with these keys.
+    fn select_same_consumer(&self, metadata: &SingleMessageMetadata) -> bool {
+        self.ordering_key == metadata.ordering_key
+            && (self.ordering_key.is_some()
+                || (&self.partition_key, self.is_base64)
+                    == (&metadata.partition_key, metadata.partition_key_b64_encoded))
     }
 
     fn keep_shared_with(&mut self, metadata: &SingleMessageMetadata) {

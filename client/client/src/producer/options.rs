@@ -1,9 +1,10 @@
 //! The options of a producer, and its builder.
 
+use super::hooks::{AfterSend, BeforeSend, OutgoingMessage};
 use super::router::{RoutedMessage, Router};
 use super::{Producer, supervisor};
 use crate::schema::{Raw, Schema};
-use crate::{Client, Error, KeyReader, Result};
+use crate::{Client, Error, KeyReader, MessageId, Result};
 use hulse_pulsar_wire::proto;
 use std::fmt;
 use std::sync::Arc;
@@ -59,7 +60,16 @@ pub struct Batching {
     pub(super) max_messages: u32,
     pub(super) max_bytes: usize,
     pub(super) max_delay: Duration,
-    pub(super) by_key: bool,
+    pub(super) grouping: Grouping,
+}
+
+/// What a batch does with the keys of its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Grouping {
+    /// Another key ends it.
+    Consecutive,
+    ByKey,
+    Mixed,
 }
 
 impl Batching {
@@ -69,7 +79,7 @@ impl Batching {
             max_messages: 1000,
             max_bytes: 128 * 1024,
             max_delay: Duration::from_millis(1),
-            by_key: false,
+            grouping: Grouping::Consecutive,
         }
     }
 
@@ -91,9 +101,20 @@ impl Batching {
         self
     }
 
-    /// Whether each batch has a single key, which Key_Shared subscriptions need. Default: false.
+    /// What to do with messages of different keys. A Key_Shared subscription gives a whole batch to one
+    /// consumer, so it keeps the order of a key only if each batch has a single key.
+    ///
+    /// | Setting | A batch has | Order of a partition | Key_Shared | With alternating keys |
+    /// | --- | --- | --- | --- | --- |
+    /// | Not called | Consecutive messages of one key | Kept | Works | As slow as without batches |
+    /// | `true` | The waiting messages of one key | Only within each key | Works | Fast if there are few |
+    /// | `false` | Any, as by default in Java | Kept | Reorders keys | Fast |
     pub fn by_key(mut self, by_key: bool) -> Batching {
-        self.by_key = by_key;
+        self.grouping = if by_key {
+            Grouping::ByKey
+        } else {
+            Grouping::Mixed
+        };
         self
     }
 }
@@ -116,6 +137,11 @@ pub(crate) struct Options {
     pub encryption: Option<(Arc<dyn KeyReader>, Vec<String>)>,
     pub key_hash: KeyHash,
     pub(super) router: Option<Router>,
+    pub(super) before_send: Vec<BeforeSend>,
+    pub(super) after_send: Vec<AfterSend>,
+    pub(super) has_spans: bool,
+    /// A consumer owns it, and closes it when the client closes.
+    pub is_internal: bool,
     pub send_timeout: Option<Duration>,
     pub max_pending_bytes: usize,
     pub wire_schema: Option<proto::Schema>,
@@ -145,6 +171,10 @@ impl ProducerBuilder {
             encryption: None,
             key_hash: KeyHash::default(),
             router: None,
+            before_send: Vec::new(),
+            after_send: Vec::new(),
+            has_spans: client.has_spans(),
+            is_internal: false,
             send_timeout: Some(Duration::from_secs(30)),
             max_pending_bytes: 16 * 1024 * 1024,
             wire_schema: None,
@@ -257,8 +287,39 @@ impl<S: Schema> ProducerBuilder<S> {
         self
     }
 
+    /// Adds a function that can change each message before it is routed and queued. It runs on the sending
+    /// task, and a panic in it is that task's.
+    ///
+    /// ```no_run
+    /// # async fn example(client: hulse_client::Client) -> hulse_client::Result<()> {
+    /// let producer = client
+    ///     .producer("orders")
+    ///     .before_send(|message| message.set_property("service", "checkout"))
+    ///     .after_send(|message, result| println!("{:?}: {result:?}", message.key()));
+    /// let producer = producer.create().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn before_send(
+        mut self,
+        hook: impl Fn(&mut OutgoingMessage<'_>) + Send + Sync + 'static,
+    ) -> Self {
+        self.options.before_send.push(Arc::new(hook));
+        self
+    }
+
+    /// Adds a function that gets each message with its result, before its [`Receipt`](crate::Receipt) does.
+    /// It runs on the client's task, so it must not block or use the producer. A panic in it is logged.
+    pub fn after_send(
+        mut self,
+        hook: impl Fn(&RoutedMessage<'_>, &Result<MessageId>) + Send + Sync + 'static,
+    ) -> Self {
+        self.options.after_send.push(Arc::new(hook));
+        self
+    }
+
     /// How long a sent message waits for its receipt, across reconnects. When one times out, all
-    /// that were sent to its partition after it fail too. `None` waits for ever. Default: 30 s.
+    /// that were sent to its partition after it fail too. `None` waits until the client is closed.
+    /// Under a full backlog quota with the policy `producer_exception`, it fails at once. Default: 30 s.
     pub fn send_timeout(mut self, timeout: Option<Duration>) -> Self {
         self.options.send_timeout = timeout;
         self

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 pub(super) type Router = Arc<dyn Fn(&RoutedMessage<'_>, u32) -> u32 + Send + Sync>;
 
-/// A message whose partition is being chosen; see
-/// [`ProducerBuilder::router`](crate::ProducerBuilder::router).
+/// A message that is being sent, as a [router](crate::ProducerBuilder::router) or a
+/// [hook](crate::ProducerBuilder::after_send) sees it.
 pub struct RoutedMessage<'a>(pub(super) &'a Draft);
 
 impl RoutedMessage<'_> {

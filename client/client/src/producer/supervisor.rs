@@ -5,6 +5,7 @@ use super::batcher::Batcher;
 use super::options::Options;
 use super::receipt::Pending;
 use crate::client::{CloseSignal, DiscoveryTimer, parse_topic};
+use crate::closing::{Claim, Claimed};
 use crate::driver::Reply;
 use crate::util::lock;
 use crate::{AccessMode, Client, Error, ErrorKind, Result, TransactionId};
@@ -29,12 +30,32 @@ const PENDING_BYTES_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
 #[derive(Clone)]
 pub(super) struct Handle {
     pub shared: Arc<Shared>,
-    pub closes: UnboundedSender<Reply<()>>,
+    client: Client,
+    closes: UnboundedSender<Reply<()>>,
+    _claim: Option<Arc<Claim>>,
+}
+
+impl Handle {
+    pub async fn close(&self) -> Result<()> {
+        let (reply, closed) = Reply::new();
+        // If it is already closed, the reply is dropped.
+        let _ = self.closes.send(reply);
+        let closed = async {
+            closed.await;
+            self.shared.take_failure()
+        };
+        match self.shared.options.send_timeout {
+            Some(_) => closed.await,
+            None => self.client.in_time("confirm the messages", closed).await,
+        }
+    }
 }
 
 pub(crate) struct Shared {
     pub(super) topic: TopicName,
     pub(super) options: Options,
+    /// Whether its messages have spans or hooks.
+    pub(super) is_observed: bool,
     pub(super) batcher: Mutex<Batcher>,
     pub(super) pending: Arc<Pending>,
     /// Starts the delay of the open batches.
@@ -47,11 +68,19 @@ impl Shared {
     }
 
     pub async fn flush(&self) -> Result<()> {
+        self.settle().await;
+        self.take_failure()
+    }
+
+    async fn settle(&self) {
         let receipts = lock(&self.batcher).last_receipts();
         for receipt in receipts {
             // `failure` has the first error.
             let _ = receipt.await;
         }
+    }
+
+    fn take_failure(&self) -> Result<()> {
         lock(&self.pending.failure).take().map_or(Ok(()), Err)
     }
 }
@@ -63,13 +92,16 @@ pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle
         return Err(Error::invalid("chunking needs a persistent topic"));
     }
     options.max_pending_bytes = options.max_pending_bytes.min(PENDING_BYTES_MAX);
-    let pending = Arc::new(Pending {
-        memory: Semaphore::new(options.max_pending_bytes),
-        failure: Mutex::default(),
-    });
+    let pending = Arc::new(Pending::new(options.max_pending_bytes));
+    let is_exclusive = options.access_mode != AccessMode::Shared || options.name.is_some();
+    let (claim, claimed) = client.claim(topic.base().to_owned(), is_exclusive);
+    let client_close = (!options.is_internal).then(|| client.close_signal());
     let batcher = Batcher::new(&options, client.driver().clone(), pending.clone())?;
     let shared = Arc::new(Shared {
         topic,
+        is_observed: options.has_spans
+            || !options.before_send.is_empty()
+            || !options.after_send.is_empty(),
         options,
         batcher: Mutex::new(batcher),
         pending,
@@ -82,12 +114,18 @@ pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle
         client: client.clone(),
         shared: shared.clone(),
         ids: Mutex::default(),
+        claimed,
     };
-    client.spawn(supervisor.run(started, close_requests, client.close_signal()));
+    client.spawn(supervisor.run(started, close_requests, client_close));
     result
         .await
         .unwrap_or_else(|| Err(Error::closed("client")))?;
-    Ok(Handle { shared, closes })
+    Ok(Handle {
+        shared,
+        client,
+        closes,
+        _claim: claim,
+    })
 }
 
 struct Supervisor {
@@ -96,6 +134,7 @@ struct Supervisor {
     discovery: DiscoveryTimer,
     /// The producers that must be closed, in the order of their partitions.
     ids: Mutex<Vec<ProducerId>>,
+    claimed: Claimed,
 }
 
 impl Supervisor {
@@ -103,14 +142,18 @@ impl Supervisor {
         mut self,
         started: Reply<()>,
         mut close_requests: UnboundedReceiver<Reply<()>>,
-        mut client_close: CloseSignal,
+        mut client_close: Option<CloseSignal>,
     ) {
         let shared = self.shared.clone();
         let mut started = Some(started);
+        let mut client_closes = async || match &mut client_close {
+            Some(signal) => signal.wait().await,
+            None => pending().await,
+        };
         let (mut error, mut closed) = (Error::closed("client"), None);
         tokio::select! {
             biased;
-            () = client_close.wait() => {}
+            () = client_closes() => {}
             reply = close_requests.recv() => closed = reply,
             () = send_due_batches(&shared) => {}
             failure = self.serve(&mut started) => error = failure,
@@ -121,20 +164,48 @@ impl Supervisor {
         }
         lock(&shared.batcher).close();
         shared.pending.memory.close();
-        let flushed = shared.flush().await;
-        self.close_from(0).await;
+        let ids = std::mem::take(&mut *lock(&self.ids));
+        let settled = async {
+            shared.settle().await;
+            self.close(&ids).await;
+        };
+        let given_up = async {
+            client_closes().await;
+            sleep(
+                self.client
+                    .operation_timeout()
+                    .max(shared.options.send_timeout.unwrap_or_default()),
+            )
+            .await;
+        };
+        tokio::select! {
+            () = settled => {}
+            () = given_up => {
+                let (ids, error) = (ids.clone(), self.client.timed_out("confirm the messages"));
+                let failed = self.client.driver().ask(move |state, reply| {
+                    ids.into_iter().for_each(|id| state.fail_producer(id, error.clone()));
+                    reply.send(Ok(()));
+                });
+                let _ = failed.await;
+            }
+        }
+        drop(self.claimed);
         started
             .into_iter()
             .for_each(|it| it.send(Err(error.clone())));
-        match (closed, flushed) {
-            (Some(closed), flushed) => closed.send(flushed),
-            (None, Err(error)) => tracing::warn!("a message to {} failed: {error}", shared.topic),
-            (None, Ok(())) => {}
+        match (
+            closed.filter(|it| !it.is_unwanted()),
+            &*lock(&shared.pending.failure),
+        ) {
+            (Some(closed), _) => closed.send(Ok(())),
+            (None, Some(error)) => tracing::warn!("a message to {} failed: {error}", shared.topic),
+            (None, None) => {}
         }
     }
 
     /// Returns only if the producer cannot be started.
     async fn serve(&mut self, started: &mut Option<Reply<()>>) -> Error {
+        self.claimed.wait_for_earlier().await;
         let opened = tokio::select! {
             biased;
             opened = self.open_partitions() => opened,
@@ -154,7 +225,8 @@ impl Supervisor {
             if let Err(error) = self.open_partitions().await {
                 let topic = &self.shared.topic;
                 tracing::warn!("cannot update the partitions of {topic}: {error}");
-                self.close_from(count).await;
+                let added = lock(&self.ids).split_off(count);
+                self.close(&added).await;
             }
         }
     }
@@ -213,12 +285,11 @@ impl Supervisor {
         Ok(count)
     }
 
-    async fn close_from(&self, first: usize) {
+    async fn close(&self, ids: &[ProducerId]) {
         let driver = self.client.driver();
-        let close = |id| driver.ask(move |state, reply| state.close_producer(id, reply));
+        let close = |&id| driver.ask(move |state, reply| state.close_producer(id, reply));
         // A close fails only if the connections are gone.
-        let closing: Vec<_> = lock(&self.ids).drain(first..).map(close).collect();
-        join_all(closing).await;
+        join_all(ids.iter().map(close)).await;
     }
 }
 

@@ -76,7 +76,7 @@ impl<T> Avro<T> {
 }
 
 /// A topic's definitions may have comments, which Java allows.
-fn parse(definition: &[u8]) -> Result<apache_avro::Schema, SchemaError> {
+pub(super) fn parse(definition: &[u8]) -> Result<apache_avro::Schema, SchemaError> {
     let mut definition = json_comments::CommentSettings::c_style().strip_comments(definition);
     apache_avro::Schema::parse_reader(&mut definition).map_err(because("invalid Avro schema"))
 }

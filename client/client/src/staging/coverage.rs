@@ -44,8 +44,8 @@ pub struct Coverage {
     pub active: usize,
     /// How many more it should serve but cannot. Partitions that wait for their batch do not count.
     pub unmet: usize,
-    /// Unmet demand in units of pods like this one: `unmet / active`, and above 0 at the floor. It
-    /// falls only after two cooldowns.
+    /// Unmet demand in units of pods like this one: `unmet / active`. It falls only after two
+    /// cooldowns.
     pub pressure: f64,
     /// The partitions shed so far.
     pub shed: u64,

@@ -428,19 +428,19 @@ impl Planner {
             CoverageState::Full | CoverageState::Growing => None,
             _ => self.limited_since.or(Some(self.now)),
         };
-        self.update_pressure(is_at_floor);
+        self.update_pressure(is_at_floor, is_complete);
     }
 
     /// Pressure rises at once and falls after a delay, so that a scrape does not miss it.
-    fn update_pressure(&mut self, is_at_floor: bool) {
+    fn update_pressure(&mut self, is_at_floor: bool, is_complete: bool) {
         let delay = self.settings.cooldown * 2;
         let is_lasting = self.limited_since.is_some_and(|at| at + delay <= self.now);
         self.unmet = 0;
-        if is_at_floor || is_lasting {
+        if !is_complete && (is_at_floor || is_lasting) {
             let share = self.partitions.share_size(self.now, self.share);
             self.unmet = share.saturating_sub(self.slots);
         }
-        let pressure = self.unmet.max(is_at_floor.into()) as f64 / self.slots.max(1) as f64;
+        let pressure = self.unmet as f64 / self.slots.max(1) as f64;
         if pressure >= self.pressure || self.pressure_held_until <= self.now {
             (self.pressure, self.pressure_held_until) = (pressure, self.now + delay);
         }

@@ -6,14 +6,13 @@ use crate::client::parse_topic;
 use crate::requests::unexpected;
 use crate::util::{lock, random};
 use crate::{Client, Error, ErrorKind, Result};
-use hulse_client_core::Route;
+use hulse_client_core::{ClusterId, Route};
 use hulse_model::RequestId;
 use hulse_pulsar_wire::proto::CommandLookupTopic;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The owner of each partition runs the coordinator with that number.
 const TOPIC: &str = "persistent://pulsar/system/transaction_coordinator_assign";
@@ -24,18 +23,23 @@ const REDIRECTS_MAX: u32 = 20;
 pub(crate) struct Coordinators {
     is_tls: bool,
     prefers_service_url: bool,
-    /// 0 until it is known.
-    count: AtomicU64,
+    listener_name: Option<String>,
+    counts: Mutex<BTreeMap<ClusterId, u64>>,
     /// `None` is the service URL.
-    routes: Mutex<BTreeMap<u64, Option<Route>>>,
+    routes: Mutex<BTreeMap<(ClusterId, u64), Option<Route>>>,
 }
 
 impl Coordinators {
-    pub fn new(is_tls: bool, prefers_service_url: bool) -> Coordinators {
+    pub fn new(
+        is_tls: bool,
+        prefers_service_url: bool,
+        listener_name: Option<String>,
+    ) -> Coordinators {
         Coordinators {
             is_tls,
             prefers_service_url,
-            count: AtomicU64::new(0),
+            listener_name,
+            counts: Mutex::default(),
             routes: Mutex::default(),
         }
     }
@@ -44,7 +48,7 @@ impl Coordinators {
 /// Forgets a coordinator's route unless it has served a request, which a timeout just drops.
 struct Attempt<'a> {
     coordinators: &'a Coordinators,
-    coordinator: u64,
+    coordinator: (ClusterId, u64),
     is_served: bool,
 }
 
@@ -57,33 +61,41 @@ impl Drop for Attempt<'_> {
 }
 
 impl Client {
-    pub(super) async fn open_transaction(&self, timeout_ms: u64) -> Result<TransactionId> {
+    pub(super) async fn open_transaction(
+        &self,
+        timeout_ms: u64,
+    ) -> Result<(ClusterId, TransactionId)> {
         self.retry(|| async {
-            let any = TransactionId::new(random() % self.count_coordinators(0).await?, 0);
-            match self.ask_once(any, Request::Open { timeout_ms }).await? {
-                Cmd::NewTxnResponse(it) => Ok(TransactionId::new(
-                    it.txnid_most_bits(),
-                    it.txnid_least_bits(),
+            let cluster = self.driver().cluster();
+            let any = TransactionId::new(random() % self.count_coordinators(cluster, 0).await?, 0);
+            match self
+                .ask_once(cluster, any, Request::Open { timeout_ms })
+                .await
+            {
+                Ok(Cmd::NewTxnResponse(it)) => Ok((
+                    cluster,
+                    TransactionId::new(it.txnid_most_bits(), it.txnid_least_bits()),
                 )),
-                other => Err(unexpected(&other)),
+                Ok(other) => Err(unexpected(&other)),
+                Err(error) if cluster == self.driver().cluster() => Err(error),
+                Err(error) => Err(Error::new(ErrorKind::Unavailable, error)),
             }
         })
         .await
     }
 
-    pub(super) async fn ask_coordinator(&self, id: TransactionId, request: Request) -> Result<()> {
-        self.retry(|| self.ask_once(id, request.clone()))
-            .await
-            .map(drop)
-    }
-
-    async fn ask_once(&self, id: TransactionId, request: Request) -> Result<Cmd> {
-        let (coordinators, coordinator) = (self.coordinators(), id.coordinator());
+    pub(super) async fn ask_once(
+        &self,
+        cluster: ClusterId,
+        id: TransactionId,
+        request: Request,
+    ) -> Result<Cmd> {
+        let (coordinators, coordinator) = (self.coordinators(), (cluster, id.coordinator()));
         let known = lock(&coordinators.routes).get(&coordinator).cloned();
         let route = match known {
             Some(route) => route,
             None => {
-                let route = Box::pin(self.connect_coordinator(id)).await?;
+                let route = Box::pin(self.connect_coordinator(cluster, id)).await?;
                 lock(&coordinators.routes).insert(coordinator, route.clone());
                 route
             }
@@ -93,7 +105,7 @@ impl Client {
             coordinator,
             is_served: false,
         };
-        let response = self.call_broker(route, move |it| request.command(id, it));
+        let response = self.call_broker(cluster, route, move |it| request.command(id, it));
         let response = response.await.and_then(check);
         attempt.is_served = !response.as_ref().is_err_and(Error::is_retryable);
         drop(attempt);
@@ -101,15 +113,19 @@ impl Client {
     }
 
     /// The number of coordinators. It fails unless `needed` is one of them.
-    async fn count_coordinators(&self, needed: u64) -> Result<u64> {
-        let known = &self.coordinators().count;
-        if known.load(Relaxed) <= needed {
+    async fn count_coordinators(&self, cluster: ClusterId, needed: u64) -> Result<u64> {
+        let known = &self.coordinators().counts;
+        let mut count = lock(known).get(&cluster).copied().unwrap_or(0);
+        if count <= needed {
             match self.partition_count(&parse_topic(TOPIC)?).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                count => known.store(count?.into(), Relaxed),
+                partitions => count = partitions?.into(),
+            }
+            if cluster == self.driver().cluster() {
+                lock(known).insert(cluster, count);
             }
         }
-        match known.load(Relaxed) {
+        match count {
             0 => {
                 let text = "transactions need a broker with transactionCoordinatorEnabled=true";
                 Err(Error::new(ErrorKind::NotAllowed, text))
@@ -122,32 +138,45 @@ impl Client {
         }
     }
 
-    async fn connect_coordinator(&self, id: TransactionId) -> Result<Option<Route>> {
-        self.count_coordinators(id.coordinator()).await?;
-        let route = self.look_up_coordinator(id.coordinator()).await?;
+    async fn connect_coordinator(
+        &self,
+        cluster: ClusterId,
+        id: TransactionId,
+    ) -> Result<Option<Route>> {
+        self.count_coordinators(cluster, id.coordinator()).await?;
+        let route = self.look_up_coordinator(cluster, id.coordinator()).await?;
         let connect = move |it| Request::Connect.command(id, it);
         if self.coordinators().prefers_service_url && route.proxy_target().is_none() {
-            match self.call_broker(None, connect).await.and_then(check) {
+            match self
+                .call_broker(cluster, None, connect)
+                .await
+                .and_then(check)
+            {
                 Err(error) if error.is_retryable() => {}
                 response => return response.map(|_| None),
             }
         }
-        check(self.call_broker(Some(route.clone()), connect).await?)?;
+        check(
+            self.call_broker(cluster, Some(route.clone()), connect)
+                .await?,
+        )?;
         Ok(Some(route))
     }
 
-    async fn look_up_coordinator(&self, coordinator: u64) -> Result<Route> {
+    async fn look_up_coordinator(&self, cluster: ClusterId, coordinator: u64) -> Result<Route> {
         let (mut asked, mut authoritative) = (None, None);
         for _ in 0..=REDIRECTS_MAX {
+            let advertised_listener_name = self.coordinators().listener_name.clone();
             let request = move |request_id| {
                 Cmd::LookupTopic(CommandLookupTopic {
                     topic: Some(format!("{TOPIC}-partition-{coordinator}")),
                     request_id,
                     authoritative,
+                    advertised_listener_name,
                     ..Default::default()
                 })
             };
-            let response = match self.call_broker(asked, request).await? {
+            let response = match self.call_broker(cluster, asked, request).await? {
                 Cmd::LookupTopicResponse(it) => it,
                 other => return Err(unexpected(&other)),
             };
@@ -172,10 +201,16 @@ impl Client {
 
     fn call_broker(
         &self,
+        cluster: ClusterId,
         route: Option<Route>,
         build: impl FnOnce(Option<RequestId>) -> Cmd + Send + 'static,
     ) -> impl Future<Output = Result<Cmd>> {
         self.driver().ask(move |state, reply| {
+            // Its id may be that of another transaction here.
+            if state.cluster() != cluster {
+                let text = "the transaction is in a cluster that the client has left";
+                return reply.send(Err(Error::new(ErrorKind::NotFound, text)));
+            }
             state.call_broker(route, build, move |_, response| reply.send(response));
         })
     }

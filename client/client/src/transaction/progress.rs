@@ -6,18 +6,22 @@ use crate::consumer::Partition;
 use crate::producer::SharedProducer;
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
+use futures_util::future::join_all;
+use hulse_client_core::ClusterId;
 use hulse_pulsar_wire::proto::TxnAction;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub(super) struct Progress {
+pub(crate) struct Progress {
     id: TransactionId,
+    cluster: ClusterId,
     /// Not after the coordinator's. A resumed transaction has none.
     deadline: Option<Instant>,
     state: Mutex<State>,
-    outcome: OnceLock<TxnAction>,
+    /// Set once the consumers have gone back, if they must.
+    outcome: OnceLock<Result<TxnAction>>,
     changed: Notify,
 }
 
@@ -25,17 +29,46 @@ pub(super) struct Progress {
 struct State {
     operations: usize,
     failure: Option<Error>,
-    /// The end that was last asked for.
+    /// The end that is being asked for. An abort is final.
     ending: Option<TxnAction>,
+    has_sent_commit: bool,
+    has_timed_out: bool,
+    /// Whether the application has its id, and whether an operation has started since it last flushed.
+    is_id_known: bool,
+    is_unflushed: bool,
+    is_dropped: bool,
     producers: Vec<Weak<SharedProducer>>,
     /// The partitions of Exclusive and Failover subscriptions that have acks.
     ordered: Vec<(Arc<Partition>, AckType)>,
+    /// Those with cumulative acks, once it is being aborted.
+    suspended: Vec<Arc<Partition>>,
+}
+
+impl State {
+    fn abort(&mut self, is_expected: bool) {
+        self.ending = Some(TxnAction::Abort);
+        for (partition, _) in self
+            .ordered
+            .extract_if(.., |it| it.1 == AckType::Cumulative)
+        {
+            partition.suspend();
+            if is_expected {
+                partition.forget_repeats();
+            }
+            self.suspended.push(partition);
+        }
+    }
 }
 
 impl Progress {
-    pub fn new(id: TransactionId, deadline: Option<Instant>) -> Arc<Progress> {
+    pub(super) fn new(
+        id: TransactionId,
+        cluster: ClusterId,
+        deadline: Option<Instant>,
+    ) -> Arc<Progress> {
         Arc::new(Progress {
             id,
+            cluster,
             deadline,
             state: Mutex::default(),
             outcome: OnceLock::new(),
@@ -47,26 +80,108 @@ impl Progress {
         self.id
     }
 
-    pub fn deadline(&self) -> Option<Instant> {
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
 
-    pub fn start(self: &Arc<Progress>) -> Result<Operation> {
+    pub(super) fn start(self: &Arc<Progress>) -> Result<Operation> {
         let mut state = lock(&self.state);
         if state.ending.is_some() {
-            return Err(Error::closed("transaction"));
+            return Err(state
+                .failure
+                .clone()
+                .unwrap_or_else(|| Error::closed("transaction")));
         }
-        state.operations += 1;
+        (state.operations, state.is_unflushed) = (state.operations + 1, true);
         Ok(Operation(self.clone(), false))
     }
 
-    /// Refuses further operations.
-    pub fn close(&self, action: TxnAction) {
-        lock(&self.state).ending = Some(action);
+    pub(super) fn note_id_known(&self) {
+        lock(&self.state).is_id_known = true;
+    }
+
+    pub(super) fn note_flushed(&self) {
+        let mut state = lock(&self.state);
+        state.is_unflushed &= state.operations > 0;
+    }
+
+    /// Notes that the last handle is gone, and returns whether nobody else is to end it.
+    pub(super) fn note_dropped(&self) -> bool {
+        let mut state = lock(&self.state);
+        state.is_dropped = true;
+        let is_resumed = self.deadline.is_none();
+        let is_handed_over = is_resumed || state.is_id_known && !state.is_unflushed;
+        if state.ending.is_none() && state.failure.is_none() && is_handed_over {
+            let _ = self.outcome.set(Err(Error::closed("transaction")));
+            self.changed.notify_waiters();
+            return false;
+        }
+        state.ending.is_none()
+    }
+
+    pub(super) fn is_dropped(&self) -> bool {
+        lock(&self.state).is_dropped
+    }
+
+    /// Refuses further operations, and returns whether this is the first call.
+    pub(super) fn ask_for(&self, action: TxnAction, is_expected: bool) -> bool {
+        let mut state = lock(&self.state);
+        let is_first = state.ending.is_none();
+        state.ending.get_or_insert(action);
+        if action == TxnAction::Abort || state.failure.is_some() {
+            state.abort(is_expected);
+        }
+        self.changed.notify_waiters();
+        is_first
+    }
+
+    pub(super) fn time_out(&self) {
+        let mut state = lock(&self.state);
+        if state.failure.is_none() {
+            (state.failure, state.has_timed_out) = (Some(self.aborted("it has timed out")), true);
+        }
+    }
+
+    /// What to ask the coordinator for now.
+    pub(super) fn next_attempt(&self) -> TxnAction {
+        let mut state = lock(&self.state);
+        if state.failure.is_some() {
+            state.abort(false);
+        }
+        state.has_sent_commit |= state.ending == Some(TxnAction::Commit);
+        state.ending.unwrap_or(TxnAction::Abort)
+    }
+
+    /// The error for a commit that is known not to happen.
+    pub(super) fn certain_abort(&self) -> Option<Error> {
+        let state = lock(&self.state);
+        let may_be_committed = state.has_sent_commit || state.has_timed_out && state.is_id_known;
+        let is_certain = matches!(self.outcome.get(), Some(Ok(TxnAction::Abort)))
+            || state.ending == Some(TxnAction::Abort) && !may_be_committed;
+        let error = || {
+            state
+                .failure
+                .clone()
+                .unwrap_or_else(|| self.aborted("it was aborted"))
+        };
+        is_certain.then(error)
+    }
+
+    pub fn is_ending(&self) -> bool {
+        lock(&self.state).ending.is_some()
+    }
+
+    pub(super) async fn asked_to_abort(&self) {
+        self.wait_for(|| (lock(&self.state).ending == Some(TxnAction::Abort)).then_some(()))
+            .await;
     }
 
     /// Sends the open batches and waits for all operations. Returns the first failure.
-    pub async fn settle(&self) -> Result<()> {
+    pub(super) async fn settle(&self) -> Result<()> {
         loop {
             let changed = self.changed.notified();
             let producers = match &*lock(&self.state) {
@@ -85,7 +200,7 @@ impl Progress {
     }
 
     /// Returns whether the partition is new.
-    pub fn add_ordered(&self, partition: &Arc<Partition>, kind: AckType) -> bool {
+    pub(super) fn add_ordered(&self, partition: &Arc<Partition>, kind: AckType) -> bool {
         let ordered = &mut lock(&self.state).ordered;
         let is_new = !ordered
             .iter()
@@ -94,29 +209,37 @@ impl Progress {
         is_new
     }
 
-    /// Takes the ordered partitions back at once. The future waits until that is done.
-    pub fn rewind(&self) -> impl Future + use<> {
-        let ordered = std::mem::take(&mut lock(&self.state).ordered);
-        futures_util::future::join_all(ordered.iter().map(|(it, kind)| it.take_back(*kind)))
-    }
-
-    pub fn outcome(&self) -> Option<TxnAction> {
-        self.outcome.get().copied()
-    }
-
-    pub fn set_outcome(&self, outcome: TxnAction) {
-        if outcome == TxnAction::Commit {
-            lock(&self.state).ordered.clear();
-        }
+    /// Takes the ordered partitions back unless it has committed, and then publishes the outcome.
+    pub(super) async fn conclude(&self, outcome: Result<TxnAction>) {
+        let (ordered, suspended) = {
+            let state = &mut *lock(&self.state);
+            (
+                std::mem::take(&mut state.ordered),
+                std::mem::take(&mut state.suspended),
+            )
+        };
+        let undone = ordered
+            .iter()
+            .filter(|_| !matches!(outcome, Ok(TxnAction::Commit)));
+        join_all(undone.map(|(it, kind)| it.take_back(*kind))).await;
+        join_all(suspended.iter().map(Partition::end_suspension)).await;
         let _ = self.outcome.set(outcome);
         self.changed.notify_waiters();
     }
 
-    pub async fn ended(&self) {
+    pub fn has_ended(&self) -> bool {
+        self.outcome.get().is_some()
+    }
+
+    pub async fn ended(&self) -> Result<TxnAction> {
+        self.wait_for(|| self.outcome.get().cloned()).await
+    }
+
+    async fn wait_for<T>(&self, value: impl Fn() -> Option<T>) -> T {
         loop {
             let changed = self.changed.notified();
-            if self.outcome().is_some() {
-                return;
+            if let Some(value) = value() {
+                return value;
             }
             changed.await;
         }
@@ -132,8 +255,8 @@ impl Progress {
 pub(crate) struct Operation(Arc<Progress>, bool);
 
 impl Operation {
-    pub fn id(&self) -> TransactionId {
-        self.0.id
+    pub fn progress(&self) -> &Arc<Progress> {
+        &self.0
     }
 
     /// Fails if it is too late to go on. Apache Pulsar stores a message that follows the end of its

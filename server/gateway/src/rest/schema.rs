@@ -5,7 +5,7 @@ use base64::Engine;
 use bytes::Bytes;
 use hulse_client::Schema;
 use hulse_client::gateway::{Draft, schema_parts, schema_type};
-use hulse_client::schema::{KeyValue, Raw, SchemaError, SchemaInfo, SchemaType};
+use hulse_client::schema::{KeyValue, Raw, SchemaInfo, SchemaType};
 use hulse_schema_registry::avro_from_json;
 use jiff::civil::{Date, DateTime, Time};
 use serde::Deserialize;
@@ -23,25 +23,6 @@ struct Description {
     properties: Option<BTreeMap<String, String>>,
 }
 
-/// A part of a key-value schema, whose values are encoded already.
-struct Part(SchemaInfo);
-
-impl Schema for Part {
-    type Value = Bytes;
-
-    fn info(&self) -> Option<SchemaInfo> {
-        Some(self.0.clone()).filter(|it| it.schema_type() != SchemaType::None)
-    }
-
-    fn encode(&self, value: &Bytes) -> Result<Bytes, SchemaError> {
-        Raw.encode(value)
-    }
-
-    fn decode(&self, payload: &Bytes, _: Option<&SchemaInfo>) -> Result<Bytes, SchemaError> {
-        Raw.decode(payload, None)
-    }
-}
-
 /// Without a schema for the value, Pulsar takes STRING.
 pub fn parse(key: Option<&str>, value: Option<&str>) -> Result<SchemaInfo, String> {
     let [key, value] = [key, value].map(|text| text.filter(|it| !it.is_empty()));
@@ -49,8 +30,7 @@ pub fn parse(key: Option<&str>, value: Option<&str>) -> Result<SchemaInfo, Strin
     let value = value.map_err(|cause| format!("invalid valueSchema: {cause}"))?;
     let Some(key) = key else { return Ok(value) };
     let key = parse_one(key).map_err(|cause| format!("invalid keySchema: {cause}"))?;
-    Ok((KeyValue::separated(Part(key), Part(value)).info())
-        .expect("Invariant: a pair has a schema"))
+    Ok((KeyValue::separated(key, value).info()).expect("Invariant: a pair has a schema"))
 }
 
 fn parse_one(json: &str) -> Result<SchemaInfo, Box<dyn Error>> {

@@ -7,7 +7,7 @@ use crate::{Error, SubscriptionType};
 use hulse_client_core::{Ack, ClientRequest};
 use hulse_model::{ConsumerId, Instant, Position};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering::Relaxed;
+
 use std::time::Duration;
 
 /// Message ids in one ACK or redelivery request.
@@ -128,9 +128,9 @@ impl State {
         // Its caller may be staging, which leaves the report to the next flush.
         if let Some(slot) = self.consumers.slots.get(&id)
             && error.is_some()
-            && (slot.is_draining || reply.is_none())
+            && (slot.is_draining || reply.as_ref().is_none_or(Reply::is_unwanted))
         {
-            slot.partition.has_lost_acks.store(true, Relaxed);
+            slot.partition.lose_acks();
         }
         if let Some(reply) = reply {
             reply.send(error.map_or(Ok(()), Err));

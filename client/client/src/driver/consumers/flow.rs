@@ -55,7 +55,8 @@ impl Slot {
     /// The largest window that the application and staging allow.
     fn limit(&self) -> u32 {
         match () {
-            () if self.is_seeking || self.is_draining || self.partition.is_paused() => 0,
+            () if self.is_seeking || self.is_draining => 0,
+            () if self.partition.is_paused() || self.partition.is_suspended() => 0,
             () => {
                 let demand = self.partition.options.gateway.demand.as_ref();
                 (self.partition.window_limit.load(Relaxed))
@@ -162,6 +163,7 @@ impl State {
         }
         let gateway = &partition.options.gateway;
         if slot.is_draining
+            || partition.is_suspended()
             || received
                 .as_ref()
                 .is_some_and(|it| !gateway.keeps(&it.metadata))

@@ -21,18 +21,24 @@ impl State {
         if partition.is_revoked(ack.generation) {
             return reply.send(Err(partition.revoked()));
         }
+        if partition.cluster() != ack.cluster {
+            let text = format!(
+                "{} is in another cluster than the transaction",
+                partition.name
+            );
+            return reply.send(Err(Error::new(ErrorKind::NotAllowed, text)));
+        }
         let (id, is_open) = (partition.id, self.is_open(partition.id));
         let slot = self.consumers.slots.get_mut(&id);
         let Some(slot) = slot.filter(|slot| is_open && !slot.is_seeking) else {
             let text = format!("the consumer of {} is not connected", partition.name);
             return reply.send(Err(Error::new(ErrorKind::Unavailable, text)));
         };
-        if let (AckType::Individual, Some(last)) = (ack.kind, ack.ids.last()) {
+        if let (AckType::Individual, Some(last)) = (ack.kind, ack.entries.last()) {
             slot.intake.expect_again(last.position);
         }
-        let ids = (self.pool).with_consumer(self.now, id, |it, _, _| {
-            it.pending_ack_ids(&ack.ids, ack.kind)
-        });
+        let ids =
+            (self.pool).with_consumer(self.now, id, |it, _, _| it.pending_ack_ids(&ack.entries));
         self.send_acks(id, None);
         let command = |request_id| {
             Cmd::Ack(CommandAck {

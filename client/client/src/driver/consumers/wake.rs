@@ -1,9 +1,12 @@
-//! Wakes Apache Pulsar's Key_Shared dispatcher.
+//! Wakes a dispatcher of Apache Pulsar that rests with a backlog until the next FLOW.
 //!
-//! When one consumer has no permits, the dispatcher looks ahead for the others. If it then reaches the
-//! end of the topic, it leaves the skipped entries until the next FLOW or message, although permits
-//! may have arrived meanwhile. A consumer that has run dry therefore grants a few more
-//! permits, one at a time and at doubling intervals, because a busy broker reaches the end late.
+//! - When one Key_Shared consumer has no permits, the dispatcher looks ahead for the others. If it then
+//!   reaches the end of the topic, it leaves the skipped entries, although permits may have arrived.
+//! - After a failed read, any dispatcher waits for 15 to 60 s. With 5.0.1, reads fail now and then when
+//!   entries come from the bookie again, as after shedding.
+//!
+//! A consumer that has run dry therefore grants a few more permits, one at a time and at doubling
+//! intervals, because a busy broker reaches the end late.
 
 use super::State;
 use crate::SubscriptionType;
@@ -35,11 +38,9 @@ impl State {
     /// Notes that a partition has subscribed or received entries.
     pub(super) fn watch_for_stall(&mut self, id: ConsumerId) {
         let (slot, wakes) = (self.consumers.slots.get(&id), &mut self.consumers.wakes);
-        let is_affected = slot.map(|it| &it.partition).is_some_and(|it| {
-            it.options.subscription_type == SubscriptionType::KeyShared
-                && it.is_persistent
-                && !it.is_on_hulse.load(Relaxed)
-        });
+        let is_affected = slot
+            .map(|it| &it.partition)
+            .is_some_and(|it| it.is_persistent && !it.is_on_hulse.load(Relaxed));
         if is_affected && wakes.dry_checks.insert(id, 0).is_none() {
             wakes
                 .checks
@@ -56,8 +57,12 @@ impl State {
             };
             let is_dry = slot.partition.queued_bytes() == 0 && slot.window().0 > 0;
             let count = if is_dry { before + 1 } else { 0 };
-            // The first check may come right after a FLOW.
-            if count > 1 && count.is_power_of_two() {
+            // The first check may come right after a FLOW, and only Key_Shared rests often.
+            let first = match slot.partition.options.subscription_type {
+                SubscriptionType::KeyShared => 2,
+                _ => 8,
+            };
+            if count >= first && count.is_power_of_two() {
                 self.pool.with_consumer(now, id, |consumer, ctx, _| {
                     consumer.grant_extra_permits(ctx, 1, EXTRA_PERMITS);
                 });

@@ -3,7 +3,10 @@
 use super::*;
 use crate::Keys;
 use aws_lc_rs::rsa::KeySize;
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING, ECDSA_P521_SHA512_ASN1_SIGNING,
+    EcdsaKeyPair, KeyPair as _,
+};
 use base64::Engine;
 use prost::Message;
 use std::sync::LazyLock;
@@ -96,13 +99,57 @@ fn failures_name_their_cause() {
 }
 
 #[test]
-fn elliptic_curve_keys_and_an_empty_list_are_refused() {
-    let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap();
-    let der: aws_lc_rs::encoding::PublicKeyX509Der<'_> = pair.public_key().as_der().unwrap();
-    let keys = Arc::new(Keys::new().public("a", pem("PUBLIC KEY", der.as_ref())));
-    let error = Encryptor::new(keys.clone(), vec!["a".into()]).err();
-    assert!(error.unwrap().to_string().contains("elliptic-curve"));
-    assert!(Encryptor::new(keys, Vec::new()).is_err());
+fn elliptic_curve_keys_decrypt_only_their_own_intact_data_keys() {
+    for curve in [
+        &ECDSA_P256_SHA256_ASN1_SIGNING,
+        &ECDSA_P384_SHA384_ASN1_SIGNING,
+        &ECDSA_P521_SHA512_ASN1_SIGNING,
+    ] {
+        let [pair, other] = [(); 2].map(|()| EcdsaKeyPair::generate(curve).unwrap());
+        let der: aws_lc_rs::encoding::PublicKeyX509Der<'_> = pair.public_key().as_der().unwrap();
+        let encryptor = |der: &[u8]| {
+            let keys = Keys::new().public("a", pem("PUBLIC KEY", der));
+            Encryptor::new(Arc::new(keys), vec!["a".into()])
+        };
+        let private = |it: &EcdsaKeyPair| {
+            Keys::new().private("a", pem("PRIVATE KEY", it.to_pkcs8v1().unwrap().as_ref()))
+        };
+        let message = seal(&mut encryptor(der.as_ref()).unwrap());
+        assert_eq!(open(private(&pair), &message).unwrap(), "secret");
+        assert!(
+            open(private(&other), &message)
+                .unwrap_err()
+                .contains("does not decrypt")
+        );
+        let wrapped = message.0.encryption_keys[0].value().to_vec();
+        for at in (0..wrapped.len()).step_by(7) {
+            let mut flipped = wrapped.clone();
+            flipped[at] ^= 1;
+            for damaged in [flipped, wrapped[..at].to_vec()] {
+                let mut message = message.clone();
+                message.0.encryption_keys[0].value = Some(damaged.into());
+                assert!(
+                    open(private(&pair), &message)
+                        .unwrap_err()
+                        .contains("does not decrypt")
+                );
+            }
+        }
+        let mut off_curve = der.as_ref().to_vec();
+        *off_curve.last_mut().unwrap() ^= 1;
+        assert!(
+            encryptor(&off_curve)
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("P-256")
+        );
+    }
+}
+
+#[test]
+fn an_empty_list_of_keys_is_refused() {
+    assert!(Encryptor::new(Arc::new(Keys::new()), Vec::new()).is_err());
 }
 
 #[test]

@@ -196,12 +196,24 @@ fn a_refused_partition_is_replaced_and_tried_again_after_the_cooldown() {
 }
 
 #[test]
-fn pressure_at_the_floor_rises_at_once_and_falls_late() {
+fn a_pod_at_its_floor_that_serves_every_partition_has_no_pressure() {
     let mut driver = Driver::new(settings(), &[1, 1]);
+    driver.run(5, 10);
+    driver.run(100, 80);
+    let coverage = driver.planner.coverage();
+    assert_eq!(
+        (coverage.state, coverage.pressure),
+        (CoverageState::AtFloor, 0.0)
+    );
+}
+
+#[test]
+fn pressure_at_the_floor_rises_at_once_and_falls_late() {
+    let mut driver = Driver::new(settings().batch(1).interval(Duration::from_secs(10)), &[2]);
     driver.run(5, 10);
     driver.run(1, 80);
     driver.run(59, 10);
-    assert_eq!(driver.planner.coverage().pressure, 0.5);
+    assert_eq!(driver.planner.coverage().pressure, 1.0);
     driver.run(1, 10);
     assert_eq!(driver.planner.coverage().pressure, 0.0);
 }

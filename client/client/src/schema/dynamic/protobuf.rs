@@ -1,9 +1,9 @@
 //! The messages of a `PROTOBUF_NATIVE` schema from and to JSON.
 
 use super::{shortened, widened};
+use crate::schema::SchemaError;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use hulse_client::schema::SchemaError;
 use prost_reflect::prost::Message;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor,

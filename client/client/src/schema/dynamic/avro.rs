@@ -1,13 +1,13 @@
 //! Avro's binary encoding from and to plain JSON, in which a union is its value.
 
 use super::shortened;
+use crate::schema::SchemaError;
 use apache_avro::Schema;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{Name, ResolvedSchema, SchemaKind};
 use apache_avro::types::Value as Avro;
 use apache_avro::writer::datum::GenericDatumWriter;
 use bytes::Bytes;
-use hulse_client::schema::SchemaError;
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -16,12 +16,6 @@ use std::collections::HashMap;
 const STEPS_PER_BYTE: usize = 100;
 const STEPS_MIN: usize = 100_000;
 const DEPTH_MAX: usize = 512;
-
-/// Java allows comments in a definition.
-pub fn parse(definition: &[u8]) -> Result<Schema, SchemaError> {
-    let mut text = json_comments::CommentSettings::c_style().strip_comments(definition);
-    Schema::parse_reader(&mut text).map_err(SchemaError::new)
-}
 
 pub fn decode(schema: &Schema, mut payload: &[u8]) -> Result<Value, SchemaError> {
     let reader = GenericDatumReader::builder(schema).build();

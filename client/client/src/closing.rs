@@ -1,0 +1,66 @@
+//! Lets a producer or consumer wait for one that it replaces. A dropped one closes in the background,
+//! and until then the broker would refuse another with the same name or exclusive access.
+
+use crate::Client;
+use crate::util::lock;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Those that were dropped, by name.
+#[derive(Clone, Default)]
+pub(crate) struct Closing(Arc<Mutex<Vec<(String, Closed)>>>);
+
+/// Its channel closes with the task of a producer or consumer.
+type Closed = watch::Receiver<()>;
+
+/// Held by the handles of a producer or consumer that excludes others.
+pub(crate) struct Claim {
+    closing: Closing,
+    name: String,
+    closed: Closed,
+}
+
+/// Held by its task.
+pub(crate) struct Claimed {
+    earlier: Vec<Closed>,
+    patience: Duration,
+    _closed: watch::Sender<()>,
+}
+
+impl Client {
+    pub(crate) fn claim(&self, name: String, is_exclusive: bool) -> (Option<Arc<Claim>>, Claimed) {
+        let (closing, (sender, closed)) = (self.closing().clone(), watch::channel(()));
+        let mut all = lock(&closing.0);
+        all.retain(|(_, it)| it.has_changed().is_ok());
+        let earlier = all.iter().filter(|(other, _)| *other == name);
+        let claimed = Claimed {
+            earlier: earlier.map(|(_, it)| it.clone()).collect(),
+            patience: self.operation_timeout() / 2,
+            _closed: sender,
+        };
+        drop(all);
+        let claim = is_exclusive.then(|| {
+            Arc::new(Claim {
+                closing,
+                name,
+                closed,
+            })
+        });
+        (claim, claimed)
+    }
+}
+
+impl Claimed {
+    pub async fn wait_for_earlier(&mut self) {
+        let closed = futures_util::future::join_all(self.earlier.iter_mut().map(|it| it.changed()));
+        // After that, the broker decides.
+        let _ = tokio::time::timeout(self.patience, closed).await;
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        lock(&self.closing.0).push((std::mem::take(&mut self.name), self.closed.clone()));
+    }
+}

@@ -1,0 +1,102 @@
+//! Ends a transaction. One task does that for all callers, and goes on until it knows the outcome,
+//! because only then may the consumers go back.
+
+use super::Progress;
+use super::requests::Request;
+use crate::client::{BACKOFF_MAX, CloseSignal};
+use crate::{Client, Error, Result};
+use hulse_pulsar_wire::proto::TxnAction;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, sleep_until};
+
+#[derive(Clone)]
+pub(super) struct Ending {
+    pub client: Client,
+    pub progress: Arc<Progress>,
+}
+
+impl Ending {
+    /// Starts the task, unless it runs. `is_expected` tells that the application discards its work if
+    /// this aborts.
+    pub fn start(&self, action: TxnAction, is_expected: bool) {
+        if self.progress.ask_for(action, is_expected) {
+            let run = self.clone().run(self.client.close_signal());
+            self.client.spawn(run);
+        }
+    }
+
+    /// Aborts at the deadline, so that the consumers go back before they receive later messages.
+    pub fn watch_deadline(&self) {
+        let (this, deadline) = (self.clone(), self.progress.deadline());
+        self.client.spawn(async move {
+            tokio::select! {
+                            () = expiry(deadline) => if !this.progress.is_ending() {
+                                this.progress.time_out();
+            this.start(TxnAction::Abort, false);
+                            },
+                            _ = this.progress.ended() => {}
+                            () = this.client.driver().stopped() => {}
+                        }
+        });
+    }
+
+    async fn run(self, mut client_close: CloseSignal) {
+        let given_up = async {
+            client_close.wait().await;
+            sleep(self.client.operation_timeout()).await;
+        };
+        let result = tokio::select! {
+            result = self.decide() => result,
+            () = given_up => Err(Error::closed("client")),
+        };
+        self.progress.conclude(result).await;
+    }
+
+    async fn decide(&self) -> Result<TxnAction> {
+        let (client, progress) = (&self.client, &self.progress);
+        // See `Operation::check` for why an abort waits too.
+        let aborting = async {
+            tokio::select! {
+                () = progress.asked_to_abort() => {}
+                () = expiry(progress.deadline()) => progress.time_out(),
+            }
+            sleep(client.operation_timeout() / 2).await;
+        };
+        tokio::select! {
+            biased;
+            _ = progress.settle() => {}
+            () = aborting => {}
+        }
+        loop {
+            let attempt = || async {
+                let action = progress.next_attempt();
+                let request = Request::End(action);
+                let response = client.ask_once(progress.cluster(), progress.id(), request);
+                response.await.map(|_| action)
+            };
+            let started = Instant::now();
+            match client.retry(attempt).await {
+                Err(error) if error.is_retryable() && self.is_wanted() => {
+                    sleep_until(started + client.operation_timeout().min(BACKOFF_MAX)).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Without a handle, the timeout can have the last word.
+    fn is_wanted(&self) -> bool {
+        let is_open = self
+            .progress
+            .deadline()
+            .is_some_and(|it| Instant::now() < it);
+        !self.client.driver().has_stopped() && (is_open || !self.progress.is_dropped())
+    }
+}
+
+async fn expiry(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}
