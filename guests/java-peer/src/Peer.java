@@ -32,7 +32,7 @@ import org.apache.pulsar.common.schema.KeyValueEncodingType;
 
 /**
  * The Java client as the peer of hulse-client: {@code Peer SERVICE_URL}. It takes the commands of
- * tests/client-driver, and finds the key pair in the working directory.
+ * tests/client-driver, and finds the key pairs in the working directory.
  */
 public final class Peer {
     private static final int RECEIVE_SECONDS = 30;
@@ -119,7 +119,7 @@ public final class Peer {
         return switch (option) {
             case "string" -> new Values<>(Schema.STRING, (number, size) -> text(number), Peer::describeText);
             case "json" -> new Values<>(Schema.JSON(Order.class), (number, size) -> order(number), describe);
-            case "avro" -> new Values<>(Schema.AVRO(Order.class), (number, size) -> order(number), describe);
+            case "avro", "dynamic" -> new Values<>(Schema.AVRO(Order.class), (number, size) -> order(number), describe);
             case "protobuf" -> new Values<>(Schema.PROTOBUF_NATIVE(Duration.class),
                     (number, size) -> Duration.newBuilder().setSeconds(number).setNanos(7).build(),
                     duration -> duration.getSeconds() + "/" + duration.getNanos());
@@ -224,7 +224,9 @@ public final class Peer {
                 case "chunks" -> builder.enableChunking(true);
                 case "encrypted" -> builder.addEncryptionKey("key").defaultCryptoKeyReader(keyFile("public.pem"));
                 case "murmur3" -> builder.hashingScheme(HashingScheme.Murmur3_32Hash);
-                case "plain" -> { }
+                case "p256", "p521" ->
+                    builder.addEncryptionKey(option).defaultCryptoKeyReader(keyFile(option + "-public.pem"));
+                case "plain", "binary-key" -> { }
                 default -> {
                     if (values(option).schema() == Schema.BYTES) {
                         throw new IllegalArgumentException("unknown option " + option);
@@ -236,7 +238,9 @@ public final class Peer {
             List<CompletableFuture<MessageId>> receipts = new ArrayList<>();
             for (int number = 0; number < count; number++) {
                 TypedMessageBuilder<T> message = producer.newMessage().value(values.make().apply(number, size));
-                if (!options[0].equals("separated")) {
+                if (Arrays.asList(options).contains("binary-key")) {
+                    message.keyBytes(new byte[] {-1, 0, (byte) (number / 2)});
+                } else if (!options[0].equals("separated")) {
                     message.key(text(number / 2));
                 }
                 receipts.add(message.orderingKey(("order-" + number / 2).getBytes(StandardCharsets.UTF_8))
@@ -252,7 +256,9 @@ public final class Peer {
         List<String> descriptions = new ArrayList<>();
         try (Consumer<T> consumer = client.newConsumer(values.schema()).topic(topic).subscriptionName("read-by-java")
                 .subscriptionInitialPosition(SubscriptionInitialPosition.Earliest)
-                .defaultCryptoKeyReader(keyFile("private.pem")).subscribe()) {
+                .defaultCryptoKeyReader(Map.of("key", keyFile("private.pem"), "p256", keyFile("p256-private.pem"),
+                        "p521", keyFile("p521-private.pem")))
+                .subscribe()) {
             for (int i = 0; i < count; i++) {
                 descriptions.add(describe(values, receive(consumer)));
             }
@@ -297,6 +303,7 @@ public final class Peer {
         MessageIdAdv id = (MessageIdAdv) message.getMessageId();
         return properties + " value=" + values.describe().apply(message.getValue())
                 + " key=" + describeText(message.hasKey() ? message.getKey() : "")
+                + "/" + describeBytes(message.hasKey() ? message.getKeyBytes() : new byte[0])
                 + " ordering=" + new String(orderingKey, StandardCharsets.UTF_8) + " event=" + message.getEventTime()
                 + " partition=" + id.getPartitionIndex() + " batch=" + id.getBatchIndex();
     }

@@ -1,9 +1,10 @@
 //! Sends and describes the same messages as `guests/java-peer`.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use hulse_client::schema::{
-    Avro, Bool, Double, Float, Int8, Int16, Int32, Int64, Json, KeyValue, Protobuf, Raw, Utf8,
+    Avro, Bool, Double, Dynamic, Float, Int8, Int16, Int32, Int64, Json, KeyValue, Protobuf, Raw,
+    Utf8,
 };
 use hulse_client::{
     Batching, Client, Compression, Consumer, DeadLetter, InitialPosition, KeyHash, Keys, Message,
@@ -102,6 +103,16 @@ impl Sample for Order {
 
     fn describe(&self) -> String {
         format!("{}/{}", self.id, self.name.as_deref().unwrap_or("null"))
+    }
+}
+
+impl Sample for serde_json::Value {
+    fn make(number: u32, _: usize) -> serde_json::Value {
+        serde_json::json!(Order::make(number, 0))
+    }
+
+    fn describe(&self) -> String {
+        format!("{}/{}", self["id"], self["name"].as_str().unwrap_or("null"))
     }
 }
 
@@ -219,6 +230,10 @@ macro_rules! with_schema {
             Some("avro") => $function(Avro::<Order>::new(ORDER)?, $($argument),*).await,
             Some("protobuf") => $function(duration_schema()?, $($argument),*).await,
             Some("json-derived") => $function(Json::<Invoice>::derive()?, $($argument),*).await,
+            Some("dynamic") => {
+                let order = Avro::<Order>::new(ORDER)?.info().context("no schema")?;
+                $function(Dynamic::new(order)?, $($argument),*).await
+            }
             Some("bool") => $function(Bool, $($argument),*).await,
             Some("int8") => $function(Int8, $($argument),*).await,
             Some("int16") => $function(Int16, $($argument),*).await,
@@ -240,10 +255,14 @@ macro_rules! with_schema {
     };
 }
 
-/// The working directory holds the key pair.
+/// The working directory holds the key pairs.
 fn keys() -> Result<Keys> {
-    let keys = Keys::new().public("key", std::fs::read("public.pem")?);
-    Ok(keys.private("key", std::fs::read("private.pem")?))
+    let mut keys = Keys::new();
+    for (name, prefix) in [("key", ""), ("p256", "p256-"), ("p521", "p521-")] {
+        keys = keys.public(name, std::fs::read(format!("{prefix}public.pem"))?);
+        keys = keys.private(name, std::fs::read(format!("{prefix}private.pem"))?);
+    }
+    Ok(keys)
 }
 
 pub async fn send(
@@ -270,7 +289,7 @@ async fn send_values<S: Schema<Value: Sample>>(
     let batching = || Batching::new().max_delay(Duration::from_secs(20));
     for option in options {
         producer = match *option {
-            "batch" => producer.batching(Some(batching())),
+            "batch" => producer.batching(Some(batching().by_key(false))),
             "batch-by-key" => producer.batching(Some(batching().by_key(true))),
             "lz4" => producer.compression(Compression::Lz4),
             "zlib" => producer.compression(Compression::Zlib),
@@ -279,7 +298,8 @@ async fn send_values<S: Schema<Value: Sample>>(
             "chunks" => producer.chunking(true),
             "encrypted" => producer.encryption(keys()?, ["key"]),
             "murmur3" => producer.key_hash(KeyHash::Murmur3),
-            "plain" => producer,
+            "p256" | "p521" => producer.encryption(keys()?, [*option]),
+            "plain" | "binary-key" => producer,
             _ if is_typed && *option == options[0] => producer,
             _ => bail!("unknown option {option}"),
         };
@@ -287,7 +307,9 @@ async fn send_values<S: Schema<Value: Sample>>(
     let producer = producer.create().await?;
     for number in 0..count {
         let mut message = producer.message(S::Value::make(number, size));
-        if !uses_key {
+        if options.contains(&"binary-key") {
+            message = message.key_bytes([255, 0, (number / 2) as u8]);
+        } else if !uses_key {
             message = message.key(String::make(number / 2, 0));
         }
         let message = message
@@ -375,10 +397,11 @@ fn describe<S: Schema<Value: Sample>>(message: &Message<S>) -> Result<String> {
     properties.sort();
     let event_time = message.event_time().unwrap_or(UNIX_EPOCH);
     Ok(format!(
-        "{} value={} key={} ordering={} event={} partition={} batch={}",
+        "{} value={} key={}/{} ordering={} event={} partition={} batch={}",
         properties.join(","),
         message.value()?.describe(),
         message.key().unwrap_or_default().to_owned().describe(),
+        message.key_bytes().unwrap_or_default().describe(),
         String::from_utf8_lossy(message.ordering_key().unwrap_or_default()),
         event_time.duration_since(UNIX_EPOCH)?.as_millis(),
         message.id().partition().map_or(-1, i64::from),

@@ -3,10 +3,12 @@
 //! Each test starts `hulse standalone`. With `HULSE_TEST_SERVICE_URL` and `HULSE_TEST_ADMIN_URL`
 //! they use that broker instead, such as Apache Pulsar, each in a namespace of its own. Those in
 //! `security` always start their own. For those in `transactions`, Apache Pulsar needs transactions and
-//! batch index acks.
+//! batch index acks, and for the migration in `clusters` a `clusterMigrationCheckDurationSeconds`.
 
 mod acks;
 mod chunks;
+mod closing;
+mod clusters;
 mod commands;
 mod connections;
 mod consumers;
@@ -15,8 +17,10 @@ mod failures;
 mod fault_proxy;
 #[cfg(target_os = "linux")]
 mod memory;
+mod messages;
 #[cfg(target_os = "linux")]
 mod model;
+mod observing;
 mod producers;
 mod readers;
 mod relay;

@@ -14,6 +14,11 @@ use xtask::artifacts::Tests;
 use xtask::report::Report;
 use xtask::workspace::Workspace;
 
+const TRANSACTION_MODEL: &str = "transactions::model::";
+
+/// The tests for which Apache Pulsar needs more than its default settings.
+const NEED_SETTINGS: [&str; 2] = ["transactions::", "a_migrated_namespace"];
+
 /// A part of the test.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
@@ -25,7 +30,7 @@ enum Part {
     Java,
     /// The crate's feature tests run against Apache Pulsar.
     Features,
-    /// Its transaction tests run against an Apache Pulsar that has transactions on.
+    /// Its tests of transactions and migration run against an Apache Pulsar that has them on.
     Transactions,
     /// Many seeds of the model test run on both brokers.
     Model,
@@ -45,7 +50,7 @@ pub struct Options {
     /// Only these parts.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
-    /// The number of seeds of the model test. Default: 200.
+    /// The number of seeds of each model test; transactions on Apache Pulsar get a quarter. Default: 200.
     #[arg(long)]
     seeds: Option<u64>,
     /// Limits memory with RLIMIT_DATA even if a child cgroup can be created.
@@ -60,6 +65,10 @@ pub struct Options {
 }
 
 impl Options {
+    fn seeds(&self) -> u64 {
+        self.seeds.unwrap_or(200)
+    }
+
     fn includes(&self, part: Part) -> bool {
         match self.only.is_empty() {
             true => {
@@ -105,7 +114,9 @@ pub fn run(
     if options.includes(Part::Transactions) && pulsar::can_run(name, report) {
         // The two would use the same directory.
         *shared = SharedPulsar::default();
-        report.step(name, || run_transactions(workspace, &options.reference));
+        report.step(name, || {
+            run_transactions(workspace, &options.reference, options.seeds() / 4)
+        });
     }
     if options.includes(Part::ExternalProject) {
         report.step("hulse-client: a project that depends on it by git", || {
@@ -140,21 +151,26 @@ fn with_both_brokers(
                 true => (&[], &["--test-threads=4", "--include-ignored"]),
                 false => (&["--skip", "security::"], &["--test-threads=4"]),
             };
-            let filters = [filters, &["--skip", "transactions::"]].concat();
+            let others = NEED_SETTINGS.map(|filter| ["--skip", filter]);
+            let filters = [filters, others.as_flattened()].concat();
             run_tests(workspace, &filters, options, &on_pulsar)
         });
     }
     if options.includes(Part::Model) {
-        let seeds = options.seeds.unwrap_or(200);
+        let seeds = options.seeds();
         for (name, broker) in [("Hulse", &[][..]), ("Apache Pulsar", &on_pulsar)] {
             report.step(&format!("hulse-client: {seeds} seeds on {name}"), || {
-                run_model(workspace, seeds, broker)
+                run_model(workspace, "client::model::", seeds, broker)
             });
         }
+        report.step(
+            &format!("hulse-client: {seeds} seeds with transactions on Hulse"),
+            || run_model(workspace, TRANSACTION_MODEL, seeds, &[]),
+        );
     }
 }
 
-fn run_transactions(workspace: &Workspace, reference: &[String]) -> Result<()> {
+fn run_transactions(workspace: &Workspace, reference: &[String], seeds: u64) -> Result<()> {
     let started;
     let pulsar = match reference {
         [url, web] => Endpoints::new(url, web),
@@ -162,6 +178,7 @@ fn run_transactions(workspace: &Workspace, reference: &[String]) -> Result<()> {
             let settings = [
                 "transactionCoordinatorEnabled=true",
                 "acknowledgmentAtBatchIndexLevelEnabled=true",
+                "clusterMigrationCheckDurationSeconds=1",
             ];
             started = Pulsar::start(workspace, &settings)?;
             started.endpoints()
@@ -171,17 +188,23 @@ fn run_transactions(workspace: &Workspace, reference: &[String]) -> Result<()> {
         ("HULSE_TEST_SERVICE_URL", &pulsar.url[..]),
         ("HULSE_TEST_ADMIN_URL", &pulsar.web),
     ];
-    run_tests(workspace, &["transactions::"], &[], &environment)
+    run_tests(workspace, &NEED_SETTINGS, &[], &environment)?;
+    run_model(workspace, TRANSACTION_MODEL, seeds, &environment)
 }
 
 /// Divides the seeds among several processes, because each mostly waits.
-fn run_model(workspace: &Workspace, seeds: u64, broker: &[(&str, &str)]) -> Result<()> {
+fn run_model(
+    workspace: &Workspace,
+    model: &str,
+    seeds: u64,
+    broker: &[(&str, &str)],
+) -> Result<()> {
     const PROCESSES: u64 = 4;
     let run = |index: u64| {
         let [first, end] = [index, index + 1].map(|it| seeds * it / PROCESSES);
         let seeds = format!("{first}..{end}");
         let environment = [broker, &[("HULSE_MODEL_SEEDS", &seeds)]].concat();
-        run_tests(workspace, &["model::"], &[], &environment)
+        run_tests(workspace, &[model], &[], &environment)
     };
     std::thread::scope(|scope| {
         let threads = Vec::from_iter((0..PROCESSES).map(|index| scope.spawn(move || run(index))));

@@ -14,7 +14,7 @@ use xtask::{client_setup, prepare};
 pub struct CommandLine(pub Vec<OsString>);
 
 impl CommandLine {
-    /// Starts the program in the directory of the test key pair.
+    /// Starts the program in the directory of the test key pairs.
     pub fn start(&self, workspace: &Workspace, broker: &Endpoints) -> Result<Program> {
         let mut command = Command::new(&self.0[0]);
         command.args(&self.0[1..]).arg(&broker.url);

@@ -16,8 +16,17 @@ const CASE: &str = "HULSE_TEST_CASE";
 
 /// Runs each case of the calling test in a new process.
 pub fn isolated(cases: impl IntoIterator<Item = u64>, test: impl AsyncFnOnce(&Fixture, u64)) {
+    isolated_with(&[], cases, test);
+}
+
+/// Like `isolated`, with settings for the broker.
+pub fn isolated_with(
+    settings: &[&str],
+    cases: impl IntoIterator<Item = u64>,
+    test: impl AsyncFnOnce(&Fixture, u64),
+) {
     if let Ok(case) = std::env::var(CASE) {
-        return run(async |it| test(it, case.parse().unwrap()).await);
+        return run_with(settings, async |it| test(it, case.parse().unwrap()).await);
     }
     let thread = std::thread::current();
     let has_failed = |case: &u64| {

@@ -1,9 +1,9 @@
 //! A TCP relay to the broker under test, which can lose connections and damage data.
 
-use crate::client::support::{Fixture, builder};
+use crate::client::support::{Fixture, builder, eventually};
 use hulse_client::ClientBuilder;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -23,6 +23,8 @@ pub struct Relay {
     /// Whether to stop reading what the client sends, until the next cut.
     pub is_stalled: AtomicBool,
     cuts: Notify,
+    /// How many more bytes of the client to pass on, before the rest waits for `resume`.
+    allowance: Mutex<Option<usize>>,
 }
 
 impl Relay {
@@ -47,6 +49,22 @@ impl Relay {
 
     pub fn client(&self) -> ClientBuilder {
         builder(&self.url).prefer_service_url(true)
+    }
+
+    pub fn stall_after(&self, bytes: usize) {
+        *self.allowance.lock().unwrap() = Some(bytes);
+    }
+
+    pub fn resume(&self) {
+        *self.allowance.lock().unwrap() = None;
+    }
+
+    /// Closes all connections, and refuses new ones or accepts them again.
+    pub fn set_down(&self, is_down: bool) {
+        self.is_down.store(is_down, SeqCst);
+        if is_down {
+            self.cut();
+        }
     }
 
     /// Closes all connections.
@@ -85,7 +103,21 @@ impl Relay {
                 if self.is_stalled.load(SeqCst) {
                     std::future::pending::<()>().await;
                 }
-                to_broker.write_all(&buffer[..count]).await.ok()?;
+                let allowed = self
+                    .allowance
+                    .lock()
+                    .unwrap()
+                    .as_mut()
+                    .map_or(count, |left| {
+                        let allowed = count.min(*left);
+                        *left -= allowed;
+                        allowed
+                    });
+                to_broker.write_all(&buffer[..allowed]).await.ok()?;
+                if allowed < count {
+                    eventually(|| self.allowance.lock().unwrap().is_none()).await;
+                    to_broker.write_all(&buffer[allowed..count]).await.ok()?;
+                }
             }
             Some(())
         };

@@ -7,13 +7,14 @@ use base64::Engine;
 use futures_util::future::select_all;
 use hulse_admin_compare::http::call;
 use hulse_client::{
-    Batching, Client, ClientBuilder, Consumer, ConsumerBuilder, InitialPosition, Keys, Message,
-    MessageId, Producer, ProducerBuilder,
+    Batching, Client, ClientBuilder, Consumer, ConsumerBuilder, ErrorKind, InitialPosition, Keys,
+    Message, MessageId, Position, Producer, ProducerBuilder,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{LazyLock, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 
@@ -59,17 +60,8 @@ pub fn run_with(settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
     let own = broker.as_ref().map(|it| (it.url.clone(), it.web.clone()));
     let (url, web) = given.or(own).unwrap();
     block_on(async {
-        let fixture = Fixture {
-            client: builder(&url).connect().await.unwrap(),
-            url,
-            is_hulse: broker.is_some(),
-            namespace: format!("public/client-{}", uuid::Uuid::new_v4().simple()),
-            web: web.trim_start_matches("http://").replace('/', ""),
-        };
-        let namespace = format!("namespaces/{}", fixture.namespace);
-        fixture.admin("PUT", &namespace, "");
-        let retention = r#"{"retentionTimeInMinutes":60,"retentionSizeInMB":-1}"#;
-        fixture.admin("POST", &format!("{namespace}/retention"), retention);
+        let namespace = format!("public/client-{}", uuid::Uuid::new_v4().simple());
+        let fixture = Fixture::new(url, &web, namespace, broker.is_some()).await;
         test(&fixture).await;
         fixture.client.close().await;
     });
@@ -80,6 +72,38 @@ pub fn builder(url: &str) -> ClientBuilder {
 }
 
 impl Fixture {
+    pub async fn new(url: String, web: &str, namespace: String, is_hulse: bool) -> Fixture {
+        let fixture = Fixture {
+            client: builder(&url).connect().await.unwrap(),
+            url,
+            is_hulse,
+            namespace,
+            web: web.trim_start_matches("http://").replace('/', ""),
+        };
+        let namespace = format!("namespaces/{}", fixture.namespace);
+        fixture.admin("PUT", &namespace, "");
+        let retention = r#"{"retentionTimeInMinutes":60,"retentionSizeInMB":-1}"#;
+        fixture.admin("POST", &format!("{namespace}/retention"), retention);
+        fixture
+    }
+
+    /// The messages of a topic, once its transactions so far have ended. It publishes a last one.
+    pub async fn read_all(&self, name: &str) -> Vec<Message> {
+        let reader = self
+            .client
+            .reader(self.topic(name))
+            .start(Position::Earliest);
+        let (reader, mut messages) = (reader.open().await.unwrap(), Vec::new());
+        let producer = self.producer(name).create().await.unwrap();
+        let end = producer.send("end").await.unwrap();
+        loop {
+            match reader.receive().await.unwrap() {
+                message if message.id() == end => return messages,
+                message => messages.push(message),
+            }
+        }
+    }
+
     pub fn topic(&self, name: &str) -> String {
         format!("persistent://{}/{name}", self.namespace)
     }
@@ -241,6 +265,25 @@ pub fn sorted(mut numbers: Vec<u32>) -> Vec<u32> {
 
 pub fn all(numbers: Range<u32>) -> Vec<u32> {
     numbers.collect()
+}
+
+/// Drops a future that is not ready after this many polls.
+pub async fn cancel_after<T>(mut polls: u32, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = std::pin::pin!(future);
+    std::future::poll_fn(|cx| {
+        let result = (polls > 0).then(|| future.as_mut().poll(cx));
+        polls = polls.saturating_sub(1);
+        match result {
+            Some(Poll::Ready(value)) => Poll::Ready(Some(value)),
+            _ if polls == 0 => Poll::Ready(None),
+            _ => Poll::Pending,
+        }
+    })
+    .await
+}
+
+pub fn kind<T: std::fmt::Debug>(result: hulse_client::Result<T>) -> ErrorKind {
+    result.unwrap_err().kind()
 }
 
 /// Polls a condition. The test's timeout ends the wait.

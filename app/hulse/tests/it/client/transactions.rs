@@ -1,6 +1,9 @@
 //! Sending in transactions, and ending them.
 
 mod acks;
+mod exactness;
+#[cfg(target_os = "linux")]
+mod model;
 
 use crate::client::relay::Relay;
 use crate::client::support::*;
@@ -27,16 +30,12 @@ async fn enqueue(producer: &Producer, transaction: &Transaction, numbers: Range<
     }
 }
 
-fn kind<T: std::fmt::Debug>(result: hulse_client::Result<T>) -> ErrorKind {
-    result.unwrap_err().kind()
-}
-
 #[test]
 fn a_commit_sends_the_open_batches_and_none_mixes_transactions() {
     run(async |it| {
         let producer = it
             .producer("t")
-            .batching(batches(100))
+            .batching(batches(100).map(|it| it.by_key(false)))
             .create()
             .await
             .unwrap();
@@ -145,10 +144,13 @@ fn a_send_that_is_stored_twice_is_not_committed() {
 #[test]
 fn calls_time_out_on_a_silent_broker_and_a_commit_can_be_repeated() {
     run(async |it| {
-        let (relay, id) = (Relay::start(it).await, open(&it.client).await.id());
+        let (relay, ids) = (
+            Relay::start(it).await,
+            [open(&it.client).await.id(), open(&it.client).await.id()],
+        );
         let client = relay.client().operation_timeout(Duration::from_secs(2));
         let client = client.connect().await.unwrap();
-        let [first, second] = [id; 2].map(|id| client.resume_transaction(id));
+        let [first, second] = ids.map(|id| client.resume_transaction(id));
         relay.is_stalled.store(true, SeqCst);
         let results = tokio::join!(client.transaction(NEVER), first.commit(), second.abort());
         assert_eq!(

@@ -297,6 +297,11 @@ fn a_consumer_takes_a_list_of_topics_or_a_pattern() {
             assert_eq!(sorted(numbers(&mut socket, 6).await), all(0..6));
             eventually(|| it.total_backlog("a1") == 0).await;
             it.wait_for_backlog("a2", 0).await;
+            // Without a watch it would take as long as the test may.
+            if name == "u" && it.is_hulse {
+                it.publish("a3", 7..8, 1).await;
+                assert_eq!(numbers(&mut socket, 1).await, [7]);
+            }
         }
         assert_eq!(it.stats("b")["subscriptions"], json!({}));
     });

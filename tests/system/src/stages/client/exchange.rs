@@ -16,7 +16,7 @@ use xtask::workspace::Workspace;
 type Case = (u32, u32, u32, &'static str);
 
 /// Java does not compress less than 4 KiB, and the broker's limit for one message is 5 MiB.
-const CASES: [Case; 35] = [
+const CASES: [Case; 40] = [
     (0, 4, 5000, "plain"),
     (0, 2, 0, "plain"),
     (0, 4, 5000, "lz4"),
@@ -36,6 +36,11 @@ const CASES: [Case; 35] = [
     (0, 4, 5000, "encrypted"),
     (0, 8, 1000, "batch encrypted"),
     (0, 8, 1000, "batch zstd encrypted"),
+    (0, 4, 5000, "p256"),
+    (0, 8, 1000, "batch p521"),
+    (3, 40, 10, "binary-key"),
+    (3, 8, 10, "batch binary-key murmur3"),
+    (0, 4, 0, "dynamic"),
     (0, 4, 0, "string"),
     (0, 4, 0, "json"),
     (0, 4, 0, "avro batch"),

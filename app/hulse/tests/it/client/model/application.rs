@@ -2,14 +2,17 @@
 
 use super::history::History;
 use super::scenario::{Acks, Failures, Scenario};
-use crate::client::support::SOON;
+use crate::client::support::{SOON, cancel_after};
 use hulse_client::{
     Batching, Consumer, ConsumerBuilder, ErrorKind, Message, Position, ProducerBuilder,
 };
 use std::cell::RefCell;
 
 pub async fn publish(producer: ProducerBuilder, scenario: &Scenario, index: u32) {
-    let batching = Batching::new().max_messages(scenario.batch).by_key(true);
+    let mut batching = Batching::new().max_messages(scenario.batch);
+    if scenario.batches_by_key {
+        batching = batching.by_key(true);
+    }
     let batching = (scenario.batch > 1).then_some(batching.max_delay(SOON));
     let mut producer = producer
         .batching(batching)
@@ -37,9 +40,18 @@ pub async fn run_pod(
     let mut seeks = scenario.has_seek && index == 0;
     let mut restarts = scenario.has_restart && index == scenario.pods - 1;
     for round in 1_u32.. {
-        let messages = match scenario.receives_batches {
+        let receive = async || match scenario.receives_batches {
             true => consumer.receive_batch(20, SOON).await.unwrap(),
             false => vec![consumer.receive().await.unwrap()],
+        };
+        let polls = if scenario.drops_receives {
+            round % 3
+        } else {
+            0
+        };
+        let messages = match cancel_after(polls, receive()).await {
+            Some(messages) => messages,
+            None => receive().await,
         };
         for message in messages {
             let fails = history.borrow_mut().receive(scenario.verify(&message));

@@ -70,6 +70,9 @@ pub struct Scenario {
     /// Whether the last pod closes its consumer half-way and starts another.
     pub has_restart: bool,
     pub has_cuts: bool,
+    pub batches_by_key: bool,
+    /// Whether receives are dropped at their first or second poll.
+    pub drops_receives: bool,
 }
 
 impl Scenario {
@@ -130,6 +133,8 @@ impl Scenario {
             has_seek: random.u8(..6) == 0,
             has_restart: random.u8(..5) == 0,
             has_cuts: random.u8(..4) == 0,
+            batches_by_key: random.bool(),
+            drops_receives: random.bool(),
         }
     }
 

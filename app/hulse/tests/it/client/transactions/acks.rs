@@ -1,8 +1,8 @@
 //! Acknowledging in transactions.
 
-use super::{kind, open, run};
+use super::{open, run};
 use crate::client::support::{
-    NEVER, SOON, all, consume, eventually, number, publish_padded, receive, sorted,
+    NEVER, SOON, all, consume, eventually, kind, number, publish_padded, receive, sorted,
 };
 use hulse_client::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_client::{DeadLetter, ErrorKind, Memory, MemoryUsage, Staging};

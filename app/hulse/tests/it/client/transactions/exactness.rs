@@ -1,0 +1,219 @@
+//! A commit covers exactly what the application did.
+
+use super::{enqueue, open, run};
+use crate::client::relay::Relay;
+use crate::client::support::{
+    Fixture, NEVER, all, batches, consume, consumer, eventually, kind, number, padded, publish,
+    receive,
+};
+use hulse_client::{Consumer, ErrorKind, Message, SubscriptionType};
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+fn numbers(messages: &[Message]) -> Vec<u32> {
+    messages.iter().map(number).collect()
+}
+
+async fn commit_up_to(it: &Fixture, consumer: &Consumer, message: &Message) {
+    let transaction = open(&it.client).await;
+    consumer
+        .ack_cumulative_in(message, &transaction)
+        .await
+        .unwrap();
+    transaction.commit().await.unwrap();
+}
+
+#[test]
+fn a_future_that_is_dropped_before_its_first_poll_fails_the_transaction() {
+    run(async |it| {
+        it.publish("t", 0..1, 1).await;
+        let (input, output) = (
+            it.consumer("t").subscribe().await.unwrap(),
+            it.producer("u").create().await.unwrap(),
+        );
+        for case in 0..4 {
+            let (transaction, message) = (open(&it.client).await, input.receive().await.unwrap());
+            let outgoing = output.message("0").transaction(&transaction);
+            match case {
+                0 => drop(outgoing.enqueue()),
+                1 => drop(outgoing.send()),
+                _ => drop(outgoing.send().await.unwrap()),
+            }
+            match case {
+                2 => drop(input.ack_in(&message, &transaction)),
+                3 => drop(input.ack_cumulative_in(&message, &transaction)),
+                _ => input.ack_in(&message, &transaction).await.unwrap(),
+            }
+            assert_eq!(
+                kind(transaction.commit().await),
+                ErrorKind::Aborted,
+                "{case}"
+            );
+        }
+        assert_eq!(consume(&input, 1).await, [0]);
+        assert!(it.read_all("u").await.is_empty());
+    });
+}
+
+#[test]
+fn a_consumer_does_not_go_back_while_the_outcome_of_a_commit_is_unknown() {
+    run(async |it| {
+        it.publish("t", 0..20, 1).await;
+        let relay = Relay::start(it).await;
+        let client = relay.client().operation_timeout(Duration::from_secs(2));
+        let client = client.connect().await.unwrap();
+        let input = it
+            .consumer("t")
+            .subscription_type(SubscriptionType::Failover);
+        let input = input.subscribe().await.unwrap();
+        // Only the coordinator is reached through the relay.
+        let (transaction, messages) = (open(&client).await, receive(&input, 11).await);
+        input
+            .ack_cumulative_in(&messages[9], &transaction)
+            .await
+            .unwrap();
+        relay.is_stalled.store(true, SeqCst);
+        assert_eq!(kind(transaction.commit().await), ErrorKind::Timeout);
+        assert!(!messages[10].is_revoked());
+        relay.is_stalled.store(false, SeqCst);
+        relay.cut();
+        while let Err(error) = transaction.commit().await {
+            assert!(error.is_retryable(), "{error}");
+        }
+        let rest = receive(&input, 9).await;
+        assert_eq!(numbers(&rest), all(11..20));
+        commit_up_to(it, &input, &rest[8]).await;
+        it.wait_for_backlog("t", 0).await;
+    });
+}
+
+#[test]
+fn the_rest_of_a_batch_survives_an_unload_after_a_cumulative_ack() {
+    run(async |it| {
+        it.publish("t", 0..10, 5).await;
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        commit_up_to(it, &consumer, &receive(&consumer, 8).await[7]).await;
+        consumer.close().await.unwrap();
+        it.topic_admin("PUT", "t/unload", "");
+        // Apache Pulsar replays its log of pending acks for the next transaction.
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        it.publish("t", 10..11, 1).await;
+        assert_eq!(consume(&consumer, 3).await, all(8..11));
+    });
+}
+
+#[test]
+fn a_cumulative_ack_between_chunks_leaves_them_out() {
+    run(async |it| {
+        let relay = Relay::start(it).await;
+        let client = relay.client().connect().await.unwrap();
+        let slow = client
+            .producer(it.topic("t"))
+            .max_chunk_bytes(100)
+            .create()
+            .await
+            .unwrap();
+        relay.stall_after(300);
+        let chunked = slow.message(padded(2, 2000)).enqueue().await.unwrap();
+        eventually(|| it.stats("t")["bytesInCounter"] != 0).await;
+        it.publish("t", 0..2, 1).await;
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        for expected in 0..2 {
+            let message = consumer.receive().await.unwrap();
+            assert_eq!(number(&message), expected);
+            commit_up_to(it, &consumer, &message).await;
+        }
+        consumer.close().await.unwrap();
+        relay.resume();
+        chunked.await.unwrap();
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        let message = consumer.receive().await.unwrap();
+        assert_eq!(message.payload()[..], padded(2, 2000));
+        commit_up_to(it, &consumer, &message).await;
+        it.wait_for_backlog("t", 0).await;
+    });
+}
+
+#[test]
+fn a_cumulative_ack_leaves_out_a_nacked_message_and_refuses_those_that_came_twice() {
+    run(async |it| {
+        it.publish("t", 0..4, 2).await;
+        let relay = Relay::start(it).await;
+        let client = relay.client().connect().await.unwrap();
+        let input = consumer(&client, &it.topic("t")).nack_backoff(NEVER, NEVER);
+        let input = input.subscribe().await.unwrap();
+        let messages = receive(&input, 4).await;
+        input.nack(&messages[0]);
+        commit_up_to(it, &input, &messages[1]).await;
+        relay.cut();
+        let again = input.receive().await.unwrap();
+        assert_eq!(number(&again), 0);
+        let transaction = open(&it.client).await;
+        assert_eq!(
+            kind(input.ack_cumulative_in(&again, &transaction).await),
+            ErrorKind::Conflict
+        );
+        assert_eq!(kind(transaction.commit().await), ErrorKind::Aborted);
+        let messages = receive(&input, 3).await;
+        assert_eq!(numbers(&messages), [0, 2, 3]);
+        commit_up_to(it, &input, &messages[2]).await;
+        it.wait_for_backlog("t", 0).await;
+    });
+}
+
+#[test]
+fn long_and_short_cumulative_acks_share_a_transaction() {
+    run(async |it| {
+        let producer = it
+            .producer("t")
+            .batching(batches(2))
+            .create()
+            .await
+            .unwrap();
+        publish(&producer, 0..5000).await;
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        let (transaction, messages) = (open(&it.client).await, receive(&consumer, 5000).await);
+        for at in [2, 4900, 4996] {
+            consumer
+                .ack_cumulative_in(&messages[at], &transaction)
+                .await
+                .unwrap();
+        }
+        transaction.commit().await.unwrap();
+        consumer.close().await.unwrap();
+        let consumer = it.consumer("t").subscribe().await.unwrap();
+        assert_eq!(consume(&consumer, 3).await, all(4997..5000));
+        it.wait_for_backlog("t", 0).await;
+    });
+}
+
+#[test]
+fn a_dropped_transaction_is_aborted_unless_it_was_handed_over() {
+    run(async |it| {
+        it.publish("t", 0..3, 1).await;
+        let (input, output) = (
+            it.consumer("t").subscribe().await.unwrap(),
+            it.producer("u").create().await.unwrap(),
+        );
+        for is_handed_over in [false, true] {
+            let (transaction, messages) = (open(&it.client).await, receive(&input, 2).await);
+            assert_eq!(numbers(&messages), [0, 1]);
+            let (id, first) = (transaction.id(), u32::from(is_handed_over));
+            enqueue(&output, &transaction, first..first + 1).await;
+            input
+                .ack_cumulative_in(&messages[1], &transaction)
+                .await
+                .unwrap();
+            if is_handed_over {
+                transaction.flush().await.unwrap();
+            }
+            drop(transaction);
+            if is_handed_over {
+                drop(it.client.resume_transaction(id));
+                it.client.resume_transaction(id).commit().await.unwrap();
+            }
+        }
+        assert_eq!(numbers(&it.read_all("u").await), [1]);
+        it.wait_for_backlog("t", 1).await;
+    });
+}
