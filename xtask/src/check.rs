@@ -1,6 +1,6 @@
 //! Formatting, lints, documentation and repository consistency checks.
 
-mod client_dependencies;
+pub mod client_dependencies;
 mod commands;
 mod layers;
 mod layout;

@@ -4,8 +4,8 @@ use crate::context::{Context, Contexts};
 use crate::endpoint::is_tls;
 use clap::Args;
 use hulse_connection::ConnectionSettings;
-use hulse_credentials::Credentials;
-use hulse_tls::{ClientSettings, Connector};
+use hulse_util::credentials::Credentials;
+use hulse_util::tls::{ClientSettings, Connector};
 use std::path::PathBuf;
 
 /// How to authenticate to a broker and verify it.

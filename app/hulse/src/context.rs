@@ -127,7 +127,7 @@ impl Contexts {
         let Some(path) = self.0.as_ref().map(|it| it.join(CURRENT)) else {
             return Ok(None);
         };
-        match hulse_text_file::read(&path) {
+        match hulse_util::text_file::read(&path) {
             Ok(name) => Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty())),
             Err(_) if !path.exists() => Ok(None),
             Err(error) => Err(format!("cannot read {}: {error}", path.display())),

@@ -5,8 +5,8 @@ use crate::endpoint::{BrokerOptions, find_web_url};
 use crate::exit;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_connection::named_broker::{NamedBroker, is_local, split_port};
-use hulse_credentials::Credentials;
-use hulse_http::REDIRECTS_MAX;
+use hulse_util::credentials::Credentials;
+use hulse_util::http::REDIRECTS_MAX;
 use reqwest::header::{CONNECTION, CONTENT_TYPE, HeaderMap, UPGRADE};
 use reqwest::{Method, RequestBuilder, Upgraded, Url};
 use serde_json::Value;
@@ -121,7 +121,7 @@ impl WebClient {
         if address.is_none_or(|address| address.contains('/')) {
             return Err(invalid_url(url));
         }
-        let client = hulse_http::builder(&settings.tls.config()).timeout(REQUEST_TIMEOUT);
+        let client = hulse_util::http::builder(&settings.tls.config()).timeout(REQUEST_TIMEOUT);
         let failed = |error| explain(url, &error);
         Ok(WebClient {
             url: url.to_owned(),
@@ -221,7 +221,11 @@ impl WebClient {
             let failed = |error: reqwest::Error| match &redirect {
                 Some(to) => {
                     let origin = to.origin().ascii_serialization();
-                    HttpError::Redirect(url.to_owned(), origin, hulse_http::root_cause(&error))
+                    HttpError::Redirect(
+                        url.to_owned(),
+                        origin,
+                        hulse_util::http::root_cause(&error),
+                    )
                 }
                 None => explain(url, &error),
             };
@@ -234,9 +238,10 @@ impl WebClient {
                 request = request.body(body.clone().unwrap_or_default());
             }
             let mut response = request.send().await.map_err(failed)?;
-            let Some(next) = hulse_http::redirect_of(&response).map_err(HttpError::Rejected)?
+            let Some(next) =
+                hulse_util::http::redirect_of(&response).map_err(HttpError::Rejected)?
             else {
-                let body = hulse_http::body(&mut response, RESPONSE_BYTES_MAX).await;
+                let body = hulse_util::http::body(&mut response, RESPONSE_BYTES_MAX).await;
                 let too_large = format!("the response exceeds {RESPONSE_BYTES_MAX} bytes");
                 let body = body
                     .map_err(failed)?
@@ -258,11 +263,11 @@ impl WebClient {
 fn explain(url: &str, error: &reqwest::Error) -> HttpError {
     if error.is_builder() {
         invalid_url(url)
-    } else if hulse_http::causes(error)
+    } else if hulse_util::http::causes(error)
         .any(|it| it.downcast_ref().is_some_and(hyper::Error::is_parse))
     {
         HttpError::Rejected(format!("{url} does not speak HTTP"))
     } else {
-        HttpError::Io(url.to_owned(), hulse_http::root_cause(error))
+        HttpError::Io(url.to_owned(), hulse_util::http::root_cause(error))
     }
 }

@@ -72,7 +72,7 @@ fn payloads(words: &mut Words) -> Result<Vec<bytes::Bytes>> {
     let separator = words.optional("-s|--separator")?.unwrap_or(",".to_owned());
     let mut all = Vec::new();
     for text in &texts {
-        let parts = hulse_topic_pattern::split(&separator, text);
+        let parts = hulse_model::topic_pattern::split(&separator, text);
         let parts =
             parts.map_err(|error| format!("invalid regular expression in --separator: {error}"))?;
         all.extend(parts.into_iter().map(|it| it.to_owned().into()));

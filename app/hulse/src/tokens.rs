@@ -214,12 +214,12 @@ impl TokenSource {
         }
         if self.stdin {
             let mut line = String::new();
-            (hulse_text_file::Reader::of_text(io::stdin()).take(LINE_BYTES_MAX))
+            (hulse_util::text_file::Reader::of_text(io::stdin()).take(LINE_BYTES_MAX))
                 .read_line(&mut line)?;
-            return Ok(hulse_text_file::clean(&line));
+            return Ok(hulse_util::text_file::clean(&line));
         }
         if let Some(path) = &self.token_file {
-            let text = hulse_text_file::read(path);
+            let text = hulse_util::text_file::read(path);
             return Ok(text.map_err(|error| format!("cannot read {}: {error}", path.display()))?);
         }
         let missing = "give the token as an argument, with --stdin or --token-file, or in $TOKEN";

@@ -15,6 +15,8 @@ pub mod name;
 pub mod paths;
 pub mod position;
 pub mod time;
+#[cfg(feature = "topic-pattern")]
+pub mod topic_pattern;
 pub mod varint;
 
 pub use ack_set::AckSet;

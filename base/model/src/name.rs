@@ -252,10 +252,11 @@ impl TopicName {
         &self.parts.full
     }
 
-    /// Prefetches the name into the CPU cache before a lookup.
+    /// The memory that a lookup reads, to prefetch it into the CPU cache.
     #[inline]
-    pub fn prefetch(&self) {
-        hulse_collections::prefetch(&*self.parts);
+    #[must_use]
+    pub fn parts(&self) -> &(impl Sized + use<>) {
+        &*self.parts
     }
 
     /// Whether its messages are stored.

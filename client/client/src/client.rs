@@ -11,8 +11,8 @@ use crate::{
     ClientStats, Cluster, ConsumerBuilder, Credentials, Error, Failover, ProducerBuilder,
     ReaderBuilder, Result, TableViewBuilder, Transaction, TransactionId,
 };
-use hulse_client_core::ClientSettings;
 use hulse_model::TopicName;
+use hulse_pulsar_wire::client::ClientSettings;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,8 @@ pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// A connection to a Pulsar cluster. Clones share one connection per broker.
 ///
-/// The client reconnects by itself. It runs on the tokio runtime that it was created on, until it
+/// The client reconnects by itself, and its producers and consumers follow a topic that has migrated to
+/// another cluster, with the same credentials; see [`Failover`] for what that means. It runs on the tokio runtime that it was created on, until it
 /// is closed or until it and all its producers and consumers are dropped.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
@@ -76,6 +77,10 @@ impl Client {
     /// Starts a client for a broker or proxy at `pulsar://host:port` or `pulsar+ssl://host:port`.
     /// With `http://` or `https://`, topics are looked up through the REST API. Several hosts,
     /// separated by commas or semicolons, are tried in turn. As in Java, a path has no meaning.
+    ///
+    /// The default ports are 6650, 6651, 80 and 443. An HTTP lookup follows up to 20 redirects and
+    /// sends the credentials to each, so it refuses one that changes the scheme. A response may
+    /// have 32 MiB. At most 16 lookups run at a time, each on a connection of its own.
     pub fn builder(url: impl Into<String>) -> ClientBuilder {
         ClientBuilder {
             cluster: Cluster::new(url),

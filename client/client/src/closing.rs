@@ -3,6 +3,7 @@
 
 use crate::Client;
 use crate::util::lock;
+use futures_util::future::join_all;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -52,8 +53,9 @@ impl Client {
 }
 
 impl Claimed {
-    pub async fn wait_for_earlier(&mut self) {
-        let closed = futures_util::future::join_all(self.earlier.iter_mut().map(|it| it.changed()));
+    pub async fn wait_for_earlier(&self) {
+        let earlier = self.earlier.iter().cloned();
+        let closed = join_all(earlier.map(async |mut it| it.changed().await));
         // After that, the broker decides.
         let _ = tokio::time::timeout(self.patience, closed).await;
     }

@@ -28,11 +28,11 @@ use crate::stats::Counter;
 use crate::util::unix_millis;
 use crate::{ClientStats, Error, ErrorKind, Result};
 use clusters::Clusters;
-use hulse_client_core::{
+use hulse_model::{Now, ProducerId, WallTime};
+use hulse_pulsar_wire::client::{
     ClientEffect, ClientEvent, ClientInput, ClientSettings, ClusterId, ConnectionId, EncodedEntry,
     Pool,
 };
-use hulse_model::{Now, ProducerId, WallTime};
 use link::{Link, LinkEvent};
 use std::collections::BTreeMap;
 use std::future::poll_fn;

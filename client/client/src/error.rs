@@ -1,7 +1,7 @@
 //! The error type.
 
 use crate::MessageId;
-use hulse_client_core::ClientError;
+use hulse_pulsar_wire::client::ClientError;
 use hulse_pulsar_wire::proto::ServerError;
 use std::fmt;
 use std::sync::Arc;

@@ -16,7 +16,7 @@ use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use crate::producer::Draft;
-pub use hulse_client_core::OriginalPrincipal;
+pub use hulse_pulsar_wire::client::OriginalPrincipal;
 
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -53,7 +53,11 @@ pub struct Caller(pub Option<OriginalPrincipal>);
 
 impl Caller {
     /// The client needs a dialer, which also starts TLS.
-    pub fn client(self, url: &str, credentials: hulse_credentials::Credentials) -> ClientBuilder {
+    pub fn client(
+        self,
+        url: &str,
+        credentials: hulse_util::credentials::Credentials,
+    ) -> ClientBuilder {
         let mut builder = Client::builder(url).credentials(Credentials(credentials));
         builder.gateway = Some(self);
         builder

@@ -28,7 +28,8 @@
 //! A [`Client`] makes [`Producer`]s, [`Consumer`]s, [`Reader`]s and [`TableView`]s. All are cheap to
 //! clone and reconnect by themselves. Each method says what happens if its future is dropped, and
 //! each [`Error`] says whether to retry. Reconnects and skipped messages are logged with `tracing`.
-//! A [`Transaction`] makes sends and acknowledgements take effect together.
+//! A [`Transaction`] makes sends and acknowledgements take effect together. The [`reference`](mod@reference) says what
+//! can come twice, and how chunks, the memory budget and staging work.
 //!
 //! # Memory
 //!
@@ -53,6 +54,9 @@
 //!
 //! A provider installed with rustls's `CryptoProvider::install_default` before the first TLS
 //! connection takes precedence. Without default features the crate needs no C compiler.
+//!
+//! Without its feature, `Tls` or `OAuth2` does not compile, and any other use is an error that names the
+//! feature. A Zstandard or encrypted message is then [unreadable](OnUnreadable).
 
 mod client;
 mod closing;
@@ -69,6 +73,7 @@ mod message;
 mod message_id;
 mod producer;
 mod reader;
+pub mod reference;
 mod requests;
 pub mod schema;
 mod security;

@@ -1,9 +1,9 @@
 //! Message ids, and positions to read from.
 
 use crate::{Error, Result};
-use hulse_client_core::ClusterId;
 use hulse_model::Position as EntryPosition;
 use hulse_pulsar_wire::Message as _;
+use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::MessageIdData;
 use std::cmp::Ordering;
 use std::fmt;

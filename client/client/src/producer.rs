@@ -48,6 +48,9 @@ pub(crate) struct Registration {
 /// Publishes to a topic and all partitions that it has or gets; see
 /// [`Client::producer`](crate::Client::producer).
 ///
+/// A message goes to its [partition](MessageBuilder::partition), or else where the
+/// [router](ProducerBuilder::router) says, or else by its key's hash, or else to the partitions in turn.
+///
 /// Messages to one partition are stored in the order in which they were queued; with
 /// [batches by key](Batching::by_key), those with one key are. After a reconnect the unconfirmed
 /// ones are sent again, so they may be stored twice unless the topic deduplicates. Clones share the

@@ -9,7 +9,7 @@ use crate::{
     OnUnreadable, Position, Result,
 };
 use futures_util::{Stream, StreamExt};
-use hulse_client_core::ClusterId;
+use hulse_pulsar_wire::client::ClusterId;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;

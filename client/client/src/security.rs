@@ -11,24 +11,24 @@ pub use oauth2::OAuth2;
 pub use tls::Tls;
 
 use crate::{Error, ErrorKind, Result};
-use hulse_client_core::AuthData;
-use hulse_credentials::CredentialsError;
+use hulse_pulsar_wire::client::AuthData;
+use hulse_util::credentials::CredentialsError;
 use std::path::PathBuf;
 
 /// What the client presents to the broker. It is obtained again for each connection, and when the
 /// broker reports that it has expired. `Debug` shows no secret.
 #[derive(Clone, Debug, Default)]
-pub struct Credentials(pub(crate) hulse_credentials::Credentials);
+pub struct Credentials(pub(crate) hulse_util::credentials::Credentials);
 
 impl Credentials {
     /// A fixed token.
     pub fn token(token: impl Into<String>) -> Credentials {
-        Credentials(hulse_credentials::Credentials::token(token))
+        Credentials(hulse_util::credentials::Credentials::token(token))
     }
 
     /// The token in a file, which may be replaced while the client runs.
     pub fn token_file(path: impl Into<PathBuf>) -> Credentials {
-        Credentials(hulse_credentials::Credentials::token_file(path))
+        Credentials(hulse_util::credentials::Credentials::token_file(path))
     }
 
     /// The token that `supplier` returns. It runs on the client's task and must not block.
@@ -38,18 +38,20 @@ impl Credentials {
         + Sync
         + 'static,
     ) -> Credentials {
-        Credentials(hulse_credentials::Credentials::token_supplier(supplier))
+        Credentials(hulse_util::credentials::Credentials::token_supplier(
+            supplier,
+        ))
     }
 
     /// A user name and password.
     pub fn basic(user: &str, password: &str) -> Credentials {
-        Credentials(hulse_credentials::Credentials::basic(user, password))
+        Credentials(hulse_util::credentials::Credentials::basic(user, password))
     }
 
     /// Reads Pulsar's `authPlugin` and `authParams`, as in `client.conf`. The plugin is a Java
     /// class name or one of `token`, `basic`, `tls` and `oauth2`.
     pub fn from_plugin(plugin: &str, parameters: &str) -> Result<Credentials> {
-        let credentials = hulse_credentials::Credentials::from_plugin(plugin, parameters);
+        let credentials = hulse_util::credentials::Credentials::from_plugin(plugin, parameters);
         credentials.map(Credentials).map_err(Error::invalid)
     }
 

@@ -34,6 +34,7 @@ const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The consumer starts without partitions and adds them in batches. Their prefetch is budgeted in
 /// bytes. At the high-water mark it stops adding and shrinks the prefetch; if that does not help, it
 /// sheds partitions. It grows again below the low-water mark. Partitions that do not fit take turns.
+/// The [reference](crate::reference::staging) has the rules.
 ///
 /// ```
 /// use hulse_client::{Memory, Staging};

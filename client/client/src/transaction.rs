@@ -17,8 +17,8 @@ use crate::consumer::Partition;
 use crate::util::{lock, random};
 use crate::{Client, Error, ErrorKind, Result};
 use ending::Ending;
-use hulse_client_core::ClusterId;
 use hulse_model::{Domain, TopicName};
+use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::TxnAction;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 
@@ -33,6 +33,9 @@ use tokio::time::Instant;
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Sends and acknowledgements that take effect together or not at all; see [`Client::transaction`].
+///
+/// The broker needs `transactionCoordinatorEnabled=true`. For acks of batched messages, Apache Pulsar
+/// also needs `acknowledgmentAtBatchIndexLevelEnabled=true`.
 ///
 /// Clones share it. While it is open, its partitions deliver nothing after its first message. Each
 /// method returns within the [operation timeout](crate::ClientBuilder::operation_timeout).

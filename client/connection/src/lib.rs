@@ -6,14 +6,14 @@ pub mod named_broker;
 
 pub use address::{is_tls, parse_service_url, split_hosts};
 use bytes::{BufMut, BytesMut};
-use hulse_client_core::{
+use hulse_model::{Now, WallTime};
+use hulse_pulsar_wire::client::{
     AuthData, Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest,
     ClientSettings,
 };
-use hulse_credentials::{Credentials, CredentialsError};
-use hulse_model::{Now, WallTime};
 use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
-use hulse_tls::{Connector, Stream};
+use hulse_util::credentials::{Credentials, CredentialsError};
+use hulse_util::tls::{Connector, Stream};
 use named_broker::NamedBroker;
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -4,7 +4,7 @@
 //! they can lead to another broker. So whenever this machine is one of the two ends, both are asked who
 //! they are, with an `OPTIONS` request that Hulse answers on every port.
 
-use hulse_http::reqwest::{self, Client, Method};
+use hulse_util::http::reqwest::{self, Client, Method};
 use std::net::UdpSocket;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub struct NamedBroker {
 
 impl NamedBroker {
     /// `url` has any of Pulsar's four schemes, and may list several hosts.
-    pub fn new(url: &str, tls: &hulse_tls::Connector) -> reqwest::Result<NamedBroker> {
+    pub fn new(url: &str, tls: &hulse_util::tls::Connector) -> reqwest::Result<NamedBroker> {
         let (scheme, hosts) = url.split_once("://").unwrap_or(("pulsar", url));
         let (scheme, default_port) = match scheme {
             "http" => ("http", 80),
@@ -64,7 +64,7 @@ impl NamedBroker {
             url: url.to_owned(),
             scheme,
             addresses: addresses.collect(),
-            client: hulse_http::builder(&tls.config())
+            client: hulse_util::http::builder(&tls.config())
                 .timeout(DESCRIBE_TIMEOUT)
                 .build()?,
             description: Mutex::default(),

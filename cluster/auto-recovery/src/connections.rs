@@ -8,7 +8,7 @@ use hulse_bookkeeper_client::BookieConnection;
 use hulse_bookkeeper_wire::extensions::{decode_identity, identity_request};
 use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{Request, Status};
-use hulse_tls::Connector;
+use hulse_util::tls::Connector;
 use tokio::time::Instant;
 
 use crate::bookies::Bookies;

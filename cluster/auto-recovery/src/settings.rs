@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hulse_tls::ClientSettings;
+use hulse_util::tls::ClientSettings;
 
 use crate::Election;
 

@@ -4,9 +4,9 @@
 //! unknown fields must survive.
 
 use bytes::{BufMut, Bytes};
-use hulse_compression::{compress, decompress};
 use hulse_model::{AckSet, varint};
 use hulse_pulsar_wire::checksum::crc32c;
+use hulse_pulsar_wire::compression::{compress, decompress};
 use hulse_pulsar_wire::entry::{EntryHeaders, with_broker_entry_metadata};
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::CompressionType;

@@ -6,12 +6,12 @@ use crate::{
     BlockError, BlockSearch, CompactionSettings, Log, Outcome, Record, Round, decode_block,
 };
 use bytes::Bytes;
-use hulse_compression::{compress, decompress};
 use hulse_events::compaction::{CompactedLedger, CompactionRequest};
 use hulse_events::{LogReply, LogRequest, StoredEntry};
 use hulse_model::{Instant, Position};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::batch::{BatchBuilder, BatchIter};
+use hulse_pulsar_wire::compression::{compress, decompress};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::proto::{
     CompressionType, EncryptionKeys, MessageMetadata, SingleMessageMetadata,

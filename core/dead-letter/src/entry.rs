@@ -211,7 +211,7 @@ fn unpack_batch(metadata: &MessageMetadata, payload: &Bytes) -> Option<Vec<Singl
         CompressionType::None => payload.clone(),
         codec => {
             let size = metadata.uncompressed_size() as usize;
-            hulse_compression::decompress(codec, payload, size)
+            hulse_pulsar_wire::compression::decompress(codec, payload, size)
                 .ok()?
                 .into()
         }

@@ -3,9 +3,9 @@
 use crate::Filter;
 use crate::tree::{EvalContext, EvalError, WorkBudget};
 use bytes::Bytes;
-use hulse_compression::decompress;
 use hulse_model::AckSet;
 use hulse_pulsar_wire::attributes::{Attribute, MetadataView, batch_metadata};
+use hulse_pulsar_wire::compression::decompress;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use std::borrow::Cow;

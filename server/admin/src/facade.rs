@@ -70,7 +70,7 @@ impl BrokerFacade {
     }
 
     /// Serves the binary protocol on a connection that has left HTTP.
-    pub fn serve_upgraded(&self, peer: std::net::SocketAddr, stream: hulse_tls::Stream) {
+    pub fn serve_upgraded(&self, peer: std::net::SocketAddr, stream: hulse_util::tls::Stream) {
         hulse_broker::handle::serve_upgraded(&self.0.context, self.0.stage.clone(), peer, stream);
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct BasicProvider {
 impl BasicProvider {
     pub fn parse(file: &[u8]) -> Result<BasicProvider, SetupError> {
         let mut hashes = BTreeMap::new();
-        let text = hulse_text_file::decode_lossy(file);
+        let text = hulse_util::text_file::decode_lossy(file);
         let text = text.map_err(|error| SetupError(error.to_string()))?;
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if line.is_empty() || line.starts_with('#') {
@@ -29,7 +29,7 @@ impl BasicProvider {
                 return Err(SetupError(format!("line {number} is not USER:HASH")));
             };
             if user.contains(char::REPLACEMENT_CHARACTER) {
-                tracing::warn!("basicAuthConf: {}", hulse_text_file::not_utf8(number));
+                tracing::warn!("basicAuthConf: {}", hulse_util::text_file::not_utf8(number));
                 continue;
             }
             let is_crypt = hash.len() == 13 && !hash.starts_with('$');

@@ -1,6 +1,6 @@
 //! The credentials in an HTTP request.
 
-use hulse_credentials::url::decode_base64;
+use hulse_util::credentials::url::decode_base64;
 
 /// The start of the query parameter that stands in for a missing `Authorization` header.
 pub const TOKEN_PARAMETER: &str = "token=";

@@ -11,7 +11,7 @@ use aws_lc_rs::signature::{
     VerificationAlgorithm,
 };
 use aws_lc_rs::{hmac, rand};
-use hulse_credentials::url;
+use hulse_util::credentials::url;
 use std::path::Path;
 
 const RSA_BYTES_MIN: usize = 256;
@@ -127,7 +127,7 @@ pub fn read(location: &str) -> Result<Vec<u8>, SetupError> {
         });
     }
     if Path::new(location).exists() {
-        return hulse_text_file::read_bytes(location.as_ref())
+        return hulse_util::text_file::read_bytes(location.as_ref())
             .map_err(|error| SetupError(format!("cannot read {location}: {error}")));
     }
     // The path of a missing file can be valid base64, and would be a key that is easy to guess.

@@ -11,7 +11,7 @@ mod source;
 
 use crate::jwt::{self, PREMATURE, Unverified, WRONG_ALGORITHM, WRONG_AUDIENCE, invalid_claim};
 use crate::{Identity, OpenIdSettings, Rejection, SetupError};
-use hulse_credentials::issuer::IssuerClient;
+use hulse_util::credentials::issuer::IssuerClient;
 use key_cache::{KeyCache, UNKNOWN_ISSUER, UNKNOWN_KEY};
 use kubernetes::ApiServer;
 use source::Source;

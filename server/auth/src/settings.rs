@@ -1,8 +1,8 @@
 //! Authentication settings. Fields name their Pulsar keys; an empty string means unset.
 
 use crate::SetupError;
-use hulse_credentials::Secret;
-use hulse_credentials::issuer::is_https;
+use hulse_util::credentials::Secret;
+use hulse_util::credentials::issuer::is_https;
 use std::time::Duration;
 
 const PACKAGE: &str = "org.apache.pulsar.broker.authentication.";

@@ -17,7 +17,7 @@ use hulse_bookkeeper_wire::Status;
 use hulse_bookkeeper_wire::extensions::{IDENTITY_LEDGER, encode_identity};
 use hulse_bookkeeper_wire::server::{Call, Operation, Read, Reply, Tag};
 use hulse_journal::inline_poll::yield_if_inline;
-use hulse_tls::{Acceptor, Socket};
+use hulse_util::tls::{Acceptor, Socket};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;

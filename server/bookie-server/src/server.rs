@@ -8,7 +8,7 @@ use hulse_bookie::node::Lookup;
 use hulse_journal::supervisor::Supervisor;
 use hulse_journal::{Journal, JournalHandle, JournalSettings, inline_poll};
 use hulse_reserve::{Reserve, ReserveAccess};
-use hulse_tls::Acceptor;
+use hulse_util::tls::Acceptor;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;

@@ -37,7 +37,7 @@ pub struct Settings {
     /// More connections are closed at once. At most half of the open file limit is used.
     pub connections_max: usize,
     /// Lets clients switch to TLS.
-    pub tls: Option<hulse_tls::ServerSettings>,
+    pub tls: Option<hulse_util::tls::ServerSettings>,
     /// Refuses requests before the switch to TLS.
     pub requires_tls: bool,
     /// The time for the handshake, and for requesting it if TLS is required.
@@ -113,7 +113,7 @@ pub enum StartError {
     Log(#[from] LogError),
     /// A certificate, a key or another TLS setting is unusable.
     #[error("cannot set up TLS: {0}")]
-    Tls(#[from] hulse_tls::Error),
+    Tls(#[from] hulse_util::tls::Error),
     /// The system's random number source is unavailable.
     #[error("cannot read the system's random number source: {0}")]
     Rng(io::Error),

@@ -4,7 +4,7 @@
 //! it. Silent peers therefore cannot keep others out, and a burst of reconnecting clients waits in
 //! the kernel's queue instead of being dropped.
 
-use hulse_tls::{Acceptor, Stream};
+use hulse_util::tls::{Acceptor, Stream};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -2,9 +2,9 @@
 
 use crate::{BrokerSettings, StartError};
 use hulse_auth::Authenticator;
-use hulse_credentials::Credentials;
 use hulse_io::Clock;
 use hulse_os_io::OsClock;
+use hulse_util::credentials::Credentials;
 
 /// `None` if authentication is disabled.
 pub(crate) fn authenticator(

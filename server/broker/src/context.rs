@@ -11,7 +11,6 @@ use crate::supervisor::Supervisor;
 use crate::threads::shard_inbox::ShardInbox;
 use crate::{BrokerSettings, counters::Counters};
 use hulse_auth::Authenticator;
-use hulse_credentials::Credentials;
 use hulse_events::BrokerError;
 use hulse_io::Clock;
 use hulse_ledger_store::{LedgerStore, ReplicationStats};
@@ -19,6 +18,7 @@ use hulse_model::{NamespaceName, Now, ShardId, TopicName, WallTime};
 use hulse_os_io::OsClock;
 use hulse_session::SessionSettings;
 use hulse_shard::{ShardRequest, ShardResponse};
+use hulse_util::credentials::Credentials;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{oneshot, watch};
@@ -66,7 +66,7 @@ pub struct BrokerContext {
     /// Bundle ownership. `None` for a standalone broker, which owns every topic.
     pub cluster: Option<ClusterHandle>,
     /// Starts TLS on connections to other brokers.
-    pub tls_connector: hulse_tls::Connector,
+    pub tls_connector: hulse_util::tls::Connector,
     pub(crate) remotes: Arc<crate::replication::Endpoints>,
     pub(crate) consumer_groups: Arc<crate::consumer_groups::ConsumerGroups>,
     pub(crate) refusals: RefusalLog,

@@ -2,7 +2,7 @@
 
 use crate::{BrokerSettings, StartError, authentication};
 use hulse_os_io::OsClock;
-use hulse_tls::{Acceptor, Connector};
+use hulse_util::tls::{Acceptor, Connector};
 use std::net::{IpAddr, UdpSocket};
 
 /// Loads the keys, certificates and credentials that a start would, and checks the listeners.

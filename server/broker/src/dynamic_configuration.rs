@@ -6,11 +6,11 @@ use crate::components::{cache_bytes, topic_settings};
 use crate::context::BrokerContext;
 use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::Changes;
-use hulse_credentials::Credentials;
 use hulse_metadata_store::MetadataError;
 use hulse_model::paths;
 use hulse_resources::ResourceRequest;
 use hulse_shard::ShardInput;
+use hulse_util::credentials::Credentials;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -120,7 +120,7 @@ fn check_credentials(settings: &BrokerSettings) -> Result<(), Box<dyn std::error
     if let Some((certificate, key)) = credentials.client_certificate() {
         (tls.certificate, tls.key) = (Some(certificate.to_owned()), Some(key.to_owned()));
     }
-    Ok(hulse_tls::Connector::new(&tls).map(drop)?)
+    Ok(hulse_util::tls::Connector::new(&tls).map(drop)?)
 }
 
 /// Applies the values that [`read`] returned, then follows their changes.

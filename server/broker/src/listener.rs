@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use hulse_events::ErrorCode;
 use hulse_model::SessionId;
 use hulse_session::{Principal, SessionSettings};
-use hulse_tls::{Acceptor, Stream};
+use hulse_util::tls::{Acceptor, Stream};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;

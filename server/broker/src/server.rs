@@ -166,12 +166,12 @@ impl Broker {
         let dynamic = crate::dynamic_configuration::read(&mut settings, &metadata).await?;
         let broker_credentials = match storage.is_shared {
             true => authentication::broker_credentials(&mut settings)?,
-            false => hulse_credentials::Credentials::none(),
+            false => hulse_util::credentials::Credentials::none(),
         };
         let tls_connector = match storage.is_shared {
-            true => hulse_tls::Connector::new(&settings.tls.broker_client())
+            true => hulse_util::tls::Connector::new(&settings.tls.broker_client())
                 .map_err(|error| StartError::Tls("connections to other brokers", error))?,
-            false => hulse_tls::Connector::default(),
+            false => hulse_util::tls::Connector::default(),
         };
         if !storage.is_shared && !initial::is_left_to_superuser(&settings) {
             let urls = ClusterUrls {

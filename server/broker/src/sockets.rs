@@ -4,7 +4,7 @@ use crate::BrokerSettings;
 use crate::addresses::Urls;
 use crate::server::url;
 use crate::start_error::StartError;
-use hulse_tls::{Acceptor, ServerSettings};
+use hulse_util::tls::{Acceptor, ServerSettings};
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};

@@ -25,7 +25,7 @@ pub enum StartError {
     },
     /// A certificate, a key or another TLS setting is unusable.
     #[error("cannot set up TLS for {0}: {1}")]
-    Tls(&'static str, hulse_tls::Error),
+    Tls(&'static str, hulse_util::tls::Error),
     /// Neither the plain nor the TLS port of a protocol is set.
     #[error("{0} and {0}Tls are both empty: set one of them")]
     NoPort(&'static str),
@@ -37,7 +37,7 @@ pub enum StartError {
     Authentication(#[from] hulse_auth::SetupError),
     /// The credentials for other brokers cannot be loaded.
     #[error("brokerClientAuthenticationPlugin or brokerClientAuthenticationParameters: {0}")]
-    BrokerCredentials(hulse_credentials::CredentialsError),
+    BrokerCredentials(hulse_util::credentials::CredentialsError),
     /// The directory contains unrelated files and no broker data.
     #[error(
         "{directory} contains {holds} but no broker data; choose an empty or new directory with --data-dir"

@@ -1,6 +1,6 @@
 //! The broker's TLS settings, for its listeners and for connections to other brokers.
 
-use hulse_tls::{ClientSettings, ServerSettings};
+use hulse_util::tls::{ClientSettings, ServerSettings};
 
 /// The TLS ports and certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]

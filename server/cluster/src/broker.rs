@@ -41,7 +41,10 @@ pub trait MetadataSessions: Send + Sync + 'static {
 pub async fn start<F: Future<Output = ()>>(
     mut settings: BrokerSettings,
     sessions: impl MetadataSessions,
-    (mut client, tls): (hulse_quorum::Settings, Option<hulse_tls::ClientSettings>),
+    (mut client, tls): (
+        hulse_quorum::Settings,
+        Option<hulse_util::tls::ClientSettings>,
+    ),
     start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
 ) -> Result<Broker, Box<dyn Error + Send + Sync>> {
     let connected = Arc::new(sessions);

@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use hulse_compression::decompress;
 use hulse_pulsar_wire::batch::BatchIter;
+use hulse_pulsar_wire::compression::decompress;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata, SingleMessageMetadata};
 use hulse_pulsar_wire::{Message, lenient};

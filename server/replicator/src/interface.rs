@@ -1,9 +1,9 @@
 //! The inputs and effects of a shard's replicators.
 
-use hulse_client_core::{AuthData, ClientFrame};
 use hulse_events::replication::{ReplicatorRequest, ReplicatorUpdate};
 use hulse_events::{SessionEvent, ToTopic};
 use hulse_model::TopicName;
+use hulse_pulsar_wire::client::{AuthData, ClientFrame};
 use hulse_pulsar_wire::frame::Frame;
 use std::time::Duration;
 

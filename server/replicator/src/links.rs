@@ -1,10 +1,10 @@
 //! A client pool whose connections the driver carries, and the requests that both directions make.
 
 use crate::{Context, LinkId, NetworkRequest};
-use hulse_client_core::{
+use hulse_events::replication::{EDGE_REMOTE, LINK_VERSION_SUFFIX};
+use hulse_pulsar_wire::client::{
     AuthData, ClientEffect, ClientError, ClientEvent, ClientSettings, ConnectionId, Pool,
 };
-use hulse_events::replication::{EDGE_REMOTE, LINK_VERSION_SUFFIX};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandPartitionedTopicMetadata, ServerError};
 use std::collections::BTreeMap;

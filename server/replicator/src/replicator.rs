@@ -10,7 +10,6 @@ mod sending;
 
 use crate::links::{Links, RETRY_DELAY_MAX, failure, partition_count, refused};
 use crate::{Context, NetworkRequest, ReplicationEffect};
-use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, Stage};
 use hulse_events::SessionEvent;
 use hulse_events::replication::{
     EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorOptions, ReplicatorUpdate,
@@ -18,6 +17,7 @@ use hulse_events::replication::{
 use hulse_model::Backoff;
 use hulse_model::hash::murmur3_32;
 use hulse_model::{Domain, Position, TopicName};
+use hulse_pulsar_wire::client::{ClientEvent, ClientRequest, CreateProducer, Stage};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandGetSchema, Schema, ServerError};
 use sending::Sending;

@@ -5,12 +5,12 @@ use crate::{
     ReplicationSettings,
 };
 use bytes::Bytes;
-use hulse_client_core::ClientFrame;
 use hulse_events::replication::{
     EDGE_REMOTE, ReplicatorOptions, ReplicatorRequest, ReplicatorUpdate,
 };
 use hulse_events::{Delivery, SessionEvent};
 use hulse_model::{Now, Position, ShardId, TopicName};
+use hulse_pulsar_wire::client::ClientFrame;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::lenient::message_metadata;

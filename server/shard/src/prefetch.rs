@@ -34,7 +34,9 @@ impl Shard {
                 _ => {}
             }
         }
-        accesses.iter().for_each(|(name, _)| name.prefetch());
+        accesses
+            .iter()
+            .for_each(|(name, _)| hulse_collections::prefetch(name.parts()));
         let appended_topics = self.logs.prefetch_for_replies(&appended);
         accesses.extend(appended_topics.map(|name| (name, PrefetchScope::Both)));
         let loaded = |(name, side)| Some((self.manager.topic(name)?, side));

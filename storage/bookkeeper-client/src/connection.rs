@@ -8,7 +8,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{Request, Response, Status};
-use hulse_tls::Connector;
+use hulse_util::tls::Connector;
 
 use crate::socket::Socket;
 

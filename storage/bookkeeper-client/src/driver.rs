@@ -62,7 +62,7 @@ pub(crate) struct Driver {
     sink: Arc<dyn ReplySink>,
     clock: Clock,
     response_bytes_max: usize,
-    tls: Option<hulse_tls::Connector>,
+    tls: Option<hulse_util::tls::Connector>,
     sockets: BTreeMap<ConnectionId, Socket>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
     messages: Vec<Message>,
@@ -83,7 +83,7 @@ impl Driver {
         sink: Arc<dyn ReplySink>,
         clock: Clock,
         settings: &Settings,
-        tls: Option<hulse_tls::Connector>,
+        tls: Option<hulse_util::tls::Connector>,
     ) -> Driver {
         Driver {
             tls,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_bookkeeper_wire::registration::Address;
 use hulse_bookkeeper_wire::{Request, Response, start_tls};
-use hulse_tls::Connector;
+use hulse_util::tls::Connector;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -26,12 +26,15 @@ const READ_BYTES_MIN: usize = 4096;
 const READS_PER_POLL: usize = 8;
 
 enum Stream {
-    Connecting(Pin<Box<dyn Future<Output = io::Result<hulse_tls::Stream>> + Send + Sync>>),
-    Open(hulse_tls::Stream),
+    Connecting(Pin<Box<dyn Future<Output = io::Result<hulse_util::tls::Stream>> + Send + Sync>>),
+    Open(hulse_util::tls::Stream),
 }
 
 impl Stream {
-    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut hulse_tls::Stream>> {
+    fn poll_open(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<&mut hulse_util::tls::Stream>> {
         match self {
             Stream::Open(stream) => Poll::Ready(Ok(stream)),
             Stream::Connecting(connecting) => {
@@ -47,7 +50,7 @@ impl Stream {
 async fn open(
     Address { host, port }: Address,
     tls: Option<Connector>,
-) -> io::Result<hulse_tls::Stream> {
+) -> io::Result<hulse_util::tls::Stream> {
     let mut socket = TcpStream::connect((host.as_str(), port)).await?;
     socket.set_nodelay(true)?;
     let Some(connector) = tls else {

@@ -7,7 +7,7 @@ use hulse_ledger_store::{LedgerClient, LedgerRequest, LedgerStore, ReplicationSt
 use hulse_metadata_store::{MetadataReply, MetadataRequest, MetadataStore, SessionState, Watcher};
 use hulse_model::paths::ledgers;
 use hulse_quorum::Settings;
-use hulse_tls::{ClientSettings, Connector};
+use hulse_util::tls::{ClientSettings, Connector};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 

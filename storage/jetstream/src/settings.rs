@@ -92,7 +92,7 @@ impl Settings {
     /// # Errors
     /// A file is unusable, or the NATS client would read only a part of it.
     pub fn check_files(&self) -> Result<(), Error> {
-        let tls = hulse_tls::ClientSettings {
+        let tls = hulse_util::tls::ClientSettings {
             trust_certificates: self.trust_certificates.clone(),
             certificate: self.certificate.clone(),
             key: self.key.clone(),
@@ -102,7 +102,7 @@ impl Settings {
         tls.config().map_err(unusable)?;
         let files = [tls.trust_certificates, tls.certificate, tls.key];
         for path in files.iter().flatten() {
-            hulse_tls::require_plain_pem(path).map_err(unusable)?;
+            hulse_util::tls::require_plain_pem(path).map_err(unusable)?;
         }
         Ok(())
     }

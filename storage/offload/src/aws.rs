@@ -117,8 +117,8 @@ struct Profile {
 
 impl Profile {
     fn read(&self) -> Result<AwsCredential, String> {
-        let text = hulse_text_file::read_bytes(self.path.as_ref())
-            .and_then(|bytes| hulse_text_file::decode_lossy(&bytes))
+        let text = hulse_util::text_file::read_bytes(self.path.as_ref())
+            .and_then(|bytes| hulse_util::text_file::decode_lossy(&bytes))
             .map_err(|error| format!("cannot read the AWS credentials file: {error}"))?;
         let (mut section, mut values) = ("", HashMap::new());
         for line in text.lines().map(str::trim) {

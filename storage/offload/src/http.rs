@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use hulse_tls::rustls::ClientConfig;
+use hulse_util::tls::rustls::ClientConfig;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
@@ -37,7 +37,7 @@ pub(crate) struct Connector(pub(crate) Arc<ClientConfig>);
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let builder = hulse_http::proxied_builder(&self.0).connect_timeout(CONNECT_TIMEOUT);
+        let builder = hulse_util::http::proxied_builder(&self.0).connect_timeout(CONNECT_TIMEOUT);
         // A proxy from the environment could read plain requests. It only tunnels TLS.
         let builder = match options
             .get_config_value(&ClientConfigKey::AllowHttp)

@@ -39,7 +39,7 @@ pub struct Settings {
     /// `gcsManagedLedgerOffloadServiceAccountKeyFile`; empty: the environment's credentials.
     pub gcs_key_file: String,
     /// `hulse.offloadTrustCertsFilePath`.
-    pub tls: hulse_tls::ClientSettings,
+    pub tls: hulse_util::tls::ClientSettings,
     /// `managedLedgerOffloadMaxThreads`: the number of concurrent uploads to one endpoint.
     pub uploads_max: usize,
     /// Deletions fail, because newer metadata than the broker's may refer to the objects.
@@ -51,7 +51,7 @@ impl Default for Settings {
         Settings {
             access_key: AccessKey::default(),
             gcs_key_file: String::new(),
-            tls: hulse_tls::ClientSettings::default(),
+            tls: hulse_util::tls::ClientSettings::default(),
             uploads_max: 2,
             keeps_objects: false,
         }
@@ -87,7 +87,7 @@ impl Settings {
             warnings.push(format!("s3ManagedLedgerOffloadCredentialId: {error}"));
         }
         if !self.gcs_key_file.is_empty()
-            && let Err(error) = hulse_text_file::read(self.gcs_key_file.as_ref())
+            && let Err(error) = hulse_util::text_file::read(self.gcs_key_file.as_ref())
         {
             warnings.push(format!(
                 "gcsManagedLedgerOffloadServiceAccountKeyFile: {error}"
@@ -271,7 +271,7 @@ fn s3(location: &Location, endpoint: &str, key: Option<&AccessKey>, http: Connec
 fn gcs(location: &Location, own: &StoreKeys, key_file: &str, http: Connector) -> Connected {
     let mut builder = GoogleCloudStorageBuilder::from_env();
     if !key_file.is_empty() {
-        let key = hulse_text_file::read(key_file.as_ref()).map_err(|error| {
+        let key = hulse_util::text_file::read(key_file.as_ref()).map_err(|error| {
             OffloadError::Refused(format!("the GCS credentials cannot be loaded: {error}"))
         })?;
         // The file that is named takes precedence over the environment's.

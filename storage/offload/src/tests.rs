@@ -13,8 +13,8 @@ use hulse_managed_ledger::offload::{
     Driver, LedgerObjects, Location, OffloadError, OffloadReply, OffloadRequest, OffloadSettings,
     OffloadedCopy, StoreKeys,
 };
-use hulse_tls::ClientSettings;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::ClientSettings;
+use hulse_util::tls::test_certificates::TestCa;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::Path;
@@ -457,7 +457,7 @@ fn redirects_are_not_followed() {
 fn a_store_is_verified_against_the_trust_file() {
     let directory = tempfile::tempdir().unwrap();
     let ca = TestCa::new(directory.path());
-    let acceptor = hulse_tls::Acceptor::new(&ca.server_settings()).unwrap();
+    let acceptor = hulse_util::tls::Acceptor::new(&ca.server_settings()).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let listener = runtime
         .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))

@@ -2,7 +2,7 @@
 
 use crate::ConnectError;
 use crate::address::Provider;
-use hulse_tls::{ClientSettings, Connector, Stream, read_pem};
+use hulse_util::tls::{ClientSettings, Connector, Stream, read_pem};
 use hyper_util::rt::TokioIo;
 use std::cell::RefCell;
 use std::error::Error;

@@ -40,7 +40,7 @@ mod topic_policies;
 mod topic_state;
 mod topics;
 
-pub use hulse_topic_pattern as pattern;
+pub use hulse_model::topic_pattern as pattern;
 pub use operation::{ResourceOp, Step};
 pub use permissions::TopicGrant;
 pub use placement::PlacementRequest;

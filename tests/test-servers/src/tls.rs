@@ -5,7 +5,7 @@ use crate::network::{exchange, free_port, http_get};
 use crate::script;
 use crate::server::{Server, all_ready};
 use anyhow::Result;
-use hulse_tls::test_certificates::{Issued, TestCa};
+use hulse_util::tls::test_certificates::{Issued, TestCa};
 use std::path::PathBuf;
 
 /// Writes a certificate and its key to one PEM file, the form of ZooKeeper's key store.

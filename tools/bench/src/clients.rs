@@ -4,10 +4,10 @@ use super::BenchError;
 use super::report::Latencies;
 use super::ticker::Ticker;
 use bytes::Bytes;
-use hulse_client_core::{
+use hulse_connection::Connection;
+use hulse_pulsar_wire::client::{
     Ack, ClientEvent, ClientRequest, CreateProducer, MessageId, OutMessage, Subscribe,
 };
-use hulse_connection::Connection;
 use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};

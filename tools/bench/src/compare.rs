@@ -34,7 +34,8 @@ pub fn files(before: &Path, after: &Path) -> Result<String, BenchError> {
 
 fn read(path: &Path) -> Result<Map<String, Value>, BenchError> {
     let name = || path.display().to_string();
-    let text = hulse_text_file::read(path).map_err(|error| BenchError::File(name(), error))?;
+    let text =
+        hulse_util::text_file::read(path).map_err(|error| BenchError::File(name(), error))?;
     let invalid = |reason: &str| BenchError::InvalidResultFile(name(), reason.to_owned());
     let value: Value = serde_json::from_str(&text).map_err(|error| invalid(&error.to_string()))?;
     match value.get("figures") {

@@ -3,7 +3,7 @@
 use super::BenchError;
 use super::topic_setup::{await_events, open_clients};
 use bytes::Bytes;
-use hulse_client_core::{ClientEvent, ClientRequest, OutMessage};
+use hulse_pulsar_wire::client::{ClientEvent, ClientRequest, OutMessage};
 
 const MESSAGE_BYTES: usize = 1024;
 

@@ -4,8 +4,8 @@
 use super::BenchError;
 use super::clients::{Consumer, ensure_no_failure};
 use super::report::Latencies;
-use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, OutMessage};
 use hulse_connection::Connection;
+use hulse_pulsar_wire::client::{ClientEvent, ClientRequest, CreateProducer, OutMessage};
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use hulse_pulsar_wire::proto::{
     BaseCommand, CommandConnect, CommandLookupTopic, CommandProducer, CommandSend, MessageMetadata,
     SingleMessageMetadata,
 };
-use hulse_tls::Stream;
+use hulse_util::tls::Stream;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;

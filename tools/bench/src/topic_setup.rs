@@ -3,8 +3,10 @@
 use super::BenchError;
 use super::clients::ensure_no_failure;
 use bytes::Bytes;
-use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, OutMessage, Subscribe};
 use hulse_connection::Connection;
+use hulse_pulsar_wire::client::{
+    ClientEvent, ClientRequest, CreateProducer, OutMessage, Subscribe,
+};
 use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 
 const TOPICS_PER_CONNECTION: u64 = 1000;

@@ -62,9 +62,9 @@ impl Recording<Box<dyn BufRead + Send>> {
             true => Box::new(io::stdin()),
             false => Box::new(File::open(path)?),
         };
-        Ok(Recording::new(Box::new(hulse_text_file::Reader::of_text(
-            source,
-        ))))
+        Ok(Recording::new(Box::new(
+            hulse_util::text_file::Reader::of_text(source),
+        )))
     }
 }
 

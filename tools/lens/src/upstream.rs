@@ -3,10 +3,10 @@
 use crate::frames::Chunk;
 use crate::relay::encode_frame;
 use hulse_connection::named_broker::NamedBroker;
-use hulse_credentials::Credentials;
 use hulse_pulsar_wire::proto::CommandLookupTopicResponse;
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_tls::{Connector, Stream};
+use hulse_util::credentials::Credentials;
+use hulse_util::tls::{Connector, Stream};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

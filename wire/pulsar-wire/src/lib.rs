@@ -3,6 +3,8 @@
 //! The codec is stateless and does no I/O. Decoded values share the input buffer, and lengths from
 //! a peer are checked before anything is allocated.
 //!
+//! The features `compression` and `client` add the payload codecs and the client's state machines.
+//!
 //! Start with [`frame`], then [`entry`]. `proto/PulsarApi.proto` defines the messages, and
 //! `xtask/codegen` generates their Rust types.
 #![cfg_attr(
@@ -32,3 +34,8 @@ pub mod topics_hash;
 pub mod fuzz;
 
 pub use prost::Message;
+
+#[cfg(feature = "client")]
+pub mod client;
+#[cfg(feature = "compression")]
+pub mod compression;

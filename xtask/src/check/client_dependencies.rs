@@ -1,12 +1,40 @@
-//! Checks which packages `hulse-client` builds, without building them.
+//! Checks which packages `hulse-client` builds, and that it can be published.
 
-use crate::run::{LONG_TIMEOUT, cargo, run_checked};
+use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, cargo, run_checked};
 use crate::workspace::Workspace;
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
+use std::time::UNIX_EPOCH;
 
 /// The most packages without default features.
 const PACKAGES_MAX: usize = 80;
+
+/// The crates of the workspace that are published for it.
+const PUBLISHED: [&str; 4] = [
+    "hulse-client",
+    "hulse-model",
+    "hulse-pulsar-wire",
+    "hulse-util",
+];
+
+/// Packages and builds those crates as a publication would, and uploads nothing.
+pub fn publish_dry_run(workspace: &Workspace) -> Result<()> {
+    let (mut command, target) = (cargo(), workspace.scratch("publish")?);
+    command.args([
+        "publish",
+        "--dry-run",
+        "--locked",
+        "--allow-dirty",
+        "--all-features",
+    ]);
+    command.args(PUBLISHED.map(|name| format!("--package={name}")));
+    // See `check::package` for why the directory is new.
+    command
+        .arg("--target-dir")
+        .arg(target.join(UNIX_EPOCH.elapsed()?.as_secs().to_string()));
+    run_checked(command.current_dir(&workspace.root), BUILD_TIMEOUT)?;
+    Ok(std::fs::remove_dir_all(target)?)
+}
 
 /// Without default features there are few packages, and none compiles C. Only the features that
 /// need aws-lc bring it in.
@@ -17,11 +45,21 @@ pub fn check(workspace: &Workspace) -> Result<()> {
         count <= PACKAGES_MAX,
         "{count} packages, above {PACKAGES_MAX}: {minimal:?}"
     );
+    for package in packages(
+        workspace,
+        "default,avro,opentelemetry,protobuf,schemars,tls-ring",
+    )? {
+        let name = package.split(' ').next().unwrap_or_default();
+        ensure!(
+            !name.starts_with("hulse") || PUBLISHED.contains(&name),
+            "{name} would have to be published too"
+        );
+    }
     for (features, forbidden) in [
         ("", &["cc", "-sys"][..]),
         ("tls,oauth2", &["cc", "-sys"]),
         (
-            "tls-ring,oauth2,zstd,avro,protobuf,schemars",
+            "tls-ring,oauth2,zstd,avro,opentelemetry,protobuf,schemars",
             &["aws-lc-sys"],
         ),
     ] {

@@ -17,10 +17,14 @@ pub fn manifest(workspace: &Workspace) -> Result<String> {
     for used in others.flat_map(|package| items(&package["dependencies"])) {
         let features = Vec::from_iter(items(&used["features"]).filter_map(Value::as_str));
         // With a crate of a higher layer, a test would wait for code that it does not use.
-        let is_base = |path| Path::new(path).starts_with(workspace.root.join("base"));
+        let is_low = |path| {
+            ["base", "wire"]
+                .iter()
+                .any(|it| Path::new(path).starts_with(workspace.root.join(it)))
+        };
         if used["path"]
             .as_str()
-            .is_none_or(|path| is_base(path) && !features.is_empty())
+            .is_none_or(|path| is_low(path) && !features.is_empty())
         {
             let name = used["name"].as_str().context("a dependency has no name")?;
             libraries.entry(name).or_default().extend(features);

@@ -71,7 +71,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
         } => {
             let (topic, kind) = (topic.find(api)?.name, kind.to_uppercase());
             let definition = match file {
-                Some(file) => hulse_text_file::read(&file).map_err(|error| {
+                Some(file) => hulse_util::text_file::read(&file).map_err(|error| {
                     AdminError::usage(format!("cannot read {}: {error}", file.display()))
                 })?,
                 None if DEFINED_TYPES.contains(&&*kind) => {

@@ -6,7 +6,7 @@ use super::layers::RawConfig;
 use super::setters::{Setter, boolean, millis, seconds, set, text};
 use hulse_auth::KubernetesDiscovery;
 use hulse_broker::BrokerSettings;
-use hulse_credentials::Secret;
+use hulse_util::credentials::Secret;
 
 #[rustfmt::skip]
 pub const SETTERS: &[(&str, Setter)] = &[

@@ -11,7 +11,7 @@ use super::spelling::nearest;
 use super::table::Deployment;
 use hulse_auto_recovery::Election;
 use hulse_auto_recovery::bookies::is_valid_id;
-use hulse_tls::{ClientSettings, ServerSettings};
+use hulse_util::tls::{ClientSettings, ServerSettings};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -344,7 +344,7 @@ fn tls(keys: &mut Keys<'_>) -> Option<(ServerSettings, ClientSettings)> {
     }
     for (key, kind) in types {
         if kind.is_some_and(|kind| !kind.eq_ignore_ascii_case("PEM")) {
-            let commands = hulse_tls::key_store_conversion("STORE");
+            let commands = hulse_util::tls::key_store_conversion("STORE");
             keys.refuse(
                 key,
                 &format!("PEM; convert a Java key store with {commands}"),

@@ -47,15 +47,15 @@ pub enum ReadError {
 
 /// Reads a file. Java reads ISO 8859-1, so its comments may not be UTF-8.
 pub fn read(path: &Path) -> Result<Vec<Property>, ReadError> {
-    let bytes = hulse_text_file::read_bytes(path)?;
-    let all = parse(&hulse_text_file::decode_lossy(&bytes)?)?;
+    let bytes = hulse_util::text_file::read_bytes(path)?;
+    let all = parse(&hulse_util::text_file::decode_lossy(&bytes)?)?;
     let is_damaged = |it: &&Property| {
         [&it.key, &it.value]
             .iter()
             .any(|text| text.contains(char::REPLACEMENT_CHARACTER))
     };
     match all.iter().find(is_damaged) {
-        Some(it) if hulse_text_file::decode(&bytes).is_err() => Err(ReadError::NotUtf8 {
+        Some(it) if hulse_util::text_file::decode(&bytes).is_err() => Err(ReadError::NotUtf8 {
             key: printable(&it.key),
             line: it.line,
         }),

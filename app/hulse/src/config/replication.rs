@@ -20,7 +20,7 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("hulse.edge.pullTopics", |s, v| set(&mut s.replication.edge.pull_topics, topics(v))),
     ("hulse.edge.remoteNamespace", |s, v| set(&mut s.replication.edge.remote_namespace, namespace(v))),
     ("hulse.edge.authPlugin", |s, v| set(&mut s.edge.auth_plugin, string(v))),
-    ("hulse.edge.authParams", |s, v| set(&mut s.edge.auth_params, text(v).map(hulse_credentials::Secret::new))),
+    ("hulse.edge.authParams", |s, v| set(&mut s.edge.auth_params, text(v).map(hulse_util::credentials::Secret::new))),
     ("hulse.edge.tlsTrustCertsFilePath", |s, v| set(&mut s.edge.trust_certificates, text(v).map(|path| (!path.is_empty()).then(|| path.into())))),
 ];
 

@@ -11,7 +11,7 @@ pub type Security = (Option<TlsOptions>, Option<Credentials>);
 
 /// Reads the file of the store at `url`.
 pub fn read(path: &Path, url: &str) -> Result<Security, String> {
-    let text = hulse_text_file::read(path).map_err(|error| error.to_string());
+    let text = hulse_util::text_file::read(path).map_err(|error| error.to_string());
     let options = text.and_then(|text| parse(&text, url));
     options.map_err(|reason| format!("{}: {reason}", path.display()))
 }

@@ -7,7 +7,7 @@ use super::secrets::printable;
 use super::setters::{Setter, boolean, number, seconds, set, text};
 use super::table::Deployment;
 use hulse_broker::BrokerSettings;
-use hulse_tls::ClientSettings;
+use hulse_util::tls::ClientSettings;
 use std::path::PathBuf;
 
 /// The TLS settings for bookies.
@@ -85,7 +85,7 @@ pub fn check(config: &RawConfig, settings: &BrokerSettings) -> Result<(), Config
     let is_on = |key: &str| value(key).eq_ignore_ascii_case("true");
     let key_store = |switch: &str, store: &str, keys: &str| {
         let store = Some(printable(value(store))).filter(|store| !store.is_empty());
-        let commands = hulse_tls::key_store_conversion(store.as_deref().unwrap_or("STORE"));
+        let commands = hulse_util::tls::key_store_conversion(store.as_deref().unwrap_or("STORE"));
         format!(
             "{switch}=true: Java key stores are not supported. Convert each to PEM with \
              {commands}, name the files in {keys}, and set {switch}=false"

@@ -68,7 +68,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 
 fn read_rules(path: &Path, seed: u64) -> Result<Faults, Vec<String>> {
     let name = path.display();
-    let text = hulse_text_file::read(path);
+    let text = hulse_util::text_file::read(path);
     let text = text.map_err(|error| vec![format!("cannot read {name}: {error}")])?;
     if text.len() > RULE_FILE_BYTES_MAX {
         return Err(vec![format!(

@@ -2,7 +2,7 @@
 
 use super::Arguments;
 use bytes::Bytes;
-use hulse_text_file::Reader;
+use hulse_util::text_file::Reader;
 use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -75,10 +75,10 @@ fn text_lines(
     let mut blank = Vec::new();
     (1..).zip(lines).flat_map(move |(number, line)| {
         let text = line.and_then(|it| {
-            String::from_utf8(it.into()).map_err(|_| hulse_text_file::not_utf8(number))
+            String::from_utf8(it.into()).map_err(|_| hulse_util::text_file::not_utf8(number))
         });
         let text = match text {
-            Ok(text) => hulse_text_file::clean(&text),
+            Ok(text) => hulse_util::text_file::clean(&text),
             Err(error) => return vec![Err(error)],
         };
         let mut ready = Vec::new();

@@ -2,8 +2,8 @@
 
 use super::unanswered::{Run, Unanswered};
 use crate::transaction::Progress;
-use hulse_client_core::MessageId as AckId;
 use hulse_model::Position;
+use hulse_pulsar_wire::client::MessageId as AckId;
 use std::sync::{Arc, Weak};
 
 #[derive(Default)]

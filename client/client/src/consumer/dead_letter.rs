@@ -8,8 +8,8 @@ use crate::util::{lock, set_property, unix_millis};
 use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use hulse_client_core::ClusterId;
 use hulse_pulsar_wire::Message as _;
+use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::{MessageMetadata, SingleMessageMetadata};
 use std::collections::HashMap;
 use std::fmt;
@@ -36,6 +36,25 @@ const RETRIES: &str = "RECONSUMETIMES";
 ///
 /// It needs a Shared or Key_Shared subscription. A topic without a subscription keeps no messages unless it has retention; see
 /// [`DeadLetter::initial_subscription`].
+///
+/// `flush` and `close` wait for the messages on their way. One that cannot be moved is redelivered,
+/// and they report it.
+///
+/// | Policy | Dead-letter topic | Java's default |
+/// | --- | --- | --- |
+/// | Default | `TOPIC-SUBSCRIPTION-DLQ` | For a topic without partitions |
+/// | [`per_partition`](DeadLetter::per_partition) | `TOPIC-partition-0-SUBSCRIPTION-DLQ` | For a partitioned topic |
+/// | [`with_retry_topic`](DeadLetter::with_retry_topic) | `TOPIC-SUBSCRIPTION-DLQ` of the first topic | The same |
+///
+/// - The broker counts redeliveries per batch, so a message can reach the limit through the nacks
+///   of its neighbours. The consumer's own requests for [chunks](crate::reference::chunks) and
+///   [dropped entries](crate::reference::memory) can use up attempts too, so that a message moves
+///   at its first failure.
+/// - Apache Pulsar starts the count again when the subscription's last consumer leaves, and when
+///   another message of the batch is acknowledged after the redelivery.
+/// - A message whose last attempt times out moves when it next reaches that consumer, so each other
+///   consumer may try it once more.
+/// - A message that cannot be decrypted or decompressed is redelivered, never moved.
 #[derive(Clone)]
 #[must_use]
 pub struct DeadLetter {

@@ -236,7 +236,14 @@ impl<S: Schema> ConsumerBuilder<S> {
 
     /// Adds the topics of one namespace whose names match a regular expression, as in
     /// `persistent://public/default/orders-.*` or `orders-.*`. Only the last part is a pattern, in
-    /// the syntax of `java.util.regex`. Topics and partitions that appear later are read from their first message.
+    /// the syntax of `java.util.regex`. Topics and partitions that appear later are read from their
+    /// first message.
+    ///
+    /// It must match a topic's whole local name, without a partition suffix. `\Q…\E`, look-around,
+    /// possessive quantifiers and back references work, and `\d`, `\w` and `(?i)` cover only ASCII.
+    /// A pattern that is valid only in the syntax of the `regex` crate is read in that. Unicode
+    /// blocks, graphemes and character names are an error. A topic for which backtracking exceeds
+    /// its step limit is left out, with a warning.
     pub fn pattern(mut self, pattern: impl Into<String>) -> Self {
         self.options.pattern = Some(pattern.into());
         self
@@ -323,7 +330,8 @@ impl<S: Schema> ConsumerBuilder<S> {
     ///
     /// The broker counts messages, so the client converts the budget by the size of recent ones.
     /// When they suddenly grow, it drops what exceeds the budget by a quarter and asks for it again
-    /// later. A single message or batch is accepted whatever its size.
+    /// later. A single message or batch is accepted whatever its size; see the
+    /// [reference](crate::reference::memory).
     pub fn prefetch_bytes(mut self, bytes: usize) -> Self {
         self.options.prefetch_bytes = Some(bytes);
         self

@@ -10,10 +10,10 @@ use crate::staging::Planner;
 use crate::util::{lock, unix_millis};
 use crate::{Client, Error, ErrorKind, MessageId, Position, Result};
 use futures_util::future::join_all;
-use hulse_client_core::{
+use hulse_model::{Position as EntryPosition, TopicName};
+use hulse_pulsar_wire::client::{
     InitialPosition, IntRange, KeySharedMeta, KeySharedMode, MessageId as AckId, SubType, Subscribe,
 };
-use hulse_model::{Position as EntryPosition, TopicName};
 use hulse_pulsar_wire::proto;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -117,9 +117,12 @@ impl Subscription {
         let Some(planner) = &self.planner else {
             (partition.window_limit).store(self.options.prefetch_messages, Relaxed);
             *lock(&partition.skip) = seek_target(start).skip();
+            let cluster = self.client.driver().cluster();
             (self.open(partition, self.subscribe_command(partition, start))).await?;
             return match start {
                 Position::Time(_) => self.seek_partition(partition, start).await,
+                // The topic has migrated, so it starts at the oldest message.
+                Position::At(_) | Position::After(_) if partition.cluster() != cluster => Ok(()),
                 _ => self.fix_reader_start(partition, start).await,
             };
         };

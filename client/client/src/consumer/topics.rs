@@ -4,8 +4,8 @@ use crate::client::parse_topic;
 use crate::driver::TopicWatch;
 use crate::{Client, Error, Result};
 use futures_util::future::try_join_all;
+use hulse_model::topic_pattern::TopicPattern;
 use hulse_model::{Domain, TopicName};
-use hulse_topic_pattern::TopicPattern;
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use super::unanswered::{RUNS_MAX, Run};
 use crate::transaction::Operation;
 use crate::util::lock;
 use crate::{Client, Error, ErrorKind, Result, Transaction, TransactionId};
-use hulse_client_core::{ClusterId, PendingAck};
+use hulse_pulsar_wire::client::{ClusterId, PendingAck};
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! tracked with an ack timeout; otherwise only chunked ones, whose id does not name every chunk.
 
 use super::Delivery;
-use hulse_client_core::MessageId as AckId;
+use hulse_pulsar_wire::client::MessageId as AckId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::Instant;

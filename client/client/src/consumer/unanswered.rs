@@ -2,8 +2,8 @@
 //! of their delivery. This is what a cumulative ack stands for. The broker's cumulative ack stands
 //! for more: every earlier position, also those that the application has not had.
 
-use hulse_client_core::{MessageId as AckId, PendingAck};
 use hulse_model::{AckSet, Position};
+use hulse_pulsar_wire::client::{MessageId as AckId, PendingAck};
 use std::collections::VecDeque;
 
 /// Beyond this number, runs lose their batch sizes in order to merge, or else the first is forgotten.

@@ -4,7 +4,7 @@ use super::{Partition, Queue};
 use crate::schema::SchemaInfo;
 use crate::{Client, Result};
 use bytes::Bytes;
-use hulse_client_core::ClusterId;
+use hulse_pulsar_wire::client::ClusterId;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;

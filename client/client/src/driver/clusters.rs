@@ -3,7 +3,7 @@
 use super::{Connector, Driver};
 use crate::service_url::ServiceUrl;
 use crate::{Credentials, Error, Result};
-use hulse_client_core::{ClusterId, ConnectionId, Handle};
+use hulse_pulsar_wire::client::{ClusterId, ConnectionId, Handle};
 use std::sync::atomic::Ordering::SeqCst;
 
 /// The different service URLs in the life of a client.

@@ -10,7 +10,7 @@ use crate::producer::Reservation;
 use crate::{Credentials, Error, ErrorKind, Result};
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
-use hulse_client_core::{AuthData, ClientFrame, ClientInput};
+use hulse_pulsar_wire::client::{AuthData, ClientFrame, ClientInput};
 use hulse_pulsar_wire::frame::{Frame, decode_frame, missing_bytes};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::io;

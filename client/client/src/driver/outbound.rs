@@ -2,7 +2,7 @@
 
 use crate::producer::Reservation;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use hulse_client_core::ClientFrame;
+use hulse_pulsar_wire::client::ClientFrame;
 use hulse_pulsar_wire::frame::{encode_command, encode_payload_header};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};

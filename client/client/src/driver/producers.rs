@@ -5,10 +5,10 @@ use crate::client::BACKOFF_MAX;
 use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
-use hulse_client_core::{
+use hulse_model::{Instant, Position, ProducerId};
+use hulse_pulsar_wire::client::{
     ClientError, ClientRequest, ConnectionId, CreateProducer, EncodedEntry, Handle,
 };
-use hulse_model::{Instant, Position, ProducerId};
 use hulse_pulsar_wire::proto::ServerError;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

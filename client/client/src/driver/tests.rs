@@ -5,9 +5,11 @@ use super::{Command, Reply, State, channel};
 use crate::consumer::{Mailbox, Options, Partition, Queue, Unpacker, Use};
 use crate::{OnUnreadable, SubscriptionType};
 use bytes::Bytes;
-use hulse_client_core::{ClientEffect, ClientInput, ClientSettings, Pool, SubType, Subscribe};
 use hulse_model::{AckSet, Now, Position, TopicName};
 use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::client::{
+    ClientEffect, ClientInput, ClientSettings, Pool, SubType, Subscribe,
+};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -79,6 +81,8 @@ struct World {
     balance: Option<i64>,
     /// The entries that were asked for again.
     requested: i64,
+    /// What the broker reports as its backlog.
+    backlog: u64,
     epoch: u64,
     next_entry: i64,
     /// Whether another consumer holds the partition's place.
@@ -136,6 +140,7 @@ impl World {
             unpacker: Unpacker::new(queue, options, None, mailbox),
             balance: None,
             requested: 0,
+            backlog: 0,
             epoch: 0,
             next_entry: 0,
             has_placeholder: false,
@@ -220,6 +225,13 @@ impl World {
                 self.balance = None;
                 self.closes.push(self.has_placeholder);
                 return Some(success(close.request_id));
+            }
+            Cmd::ConsumerStats(stats) => {
+                return Some(Cmd::ConsumerStatsResponse(CommandConsumerStatsResponse {
+                    request_id: stats.request_id,
+                    msg_backlog: Some(self.backlog),
+                    ..Default::default()
+                }));
             }
             Cmd::Flow(flow) => {
                 assert_eq!(flow.consumer_id(), 1);
@@ -457,10 +469,11 @@ fn a_shared_subscription_of_apache_pulsar_keeps_a_consumer_while_one_subscribes_
 
 #[test]
 fn a_dry_consumer_still_wakes_apache_pulsar_much_later() {
-    for (is_hulse, kind, expected) in [
-        (false, SubscriptionType::KeyShared, [4, 4, 0]),
-        (false, SubscriptionType::Shared, [2, 4, 0]),
-        (true, SubscriptionType::KeyShared, [0; 3]),
+    for (is_hulse, kind, backlog, expected) in [
+        (false, SubscriptionType::KeyShared, 0, [4, 4, 0]),
+        (false, SubscriptionType::Shared, 1, [1, 4, 0]),
+        (false, SubscriptionType::Shared, 0, [0; 3]),
+        (true, SubscriptionType::KeyShared, 1, [0; 3]),
     ] {
         let setup = Setup {
             sends_permit_count: is_hulse,
@@ -470,6 +483,7 @@ fn a_dry_consumer_still_wakes_apache_pulsar_much_later() {
             has_byte_budget: false,
         };
         let mut world = World::with(setup, |options| options.subscription_type = kind);
+        world.backlog = backlog;
         let mut granted_in = |checks| {
             let before = world.balance.unwrap();
             (0..checks).for_each(|_| world.act(Action::Wait));

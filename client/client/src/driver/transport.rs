@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 #[cfg(feature = "tls")]
-pub(crate) use hulse_tls::{Connector, Stream};
+pub(crate) use hulse_util::tls::{Connector, Stream};
 
 #[cfg(not(feature = "tls"))]
 #[derive(Clone)]

@@ -183,7 +183,7 @@ const UNSUPPORTED: &str =
     "neither an RSA key of 2048 to 8192 bits nor one of the curves P-256, P-384 and P-521";
 
 fn text(pem: &[u8]) -> Result<String, String> {
-    hulse_text_file::decode_lossy(pem).map_err(|error| format!("not PEM: {error}"))
+    hulse_util::text_file::decode_lossy(pem).map_err(|error| format!("not PEM: {error}"))
 }
 
 fn wrap(reader: &dyn KeyReader, name: &str, secret: &[u8]) -> Result<Vec<u8>, String> {

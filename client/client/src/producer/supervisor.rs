@@ -10,8 +10,8 @@ use crate::driver::Reply;
 use crate::util::lock;
 use crate::{AccessMode, Client, Error, ErrorKind, Result, TransactionId};
 use futures_util::future::join_all;
-use hulse_client_core::CreateProducer;
 use hulse_model::{Domain, ProducerId, TopicName};
+use hulse_pulsar_wire::client::CreateProducer;
 use hulse_pulsar_wire::proto::ProducerAccessMode;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
@@ -205,10 +205,13 @@ impl Supervisor {
 
     /// Returns only if the producer cannot be started.
     async fn serve(&mut self, started: &mut Option<Reply<()>>) -> Error {
-        self.claimed.wait_for_earlier().await;
+        let opening = async {
+            self.claimed.wait_for_earlier().await;
+            self.open_partitions().await
+        };
         let opened = tokio::select! {
             biased;
-            opened = self.open_partitions() => opened,
+            opened = opening => opened,
             error = self.time_out() => Err(error),
         };
         let is_partitioned = match opened {

@@ -6,7 +6,8 @@
 use super::{Parts, Schema, SchemaError, SchemaInfo, SchemaType, because};
 use bytes::{Buf, BufMut, Bytes};
 
-/// Pairs of a key and a value, either of which may be null.
+/// Pairs of a key and a value, either of which may be null. A separated key is the message's key, in
+/// base64, so the message cannot have another, and a table view is keyed by that text.
 ///
 /// ```no_run
 /// # async fn example(client: hulse_client::Client) -> hulse_client::Result<()> {

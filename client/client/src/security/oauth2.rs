@@ -2,13 +2,13 @@
 
 use super::Credentials;
 use crate::{Error, Result};
-use hulse_credentials::OAuth2Settings;
+use hulse_util::credentials::OAuth2Settings;
 use std::path::PathBuf;
 
 impl Credentials {
     /// Tokens from an OAuth 2.0 issuer, by the client credentials grant (feature `oauth2`).
     pub fn oauth2(options: OAuth2) -> Result<Credentials> {
-        let credentials = hulse_credentials::Credentials::oauth2(options.0);
+        let credentials = hulse_util::credentials::Credentials::oauth2(options.0);
         credentials.map(Credentials).map_err(Error::invalid)
     }
 }

@@ -2,14 +2,14 @@
 
 use super::Credentials;
 use crate::{Error, Result};
-use hulse_tls::Connector;
+use hulse_util::tls::Connector;
 use std::path::PathBuf;
 
 impl Credentials {
     /// A TLS client certificate and its key, as PEM files. The certificate's common name is the
     /// role.
     pub fn tls(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Credentials {
-        Credentials(hulse_credentials::Credentials::tls(certificate, key))
+        Credentials(hulse_util::credentials::Credentials::tls(certificate, key))
     }
 }
 
@@ -17,7 +17,7 @@ impl Credentials {
 /// certificate must chain to one of the system's and name the host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
-pub struct Tls(hulse_tls::ClientSettings);
+pub struct Tls(hulse_util::tls::ClientSettings);
 
 impl Tls {
     /// The default options.

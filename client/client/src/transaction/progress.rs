@@ -7,7 +7,7 @@ use crate::producer::SharedProducer;
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
 use futures_util::future::join_all;
-use hulse_client_core::ClusterId;
+use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::TxnAction;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use std::sync::{Arc, Mutex, OnceLock, Weak};

@@ -3,11 +3,11 @@
 use super::keyed_limiter::KeyedLimiter;
 use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
-use hulse_credentials::Credentials;
-use hulse_http::reqwest::{self, Client};
-use hulse_http::root_cause;
-use hulse_tls::Connector;
-use hulse_tls::rustls::ClientConfig;
+use hulse_util::credentials::Credentials;
+use hulse_util::http::reqwest::{self, Client};
+use hulse_util::http::root_cause;
+use hulse_util::tls::Connector;
+use hulse_util::tls::rustls::ClientConfig;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ impl BrokerClient {
         if let Some((_, client)) = known.as_ref().filter(|(it, _)| Arc::ptr_eq(it, &config)) {
             return Ok(client.clone());
         }
-        let client = hulse_http::builder(&config)
+        let client = hulse_util::http::builder(&config)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_BROKER_MAX)
@@ -118,7 +118,7 @@ impl BrokerClient {
         let request = request.header(CONTENT_TYPE, "application/json").body(json);
         let _permit = self.limiters[lane as usize].acquire(url).await;
         let mut response = request.send().await.map_err(failed)?;
-        let body = hulse_http::body(&mut response, RESPONSE_BYTES_MAX).await;
+        let body = hulse_util::http::body(&mut response, RESPONSE_BYTES_MAX).await;
         let too_large = || SendError::NoResponse(format!("the response of {url} is too large"));
         let body = body.map_err(failed)?.ok_or_else(too_large)?;
         if !response.status().is_success() {

@@ -10,9 +10,9 @@ use axum::http::header::AUTHORIZATION;
 use axum::middleware::Next;
 use axum::response::Response;
 use hulse_auth::HttpCredentials;
-use hulse_credentials::METHOD_HEADER;
 use hulse_model::WallTime;
 use hulse_session::Principal;
+use hulse_util::credentials::METHOD_HEADER;
 
 /// The header in which a proxy names its client.
 const ORIGINAL_PRINCIPAL: &str = "X-Original-Principal";

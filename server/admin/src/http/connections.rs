@@ -8,7 +8,7 @@ use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use futures_util::future::select_all;
 use hulse_broker::handle::{Admission, Port, Ticket};
-use hulse_tls::PeerCertificate;
+use hulse_util::tls::PeerCertificate;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};

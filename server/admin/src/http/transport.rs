@@ -2,7 +2,7 @@
 //! task, so that a slow client does not delay the listener.
 
 use futures_util::future::BoxFuture;
-use hulse_tls::Stream;
+use hulse_util::tls::Stream;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

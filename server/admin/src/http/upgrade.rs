@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use hulse_broker::handle::{check_descriptor, configure_socket};
 use hulse_gateway::{Session, accept_key};
-use hulse_tls::Stream;
+use hulse_util::tls::Stream;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto::upgrade::downcast;

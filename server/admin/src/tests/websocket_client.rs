@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{SinkExt, StreamExt};
-use hulse_tls::{Connector, Stream};
+use hulse_util::tls::{Connector, Stream};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::net::TcpStream;

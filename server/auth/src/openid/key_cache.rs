@@ -4,7 +4,7 @@
 use super::key_set::PublishedKey;
 use super::source::{Published, Source};
 use crate::{OpenIdSettings, Rejection};
-use hulse_credentials::issuer::IssuerClient;
+use hulse_util::credentials::issuer::IssuerClient;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;

@@ -4,8 +4,8 @@
 //! against the account's `ca.crt`. No URL from a response or from a client's token gets it.
 
 use crate::{OpenIdSettings, SetupError};
-use hulse_credentials::Credentials;
-use hulse_credentials::issuer::{IssuerClient, is_https};
+use hulse_util::credentials::Credentials;
+use hulse_util::credentials::issuer::{IssuerClient, is_https};
 use serde_json::Value;
 use std::path::Path;
 
@@ -38,7 +38,7 @@ impl ApiServer {
         });
         let unusable = |text| SetupError(text).of("hulse.kubernetesServiceAccountDirectory");
         let (token, trusted) = (directory.join("token"), directory.join("ca.crt"));
-        hulse_text_file::read(&token)
+        hulse_util::text_file::read(&token)
             .map_err(|error| unusable(format!("{}: {error}", token.display())))?;
         let client = IssuerClient::new(
             Some(&trusted),

@@ -3,7 +3,7 @@
 use super::key_set::{self, KeySet};
 use super::kubernetes::ApiServer;
 use crate::KubernetesDiscovery;
-use hulse_credentials::issuer::{IssuerClient, is_https};
+use hulse_util::credentials::issuer::{IssuerClient, is_https};
 use serde_json::Value;
 
 /// Pulsar's reason label, and the cause.

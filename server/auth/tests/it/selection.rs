@@ -3,7 +3,7 @@
 use crate::tokens::{APACHE_TOKENS, secret_settings, sign};
 use crate::{NOW, authenticator, settings};
 use hulse_auth::{AuthenticationSettings, HttpCredentials};
-use hulse_credentials::Secret;
+use hulse_util::credentials::Secret;
 use serde_json::json;
 
 /// From `openssl passwd -apr1` and the C library's `crypt`.

@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hulse_auth::keys::{self, Algorithm, SigningKey, VerifyingKey};
 use hulse_auth::{AuthenticationSettings, Authenticator, TokenSettings, jwt};
-use hulse_credentials::Secret;
+use hulse_util::credentials::Secret;
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 use std::time::Duration;

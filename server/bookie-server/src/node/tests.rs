@@ -17,8 +17,8 @@ use hulse_bookkeeper_wire::{
 };
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers::ledger_path;
-use hulse_tls::ServerSettings;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::ServerSettings;
+use hulse_util::tls::test_certificates::TestCa;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

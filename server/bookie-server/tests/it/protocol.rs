@@ -9,8 +9,8 @@ use client::{Client, KEY, TestBookie, entry, v3};
 use hulse_bookie_server::{DataDirectory, ReadOnlyReason, Settings};
 use hulse_bookkeeper_wire::frame::LAST_ENTRY;
 use hulse_bookkeeper_wire::{Response, Status, start_tls};
-use hulse_tls::test_certificates::TestCa;
-use hulse_tls::{Connector, ServerSettings};
+use hulse_util::tls::test_certificates::TestCa;
+use hulse_util::tls::{Connector, ServerSettings};
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -1,8 +1,8 @@
 //! Apache BookKeeper's Java client against bookies in this process.
 
 use hulse_bookie_server::{DataDirectory, Server, Settings};
-use hulse_tls::ServerSettings;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::ServerSettings;
+use hulse_util::tls::test_certificates::TestCa;
 use tokio::net::TcpListener;
 
 /// The number of checks in the Java program.

@@ -1,5 +1,5 @@
 use super::*;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 
 #[tokio::test(start_paused = true)]
 async fn the_oldest_connection_is_replaced_after_its_grace_period() {

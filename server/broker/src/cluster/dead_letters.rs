@@ -6,10 +6,10 @@
 
 use crate::handle::{Assign, ClusterHandle, Route, Target, Urls};
 use crate::threads::shard_inbox::ShardInbox;
-use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, EncodedEntry};
 use hulse_connection::{Connection, ConnectionSettings};
 use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToTopic, TopicCommand};
 use hulse_model::{ProducerId, TopicName};
+use hulse_pulsar_wire::client::{ClientEvent, ClientRequest, CreateProducer, EncodedEntry};
 use hulse_session::DEAD_LETTER_PRODUCER_PROPERTY;
 use hulse_shard::ShardInput;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +27,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Peers {
     pub own_urls: Urls,
     pub needs_tls: bool,
-    pub connector: hulse_tls::Connector,
-    pub credentials: hulse_credentials::Credentials,
+    pub connector: hulse_util::tls::Connector,
+    pub credentials: hulse_util::credentials::Credentials,
 }
 
 /// Starts the task that takes one shard's `remote_dead_letters`.

@@ -401,9 +401,10 @@ async fn a_dead_letter_is_sent_with_the_credentials_of_the_broker() {
     own.enabled = true;
     own.providers =
         vec!["org.apache.pulsar.broker.authentication.AuthenticationProviderBasic".to_owned()];
-    own.password_file = hulse_credentials::Secret::new("data:,bob:abNANd1rDfiNc");
+    own.password_file = hulse_util::credentials::Secret::new("data:,bob:abNANd1rDfiNc");
     own.broker_client_plugin = "basic".to_owned();
-    own.broker_client_parameters = hulse_credentials::Secret::new("userId:bob,password:secret");
+    own.broker_client_parameters =
+        hulse_util::credentials::Secret::new("userId:bob,password:secret");
     send_dead_letter(settings).await;
 }
 

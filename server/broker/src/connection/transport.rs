@@ -2,7 +2,7 @@
 
 use crate::pipe::Pipe;
 use bytes::BytesMut;
-use hulse_tls::Socket;
+use hulse_util::tls::Socket;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 

@@ -7,9 +7,9 @@ use super::MetadataClient;
 use crate::BrokerSettings;
 use crate::addresses::Urls;
 use bytes::Bytes;
-use hulse_credentials::Credentials;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{Bundles, paths};
+use hulse_util::credentials::Credentials;
 use serde_json::{Value, json};
 
 /// Pulsar's `defaultNumberOfNamespaceBundles`.

@@ -5,13 +5,13 @@ use super::endpoint::{Endpoint, Endpoints};
 use super::submit;
 use crate::threads::shard_inbox::ShardInbox;
 use bytes::BytesMut;
-use hulse_client_core::{AuthData, ClientFrame};
+use hulse_pulsar_wire::client::{AuthData, ClientFrame};
 use hulse_pulsar_wire::frame::{
     DEFAULT_MAX_MESSAGE_SIZE, decode_frame, encode_command, encode_payload_header, max_frame_size,
     missing_bytes,
 };
 use hulse_replicator::{LinkId, NetworkEvent};
-use hulse_tls::Stream;
+use hulse_util::tls::Stream;
 use std::convert::Infallible;
 use std::error::Error;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! Creates a replicated topic on another cluster through its REST API.
 
 use super::endpoint::{Endpoint, Endpoints};
-use hulse_http::reqwest::header::CONTENT_TYPE;
-use hulse_http::reqwest::{Method, StatusCode, Url};
 use hulse_model::name::url_encode;
 use hulse_model::{TopicName, paths};
+use hulse_util::http::reqwest::header::CONTENT_TYPE;
+use hulse_util::http::reqwest::{Method, StatusCode, Url};
 use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(crate) async fn create(
         let Err(error) = send(&endpoint, &method, &format!("{url}{path}"), &body).await else {
             return Ok(true);
         };
-        failures.push(hulse_http::root_cause(&*error));
+        failures.push(hulse_util::http::root_cause(&*error));
     }
     Err(failures.join("; "))
 }
@@ -65,12 +65,12 @@ async fn send(
     body: &str,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let mut url = Url::parse(url)?;
-    let client = hulse_http::builder(&endpoint.connector.config())
+    let client = hulse_util::http::builder(&endpoint.connector.config())
         .timeout(REQUEST_TIMEOUT)
         .connect_timeout(CONNECT_TIMEOUT)
         .build()?;
     let headers = endpoint.credentials.http_headers().await?;
-    for _ in 0..=hulse_http::REDIRECTS_MAX {
+    for _ in 0..=hulse_util::http::REDIRECTS_MAX {
         let mut request = client.request(method.clone(), url.clone());
         for (name, value) in &headers {
             request = request.header(*name, value);
@@ -82,7 +82,7 @@ async fn send(
         if status.is_success() || status == StatusCode::CONFLICT {
             return Ok(());
         }
-        let Some(next) = hulse_http::redirect_of(&response)? else {
+        let Some(next) = hulse_util::http::redirect_of(&response)? else {
             let body = response.chunk().await?.unwrap_or_default();
             let body: Value = serde_json::from_slice(&body).unwrap_or_default();
             let reason = body["reason"].as_str().unwrap_or_default();

@@ -6,14 +6,14 @@ use crate::entry::{Changes, Entry, sequence_id_of};
 use crate::links::{Links, failure, refused};
 use crate::schemas::{SchemaVersions, from_wire, version_bytes};
 use bytes::Bytes;
-use hulse_client_core::{
-    Ack, ClientEvent, ClientRequest, InitialPosition, MessageId, Received, Subscribe,
-};
 use hulse_events::replication::EDGE_REMOTE;
 use hulse_events::{
     AddProducer, Publish, SchemaPurpose, SchemaRequest, SessionEvent, TopicCommand, schema_owner,
 };
 use hulse_model::{Position, TopicName};
+use hulse_pulsar_wire::client::{
+    Ack, ClientEvent, ClientRequest, InitialPosition, MessageId, Received, Subscribe,
+};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandGetSchema, CommandMessage, ServerError};
 use std::collections::VecDeque;

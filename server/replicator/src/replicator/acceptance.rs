@@ -4,7 +4,7 @@
 //! then drops the retry. It does not announce a topic's limits. So an entry that exceeds all
 //! confirmed ones in some respect is followed only by entries that the same limit would reject too.
 
-use hulse_client_core::EncodedEntry;
+use hulse_pulsar_wire::client::EncodedEntry;
 use hulse_pulsar_wire::peek::MetadataPeek;
 
 /// What a topic policy can limit: an entry's size, its delay and its lack of encryption.

@@ -243,7 +243,8 @@ fn a_ledger_survives_dying_bookies_and_is_repaired_by_auto_recovery() {
 #[ignore = "needs ZooKeeper, etcd and bookies"]
 fn tls_is_used_only_if_both_sides_verify_each_other() {
     let directory = tempfile::tempdir().unwrap();
-    let new_ca = |name| hulse_tls::test_certificates::TestCa::new(&directory.path().join(name));
+    let new_ca =
+        |name| hulse_util::tls::test_certificates::TestCa::new(&directory.path().join(name));
     let (ca, other) = (new_ca("ca"), new_ca("other"));
     let metadata = Metadata::start(MetadataKind::Etcd, 1).unwrap();
     metadata.initialize().unwrap();

@@ -18,7 +18,7 @@ async fn start(bytes: usize) -> (TcpStream, JoinHandle<Result<Bytes, String>>) {
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}", socket.local_addr().unwrap());
     let listener = socket.listen(1).unwrap();
-    let connector = Connector(hulse_tls::Connector::default().config());
+    let connector = Connector(hulse_util::tls::Connector::default().config());
     let client = connector
         .connect(&ClientOptions::new().with_allow_http(true))
         .unwrap();

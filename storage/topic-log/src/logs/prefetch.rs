@@ -16,7 +16,7 @@ impl TopicLogs {
         let logs = self.prefetch(ledgers.iter().filter_map(|ledger| self.writers.get(ledger)));
         for (log, ledger) in logs.iter().zip(ledgers) {
             log.machine.prefetch_for_reply(*ledger);
-            log.topic.prefetch();
+            hulse_collections::prefetch(log.topic.parts());
         }
         for log in &logs {
             // The topic will read the entry.

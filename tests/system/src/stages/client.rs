@@ -34,7 +34,8 @@ enum Part {
     Transactions,
     /// Many seeds of the model test run on both brokers.
     Model,
-    /// A project elsewhere depends on the last commit by git URL and runs the README's example.
+    /// A project elsewhere depends on the last commit by git URL and runs the README's example, and
+    /// `cargo publish --dry-run` passes.
     ExternalProject,
 }
 
@@ -121,6 +122,9 @@ pub fn run(
     if options.includes(Part::ExternalProject) {
         report.step("hulse-client: a project that depends on it by git", || {
             external_project::run(workspace)
+        });
+        report.step("hulse-client: cargo publish --dry-run", || {
+            xtask::check::client_dependencies::publish_dry_run(workspace)
         });
     }
     drop(broker);

@@ -1,7 +1,7 @@
 //! The certificates, keys and tokens of a secured broker and its clients, as files in one directory.
 
 use anyhow::{Context, Result, ensure};
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@ use super::{run_with_probe, sum};
 use crate::BenchError;
 use crate::broker::Broker;
 use crate::report::Report;
-use hulse_http::reqwest::{Client, RequestBuilder};
+use hulse_util::http::reqwest::{Client, RequestBuilder};
 use tokio::task::JoinSet;
 
 const TOPICS: u64 = 100_000;
@@ -97,7 +97,7 @@ impl IterationHistogram {
 }
 
 fn http_client() -> Result<Client, BenchError> {
-    let builder = hulse_http::builder(&crate::connect::settings().tls.config());
+    let builder = hulse_util::http::builder(&crate::connect::settings().tls.config());
     builder.build().map_err(|error| rejected(&error))
 }
 

@@ -5,8 +5,10 @@ use super::super::BenchError;
 use super::super::clients::ensure_no_failure;
 use super::{Bench, Context, MIB, PRODUCERS, SETTLE_TIME, millis};
 use bytes::Bytes;
-use hulse_client_core::{Ack, ClientEvent, ClientRequest, CreateProducer, OutMessage, Subscribe};
 use hulse_connection::Connection;
+use hulse_pulsar_wire::client::{
+    Ack, ClientEvent, ClientRequest, CreateProducer, OutMessage, Subscribe,
+};
 use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, timeout};

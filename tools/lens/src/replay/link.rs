@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{Frame, encode_command};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{BaseCommand, CommandLookupTopicResponse, CommandPong};
-use hulse_tls::Stream;
+use hulse_util::tls::Stream;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 //! The integration tests of this crate.
 
+mod client;
 mod golden_frames;
 mod mutations;
 mod required_fields;

@@ -138,7 +138,7 @@ pub fn schemas(api: &Api, command: &str, mut words: Words) -> Outcome {
     match command {
         "upload" => {
             let file = words.required::<String>("-f|--filename")?;
-            let text = hulse_text_file::read(file.as_ref());
+            let text = hulse_util::text_file::read(file.as_ref());
             let text = text.map_err(|error| format!("cannot read {file}: {error}"))?;
             silent(api.send_text(Method::POST, &path(words)?, Some(text)))
         }

@@ -6,7 +6,7 @@ use hulse_admin_compare::http::call_with_headers;
 use hulse_auth::test_issuer::{AUDIENCE, TestIssuer};
 use hulse_client::{Client, ClientBuilder, Credentials, ErrorKind, OAuth2, Tls};
 use hulse_test_servers::free_port;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use std::path::{Path, PathBuf};
 
 const PACKAGE: &str = "org.apache.pulsar.broker.authentication";

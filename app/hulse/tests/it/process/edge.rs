@@ -8,7 +8,7 @@ use crate::support::{Broker, failure, hulse, run, standalone, text};
 use hulse_admin_compare::http::call_with_headers;
 use hulse_client::schema::Utf8;
 use hulse_client::{Batching, Client};
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tempfile::TempDir;

@@ -8,7 +8,7 @@ use crate::support::{Broker, hulse, run, text};
 use hulse_admin_compare::http::call;
 use hulse_client::schema::{Json, Utf8};
 use hulse_client::{Batching, Client, Compression, Credentials, InitialPosition, Tls};
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tempfile::TempDir;

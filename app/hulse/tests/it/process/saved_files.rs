@@ -2,7 +2,7 @@
 
 use crate::support::{Broker, failure, hulse, run, run_with_input, text};
 use hulse_admin_compare::authorization::{SUPERUSER, settings, token};
-use hulse_text_file::saved_forms;
+use hulse_util::text_file::saved_forms;
 use serde_json::{Value, json};
 
 const RECORD: &str = "{\"type\": \"record\", \"name\": \"R\", \"doc\": \"ä\",\n\"fields\": [{\"name\": \"a\", \"type\": \"string\"}]}\n";

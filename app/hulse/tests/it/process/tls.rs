@@ -2,8 +2,8 @@
 
 use crate::process::recording::{record_with, stop};
 use crate::support::{Broker, failure, hulse, run, standalone, text};
-use hulse_tls::ServerSettings;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::ServerSettings;
+use hulse_util::tls::test_certificates::TestCa;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 

@@ -4,8 +4,8 @@ use super::State;
 use crate::consumer::Nack;
 use crate::driver::Reply;
 use crate::{Error, SubscriptionType};
-use hulse_client_core::{Ack, ClientRequest};
 use hulse_model::{ConsumerId, Instant, Position};
+use hulse_pulsar_wire::client::{Ack, ClientRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
 use std::time::Duration;

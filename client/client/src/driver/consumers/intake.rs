@@ -13,8 +13,8 @@ use super::dropped::{Dropped, Room};
 use super::kept::Kept;
 use crate::SubscriptionType;
 use crate::consumer::{DRAIN_TIMEOUT, Partition};
-use hulse_client_core::Received;
 use hulse_model::{Instant, Position};
+use hulse_pulsar_wire::client::Received;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 

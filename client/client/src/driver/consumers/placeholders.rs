@@ -7,8 +7,8 @@
 
 use super::State;
 use crate::SubscriptionType;
-use hulse_client_core::{ClientRequest, Subscribe};
 use hulse_model::ConsumerId;
+use hulse_pulsar_wire::client::{ClientRequest, Subscribe};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 

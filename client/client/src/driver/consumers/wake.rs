@@ -11,6 +11,8 @@
 use super::State;
 use crate::SubscriptionType;
 use hulse_model::{ConsumerId, Instant};
+use hulse_pulsar_wire::proto::CommandConsumerStats;
+use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -19,6 +21,9 @@ const INTERVAL: Duration = Duration::from_millis(150);
 
 /// The permits that a partition grants while it stays dry, and has beyond its window at most.
 const EXTRA_PERMITS: u32 = 8;
+
+/// Only Key_Shared rests often. The others first ask for their backlog, from this dry check on.
+const FIRST_BACKLOG_CHECK: u32 = 16;
 
 #[derive(Default)]
 pub(super) struct Wakes {
@@ -48,25 +53,49 @@ impl State {
         }
     }
 
+    fn wake(&mut self, id: ConsumerId) {
+        self.pool.with_consumer(self.now, id, |consumer, ctx, _| {
+            consumer.grant_extra_permits(ctx, 1, EXTRA_PERMITS);
+        });
+    }
+
+    fn wake_if_backlog(&mut self, id: ConsumerId) {
+        let consumer_id = Some(id);
+        let request = |request_id| {
+            Cmd::ConsumerStats(CommandConsumerStats {
+                consumer_id,
+                request_id,
+            })
+        };
+        self.call(consumer_id, request, move |state, response| {
+            if let Ok(Cmd::ConsumerStatsResponse(stats)) = response
+                && stats.msg_backlog() > stats.unacked_messages()
+            {
+                state.wake(id);
+            }
+        });
+    }
+
     pub(super) fn wake_stalled(&mut self) {
-        let (now, wakes) = (self.now, &mut self.consumers.wakes);
-        while let Some((_, id)) = wakes.checks.pop_front_if(|(at, _)| *at <= now.instant) {
-            let before = wakes.dry_checks.remove(&id).unwrap_or(0);
+        let now = self.now;
+        while let Some((_, id)) =
+            (self.consumers.wakes.checks).pop_front_if(|(at, _)| *at <= now.instant)
+        {
+            let before = self.consumers.wakes.dry_checks.remove(&id).unwrap_or(0);
             let Some(slot) = self.consumers.slots.get(&id) else {
                 continue;
             };
             let is_dry = slot.partition.queued_bytes() == 0 && slot.window().0 > 0;
             let count = if is_dry { before + 1 } else { 0 };
-            // The first check may come right after a FLOW, and only Key_Shared rests often.
-            let first = match slot.partition.options.subscription_type {
-                SubscriptionType::KeyShared => 2,
-                _ => 8,
-            };
-            if count >= first && count.is_power_of_two() {
-                self.pool.with_consumer(now, id, |consumer, ctx, _| {
-                    consumer.grant_extra_permits(ctx, 1, EXTRA_PERMITS);
-                });
+            let is_key_shared =
+                slot.partition.options.subscription_type == SubscriptionType::KeyShared;
+            // The first check may come right after a FLOW.
+            if is_key_shared && count > 1 && count.is_power_of_two() {
+                self.wake(id);
+            } else if count >= FIRST_BACKLOG_CHECK && count.is_power_of_two() {
+                self.wake_if_backlog(id);
             }
+            let wakes = &mut self.consumers.wakes;
             if count < 1 << EXTRA_PERMITS {
                 wakes.dry_checks.insert(id, count);
                 wakes.checks.push_back((now.instant.after(INTERVAL), id));

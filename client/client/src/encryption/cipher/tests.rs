@@ -70,7 +70,8 @@ fn a_pkcs1_private_key_decrypts() {
 
 #[test]
 fn keys_are_taken_however_they_were_saved() {
-    let [public, private] = [public(0), private(0)].map(|it| hulse_text_file::saved_forms(&it));
+    let [public, private] =
+        [public(0), private(0)].map(|it| hulse_util::text_file::saved_forms(&it));
     for ((name, public), (_, private)) in public.into_iter().zip(private) {
         let keys = Arc::new(Keys::new().public("a", public));
         let message = seal(&mut Encryptor::new(keys, vec!["a".into()]).unwrap());

@@ -1,6 +1,6 @@
 use super::{Cluster, send};
 use hulse_broker::BrokerSettings;
-use hulse_credentials::Secret;
+use hulse_util::credentials::Secret;
 
 /// `bob:secret`.
 const BOB: &str = "Authorization: Basic Ym9iOnNlY3JldA==\r\n";

@@ -9,7 +9,7 @@ use hulse_bookkeeper_wire::{
     DigestType, Digester, EncodedEntry, EntryHeader, MasterKey, Request, Response, Status,
     start_tls,
 };
-use hulse_tls::Connector;
+use hulse_util::tls::Connector;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -97,7 +97,7 @@ pub fn v3(operation: u8, key: [u8; 2], fields: &[u8]) -> Vec<u8> {
 
 pub struct Client<S>(S);
 
-impl Client<hulse_tls::Stream> {
+impl Client<hulse_util::tls::Stream> {
     pub async fn connect_tls(bookie: &TestBookie, connector: &Connector) -> Self {
         let mut plain = bookie.connect().await;
         plain.send_bytes(&start_tls::request()).await;

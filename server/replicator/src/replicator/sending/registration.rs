@@ -6,11 +6,11 @@ use crate::replicator::Replicator;
 use crate::replicator::schema_history::{Request, SchemaHistory};
 use crate::schemas::{from_wire, to_wire};
 use bytes::Bytes;
-use hulse_client_core::ClientError;
 use hulse_events::replication::EDGE_REMOTE;
 use hulse_events::{
     BrokerError, SchemaData, SchemaRequest, TopicCommand, VersionedSchema, schema_owner,
 };
+use hulse_pulsar_wire::client::ClientError;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandGetOrCreateSchema, ServerError};
 

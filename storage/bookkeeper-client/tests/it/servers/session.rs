@@ -110,7 +110,7 @@ impl Session {
     pub fn with_tls(
         metadata: &Metadata,
         settings: Settings,
-        tls: Option<&hulse_tls::ClientSettings>,
+        tls: Option<&hulse_util::tls::ClientSettings>,
     ) -> Session {
         let metadata = connect_metadata(metadata);
         let store = RUNTIME

@@ -3,7 +3,7 @@
 use crate::servers::support::{Process, api, bodies, refusal, settings, state};
 use hulse_jetstream::Settings;
 use hulse_test_servers::Nats;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use serde_json::{Value, json};
 
 type Change<'a> = &'a dyn Fn(&mut Settings);

@@ -3,8 +3,8 @@
 use crate::servers::support::{Client, block_on, put};
 use hulse_remote_metadata::{Options, TlsOptions, connect};
 use hulse_test_servers::{Metadata, MetadataKind};
-use hulse_tls::ClientSettings;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::ClientSettings;
+use hulse_util::tls::test_certificates::TestCa;
 use std::time::Duration;
 
 pub fn both_sides_verify_each_other(kind: MetadataKind) {

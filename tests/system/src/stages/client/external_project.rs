@@ -4,7 +4,7 @@
 use crate::support::broker::Broker;
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::free_port;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use std::fs;
 use std::process::Command;
 use xtask::run::{BUILD_TIMEOUT, cargo, run_checked};
@@ -13,7 +13,8 @@ use xtask::workspace::Workspace;
 /// What the README has in place of the repository's URL.
 const PLACEHOLDER: &str = "\"REPOSITORY_URL\"";
 
-const FEATURES: &str = "avro encryption oauth2 protobuf schemars tls tls-aws-lc-rs tls-ring zstd";
+const FEATURES: &str =
+    "avro encryption oauth2 opentelemetry protobuf schemars tls tls-aws-lc-rs tls-ring zstd";
 
 /// What an application with the feature `tls` adds to its manifest and to `main`.
 const OWN_PROVIDER: [&str; 2] = [

@@ -7,7 +7,7 @@ use crate::support::broker::Broker;
 use crate::support::eventually;
 use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{Metadata, MetadataKind, Server, free_port, pem_key_store};
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::test_certificates::TestCa;
 use std::process::Command;
 use xtask::run::run_captured;
 

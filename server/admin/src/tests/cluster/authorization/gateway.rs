@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::tests::websocket_client::Socket;
-use hulse_tls::Connector;
-use hulse_tls::test_certificates::TestCa;
+use hulse_util::tls::Connector;
+use hulse_util::tls::test_certificates::TestCa;
 
 async fn permit(brokers: &[Broker; 2], role: &str, actions: &str) {
     let path = format!("{NAMESPACE}/permissions");
