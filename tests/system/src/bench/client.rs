@@ -55,7 +55,7 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
 fn with_release(workspace: &Workspace, broker: &Endpoints, millis: u64, rounds: u32) -> Result<()> {
     let released = release::program(
         workspace,
-        release::FIRST_CLUSTER,
+        release::FIRST_TRANSACTIONS,
         "hulse-client-driver",
         !workspace.uses_test_build,
     )?;
@@ -63,7 +63,7 @@ fn with_release(workspace: &Workspace, broker: &Endpoints, millis: u64, rounds: 
         CommandLine(vec![released.into()]),
         programs::hulse_client(workspace)?,
     ];
-    let sides = [release::FIRST_CLUSTER, "hulse-client"];
+    let sides = [release::FIRST_TRANSACTIONS, "hulse-client"];
     runner::compare(&sides, |runner| {
         // One case at a time, so that its two sides run within seconds of each other.
         for case in CASES {
