@@ -16,7 +16,8 @@ pub(super) struct Unanswered {
     next_serial: u64,
     /// Whether a position was delivered after a later one, since `runs` was last empty.
     is_unsorted: bool,
-    has_forgotten: bool,
+    /// The serial of the last entry that had no room.
+    forgotten: Option<u64>,
     /// Whether the application has had a message that came again, or will.
     has_repeats: bool,
 }
@@ -148,8 +149,10 @@ impl Unanswered {
             }),
         }
         while self.runs.len() > RUNS_MAX {
-            self.runs.pop_front();
-            self.has_forgotten = true;
+            self.forgotten = self
+                .runs
+                .pop_front()
+                .map(|it| it.serial + u64::from(it.count) - 1);
         }
         serial
     }
@@ -242,7 +245,9 @@ impl Unanswered {
             }
             self.runs.pop_front().into_iter().for_each(&mut taken);
         }
-        !std::mem::take(&mut self.has_forgotten)
+        let is_complete = self.forgotten.is_none();
+        self.forgotten.take_if(|last| *last <= serial);
+        is_complete
     }
 
     /// The first position that was delivered out of order and is before this one.
@@ -253,9 +258,9 @@ impl Unanswered {
 
     /// Forgets the entries, because the broker delivers them again.
     pub fn restart(&mut self) {
-        self.has_repeats |= !self.runs.is_empty();
+        self.has_repeats |= !self.runs.is_empty() || self.forgotten.is_some();
         self.runs.clear();
-        self.has_forgotten = false;
+        self.forgotten = None;
     }
 
     pub fn take_repeats(&mut self) -> bool {

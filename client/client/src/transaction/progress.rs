@@ -159,7 +159,9 @@ impl Progress {
     /// The error for a commit that is known not to happen.
     pub(super) fn certain_abort(&self) -> Option<Error> {
         let state = lock(&self.state);
-        let may_be_committed = state.has_sent_commit || state.has_timed_out && state.is_id_known;
+        let has_other_handles = state.is_id_known || self.deadline.is_none();
+        let has_failed = state.failure.is_some() && !state.has_timed_out;
+        let may_be_committed = state.has_sent_commit || has_other_handles && !has_failed;
         let is_certain = matches!(self.outcome.get(), Some(Ok(TxnAction::Abort)))
             || state.ending == Some(TxnAction::Abort) && !may_be_committed;
         let error = || {

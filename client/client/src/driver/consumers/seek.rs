@@ -104,6 +104,7 @@ impl State {
             return;
         };
         slot.partition.restart();
+        slot.partition.forget_repeats();
         slot.partition.set_ended(false);
         slot.has_unconfirmed_acks = false;
         slot.partition.has_lost_acks.store(false, Relaxed);
