@@ -105,7 +105,9 @@ pub(crate) fn respond(
             response.broker_service_url = address.url.clone();
             response.broker_service_url_tls = address.url_tls.clone();
             // In a cluster, the address that the client first connected to may be another broker's.
-            let is_proxied = address.is_proxied() && !session.settings.is_clustered;
+            // A client that is to use another listener must connect to it.
+            let is_main = address == session.settings.listeners.main;
+            let is_proxied = is_main && address.is_proxied() && !session.settings.is_clustered;
             response.proxy_through_service_url = Some(is_proxied);
         }
         Err(error) => {

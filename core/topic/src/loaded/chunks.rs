@@ -51,6 +51,8 @@ impl LoadedTopic {
             for client_key in self.publisher.producer_keys() {
                 self.release_publishes(client_key, ctx);
             }
+            // A chunk may be the first message of a transaction, and no further input may come.
+            self.drive_transactions(ctx);
         }
         if let Some((index, ranges)) = self.ledgers.chunks_mut() {
             if self.subscriptions.is_terminated() {

@@ -100,6 +100,18 @@ fn a_lookup_names_the_address_of_the_listener_asked_for_or_of_the_port() {
     assert!(rejected.contains("the broker do not have beside listener"));
 }
 
+#[test]
+fn a_client_is_sent_to_a_listener_on_loopback() {
+    let folder = tempfile::tempdir().unwrap();
+    let listeners = "advertisedListeners=a:pulsar://127.0.0.1:1,b:pulsar://127.0.0.1:2";
+    let broker = Broker::start(folder.path(), &[listeners]);
+    assert!(lookup(&broker.binary, "").ends_with("proxy_through_service_url=true"));
+    assert_eq!(
+        lookup(&broker.binary, " advertised_listener_name=\"b\""),
+        connect_to(r#"brokerServiceUrl="pulsar://127.0.0.1:2""#)
+    );
+}
+
 /// As in Pulsar, `0.0.0.0` binds all local addresses, including IPv6 if available.
 #[test]
 fn every_address_of_the_machine_is_served() {
