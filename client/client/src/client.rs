@@ -5,7 +5,7 @@ use crate::driver::{self, DriverHandle};
 use crate::failover::Selector;
 use crate::gateway;
 
-use crate::transaction::Coordinators;
+use crate::transaction::{Coordinators, Transactions};
 use crate::util::random;
 use crate::{
     ClientStats, Cluster, ConsumerBuilder, Credentials, Error, Failover, ProducerBuilder,
@@ -26,8 +26,9 @@ pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// A connection to a Pulsar cluster. Clones share one connection per broker.
 ///
 /// The client reconnects by itself, and its producers and consumers follow a topic that has migrated to
-/// another cluster, with the same credentials; see [`Failover`] for what that means. It runs on the tokio runtime that it was created on, until it
-/// is closed or until it and all its producers and consumers are dropped.
+/// another cluster, with the same credentials; see [`Failover`] for what that means. It runs on the tokio
+/// runtime that it was created on, until it is closed or until it and all its producers and consumers are
+/// dropped.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>);
 
@@ -38,6 +39,7 @@ struct Shared {
     discovery_interval: Duration,
     last_id: AtomicU64,
     coordinators: Coordinators,
+    transactions: Transactions,
     selector: Arc<Selector>,
     closing: Closing,
     has_spans: bool,
@@ -117,8 +119,8 @@ impl Client {
         TableViewBuilder::new(self.clone(), topic.into())
     }
 
-    /// Opens a transaction, which the broker aborts unless it ends within `timeout`. If the call is
-    /// dropped, an empty transaction may stay open for that long.
+    /// Opens a transaction, which the broker aborts unless it ends within `timeout`, from 1 ms to 365
+    /// days. If the call is dropped, an empty transaction may stay open for that long.
     pub async fn transaction(&self, timeout: Duration) -> Result<Transaction> {
         Transaction::open(self.clone(), timeout).await
     }
@@ -163,16 +165,16 @@ impl Client {
         self.driver().stats()
     }
 
-    /// Closes all producers and consumers as their own `close` does, waits for the transactions that are
-    /// ending, and closes the connections. Call it before the runtime ends, or queued messages and
-    /// acknowledgements are not sent.
+    /// Closes all producers and consumers as their own `close` does, aborts the open
+    /// [transactions](Transaction), waits for all that are ending, and closes the connections. Call it
+    /// before the runtime ends, or queued messages and acknowledgements are not sent.
     ///
     /// Without a broker it gives up after about the operation timeout, or a longer send timeout. It
-    /// logs what has failed, and a later
-    /// `close` of that producer or consumer returns it.
+    /// logs what has failed, and the first later `close` of that producer or consumer returns it.
     pub async fn close(&self) {
         let client = self.clone();
         let closing = self.0.runtime.spawn(async move {
+            client.0.transactions.abort_open(&client);
             client.0.is_closing.send_replace(true);
             client.0.is_closing.closed().await;
             let driver = client.driver();
@@ -189,6 +191,10 @@ impl Client {
 
     pub(crate) fn coordinators(&self) -> &Coordinators {
         &self.0.coordinators
+    }
+
+    pub(crate) fn transactions(&self) -> &Transactions {
+        &self.0.transactions
     }
 
     pub(crate) fn closing(&self) -> &Closing {
@@ -339,10 +345,8 @@ impl ClientBuilder {
                 original: self.gateway.as_ref().and_then(|it| it.0.clone()),
                 ..ClientSettings::default()
             },
-
             dialer: self.dialer,
             is_gateway: self.gateway.is_some(),
-
             reconnect_timeout: self.reconnect_timeout,
             prefer_service_url: self.prefer_service_url,
         };
@@ -355,6 +359,7 @@ impl ClientBuilder {
             discovery_interval: self.discovery_interval,
             last_id: AtomicU64::new(0),
             coordinators: Coordinators::new(is_tls, self.prefer_service_url, self.listener_name),
+            transactions: Transactions::default(),
             selector,
             closing: Closing::default(),
             has_spans: self.has_spans,

@@ -23,6 +23,7 @@ pub(crate) use transport::Connector;
 pub(crate) use watches::TopicWatch;
 
 use crate::gateway::Dialer;
+use crate::message_id::Origin;
 use crate::producer::PendingSend;
 use crate::stats::Counter;
 use crate::util::unix_millis;
@@ -97,6 +98,8 @@ pub(crate) struct DriverHandle {
     end: Arc<OnceLock<Error>>,
     reconnects: watch::Receiver<()>,
     status: Arc<Status>,
+    /// Unique in the process.
+    id: u32,
 }
 
 /// What the driver tells without being asked.
@@ -147,6 +150,13 @@ impl DriverHandle {
         self.status.cluster.load(SeqCst)
     }
 
+    pub fn origin(&self, cluster: ClusterId) -> Origin {
+        Origin {
+            client: self.id,
+            cluster,
+        }
+    }
+
     pub fn stats(&self) -> ClientStats {
         ClientStats {
             connections: self.status.connections.get() * u64::from(!self.has_stopped()),
@@ -186,7 +196,7 @@ pub(crate) fn start(
     let (connected, result) = Reply::new();
     let pool = Pool::new(settings.protocol.clone(), settings.prefer_service_url);
     let mut driver = Driver {
-        state: State::new(pool, handle.end.clone()),
+        state: State::new(pool, &handle),
         settings,
         commands,
         received: Vec::new(),
@@ -211,6 +221,7 @@ pub(crate) fn channel() -> (
     mpsc::UnboundedReceiver<Command>,
     watch::Sender<()>,
 ) {
+    static NEXT_ID: AtomicU32 = AtomicU32::new(0);
     let (commands, receiver) = mpsc::unbounded_channel();
     let (reconnected, reconnects) = watch::channel(());
     let handle = DriverHandle {
@@ -218,6 +229,7 @@ pub(crate) fn channel() -> (
         end: Arc::default(),
         reconnects,
         status: Arc::default(),
+        id: NEXT_ID.fetch_add(1, SeqCst),
     };
     (handle, receiver, reconnected)
 }

@@ -26,8 +26,12 @@ const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// | Messages without a receipt | Are sent again, so both clusters may have them |
 /// | Received messages | Are [revoked](crate::ErrorKind::Revoked), and queued acks are dropped |
 /// | A subscription | Continues where that cluster has it, or is created at the oldest message. [Replicate its state](crate::ConsumerBuilder::replicate_subscription_state) to have fewer duplicates. |
-/// | A reader, a table view | Start again at the oldest message |
-/// | An open transaction | Cannot go on, and times out where it is |
+/// | A reader, a table view | Start again at the oldest message. Unless the topic has migrated, a view that has caught up removes the keys that it has not found again. |
+/// | An id from before | Is an error in a seek or an ack. A reader that is to start there starts at the oldest message. An id that was serialized does not tell its cluster. |
+/// | An open transaction | Cannot go on, and times out where it is. New ones are opened in the client's cluster, so call [`switch_cluster`](crate::Client::switch_cluster) after a migration. |
+///
+/// The topics need the same partitions in all clusters. A producer or consumer that the other cluster
+/// refuses logs that and keeps trying, until it is accepted or moves on.
 ///
 /// ```no_run
 /// # async fn example() -> hulse_client::Result<()> {

@@ -32,8 +32,15 @@ pub(crate) struct Context {
     pub batch_size: u32,
     /// The first chunk of the messages that began before this one and end after it.
     pub resume_at: Option<EntryPosition>,
-    /// Where it was received. It is not serialized.
-    pub cluster: Option<ClusterId>,
+    /// It is not serialized.
+    pub origin: Option<Origin>,
+}
+
+/// Where an id comes from. Each client numbers the clusters for itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub client: u32,
+    pub cluster: ClusterId,
 }
 
 /// Follows the fields of `MessageIdData`. Other clients skip it.
@@ -97,6 +104,12 @@ impl MessageId {
         self.batch_index
     }
 
+    /// Whether it is known to be from another cluster than this one.
+    pub(crate) fn is_foreign(&self, here: Origin) -> bool {
+        (self.context.origin)
+            .is_some_and(|it| it.client == here.client && it.cluster != here.cluster)
+    }
+
     /// Serializes the id in the format of the Java client's `MessageId.toByteArray`.
     pub fn to_bytes(&self) -> Vec<u8> {
         let partition = self.partition.map(u32::cast_signed);
@@ -134,7 +147,7 @@ impl MessageId {
             context: Context {
                 batch_size: data.batch_size().try_into().unwrap_or(0),
                 resume_at: extension.resume_at.as_ref().map(from_wire),
-                cluster: None,
+                origin: None,
             },
         })
     }

@@ -111,7 +111,8 @@ impl<S> Producer<S> {
 
     /// Flushes, and closes the producer with all its clones. Without a
     /// [send timeout](ProducerBuilder::send_timeout) it waits for the operation timeout. If the call is
-    /// dropped or times out, it goes on in the background.
+    /// dropped or times out, it goes on in the background. The first call returns the first failure since
+    /// the last flush, also if a receipt has reported it.
     pub async fn close(&self) -> Result<()> {
         self.handle.close().await
     }

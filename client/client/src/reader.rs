@@ -9,7 +9,9 @@ use crate::{
     OnUnreadable, Position, Result,
 };
 use futures_util::{Stream, StreamExt};
+use hulse_model::ConsumerId;
 use hulse_pulsar_wire::client::ClusterId;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -134,6 +136,15 @@ impl<S> Reader<S> {
     /// Closes the reader with all its clones.
     pub async fn close(&self) -> Result<()> {
         self.0.close().await
+    }
+
+    /// For each partition that has switched clusters, the first generation since.
+    pub(crate) fn switches(&self) -> BTreeMap<ConsumerId, u64> {
+        let partitions = self.0.subscription().partitions().into_iter();
+        partitions
+            .map(|it| (it.id, it.switched_at()))
+            .filter(|it| it.1 > 0)
+            .collect()
     }
 
     pub(crate) async fn ends(&self) -> Result<Ends> {

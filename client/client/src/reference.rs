@@ -32,6 +32,9 @@
 /// - A consumer is not told when another handle ends its transaction. After a cumulative ack, also
 ///   call `commit` or `abort` on the first handle before acknowledging more. Otherwise the aborted
 ///   messages come out of order, and on Apache Pulsar a plain cumulative ack covers them.
+/// - Once all messages of a batch are in open transactions, Apache Pulsar accepts further acks of them. A
+///   consumer notices that among its own acks, but two consumers that both got such a message, as after a
+///   reconnect, can both commit it. Unbatched messages are not affected.
 /// - On Apache Pulsar, a consumer that has not yet acknowledged in a transaction acknowledges, with
 ///   its own part of a batch, what the transactions of other consumers hold of it.
 ///

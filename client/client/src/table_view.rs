@@ -5,7 +5,8 @@ use crate::schema::{Raw, Schema};
 use crate::util::call_hook;
 use crate::{Client, Error, KeyReader, Message, Position, Reader, ReaderBuilder, Result};
 use bytes::Bytes;
-use std::collections::HashMap;
+use hulse_model::ConsumerId;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use tokio::sync::{mpsc, watch};
 
@@ -39,8 +40,14 @@ enum Request<S: Schema> {
 
 type Listener<S> = Box<dyn FnMut(&str, Result<Option<<S as Schema>::Value>>) + Send>;
 
-/// A value that does not decode is kept as its error.
-type Table<S> = HashMap<String, Result<<S as Schema>::Value>>;
+type Table<S> = HashMap<String, Row<S>>;
+
+struct Row<S: Schema> {
+    /// One that does not decode is kept as its error.
+    value: Result<S::Value>,
+    /// The partition and its generation.
+    source: (ConsumerId, u64),
+}
 
 /// The options of a [`TableView`].
 #[derive(Debug)]
@@ -73,15 +80,16 @@ impl<S: Schema> TableViewBuilder<S> {
         let reader = self.1.open().await?;
         let (sender, table) = watch::channel(Ok(HashMap::new()));
         let (requests, receiver) = mpsc::unbounded_channel();
+        let reconnects = self.0.driver().reconnects();
         self.0.spawn(async move {
             let follower = Follower {
                 reader,
                 table: &sender,
-                listeners: Vec::new(),
+                listeners: Vec::new(), switches: BTreeMap::new(),
             };
             tokio::select! {
                 () = sender.closed() => {}
-                error = follower.run(receiver) => sender.send_modify(|table| *table = Err(error)),
+                error = follower.run(receiver, reconnects) => sender.send_modify(|table| *table = Err(error)),
             }
         });
         let mut view = TableView { table, requests };
@@ -94,12 +102,12 @@ impl<S: Schema> TableViewBuilder<S> {
 impl<S: Schema<Value: Clone>> TableView<S> {
     /// The value of a key. It is an error if that value does not decode.
     pub fn get(&self, key: &str) -> Result<Option<S::Value>> {
-        self.read(|table| table.get(key).cloned().transpose())
+        self.read(|table| table.get(key).map(|it| it.value.clone()).transpose())
     }
 
     /// A copy of all keys and values. It is an error if any value does not decode.
     pub fn snapshot(&self) -> Result<HashMap<String, S::Value>> {
-        let copy = |(key, value): (&String, &Result<S::Value>)| Ok((key.clone(), value.clone()?));
+        let copy = |(key, row): (&String, &Row<S>)| Ok((key.clone(), row.value.clone()?));
         self.read(|table| table.iter().map(copy).collect())
     }
 
@@ -150,14 +158,21 @@ struct Follower<'a, S: Schema> {
     reader: Reader<S>,
     table: &'a watch::Sender<Result<Table<S>>>,
     listeners: Vec<Listener<S>>,
+    /// Those whose outdated keys are removed.
+    switches: BTreeMap<ConsumerId, u64>,
 }
 
 impl<S: Schema<Value: Clone>> Follower<'_, S> {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request<S>>) -> Error {
+    async fn run(
+        mut self,
+        mut requests: mpsc::UnboundedReceiver<Request<S>>,
+        mut reconnects: watch::Receiver<()>,
+    ) -> Error {
         loop {
             let result = tokio::select! {
                 biased;
                 Some(request) = requests.recv() => self.serve(request).await,
+                Ok(()) = reconnects.changed() => self.follow_switches().await,
                 message = self.reader.receive() => message.map(|it| self.apply(&it)),
             };
             if let Err(error) = result {
@@ -169,8 +184,8 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
     async fn serve(&mut self, request: Request<S>) -> Result<()> {
         match request {
             Request::Listen(mut listener) => {
-                for (key, value) in self.table.borrow().iter().flatten() {
-                    call_hook(|| listener(key, value.clone().map(Some)));
+                for (key, row) in self.table.borrow().iter().flatten() {
+                    call_hook(|| listener(key, row.value.clone().map(Some)));
                 }
                 self.listeners.push(listener);
             }
@@ -184,27 +199,59 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
         Ok(())
     }
 
+    async fn follow_switches(&mut self) -> Result<()> {
+        if self.switches != self.reader.switches() {
+            let (reply, _) = Reply::new();
+            self.serve(Request::Refresh(reply)).await?;
+        }
+        Ok(())
+    }
+
+    /// Afterwards, a key that is still from before a switch of clusters is not in the topic.
     async fn refresh(&mut self) -> Result<()> {
+        let switches = self.reader.switches();
         let mut ends = self.reader.ends().await?;
         while let Some(message) = self.reader.receive_until(&mut ends).await? {
             self.apply(&message);
+        }
+        if switches != self.switches {
+            let is_outdated =
+                |(id, generation)| switches.get(&id).is_some_and(|it| generation < *it);
+            let outdated: Vec<String> = (self.table.borrow().iter().flatten())
+                .filter(|(_, row)| is_outdated(row.source))
+                .map(|(key, _)| key.clone())
+                .collect();
+            outdated.iter().for_each(|key| self.set(key, None));
+            self.switches = switches;
         }
         Ok(())
     }
 
     fn apply(&mut self, message: &Message<S>) {
         let Some(key) = message.key() else { return };
-        // A value that shared its batch would keep all of it in memory.
-        let value = (!message.is_tombstone())
-            .then(|| message.decode(&Bytes::copy_from_slice(message.payload())));
-        let copy = (!self.listeners.is_empty()).then(|| value.clone().transpose());
-        self.table.send_modify(|table| match (table, value) {
-            (Ok(table), Some(value)) => drop(table.insert(key.to_owned(), value)),
-            (Ok(table), None) => drop(table.remove(key)),
-            (Err(_), _) => {}
+        let row = (!message.is_tombstone()).then(|| Row {
+            // A value that shared its batch would keep all of it in memory.
+            value: message.decode(&Bytes::copy_from_slice(message.payload())),
+            source: message.envelope.delivery.source(),
         });
-        for (listener, value) in self.listeners.iter_mut().zip(copy.iter().cycle()) {
-            call_hook(|| listener(key, value.clone()));
+        self.set(key, row);
+    }
+
+    fn set(&mut self, key: &str, row: Option<Row<S>>) {
+        let copy = || row.as_ref().map(|it| it.value.clone()).transpose();
+        let copy = (!self.listeners.is_empty()).then(copy);
+        let has_changed = self.table.send_if_modified(|table| match (table, row) {
+            (Ok(table), Some(row)) => {
+                table.insert(key.to_owned(), row);
+                true
+            }
+            (Ok(table), None) => table.remove(key).is_some(),
+            (Err(_), _) => false,
+        });
+        if let Some(value) = copy.filter(|_| has_changed) {
+            for listener in &mut self.listeners {
+                call_hook(|| listener(key, value.clone()));
+            }
         }
     }
 }

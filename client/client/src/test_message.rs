@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Builds a [`Message`] without a broker or a runtime, to test the code that handles one. An ack of it
-/// has no effect.
+/// has no effect, and in a transaction it fails.
 ///
 /// ```
 /// use hulse_client::TestMessage;

@@ -10,6 +10,7 @@ mod requests;
 pub use id::TransactionId;
 
 pub(crate) use coordinators::Coordinators;
+pub(crate) use ending::Transactions;
 pub(crate) use progress::{Operation, Progress};
 pub(crate) use requests::check;
 
@@ -21,7 +22,6 @@ use hulse_model::{Domain, TopicName};
 use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::TxnAction;
 use hulse_pulsar_wire::proto::command_ack::AckType;
-
 use requests::{Participant, Request};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +40,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Clones share it. While it is open, its partitions deliver nothing after its first message. Each
 /// method returns within the [operation timeout](crate::ClientBuilder::operation_timeout).
 ///
-/// Dropping the last clone aborts it, unless it is handed over: the application has taken its
+/// Dropping the last clone or closing the client aborts it, unless it is handed over: the application has taken its
 /// [`id`](Transaction::id), and has [flushed](Transaction::flush) its sends and acks. A
 /// [resumed](Client::resume_transaction) one is aborted only if a send or an ack has failed.
 ///
@@ -97,6 +97,7 @@ impl Transaction {
         deadline: Option<Instant>,
     ) -> Transaction {
         let progress = Progress::new(id, cluster, deadline);
+        client.transactions().add(&progress);
         Transaction(Arc::new(Shared {
             ending: Ending { client, progress },
             turn: random() as usize,
@@ -126,6 +127,7 @@ impl Transaction {
     /// | --- | --- |
     /// | [`Aborted`](ErrorKind::Aborted) | Nothing takes effect |
     /// | [Retryable](Error::is_retryable) | Unknown so far; call it again to wait for it |
+    /// | [`Closed`](ErrorKind::Closed) | Unknown. The client has closed before it learnt it. |
     /// | [`NotFound`](ErrorKind::NotFound) | Unknown. It timed out, was aborted, is another role's, is in a cluster that the client has left, or is forgotten. Apache Pulsar forgets a commit at once, even if its response was lost. |
     pub async fn commit(&self) -> Result<()> {
         let progress = &self.0.ending.progress;
@@ -160,7 +162,14 @@ impl Transaction {
                 () = client.driver().stopped() => Err(Error::closed("client")),
             }
         };
-        client.in_time("end the transaction", ended).await
+        let result = client.in_time("end the transaction", ended).await;
+        result.map_err(|error| match progress.operations() {
+            count @ 1.. if error.kind() == ErrorKind::Timeout => {
+                let text = format!("the transaction waits for {count} of its sends and acks");
+                Error::new(ErrorKind::Timeout, text)
+            }
+            _ => error,
+        })
     }
 
     /// Selects the partition of its messages without a key, so that few partitions take part.

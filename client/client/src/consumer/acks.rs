@@ -4,13 +4,14 @@ use super::unanswered::{Run, Unanswered};
 use crate::transaction::Progress;
 use hulse_model::Position;
 use hulse_pulsar_wire::client::MessageId as AckId;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 #[derive(Default)]
 pub(super) struct Acks {
     individual: Vec<AckId>,
     cumulative: Option<AckId>,
-    /// These two are empty unless the subscription is ordered.
+    /// Empty unless the subscription is ordered.
     pub unanswered: Unanswered,
     holders: Vec<Holder>,
 }
@@ -21,6 +22,7 @@ pub(super) struct Holder {
     first: Position,
     /// Whether it has used the broker's cumulative ack, after which Apache Pulsar commits no other.
     pub is_cumulative: bool,
+    claimed: BTreeSet<AckId>,
 }
 
 impl Acks {
@@ -69,10 +71,20 @@ impl Acks {
             transaction,
             first: position,
             is_cumulative: false,
+            claimed: BTreeSet::new(),
         }));
         let holder = &mut self.holders[at];
         holder.first = holder.first.min(position);
         holder
+    }
+
+    /// Returns false if an open transaction has acknowledged this message already. Apache Pulsar does not
+    /// notice that once all messages of the batch are in transactions.
+    pub fn claim(&mut self, transaction: &Arc<Progress>, id: AckId) -> bool {
+        let holders = self.holders.iter().filter(|it| it.claimed.contains(&id));
+        let is_taken = (holders.filter_map(|it| it.transaction.upgrade()))
+            .any(|it| it.cluster() == transaction.cluster() && it.keeps_acks());
+        !is_taken && self.hold(transaction, id.position).claimed.insert(id)
     }
 
     pub fn holders(&self) -> Vec<Arc<Progress>> {

@@ -86,6 +86,11 @@ impl Delivery {
         delivery.share()
     }
 
+    /// Its partition, and the generation in that.
+    pub fn source(&self) -> (hulse_model::ConsumerId, u64) {
+        (self.partition.id, self.generation)
+    }
+
     pub(super) fn share(self) -> Arc<Delivery> {
         self.partition.deliveries.fetch_add(1, Relaxed);
         Arc::new(self)
@@ -110,7 +115,7 @@ impl Delivery {
             context: Context {
                 batch_size: batch.map_or(0, |(_, size)| size),
                 resume_at: self.resume_at,
-                cluster: Some(self.cluster),
+                origin: Some(self.partition.driver().origin(self.cluster)),
             },
             partition: self.partition.name.partition(),
             first_chunk: self.chunks.first().copied(),

@@ -56,6 +56,7 @@ pub(crate) struct Partition {
     driver: DriverHandle,
     is_open: AtomicBool,
     generation: AtomicU64,
+    switched_at: AtomicU64,
     held_permits: AtomicU64,
     held_bytes: AtomicU64,
     /// Arrivals since the planner last looked. Kept only with staging.
@@ -111,6 +112,7 @@ impl Partition {
             driver,
             is_open: AtomicBool::new(false),
             generation: AtomicU64::new(0),
+            switched_at: AtomicU64::new(0),
             held_permits: AtomicU64::new(0),
             held_bytes: AtomicU64::new(0),
             arrivals: Mutex::default(),
@@ -138,6 +140,25 @@ impl Partition {
 
     pub fn cluster(&self) -> ClusterId {
         self.cluster.load(SeqCst).saturating_sub(1)
+    }
+
+    pub fn driver(&self) -> &DriverHandle {
+        &self.driver
+    }
+
+    /// Whether its client has got this id from another cluster.
+    pub fn is_foreign(&self, id: MessageId) -> bool {
+        id.is_foreign(self.driver.origin(self.cluster()))
+    }
+
+    /// Notes that its topic is now another one of the same name, which is not so after a migration.
+    pub fn note_switch(&self) {
+        self.switched_at.store(self.generation(), SeqCst);
+    }
+
+    /// The first generation since `note_switch`.
+    pub fn switched_at(&self) -> u64 {
+        self.switched_at.load(SeqCst)
     }
 
     /// Forgets all positions if its consumer was in another cluster.

@@ -45,7 +45,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    pub(super) fn partitions(&self) -> Vec<Arc<Partition>> {
+    pub fn partitions(&self) -> Vec<Arc<Partition>> {
         lock(&self.partitions).values().cloned().collect()
     }
 
@@ -116,8 +116,13 @@ impl Subscription {
     pub(super) async fn start(&self, partition: &Arc<Partition>, start: Position) -> Result<()> {
         let Some(planner) = &self.planner else {
             (partition.window_limit).store(self.options.prefetch_messages, Relaxed);
-            *lock(&partition.skip) = seek_target(start).skip();
             let cluster = self.client.driver().cluster();
+            let here = self.client.driver().origin(cluster);
+            let start = match start {
+                Position::At(id) | Position::After(id) if id.is_foreign(here) => Position::Earliest,
+                _ => start,
+            };
+            *lock(&partition.skip) = seek_target(start).skip();
             (self.open(partition, self.subscribe_command(partition, start))).await?;
             return match start {
                 Position::Time(_) => self.seek_partition(partition, start).await,
@@ -173,11 +178,7 @@ impl Subscription {
         let unknown = || Error::invalid(format!("the consumer does not receive {id} from {name}"));
         let partition = partition.ok_or_else(unknown)?;
         let generation = partition.generation();
-        if id
-            .context
-            .cluster
-            .is_some_and(|it| it != partition.cluster())
-        {
+        if partition.is_foreign(id) {
             return Err(partition.revoked());
         }
         let batch = id.batch_index.map(|index| (index, id.context.batch_size));
@@ -277,7 +278,16 @@ impl Subscription {
 
     async fn seek_partition(&self, partition: &Partition, position: Position) -> Result<()> {
         let (id, target, driver) = (partition.id, seek_target(position), self.client.driver());
-        let seek = || driver.ask(move |state, reply| state.seek(id, target, reply));
+        let seek = || async {
+            if let Position::At(id) | Position::After(id) = position
+                && partition.is_foreign(id)
+            {
+                return Err(Error::invalid(format!(
+                    "the id {id} is from another cluster"
+                )));
+            }
+            (driver.ask(move |state, reply| state.seek(id, target, reply))).await
+        };
         self.client.retry(seek).await?;
         self.fix_reader_start(partition, position).await
     }

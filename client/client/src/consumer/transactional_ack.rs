@@ -108,6 +108,9 @@ impl Sender<'_> {
             let text = "a cumulative ack needs an Exclusive or Failover subscription";
             return Err(Error::invalid(text));
         }
+        if partition.driver().has_stopped() {
+            return Err(partition.revoked());
+        }
         let subscription = Some(partition.options.subscription.clone());
         (self.transaction.add(partition.name.clone(), subscription)).await?;
         if kind == AckType::Cumulative {
@@ -117,6 +120,12 @@ impl Sender<'_> {
             message.leave_unanswered();
             let first = delivery.entries().min().unwrap_or(delivery.position);
             partition.with_acks(|acks| _ = acks.hold(self.operation.progress(), first));
+        }
+        if message.batch.is_some()
+            && !partition.is_on_hulse.load(Relaxed)
+            && !partition.with_acks(|acks| acks.claim(self.operation.progress(), message.ack_id()))
+        {
+            return Err(self.acknowledged_already());
         }
         let chunks = delivery.chunks.iter();
         let chunks = chunks.map(|&position| PendingAck {
@@ -176,18 +185,30 @@ impl Sender<'_> {
                 Err(Error::new(ErrorKind::NotAllowed, text))
             }
             Some(_) => (self.send(AckType::Cumulative, vec![self.own(AckType::Cumulative)])).await,
-            None if runs.is_empty() => {
-                let text = format!("the message {} is acknowledged already", message.id());
-                Err(Error::new(ErrorKind::Conflict, text))
-            }
-            None => self.send_all(runs).await,
+            None if runs.is_empty() => Err(self.acknowledged_already()),
+            None => self.send_all(runs, is_hulse).await,
         }
     }
 
-    async fn send_all(&self, runs: Vec<Run>) -> Result<()> {
+    fn acknowledged_already(&self) -> Error {
+        let text = format!("the message {} is acknowledged already", self.message.id());
+        Error::new(ErrorKind::Conflict, text)
+    }
+
+    async fn send_all(&self, runs: Vec<Run>, is_hulse: bool) -> Result<()> {
         let mut entries = Vec::new();
         for run in &runs {
             for entry in run.pending_acks() {
+                // Apache Pulsar compares only acks of parts of a batch with those of other consumers.
+                if let Some((rest, size @ 2..)) = &entry.batch
+                    && !is_hulse
+                    && entries.is_empty()
+                    && rest.is_empty()
+                {
+                    let parts = [0..1, 1..*size];
+                    entries.extend(parts.map(|it| PendingAck::of_batch(entry.position, *size, it)));
+                    continue;
+                }
                 if entries.len() == ENTRIES_MAX {
                     self.send(AckType::Individual, std::mem::take(&mut entries))
                         .await?;
@@ -227,7 +248,7 @@ impl Sender<'_> {
         let attempt = || async {
             self.operation.check()?;
             let (partition, ack) = (delivery.partition.clone(), ack.clone());
-            let driver = self.client.driver();
+            let driver = delivery.partition.driver();
             (driver.ask(move |state, reply| state.ack_in_transaction(&partition, ack, reply))).await
         };
         self.client.retry(attempt).await?

@@ -203,7 +203,12 @@ impl State {
             return;
         };
         slot.lose_unconfirmed_acks();
-        (slot.partition).set_cluster(self.pool.cluster_of(Handle::Consumer(id)));
+        let cluster = self.pool.cluster_of(Handle::Consumer(id));
+        let is_switch = cluster != slot.partition.cluster() && cluster == self.pool.cluster();
+        slot.partition.set_cluster(cluster);
+        if is_switch {
+            slot.partition.note_switch();
+        }
         (slot.skip, slot.credit) = (None, None);
         slot.intake.reset();
     }

@@ -2,6 +2,7 @@
 
 use super::{Reply, State};
 use crate::client::BACKOFF_MAX;
+use crate::message_id::Origin;
 use crate::producer::{PendingSend, Registration, Reservation};
 use crate::util::lock;
 use crate::{Error, ErrorKind, Result};
@@ -234,12 +235,15 @@ impl Producers {
         std::mem::take(&mut self.expired)
     }
 
-    pub fn complete(&mut self, id: ProducerId, token: u64, result: Result<Position>) {
+    pub fn complete(&mut self, id: ProducerId, token: u64, result: Result<(Position, Origin)>) {
         if let Some(slot) = self.slots.get_mut(&id)
             && let Some(index) = slot.pending.iter().position(|it| it.token == token)
             && let Some(pending) = slot.pending.remove(index)
         {
-            pending.send.complete(result);
+            if let Ok((_, origin)) = result {
+                pending.send.set_origin(origin);
+            }
+            pending.send.complete(result.map(|(position, _)| position));
         }
     }
 

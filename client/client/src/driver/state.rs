@@ -1,8 +1,10 @@
 //! The driver's state apart from its sockets. It does no I/O and is told the time.
 
+use super::DriverHandle;
 use super::consumers::Consumers;
 use super::producers::Producers;
 use super::watches::{Changes, Watches};
+use crate::message_id::Origin;
 use crate::{Error, Result};
 use hulse_model::{ConsumerId, Instant, Now, RequestId};
 use hulse_pulsar_wire::client::{ClientEvent, ClusterId, Handle, Pool, Route};
@@ -21,10 +23,11 @@ pub(crate) struct State {
     calls: BTreeMap<u64, Continuation>,
     last_token: u64,
     end: Arc<OnceLock<Error>>,
+    client: u32,
 }
 
 impl State {
-    pub(super) fn new(pool: Pool, end: Arc<OnceLock<Error>>) -> State {
+    pub(super) fn new(pool: Pool, handle: &DriverHandle) -> State {
         State {
             pool,
             now: Now::default(),
@@ -33,7 +36,8 @@ impl State {
             watches: Watches::default(),
             calls: BTreeMap::new(),
             last_token: 0,
-            end,
+            end: handle.end.clone(),
+            client: handle.id,
         }
     }
 
@@ -104,7 +108,17 @@ impl State {
                 token,
                 position,
                 ..
-            } => self.producers.complete(producer_id, token, Ok(position)),
+            } => {
+                let (client, cluster) = (
+                    self.client,
+                    self.pool.cluster_of(Handle::Producer(producer_id)),
+                );
+                self.producers.complete(
+                    producer_id,
+                    token,
+                    Ok((position, Origin { client, cluster })),
+                );
+            }
             Event::SendFailed {
                 producer_id,
                 token,

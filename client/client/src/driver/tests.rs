@@ -134,7 +134,7 @@ impl World {
         };
         let mut world = World {
             setup,
-            state: State::new(Pool::new(settings, true), Arc::default()),
+            state: State::new(Pool::new(settings, true), &super::channel().0),
             commands,
             partition: Partition::new(1, topic, options.clone(), queue.clone(), driver),
             unpacker: Unpacker::new(queue, options, None, mailbox),

@@ -22,7 +22,7 @@ impl OutgoingMessage<'_> {
         RoutedMessage(self.0)
     }
 
-    /// Sets the partition key.
+    /// Sets the partition key. With a separated `KeyValue` schema, that replaces the key of the value.
     pub fn set_key(&mut self, key: impl Into<String>) {
         self.0.set_key(key.into());
     }

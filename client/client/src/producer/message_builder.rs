@@ -94,7 +94,8 @@ impl<'a> MessageBuilder<'a> {
         self
     }
 
-    /// Replicates it only to these of the topic's clusters; without any, to none. It is not batched.
+    /// Replicates it only to these of the topic's clusters; without any, to none. The broker ignores
+    /// other names. It is not batched.
     pub fn replicate_to(mut self, clusters: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let mut clusters = Vec::from_iter(clusters.into_iter().map(Into::into));
         clusters.extend(clusters.is_empty().then(|| LOCAL_CLUSTER.to_owned()));

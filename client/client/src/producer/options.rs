@@ -17,7 +17,7 @@ pub enum AccessMode {
     /// They may.
     #[default]
     Shared,
-    /// They may not. Creation fails if there is another.
+    /// They may not. Creation fails with [`Fenced`](crate::ErrorKind::Fenced) if there is another.
     Exclusive,
     /// They may not. Creation waits, without a timeout, until there is no other.
     WaitForExclusive,
@@ -308,6 +308,7 @@ impl<S: Schema> ProducerBuilder<S> {
     }
 
     /// Adds a function that gets each message with its result, before its [`Receipt`](crate::Receipt) does.
+    /// That includes a message that is refused before it is queued.
     /// It runs on the client's task, so it must not block or use the producer. A panic in it is logged.
     pub fn after_send(
         mut self,

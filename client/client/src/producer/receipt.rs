@@ -1,6 +1,7 @@
 //! The outcome of a send. The messages of an entry share one.
 
 use super::hooks::Observer;
+use crate::message_id::Origin;
 use crate::stats::{Counter, LatencyRecorder};
 use crate::transaction::Operation;
 use crate::util::lock;
@@ -114,6 +115,7 @@ pub(super) struct Outcome {
     partition: Option<u32>,
     result: OnceLock<Result<Position>>,
     first_chunk: OnceLock<Position>,
+    origin: OnceLock<Origin>,
     waiting: Mutex<Waiting>,
 }
 
@@ -130,6 +132,7 @@ impl Outcome {
             partition,
             result: OnceLock::new(),
             first_chunk: OnceLock::new(),
+            origin: OnceLock::new(),
             waiting: Mutex::default(),
         })
     }
@@ -144,7 +147,10 @@ impl Outcome {
             batch_index,
             partition: self.partition,
             first_chunk: self.first_chunk.get().copied(),
-            context: Default::default(),
+            context: crate::message_id::Context {
+                origin: self.origin.get().copied(),
+                ..Default::default()
+            },
         })
     }
 
@@ -212,6 +218,13 @@ impl PendingSend {
         self.operation = operation.map(Operation::fork);
         self.cluster = operation.map(|it| it.progress().cluster());
         self
+    }
+
+    /// Notes where it is stored.
+    pub fn set_origin(&self, origin: Origin) {
+        if self.messages > 0 {
+            let _ = self.outcome.origin.set(origin);
+        }
     }
 
     pub fn complete(mut self, result: Result<Position>) {

@@ -23,7 +23,7 @@ const DEFINITIONS_MAX: usize = 16;
 /// | Type | Value | Needs the feature |
 /// | --- | --- | --- |
 /// | `Json` | As it is. With the feature `avro`, encoding checks it against the definition. | |
-/// | `Avro` | Plain JSON, in which a union is its value and bytes are an array of numbers | `avro` |
+/// | `Avro` | Plain JSON, in which a union is its value and bytes, also a decimal's, are an array of numbers. An unknown field is an error. | `avro` |
 /// | `ProtobufNative` | An object; bytes are in base64 | `protobuf` |
 /// | `String` in UTF-8, `Bool`, the numbers | That. A float that is not finite is a string. | |
 /// | `Date`, `Time`, `Timestamp` | The milliseconds | |
@@ -208,6 +208,20 @@ impl Schema for Dynamic {
             (SchemaType::None | SchemaType::String, Value::String(text)) => Ok(text.clone().into()),
             (SchemaType::None | SchemaType::String, _) => Err(SchemaError::new(format!(
                 "{} is not a string",
+                shortened(value)
+            ))),
+            (
+                SchemaType::Bool
+                | SchemaType::Int8
+                | SchemaType::Int16
+                | SchemaType::Int32
+                | SchemaType::Int64
+                | SchemaType::Date
+                | SchemaType::Time
+                | SchemaType::Timestamp,
+                Value::String(_),
+            ) => Err(SchemaError::new(format!(
+                "{} is a string",
                 shortened(value)
             ))),
             _ => self.encode_text(value.to_string().into()),

@@ -4,9 +4,10 @@
 use super::Progress;
 use super::requests::Request;
 use crate::client::{BACKOFF_MAX, CloseSignal};
-use crate::{Client, Error, Result};
+use crate::util::lock;
+use crate::{Client, Error, ErrorKind, Result};
 use hulse_pulsar_wire::proto::TxnAction;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 use tokio::time::{Instant, sleep, sleep_until};
 
 #[derive(Clone)]
@@ -30,13 +31,13 @@ impl Ending {
         let (this, deadline) = (self.clone(), self.progress.deadline());
         self.client.spawn(async move {
             tokio::select! {
-                            () = expiry(deadline) => if !this.progress.is_ending() {
-                                this.progress.time_out();
-            this.start(TxnAction::Abort, false);
-                            },
-                            _ = this.progress.ended() => {}
-                            () = this.client.driver().stopped() => {}
-                        }
+                () = expiry(deadline) => if !this.progress.is_ending() {
+                    this.progress.time_out();
+                    this.start(TxnAction::Abort, false);
+                },
+                _ = this.progress.ended() => {}
+                () = this.client.driver().stopped() => {}
+            }
         });
     }
 
@@ -67,9 +68,13 @@ impl Ending {
             _ = progress.settle() => {}
             () = aborting => {}
         }
+        let mut is_abort_refused = false;
         loop {
             let attempt = || async {
-                let action = progress.next_attempt();
+                let action = match is_abort_refused {
+                    true => TxnAction::Commit,
+                    false => progress.next_attempt(),
+                };
                 let request = Request::End(action);
                 let response = client.ask_once(progress.cluster(), progress.id(), request);
                 response.await.map(|_| action)
@@ -78,6 +83,14 @@ impl Ending {
             match client.retry(attempt).await {
                 Err(error) if error.is_retryable() && self.is_wanted() => {
                     sleep_until(started + client.operation_timeout().min(BACKOFF_MAX)).await;
+                }
+                // The commit has won, which the coordinator confirms if it is repeated.
+                Err(error)
+                    if error.kind() == ErrorKind::NotAllowed
+                        && !is_abort_refused
+                        && progress.is_abort_late() =>
+                {
+                    is_abort_refused = true
                 }
                 result => return result,
             }
@@ -91,6 +104,33 @@ impl Ending {
             .deadline()
             .is_some_and(|it| Instant::now() < it);
         !self.client.driver().has_stopped() && (is_open || !self.progress.is_dropped())
+    }
+}
+
+/// The transactions of a client, for its close.
+#[derive(Default)]
+pub(crate) struct Transactions(Mutex<Vec<Weak<Progress>>>);
+
+impl Transactions {
+    pub(super) fn add(&self, progress: &Arc<Progress>) {
+        let mut all = lock(&self.0);
+        if all.len() == all.capacity() {
+            all.retain(|it| it.strong_count() > 0);
+        }
+        all.push(Arc::downgrade(progress));
+    }
+
+    /// Does what dropping their handles would, which comes too late after the close.
+    pub fn abort_open(&self, client: &Client) {
+        let all = std::mem::take(&mut *lock(&self.0));
+        for progress in all
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|it| it.needs_end())
+        {
+            let client = client.clone();
+            Ending { client, progress }.start(TxnAction::Abort, true);
+        }
     }
 }
 

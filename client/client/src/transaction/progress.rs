@@ -113,14 +113,41 @@ impl Progress {
     pub(super) fn note_dropped(&self) -> bool {
         let mut state = lock(&self.state);
         state.is_dropped = true;
-        let is_resumed = self.deadline.is_none();
-        let is_handed_over = is_resumed || state.is_id_known && !state.is_unflushed;
-        if state.ending.is_none() && state.failure.is_none() && is_handed_over {
+        if state.ending.is_none() && self.is_handed_over(&state) {
             let _ = self.outcome.set(Err(Error::closed("transaction")));
             self.changed.notify_waiters();
             return false;
         }
         state.ending.is_none()
+    }
+
+    fn is_handed_over(&self, state: &State) -> bool {
+        let is_resumed = self.deadline.is_none();
+        state.failure.is_none() && (is_resumed || state.is_id_known && !state.is_unflushed)
+    }
+
+    /// Whether it is open, and nobody but this client is to end it.
+    pub(super) fn needs_end(&self) -> bool {
+        let state = lock(&self.state);
+        state.ending.is_none() && !self.is_handed_over(&state)
+    }
+
+    /// Whether it is known to be open or to commit, so that its messages have not been given back.
+    pub fn keeps_acks(&self) -> bool {
+        let state = lock(&self.state);
+        let is_in_time = self.deadline.is_some_and(|it| Instant::now() < it);
+        let is_kept = state.ending != Some(TxnAction::Abort) && !self.is_handed_over(&state);
+        is_in_time && is_kept && !self.has_ended()
+    }
+
+    /// Whether an abort has followed a commit that may have arrived.
+    pub(super) fn is_abort_late(&self) -> bool {
+        let state = lock(&self.state);
+        state.has_sent_commit && state.ending == Some(TxnAction::Abort)
+    }
+
+    pub(super) fn operations(&self) -> usize {
+        lock(&self.state).operations
     }
 
     pub(super) fn is_dropped(&self) -> bool {

@@ -90,6 +90,9 @@ pub(crate) struct Lifecycle {
     /// Whether it has ever been open. If so, it keeps retrying even when the broker reports it as
     /// busy.
     was_open: bool,
+    /// Whether it was open in another cluster and not yet in this one. It then outlasts refusals, so
+    /// that it works again once the topic is created or the client moves back.
+    is_moving: bool,
     /// Time of the first retryable rejection.
     rejected_since: Option<Instant>,
 }
@@ -102,6 +105,7 @@ impl Lifecycle {
             stage: Stage::Scheduled(Instant(0)),
             failures: 0,
             was_open: false,
+            is_moving: false,
             rejected_since: None,
         }
     }
@@ -121,7 +125,7 @@ impl Lifecycle {
     pub fn set_open(&mut self) {
         self.stage = Stage::Open;
         self.failures = 0;
-        self.was_open = true;
+        (self.was_open, self.is_moving) = (true, false);
     }
 
     pub fn handle(
@@ -169,6 +173,7 @@ impl Lifecycle {
             (Input::Disconnected, Stage::Closing(_)) => return self.finish(Transition::Closed),
             (Input::Disconnected, _) => self.stage = Stage::Scheduled(Instant(0)),
             (Input::Moved, _) => {
+                self.is_moving = self.was_open;
                 self.schedule_retry(ctx);
                 ctx.emit(ClientEvent::Moved(self.handle));
             }
@@ -216,7 +221,11 @@ impl Lifecycle {
         ctx: &mut Context<'_>,
         error: ClientError,
     ) -> Option<Transition> {
-        if !is_retryable(error.code, self.was_open) {
+        let is_over = matches!(
+            error.code,
+            Some(ServerError::TopicTerminatedError | ServerError::ProducerFenced)
+        );
+        if !is_retryable(error.code, self.was_open) && (is_over || !self.is_moving) {
             return self.finish(Transition::Failed(error));
         }
         let now = ctx.instant();

@@ -128,6 +128,75 @@ fn each_cluster_has_its_own_schema_versions() {
 }
 
 #[test]
+fn ids_and_keys_of_one_cluster_count_for_nothing_in_another() {
+    run_with_other(async |it, other| {
+        let client = builder(&format!("http://{}", it.web))
+            .connect()
+            .await
+            .unwrap();
+        let producer = client.producer(it.topic("t")).create().await.unwrap();
+        for key in ["both", "both", "old"] {
+            producer.message("0").key(key).send().await.unwrap();
+        }
+        let sent = producer.send("0").await.unwrap();
+        let consumer = consumer(&client, &it.topic("t")).subscribe().await.unwrap();
+        let received = receive(&consumer, 4).await[3].id();
+        let mut view = client.table_view(it.topic("t")).open().await.unwrap();
+        let in_other = other.producer("t").create().await.unwrap();
+        in_other.message("1").key("both").send().await.unwrap();
+
+        client.switch_cluster(&other.url).await.unwrap();
+        for id in [sent, received] {
+            assert_eq!(
+                kind(consumer.seek(Position::At(id)).await),
+                ErrorKind::InvalidInput
+            );
+            let reader = client.reader(it.topic("t")).start(Position::After(id));
+            assert_eq!(
+                number(&reader.open().await.unwrap().receive().await.unwrap()),
+                1
+            );
+        }
+        let message = consumer.receive().await.unwrap();
+        let of_another_client = other.consumer("t").subscribe();
+        consumer.close().await.unwrap();
+        of_another_client
+            .await
+            .unwrap()
+            .ack_id(message.topic(), message.id())
+            .unwrap();
+        while view.get("old").unwrap().is_some() {
+            view.changed().await.unwrap();
+        }
+        assert_eq!(
+            view.snapshot().unwrap(),
+            [("both".to_owned(), "1".into())].into()
+        );
+    });
+}
+
+#[test]
+fn a_consumer_outlasts_a_cluster_that_lacks_its_topic() {
+    run_with_other(async |it, other| {
+        it.partition("t", 2);
+        let url = format!("http://{}", it.web);
+        let client = builder(&url).connect().await.unwrap();
+        let consumer = consumer(&client, &it.topic("t")).subscribe().await.unwrap();
+        let producer = client
+            .producer(it.topic("t"))
+            .send_timeout(Some(Duration::from_secs(2)));
+        let producer = producer.create().await.unwrap();
+        client.switch_cluster(&other.url).await.unwrap();
+        assert_eq!(kind(producer.send("0").await), ErrorKind::Timeout);
+        client.switch_cluster(url).await.unwrap();
+        while let Err(error) = producer.send("1").await {
+            assert!(error.is_retryable(), "{error}");
+        }
+        assert_eq!(consume(&consumer, 1).await, [1]);
+    });
+}
+
+#[test]
 fn a_transaction_stays_in_its_cluster() {
     run_with_other(async |it, other| {
         let client = builder(&other.url).connect().await.unwrap();

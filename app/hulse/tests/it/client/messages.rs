@@ -254,6 +254,7 @@ fn a_listener_gets_the_table_and_then_each_change() {
         view.listen(listener).unwrap();
         view.refresh().await.unwrap();
         producer.message(3).key("b").send().await.unwrap();
+        producer.tombstone("absent").send().await.unwrap();
         producer.tombstone("a").send().await.unwrap();
         view.refresh().await.unwrap();
         assert_eq!(*seen.lock().unwrap(), ["a Some(2)", "b Some(3)", "a None"]);

@@ -217,3 +217,114 @@ fn a_dropped_transaction_is_aborted_unless_it_was_handed_over() {
         it.wait_for_backlog("t", 1).await;
     });
 }
+
+#[test]
+fn a_batch_that_comes_twice_is_acknowledged_once() {
+    run(async |it| {
+        it.publish("t", 0..3, 3).await;
+        let input = it.consumer("t").subscription_type(SubscriptionType::Shared);
+        let input = input.subscribe().await.unwrap();
+        let (first, messages) = (open(&it.client).await, receive(&input, 3).await);
+        for message in &messages {
+            input.ack_in(message, &first).await.unwrap();
+        }
+        let second = open(&it.client).await;
+        for transaction in [&second, &first] {
+            assert_eq!(
+                kind(input.ack_in(&messages[1], transaction).await),
+                ErrorKind::Conflict
+            );
+            assert_eq!(kind(transaction.commit().await), ErrorKind::Aborted);
+        }
+        let third = open(&it.client).await;
+        for message in receive(&input, 3).await {
+            input.ack_in(&message, &third).await.unwrap();
+        }
+        third.commit().await.unwrap();
+    });
+}
+
+#[test]
+fn a_commit_that_an_abort_follows_too_late_is_reported() {
+    run(async |it| {
+        let relay = Relay::start(it).await;
+        let client = relay.client().operation_timeout(Duration::from_secs(2));
+        let transaction = open(&client.connect().await.unwrap()).await;
+        let output = it.producer("t").create().await.unwrap();
+        let input = it.consumer("t").subscribe().await.unwrap();
+        output
+            .message("0")
+            .transaction(&transaction)
+            .send()
+            .await
+            .unwrap();
+        relay.is_muted.store(true, SeqCst);
+        assert_eq!(kind(transaction.commit().await), ErrorKind::Timeout);
+        assert_eq!(consume(&input, 1).await, [0]);
+        assert_eq!(kind(transaction.abort().await), ErrorKind::Timeout);
+        relay.is_muted.store(false, SeqCst);
+        relay.cut();
+        while let Err(error) = transaction.commit().await {
+            if !it.is_hulse && error.kind() == ErrorKind::NotFound {
+                return;
+            }
+            assert!(error.is_retryable(), "{error}");
+        }
+    });
+}
+
+#[test]
+fn a_close_of_the_client_aborts_what_is_not_handed_over() {
+    run(async |it| {
+        let relay = Relay::start(it).await;
+        let client = relay.client().connect().await.unwrap();
+        let output = client.producer(it.topic("t")).create().await.unwrap();
+        let [open, handed_over] = [open(&client).await, open(&client).await];
+        enqueue(&output, &open, 0..1).await;
+        enqueue(&output, &handed_over, 1..2).await;
+        open.flush().await.unwrap();
+        handed_over.flush().await.unwrap();
+        let resumed = it.client.resume_transaction(handed_over.id());
+        client.close().await;
+        resumed.commit().await.unwrap();
+        assert_eq!(
+            consume(&it.consumer("t").subscribe().await.unwrap(), 1).await,
+            [1]
+        );
+        assert_eq!(kind(open.commit().await), ErrorKind::Aborted);
+    });
+}
+
+#[test]
+fn a_chunked_message_can_be_the_first_of_a_topic_in_a_transaction() {
+    run(async |it| {
+        for topic in ["a", "b", "c"] {
+            let output = it
+                .producer(topic)
+                .max_chunk_bytes(2000)
+                .create()
+                .await
+                .unwrap();
+            let transaction = open(&it.client).await;
+            let message = output.message(padded(7, 5000)).transaction(&transaction);
+            drop(message.enqueue().await.unwrap());
+            transaction.commit().await.unwrap();
+            assert_eq!(numbers(&it.read_all(topic).await), [7]);
+        }
+    });
+}
+
+#[test]
+fn an_ack_of_a_test_message_fails_its_transaction() {
+    run(async |it| {
+        let (input, transaction) = (
+            it.consumer("t").subscribe().await.unwrap(),
+            open(&it.client).await,
+        );
+        let message = hulse_client::TestMessage::new("0").build().unwrap();
+        assert_eq!(
+            kind(input.ack_in(&message, &transaction).await),
+            ErrorKind::Revoked
+        );
+    });
+}

@@ -41,6 +41,7 @@ struct Scenario {
 /// What the calls have returned. Each attempt to copy messages has a number.
 #[derive(Default)]
 struct Results {
+    received: usize,
     attempts: u32,
     stored: BTreeSet<u32>,
     aborted: BTreeSet<u32>,

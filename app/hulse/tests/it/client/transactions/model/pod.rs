@@ -1,6 +1,6 @@
 //! The application of the model. It follows the manual, and gives up at random.
 
-use super::{Acks, OPERATION_TIMEOUT, Results, Scenario};
+use super::{Acks, COUNT, OPERATION_TIMEOUT, Results, Scenario};
 use crate::client::relay::Relay;
 use crate::client::support::*;
 use fastrand::Rng;
@@ -47,7 +47,9 @@ impl Pod<'_> {
     }
 
     fn gives_up(&self, one_in: u32) -> bool {
-        !self.is_calm.get() && self.random.borrow_mut().u32(..one_in) == 0
+        // On a busy machine, the faults can be over before much is received.
+        let is_calm = self.is_calm.get() && self.results.borrow().received >= COUNT as usize;
+        !is_calm && self.random.borrow_mut().u32(..one_in) == 0
     }
 
     async fn call<T>(&self, call: impl Future<Output = T>) -> Option<T> {
@@ -82,6 +84,7 @@ impl Pod<'_> {
                 Some(Err(error)) => return assert!(error.is_retryable(), "{error}"),
                 _ => continue,
             };
+            self.results.borrow_mut().received += messages.len();
             for number in messages.iter().map(number) {
                 let is_confirmed = self.results.borrow().confirmed.contains(&number);
                 // Apache Pulsar confirms an ack before it stores it.
@@ -150,12 +153,12 @@ impl Pod<'_> {
         // The commit must notice any failure here.
         let attempt = self.next_attempt();
         for message in messages {
-            self.call(
-                copy(output, message, attempt)
-                    .transaction(&transaction)
-                    .enqueue(),
-            )
-            .await;
+            let enqueue = copy(output, message, attempt)
+                .transaction(&transaction)
+                .enqueue();
+            if !self.gives_up(10 * messages.len() as u32) {
+                self.call(enqueue).await;
+            }
         }
         if self.scenario.acks == Acks::Cumulative {
             for last in BTreeMap::from_iter(messages.iter().map(|it| (it.topic(), it))).values() {
@@ -175,10 +178,13 @@ impl Pod<'_> {
                     .call(transaction.abort())
                     .await
                     .map(|it| it.map(|()| false)),
-                false => self
-                    .call(transaction.commit())
-                    .await
-                    .map(|it| it.map(|()| true)),
+                false => self.call(transaction.commit()).await.map(|result| {
+                    let is_refused = result
+                        .as_ref()
+                        .is_err_and(|it| it.kind() == ErrorKind::NotAllowed);
+                    assert!(!is_refused || !self.it.is_hulse, "{result:?}");
+                    result.map(|()| true)
+                }),
             };
             match result {
                 Some(Ok(is_committed)) => break is_committed,
