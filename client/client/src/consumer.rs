@@ -117,7 +117,8 @@ impl<S> Consumer<S> {
     /// An error with [`Error::message_id`] concerns one message. After any other the consumer is
     /// closed.
     pub async fn receive(&self) -> Result<Message<S>> {
-        Ok(self.message(self.wait_for(Unpacker::take).await?))
+        let envelope = self.wait_for(Unpacker::take).await;
+        envelope.map(|envelope| self.message(envelope))
     }
 
     /// Waits until there are `max_messages` messages or `max_wait` has passed, and returns those

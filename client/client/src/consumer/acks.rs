@@ -31,7 +31,13 @@ impl Acks {
     }
 
     pub fn add(&mut self, ids: impl Iterator<Item = AckId>) {
-        (self.individual).extend(ids.inspect(|id| self.unanswered.remove(*id)));
+        let first = self.individual.len();
+        self.individual.extend(ids);
+        if !self.unanswered.is_empty() {
+            self.individual[first..]
+                .iter()
+                .for_each(|id| self.unanswered.remove(*id));
+        }
     }
 
     /// Acknowledges what was delivered up to `id`, whose entry has this serial. The broker's cumulative

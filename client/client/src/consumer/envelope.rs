@@ -329,6 +329,7 @@ impl Envelope {
         });
     }
 
+    #[inline]
     pub(super) fn report(&self, kind: AckKind) {
         self.delivery.partition.report(|| self.id(), kind);
     }

@@ -252,6 +252,7 @@ impl Partition {
     }
 
     /// Counts an answer, and tells the application's hooks.
+    #[inline]
     pub(super) fn report(&self, id: impl Fn() -> MessageId, kind: AckKind) {
         let counters = &self.queue.counters;
         match kind {

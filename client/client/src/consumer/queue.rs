@@ -88,7 +88,9 @@ pub(crate) struct Queue {
     pub(super) failed_at: Mutex<Option<Instant>>,
 }
 
+/// On a cache line that the driver does not use.
 #[derive(Default)]
+#[repr(align(64))]
 pub(super) struct Counters {
     pub acks: Counter,
     pub nacks: Counter,

@@ -112,6 +112,10 @@ impl Run {
 }
 
 impl Unanswered {
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
     /// Adds an entry with those indexes of its batch that are delivered, and returns its serial.
     pub fn add(&mut self, position: Position, size: u32, only: Option<&AckSet>) -> u64 {
         self.is_unsorted &= !self.runs.is_empty();

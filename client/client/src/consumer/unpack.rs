@@ -89,12 +89,17 @@ impl Unpacker {
     }
 
     /// The next message, if one is prefetched.
+    #[inline]
     pub fn take(&mut self) -> Option<Result<Envelope>> {
-        let message = self.next()?;
-        message.iter().for_each(|it| self.count(it));
-        Some(message)
+        // An envelope is large, and each move of it shows in the time per message.
+        let message = self.next();
+        if let Some(Ok(message)) = &message {
+            self.count(message);
+        }
+        message
     }
 
+    #[inline]
     fn count(&mut self, message: &Envelope) {
         self.received.0 += 1;
         self.received.1 += message.payload.len() as u64;
@@ -104,7 +109,6 @@ impl Unpacker {
         self.received
     }
 
-    #[inline]
     fn next(&mut self) -> Option<Result<Envelope>> {
         if let Some(error) = self.queue.end_error() {
             return Some(Err(error.clone()));
