@@ -3,8 +3,8 @@
 use super::{enqueue, open, run};
 use crate::client::relay::Relay;
 use crate::client::support::{
-    Fixture, NEVER, all, batches, consume, consumer, eventually, kind, number, padded, publish,
-    receive,
+    Fixture, NEVER, all, batches, builder, consume, consumer, eventually, kind, number, padded,
+    publish, receive,
 };
 use hulse_client::{Consumer, ErrorKind, Message, SubscriptionType};
 use std::sync::atomic::Ordering::SeqCst;
@@ -298,6 +298,9 @@ fn a_close_of_the_client_aborts_what_is_not_handed_over() {
 #[test]
 fn a_chunked_message_can_be_the_first_of_a_topic_in_a_transaction() {
     run(async |it| {
+        // Shorter than the broker's periodic timers, which would start the topic again.
+        let client = builder(&it.url).operation_timeout(Duration::from_secs(5));
+        let client = client.connect().await.unwrap();
         for topic in ["a", "b", "c"] {
             let output = it
                 .producer(topic)
@@ -305,7 +308,7 @@ fn a_chunked_message_can_be_the_first_of_a_topic_in_a_transaction() {
                 .create()
                 .await
                 .unwrap();
-            let transaction = open(&it.client).await;
+            let transaction = open(&client).await;
             let message = output.message(padded(7, 5000)).transaction(&transaction);
             drop(message.enqueue().await.unwrap());
             transaction.commit().await.unwrap();
