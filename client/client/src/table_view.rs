@@ -85,11 +85,13 @@ impl<S: Schema> TableViewBuilder<S> {
             let follower = Follower {
                 reader,
                 table: &sender,
-                listeners: Vec::new(), switches: BTreeMap::new(),
+                listeners: Vec::new(),
+                switches: BTreeMap::new(),
             };
+            let run = follower.run(receiver, reconnects);
             tokio::select! {
                 () = sender.closed() => {}
-                error = follower.run(receiver, reconnects) => sender.send_modify(|table| *table = Err(error)),
+                error = run => sender.send_modify(|table| *table = Err(error)),
             }
         });
         let mut view = TableView { table, requests };

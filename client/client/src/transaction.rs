@@ -40,8 +40,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Clones share it. While it is open, its partitions deliver nothing after its first message. Each
 /// method returns within the [operation timeout](crate::ClientBuilder::operation_timeout).
 ///
-/// Dropping the last clone or closing the client aborts it, unless it is handed over: the application has taken its
-/// [`id`](Transaction::id), and has [flushed](Transaction::flush) its sends and acks. A
+/// Dropping the last clone or closing the client aborts it, unless it is handed over: the application
+/// has taken its [`id`](Transaction::id), and has [flushed](Transaction::flush) its sends and acks. A
 /// [resumed](Client::resume_transaction) one is aborted only if a send or an ack has failed.
 ///
 /// A batch has the messages of one transaction, or plain ones, and a plain message waits for the

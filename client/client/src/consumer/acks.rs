@@ -84,13 +84,12 @@ impl Acks {
         holder
     }
 
-    /// Returns false if an open transaction has acknowledged this message already. Apache Pulsar does not
-    /// notice that once all messages of the batch are in transactions.
-    pub fn claim(&mut self, transaction: &Arc<Progress>, id: AckId) -> bool {
+    /// Notes that a transaction acknowledges this message, and returns those that have done so before.
+    pub fn claim(&mut self, transaction: &Arc<Progress>, id: AckId) -> Vec<Arc<Progress>> {
         let holders = self.holders.iter().filter(|it| it.claimed.contains(&id));
-        let is_taken = (holders.filter_map(|it| it.transaction.upgrade()))
-            .any(|it| it.cluster() == transaction.cluster() && it.keeps_acks());
-        !is_taken && self.hold(transaction, id.position).claimed.insert(id)
+        let earlier = holders.filter_map(|it| it.transaction.upgrade()).collect();
+        self.hold(transaction, id.position).claimed.insert(id);
+        earlier
     }
 
     pub fn holders(&self) -> Vec<Arc<Progress>> {

@@ -5,14 +5,14 @@
 //! within a batch its own cumulative ack ends, and acknowledge the rest when it loads the topic again.
 
 use super::Envelope;
-
 use super::hooks::AckKind;
 use super::unanswered::{RUNS_MAX, Run};
-use crate::transaction::Operation;
+use crate::transaction::{Operation, Progress};
 use crate::util::lock;
 use crate::{Client, Error, ErrorKind, Result, Transaction, TransactionId};
 use hulse_pulsar_wire::client::{ClusterId, PendingAck};
 use hulse_pulsar_wire::proto::command_ack::AckType;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -121,11 +121,17 @@ impl Sender<'_> {
             let first = delivery.entries().min().unwrap_or(delivery.position);
             partition.with_acks(|acks| _ = acks.hold(self.operation.progress(), first));
         }
-        if message.batch.is_some()
-            && !partition.is_on_hulse.load(Relaxed)
-            && !partition.with_acks(|acks| acks.claim(self.operation.progress(), message.ack_id()))
-        {
-            return Err(self.acknowledged_already());
+        // Apache Pulsar misses a second ack once all messages of the batch are in transactions.
+        if message.batch.is_some() && !partition.is_on_hulse.load(Relaxed) {
+            let own = self.operation.progress();
+            // A transaction locks its partitions, so it is not locked within theirs.
+            let earlier = partition.with_acks(|acks| acks.claim(own, message.ack_id()));
+            let conflicts = |it: &Arc<Progress>| {
+                Arc::ptr_eq(it, own) || it.cluster() == own.cluster() && it.keeps_acks()
+            };
+            if earlier.iter().any(conflicts) {
+                return Err(self.acknowledged_already());
+            }
         }
         let chunks = delivery.chunks.iter();
         let chunks = chunks.map(|&position| PendingAck {

@@ -109,15 +109,11 @@ impl State {
                 position,
                 ..
             } => {
-                let (client, cluster) = (
-                    self.client,
-                    self.pool.cluster_of(Handle::Producer(producer_id)),
-                );
-                self.producers.complete(
-                    producer_id,
-                    token,
-                    Ok((position, Origin { client, cluster })),
-                );
+                let origin = Origin {
+                    client: self.client,
+                    cluster: self.pool.cluster_of(Handle::Producer(producer_id)),
+                };
+                (self.producers).complete(producer_id, token, Ok((position, origin)));
             }
             Event::SendFailed {
                 producer_id,

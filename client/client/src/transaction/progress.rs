@@ -136,8 +136,8 @@ impl Progress {
     pub fn keeps_acks(&self) -> bool {
         let state = lock(&self.state);
         let is_in_time = self.deadline.is_some_and(|it| Instant::now() < it);
-        let is_kept = state.ending != Some(TxnAction::Abort) && !self.is_handed_over(&state);
-        is_in_time && is_kept && !self.has_ended()
+        let is_doomed = state.ending == Some(TxnAction::Abort) || state.failure.is_some();
+        is_in_time && !is_doomed && !self.is_handed_over(&state) && !self.has_ended()
     }
 
     /// Whether an abort has followed a commit that may have arrived.
