@@ -319,8 +319,9 @@ impl<S> Consumer<S> {
     }
 
     /// Flushes, and closes the consumer with all its clones. It fails if a dead letter could not be
-    /// moved or an ack may be lost, now or within the last operation timeout. If the call is dropped or
-    /// times out, it goes on in the background.
+    /// moved or an ack may be lost, now or within the last operation timeout. Unlike a flush, it leaves out
+    /// the acks from before a reconnect that has succeeded. If the call is dropped or times out, it goes on
+    /// in the background.
     pub async fn close(&self) -> Result<()> {
         self.handle.close().await
     }

@@ -40,9 +40,9 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Clones share it. While it is open, its partitions deliver nothing after its first message. Each
 /// method returns within the [operation timeout](crate::ClientBuilder::operation_timeout).
 ///
-/// Dropping the last clone or closing the client aborts it, unless it is handed over: the application
-/// has taken its [`id`](Transaction::id), and has [flushed](Transaction::flush) its sends and acks. A
-/// [resumed](Client::resume_transaction) one is aborted only if a send or an ack has failed.
+/// Dropping the last clone or closing the client aborts it, unless it may be ended elsewhere: the
+/// application has taken its [`id`](Transaction::id) or has [resumed](Client::resume_transaction) it, and no
+/// send or ack has failed.
 ///
 /// A batch has the messages of one transaction, or plain ones, and a plain message waits for the
 /// receipts of transactional ones. A message that had to be sent again fails its transaction, unless
@@ -105,7 +105,7 @@ impl Transaction {
         }))
     }
 
-    /// The id, for [`Client::resume_transaction`].
+    /// The id, for [`Client::resume_transaction`]. A drop no longer aborts it then, so log it with `Debug`.
     pub fn id(&self) -> TransactionId {
         self.0.ending.progress.note_id_known();
         self.0.ending.progress.id()
@@ -115,9 +115,7 @@ impl Transaction {
     /// [`Aborted`](ErrorKind::Aborted) if one has failed or was cancelled; abort it then.
     pub async fn flush(&self) -> Result<()> {
         let Ending { client, progress } = &self.0.ending;
-        (client.in_time("confirm the sends and acks", progress.settle())).await?;
-        progress.note_flushed();
-        Ok(())
+        (client.in_time("confirm the sends and acks", progress.settle())).await
     }
 
     /// Flushes and commits, or aborts if a send or an ack has failed or was cancelled. No further

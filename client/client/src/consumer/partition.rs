@@ -180,9 +180,15 @@ impl Partition {
         }
     }
 
+    /// Fails the next flush.
+    pub fn doubt_acks(&self) {
+        self.has_lost_acks.store(!self.options.is_reader, Relaxed);
+    }
+
+    /// Also fails a close that follows soon.
     pub fn lose_acks(&self) {
+        self.doubt_acks();
         if !self.options.is_reader {
-            self.has_lost_acks.store(true, Relaxed);
             self.queue.note_failure();
         }
     }

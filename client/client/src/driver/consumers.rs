@@ -163,7 +163,12 @@ impl State {
             .store(is_hulse == Some(true), Relaxed);
         slot.intake = Intake::new(&slot.partition);
         slot.has_warned = false;
-        slot.lose_unconfirmed_acks();
+        if slot.is_draining {
+            slot.lose_unconfirmed_acks();
+        } else if std::mem::take(&mut slot.has_unconfirmed_acks) {
+            // Their messages come again to this consumer, so only a flush reports it.
+            slot.partition.doubt_acks();
+        }
         slot.credit = Some(Credit::new(slot.partition.clone(), incarnation));
         slot.window.start(self.pool.max_message_size(id));
         let (opened, confirmations) = (slot.opened.take(), std::mem::take(&mut slot.confirmations));

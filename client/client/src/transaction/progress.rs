@@ -33,9 +33,8 @@ struct State {
     ending: Option<TxnAction>,
     has_sent_commit: bool,
     has_timed_out: bool,
-    /// Whether the application has its id, and whether an operation has started since it last flushed.
+    /// Whether the application has its id.
     is_id_known: bool,
-    is_unflushed: bool,
     is_dropped: bool,
     producers: Vec<Weak<SharedProducer>>,
     /// The partitions of Exclusive and Failover subscriptions that have acks.
@@ -96,17 +95,12 @@ impl Progress {
                 .clone()
                 .unwrap_or_else(|| Error::closed("transaction")));
         }
-        (state.operations, state.is_unflushed) = (state.operations + 1, true);
+        state.operations += 1;
         Ok(Operation(self.clone(), false))
     }
 
     pub(super) fn note_id_known(&self) {
         lock(&self.state).is_id_known = true;
-    }
-
-    pub(super) fn note_flushed(&self) {
-        let mut state = lock(&self.state);
-        state.is_unflushed &= state.operations > 0;
     }
 
     /// Notes that the last handle is gone, and returns whether nobody else is to end it.
@@ -123,7 +117,7 @@ impl Progress {
 
     fn is_handed_over(&self, state: &State) -> bool {
         let is_resumed = self.deadline.is_none();
-        state.failure.is_none() && (is_resumed || state.is_id_known && !state.is_unflushed)
+        state.failure.is_none() && (is_resumed || state.is_id_known)
     }
 
     /// Whether it is open, and nobody but this client is to end it.

@@ -117,7 +117,7 @@ fn a_compacted_batch_keeps_its_index_and_the_broker_clock_dates_a_message() {
         let client = Client::connect(&broker.url).await.unwrap();
         let producer = client
             .producer("t")
-            .batching(batches(3))
+            .batching(batches(3).map(|it| it.by_key(false)))
             .create()
             .await
             .unwrap();

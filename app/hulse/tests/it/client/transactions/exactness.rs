@@ -198,17 +198,18 @@ fn a_dropped_transaction_is_aborted_unless_it_was_handed_over() {
         for is_handed_over in [false, true] {
             let (transaction, messages) = (open(&it.client).await, receive(&input, 2).await);
             assert_eq!(numbers(&messages), [0, 1]);
-            let (id, first) = (transaction.id(), u32::from(is_handed_over));
+            let (id, first) = (
+                is_handed_over.then(|| transaction.id()),
+                u32::from(is_handed_over),
+            );
             enqueue(&output, &transaction, first..first + 1).await;
             input
                 .ack_cumulative_in(&messages[1], &transaction)
                 .await
                 .unwrap();
-            if is_handed_over {
-                transaction.flush().await.unwrap();
-            }
+            transaction.flush().await.unwrap();
             drop(transaction);
-            if is_handed_over {
+            if let Some(id) = id {
                 drop(it.client.resume_transaction(id));
                 it.client.resume_transaction(id).commit().await.unwrap();
             }
