@@ -205,11 +205,10 @@ fn only_its_owner_and_a_superuser_can_use_a_transaction() {
         send(&ann, &of(&ann), "ann").await.unwrap();
         assert_eq!(kind(send(&ann, &of(&bob), "x").await), ErrorKind::NotFound);
         assert_eq!(kind(ack(&ann, &of(&bob)).await), ErrorKind::NotFound);
-        assert_eq!(
-            kind(send(&bob, &of(&ann), "x").await),
-            ErrorKind::NotAllowed
-        );
-        assert_eq!(kind(ack(&bob, &of(&ann)).await), ErrorKind::NotFound);
+        // A handle with a failed send aborts when it is dropped.
+        let failed = of(&ann);
+        assert_eq!(kind(send(&bob, &failed, "x").await), ErrorKind::NotAllowed);
+        assert_eq!(kind(ack(&bob, &failed).await), ErrorKind::NotFound);
         assert_eq!(kind(of(&bob).commit().await), ErrorKind::NotFound);
         assert_eq!(kind(of(&bob).abort().await), ErrorKind::NotFound);
 
