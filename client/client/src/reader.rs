@@ -65,7 +65,7 @@ impl<S: Schema> ReaderBuilder<S> {
     }
 
     /// Whether the broker may create a topic that does not exist. Otherwise opening fails with
-    /// [`ErrorKind::NotFound`](crate::ErrorKind::NotFound). Default: true.
+    /// [`ErrorKind::NotFound`]. Default: true.
     pub fn create_topic(mut self, create: bool) -> Self {
         self.0.options.creates_topics = create;
         self

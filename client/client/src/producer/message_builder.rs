@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 /// What the Java client's `disableReplication` puts in place of the clusters.
 const LOCAL_CLUSTER: &str = "__local__";
 
-/// A message that is not yet queued; see [`Producer::message`].
+/// A message that is not yet queued; see [`Producer::message`](crate::Producer::message).
 #[must_use]
 pub struct MessageBuilder<'a> {
     producer: &'a Arc<Shared>,
