@@ -418,7 +418,7 @@ impl DeadLetters {
         else {
             return;
         };
-        // Whoever has sent a message has its result.
+        // The errors are ignored, because each failed send was already returned to its caller.
         join_all(producers.values().map(Producer::close)).await;
     }
 }
