@@ -1,6 +1,6 @@
 //! The commands of `hulse` that manage a broker or read without a subscription.
 
-use crate::client::support::{Fixture, eventually, run};
+use crate::client::support::{Fixture, eventually, run, run_with_broker_stats};
 use crate::support::{self, failure, hulse, text};
 use hulse_client::Position;
 use serde_json::{Value, json};
@@ -111,7 +111,7 @@ fn tenants_namespaces_clusters_and_brokers_are_managed() {
 
 #[test]
 fn top_adds_up_partitions_and_shows_what_is_stalled_first() {
-    run(async |it| {
+    run_with_broker_stats(async |it| {
         it.partition("p", 2);
         ok(it, "subscriptions create NS/p idle");
         ok(it, "produce NS/p -m x -n 6");

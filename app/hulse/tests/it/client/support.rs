@@ -35,12 +35,16 @@ pub struct Fixture {
 }
 
 pub fn block_on(test: impl Future<Output = ()>) {
+    block_on_within(TIMEOUT, test);
+}
+
+fn block_on_within(timeout: Duration, test: impl Future<Output = ()>) {
     // `RUST_LOG=hulse_client=debug` shows the client's log. Only the first call succeeds.
     let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
     drop(log.with_writer(std::io::stderr).try_init());
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
-    let test = async { tokio::time::timeout(TIMEOUT, test).await };
+    let test = async { tokio::time::timeout(timeout, test).await };
     runtime.block_on(test).expect("the test timed out");
 }
 
@@ -51,6 +55,15 @@ pub fn run(test: impl AsyncFnOnce(&Fixture)) {
 
 /// Like `run`, with settings for the broker that it starts.
 pub fn run_with(settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
+    run_within(TIMEOUT, settings, test);
+}
+
+/// Like `run`, for a test that waits for the statistics that Apache Pulsar renews once a minute.
+pub fn run_with_broker_stats(test: impl AsyncFnOnce(&Fixture)) {
+    run_within(TIMEOUT + Duration::from_secs(60), &[], test);
+}
+
+fn run_within(timeout: Duration, settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
     let folder = tempfile::tempdir().unwrap();
     let variable = |name| std::env::var(name).ok();
     let given = variable("HULSE_TEST_SERVICE_URL").zip(variable("HULSE_TEST_ADMIN_URL"));
@@ -59,7 +72,7 @@ pub fn run_with(settings: &[&str], test: impl AsyncFnOnce(&Fixture)) {
         .then(|| Broker::start(folder.path(), settings));
     let own = broker.as_ref().map(|it| (it.url.clone(), it.web.clone()));
     let (url, web) = given.or(own).unwrap();
-    block_on(async {
+    block_on_within(timeout, async {
         let namespace = format!("public/client-{}", uuid::Uuid::new_v4().simple());
         let fixture = Fixture::new(url, &web, namespace, broker.is_some()).await;
         test(&fixture).await;
