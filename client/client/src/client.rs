@@ -4,7 +4,6 @@ use crate::closing::Closing;
 use crate::driver::{self, DriverHandle};
 use crate::failover::Selector;
 use crate::gateway;
-
 use crate::transaction::{Coordinators, Transactions};
 use crate::util::random;
 use crate::{

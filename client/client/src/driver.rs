@@ -60,7 +60,6 @@ pub(crate) struct Settings {
     /// Opens the connections instead of `transport`.
     pub dialer: Option<Arc<dyn Dialer>>,
     pub is_gateway: bool,
-
     pub reconnect_timeout: Option<Duration>,
     pub prefer_service_url: bool,
 }

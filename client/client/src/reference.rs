@@ -25,7 +25,9 @@
 ///
 /// Apache Pulsar 4.0.8 sometimes reorders a Key_Shared key that moves to another consumer, also for
 /// its Python client. It confirms acks before it stores them, so an unload or a crash just after a
-/// `flush` can still redeliver their messages.
+/// `flush` can still redeliver their messages. With transactions enabled, 5.0.1 can report a topic as
+/// empty to any client until the next message, if all were published while the topic was loading. A
+/// reader then has no more, and a table view opens empty and fills afterwards.
 ///
 /// # Transactions
 ///

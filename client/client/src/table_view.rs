@@ -8,7 +8,11 @@ use bytes::Bytes;
 use hulse_model::ConsumerId;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use tokio::sync::{mpsc, watch};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+
+/// The refreshes in the queue of a view, also those whose caller has stopped waiting.
+const REFRESHES_MAX: usize = 16;
 
 /// The latest value of each key in a topic, kept in memory and up to date; see
 /// [`Client::table_view`]. A [tombstone](Message::is_tombstone) removes its key, and messages
@@ -31,10 +35,11 @@ use tokio::sync::{mpsc, watch};
 pub struct TableView<S: Schema = Raw> {
     table: watch::Receiver<Result<Table<S>>>,
     requests: mpsc::UnboundedSender<Request<S>>,
+    refreshes: Arc<Semaphore>,
 }
 
 enum Request<S: Schema> {
-    Refresh(Reply<()>),
+    Refresh(Reply<()>, OwnedSemaphorePermit),
     Listen(Listener<S>),
 }
 
@@ -94,7 +99,11 @@ impl<S: Schema> TableViewBuilder<S> {
                 error = run => sender.send_modify(|table| *table = Err(error)),
             }
         });
-        let mut view = TableView { table, requests };
+        let mut view = TableView {
+            table,
+            requests,
+            refreshes: Arc::new(Semaphore::new(REFRESHES_MAX)),
+        };
         view.refresh().await?;
         view.table.mark_unchanged();
         Ok(view)
@@ -116,8 +125,10 @@ impl<S: Schema<Value: Clone>> TableView<S> {
     /// Waits until the view includes all messages that are stored now. Cancel safe.
     pub async fn refresh(&self) -> Result<()> {
         let (reply, result) = Reply::new();
-        // If the task has ended, the reply is dropped.
-        let _ = self.requests.send(Request::Refresh(reply));
+        if let Ok(permit) = self.refreshes.clone().acquire_owned().await {
+            // If the task has ended, the reply is dropped.
+            let _ = self.requests.send(Request::Refresh(reply, permit));
+        }
         result.await.unwrap_or_else(|| Err(self.end_error()))
     }
 
@@ -191,22 +202,21 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
                 }
                 self.listeners.push(listener);
             }
-            Request::Refresh(reply) => {
+            Request::Refresh(reply, _) if reply.is_unwanted() => {}
+            Request::Refresh(reply, _permit) => {
                 let result = self.refresh().await;
                 reply.send(result.clone());
-                // Any other error is returned by the next receive too.
-                return result.or_else(|it| it.message_id().map_or(Ok(()), |_| Err(it)));
+                return unless_repeated(result);
             }
         }
         Ok(())
     }
 
     async fn follow_switches(&mut self) -> Result<()> {
-        if self.switches != self.reader.switches() {
-            let (reply, _) = Reply::new();
-            self.serve(Request::Refresh(reply)).await?;
+        match self.switches == self.reader.switches() {
+            true => Ok(()),
+            false => unless_repeated(self.refresh().await),
         }
-        Ok(())
     }
 
     /// Afterwards, a key that is still from before a switch of clusters is not in the topic.
@@ -258,11 +268,17 @@ impl<S: Schema<Value: Clone>> Follower<'_, S> {
     }
 }
 
+/// Keeps only the error of a message. The next receive returns any other that ends the view.
+fn unless_repeated(result: Result<()>) -> Result<()> {
+    result.or_else(|it| it.message_id().map_or(Ok(()), |_| Err(it)))
+}
+
 impl<S: Schema> Clone for TableView<S> {
     fn clone(&self) -> TableView<S> {
         TableView {
             table: self.table.clone(),
             requests: self.requests.clone(),
+            refreshes: self.refreshes.clone(),
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::{Error, SubscriptionType};
 use hulse_model::{ConsumerId, Instant, Position};
 use hulse_pulsar_wire::client::{Ack, ClientRequest};
 use std::collections::{BTreeMap, BTreeSet};
-
 use std::time::Duration;
 
 /// Message ids in one ACK or redelivery request.
