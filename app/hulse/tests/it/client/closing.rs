@@ -76,6 +76,22 @@ fn a_close_reports_acks_that_were_lost_with_the_connection() {
 }
 
 #[test]
+fn a_close_leaves_out_the_acks_from_before_a_reconnect() {
+    run(async |it| {
+        it.publish("t", 0..1, 1).await;
+        let relay = Relay::start(it).await;
+        let client = relay.client().connect().await.unwrap();
+        let consumer = consumer(&client, &it.topic("t")).subscribe().await.unwrap();
+        consume(&consumer, 1).await;
+        it.wait_for_backlog("t", 0).await;
+        relay.cut();
+        it.publish("t", 1..2, 1).await;
+        assert_eq!(consume(&consumer, 1).await, [1]);
+        consumer.close().await.unwrap();
+    });
+}
+
+#[test]
 fn a_send_under_a_full_quota_names_it_and_the_producer_recovers() {
     run_with(&["backlogQuotaCheckIntervalInSeconds=1"], async |it| {
         it.topic_admin("PUT", "t/subscription/s", "");

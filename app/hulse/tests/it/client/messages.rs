@@ -10,6 +10,14 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 
 #[test]
+fn a_dynamic_number_is_not_a_string() {
+    let schema = Dynamic::new(Int32.info().unwrap()).unwrap();
+    assert_eq!(schema.encode(&json!(5)).unwrap()[..], [0, 0, 0, 5]);
+    let error = schema.encode(&json!("5")).unwrap_err();
+    assert!(error.to_string().contains("is a string"), "{error}");
+}
+
+#[test]
 fn the_default_batches_keep_each_key_on_one_consumer_and_the_partition_in_order() {
     run(async |it| {
         let subscribe = || {
