@@ -220,7 +220,10 @@ fn a_transaction_stays_in_its_cluster() {
             ErrorKind::NotAllowed
         );
         assert_eq!(kind(used.commit().await), ErrorKind::Aborted);
-        assert_eq!(kind(empty.commit().await), ErrorKind::NotFound);
+        // Its id may be that of another transaction in the new cluster, so the client must not ask.
+        let error = empty.commit().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::NotFound);
+        assert!(error.to_string().contains("the client has left"), "{error}");
         producer.send("2").await.unwrap();
         assert_eq!(
             Vec::from_iter(it.read_all("t").await.iter().map(number)),

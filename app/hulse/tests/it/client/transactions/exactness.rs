@@ -248,6 +248,8 @@ fn a_batch_that_comes_twice_is_acknowledged_once() {
 #[test]
 fn a_cumulative_ack_of_a_whole_batch_conflicts_with_that_of_an_earlier_consumer() {
     run(async |it| {
+        // The first name of a partition's consumers is the active one.
+        it.partition("t", 1);
         it.publish("t", 0..3, 3).await;
         let subscribe = || {
             it.consumer("t")
@@ -256,13 +258,12 @@ fn a_cumulative_ack_of_a_whole_batch_conflicts_with_that_of_an_earlier_consumer(
         let (earlier, later) = (subscribe().name("b"), subscribe().name("a"));
         let earlier = earlier.subscribe().await.unwrap();
         let first = earlier.receive().await.unwrap();
-        // It takes over by its name.
-        let later = later.priority_level(0).subscribe().await.unwrap();
+        let later = later.subscribe().await.unwrap();
         let messages = receive(&later, 3).await;
-        let transactions = [open(&it.client).await, open(&it.client).await];
-        earlier.ack_in(&first, &transactions[0]).await.unwrap();
+        earlier.ack(&first).unwrap();
+        earlier.flush().await.unwrap();
         let acked = later
-            .ack_cumulative_in(&messages[2], &transactions[1])
+            .ack_cumulative_in(&messages[2], &open(&it.client).await)
             .await;
         assert_eq!(kind(acked), ErrorKind::Conflict);
     });
