@@ -265,6 +265,17 @@ impl Topic {
         action(&mut self.lifecycle, &mut ctx);
         if !ctx.run_continues {
             self.next_deadline = self.lifecycle.finish_input(&mut ctx);
+            let is_due = self.next_deadline.is_some_and(|it| it <= now.instant);
+            if cfg!(debug_assertions)
+                && !is_due
+                && let Some(loaded) = self.lifecycle.loaded_mut()
+            {
+                // The next input may never come, so none may leave work for it.
+                let emitted = ctx.effects.len();
+                loaded.finish_input(&mut ctx);
+                let left = &ctx.effects[emitted..];
+                assert!(left.is_empty(), "an input has left work undone: {left:?}");
+            }
         }
     }
 
