@@ -286,6 +286,14 @@ impl Dispatcher {
                 _ = self.take_entry(*chunk, None, None, view);
             }
         }
+        // The ack has begun after a transaction's, which does not stand for the messages that it cuts.
+        if let Some(held_to) = self.cursor.held_to().filter(|it| *it < up_to) {
+            for message in view.cut_at(self.cursor.acked_to(), held_to) {
+                if self.cursor.is_acked(message.end(), view) {
+                    self.take_message(message.end(), None, None, view)?;
+                }
+            }
+        }
         self.settle_up_to(up_to, acked.entries, view);
         Ok(acked)
     }

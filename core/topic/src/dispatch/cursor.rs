@@ -207,7 +207,8 @@ impl SubscriptionCursor {
             .is_some_and(|all| all.holds_whole(position))
     }
 
-    fn held_to(&self) -> Option<Position> {
+    /// The position of the cumulative ack that a transaction holds.
+    pub fn held_to(&self) -> Option<Position> {
         self.cursor
             .pending_acks()
             .and_then(PendingAcks::cumulative)

@@ -239,6 +239,33 @@ fn an_ack_of_the_last_chunk_takes_the_whole_message() {
 }
 
 #[test]
+fn a_cumulative_ack_takes_a_whole_message_that_began_before_a_pending_one() {
+    for commit in [true, false] {
+        let mut cluster = cluster();
+        let (id, sent) = (
+            cluster.open(),
+            [Some(0), None, Some(1)].map(|chunk| {
+                let message = message(0, |it| match chunk {
+                    Some(_) => {
+                        (it.uuid, it.chunk_id, it.num_chunks_from_msg) =
+                            (Some("u".to_owned()), chunk, Some(2))
+                    }
+                    None => it.producer_name = Some("other".to_owned()),
+                });
+                receipts(&cluster.send(A, message))[0]
+            }),
+        );
+        assert_eq!(cluster.connect(Exclusive), sent);
+        let held = cluster.ack_with(id, Cumulative, &[(sent[1], None)], BatchSize::AtMost(0));
+        assert_eq!(held, None);
+        cluster.send(A, ack_up_to(sent[2]));
+        assert_eq!(cluster.backlog_of("sub"), 1);
+        assert_eq!(cluster.end(id, commit), sent[1..if commit { 1 } else { 2 }]);
+        assert_eq!(cluster.backlog_of("sub"), u64::from(!commit));
+    }
+}
+
+#[test]
 fn a_demoted_failover_consumer_cannot_acknowledge_cumulatively() {
     let mut cluster = cluster_with(A, |settings| {
         settings.failover_delay = std::time::Duration::ZERO
