@@ -49,9 +49,10 @@ enum Format {
 }
 
 /// Starts logging. With `is_for_people`, text is in plain sentences unless a level below `info` is on.
-pub fn start(arguments: &LogArguments, is_for_people: bool) {
+/// With `is_quiet`, the default level is `warn`.
+pub fn start(arguments: &LogArguments, is_for_people: bool, is_quiet: bool) {
     STDERR.start_writer();
-    let filter = filter(arguments);
+    let filter = filter(arguments, is_quiet);
     let is_plain = is_for_people && filter.max_level_hint().is_some_and(|it| it <= Level::INFO);
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -116,7 +117,7 @@ fn is_free_of_secrets(event: &tracing::Metadata<'_>) -> bool {
     *event.level() <= Level::WARN || !event.target().starts_with("async_nats")
 }
 
-fn filter(arguments: &LogArguments) -> EnvFilter {
+fn filter(arguments: &LogArguments, is_quiet: bool) -> EnvFilter {
     // Many scripts unset a variable by making it empty.
     let variable =
         |name| Some(std::env::var(name).ok()?.trim().to_owned()).filter(|it| !it.is_empty());
@@ -125,6 +126,7 @@ fn filter(arguments: &LogArguments) -> EnvFilter {
     (arguments.log_level.clone())
         .or_else(|| variable(EnvFilter::DEFAULT_ENV))
         .or_else(|| variable("PULSAR_LOG_LEVEL").filter(is_level))
+        .or_else(|| is_quiet.then(|| "warn".to_owned()))
         .and_then(|directives| EnvFilter::try_new(directives).ok())
         .unwrap_or_else(|| EnvFilter::new("info,zookeeper_client=warn,object_store=warn"))
 }

@@ -9,6 +9,7 @@ mod config;
 mod config_command;
 mod discard;
 mod dry_run;
+mod ephemeral;
 mod escape;
 mod exit;
 mod initialize;
@@ -132,6 +133,10 @@ pub struct StandaloneArguments {
     /// Delete all topics, subscriptions and policies in the data directory before starting
     #[arg(long)]
     wipe_data: bool,
+    /// Run a throwaway broker for tests: on free loopback ports, which it prints as JSON, and with data that
+    /// vanishes when it ends. If stdin is a pipe, it ends when that closes
+    #[arg(long, conflicts_with_all = ["wipe_data", "data_dir", "bookkeeper_dir"])]
+    ephemeral: bool,
     #[command(flatten)]
     configuration: ConfigurationArguments,
 }
@@ -255,6 +260,7 @@ fn main() -> ExitCode {
             .command
             .as_ref()
             .is_none_or(Command::is_for_people),
+        matches!(&command_line.command, Some(Command::Standalone(it)) if it.ephemeral),
     );
     let code = run(command_line.command);
     log::flush();

@@ -48,18 +48,23 @@ where
     F: Future<Output = Result<Broker, E>> + Send + 'static,
     E: Display + Send + 'static,
 {
+    log_memory_budget(&settings);
+    block_on(serve(start(settings), storage, started))
+}
+
+/// Prepares the process for a broker, and runs `serve` on its runtime.
+pub fn block_on(serve: impl Future<Output = ExitCode>) -> ExitCode {
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("cannot raise the open file limit: {error}");
     }
     hulse_os_io::memory::configure_malloc();
-    log_memory_budget(&settings);
     let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
             return exit::with_error(exit::FAILED, &format!("cannot start threads: {error}"));
         }
     };
-    let code = runtime.block_on(serve(start(settings), storage, started));
+    let code = runtime.block_on(serve);
     // A task stuck on the disk must not prevent exit.
     runtime.shutdown_background();
     code

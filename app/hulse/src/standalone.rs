@@ -3,7 +3,7 @@
 
 use crate::config::Deployment;
 use crate::escape::escape;
-use crate::{StandaloneArguments, config_command, exit, server, wipe};
+use crate::{StandaloneArguments, config_command, ephemeral, exit, server, wipe};
 use hulse_broker::{Broker, BrokerSettings, ExternalStores};
 use std::error::Error;
 use std::process::ExitCode;
@@ -11,6 +11,9 @@ use std::time::Instant;
 
 /// Runs until a signal or a fatal error.
 pub fn run(arguments: &StandaloneArguments) -> ExitCode {
+    if arguments.ephemeral {
+        return ephemeral::run(&arguments.configuration);
+    }
     let started = Instant::now();
     let config = config_command::load_config(&arguments.configuration, Deployment::Standalone);
     let (settings, nats) = match server::validate(config) {

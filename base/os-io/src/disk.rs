@@ -302,19 +302,7 @@ impl OsFile {
 
 impl DiskFile for OsFile {
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        let mut filled = 0;
-        while filled < into.len() {
-            match self
-                .file
-                .read_at(&mut into[filled..], offset + filled as u64)
-            {
-                Ok(0) => break,
-                Ok(count) => filled += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(with_context("cannot read", &self.full_path, error)),
-            }
-        }
-        Ok(filled)
+        read_fully(&self.file, into, offset).map_err(|error| self.error("cannot read", error))
     }
 
     /// Unlike the default, does not clear the buffer first.
@@ -379,12 +367,26 @@ fn sync(file: &File, _: fn(&File) -> io::Result<()>) -> io::Result<()> {
     })?)
 }
 
+/// Reads until `into` is full or the file ends.
+pub(crate) fn read_fully(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
+    let mut filled = 0;
+    while filled < into.len() {
+        match file.read_at(&mut into[filled..], offset + filled as u64) {
+            Ok(0) => break,
+            Ok(count) => filled += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(filled)
+}
+
 /// The offset after a write.
 pub(crate) fn end_of(slices: &[&[u8]], offset: u64) -> u64 {
     offset + slices.iter().map(|slice| slice.len() as u64).sum::<u64>()
 }
 
-fn write_all_vectored(file: &File, slices: &[&[u8]], mut offset: u64) -> io::Result<()> {
+pub(crate) fn write_all_vectored(file: &File, slices: &[&[u8]], mut offset: u64) -> io::Result<()> {
     for chunk in slices.chunks(SLICES_MAX) {
         let mut buffers: Vec<IoSlice<'_>> = chunk.iter().map(|slice| IoSlice::new(slice)).collect();
         let mut left = &mut buffers[..];

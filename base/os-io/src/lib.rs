@@ -1,11 +1,12 @@
 //! Operating system implementations of the I/O traits (disk, clock, RNG), plus the data directory
 //! lock and resource limits.
 //!
-//! File errors include the path. `unsafe` is confined to system calls in [`clock`], [`host`],
+//! File errors include the path. `unsafe` is confined to system calls in [`clock`], [`exec`], [`host`],
 //! [`limits`], [`memory`], [`socket`] and `linux`. Start with [`disk`].
 
 pub mod clock;
 pub mod disk;
+pub mod exec;
 mod file_removal;
 pub mod host;
 pub mod limits;
@@ -15,11 +16,13 @@ pub mod lock;
 pub mod memory;
 pub mod rng;
 pub mod socket;
+pub mod temporary_disk;
 
 pub use clock::OsClock;
 pub use disk::OsDisk;
 pub use lock::DirectoryLock;
 pub use rng::OsRng;
+pub use temporary_disk::TemporaryDisk;
 
 /// Maximum memory of the direct I/O buffers.
 #[cfg(target_os = "linux")]

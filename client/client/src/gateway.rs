@@ -124,6 +124,11 @@ impl ConsumerOptions {
         builder
     }
 
+    pub fn apply_to(self, mut reader: crate::ReaderBuilder) -> crate::ReaderBuilder {
+        reader.0.options.gateway = self;
+        reader
+    }
+
     pub(crate) fn is_opaque(&self, metadata: &MessageMetadata) -> bool {
         self.keeps_encrypted && !metadata.encryption_keys.is_empty()
     }

@@ -41,7 +41,7 @@ pub struct Reader<S = Raw>(Consumer<S>);
 /// The options of a [`Reader`].
 #[derive(Debug)]
 #[must_use]
-pub struct ReaderBuilder<S = Raw>(ConsumerBuilder<S>);
+pub struct ReaderBuilder<S = Raw>(pub(crate) ConsumerBuilder<S>);
 
 impl ReaderBuilder {
     pub(crate) fn new(client: Client, topic: String) -> ReaderBuilder {

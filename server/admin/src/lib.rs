@@ -39,6 +39,7 @@ use workflows::Workflows;
 
 pub use http::target::Target;
 pub use policies::catalog;
+pub use rest::ephemeral::Ephemeral;
 
 /// How long startup waits for interrupted topic operations to complete.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,12 +71,23 @@ struct Api {
     bodies: Arc<http::bodies::Bodies>,
     authorizer: Arc<dyn Authorizer>,
     ownership: Arc<dyn Ownership>,
+    ephemeral: Option<Arc<dyn Ephemeral>>,
 }
 
 /// Resumes interrupted admin operations, then serves HTTP in the background until the broker stops.
 pub async fn start(broker: BrokerHandle, listener: Vec<Port>) {
     let authorizer = Arc::clone(&broker.context.authorization);
-    start_api(broker, listener, authorizer, None).await;
+    start_api(broker, listener, authorizer, None, None).await;
+}
+
+/// Like [`start`], with the routes under `/hulse/test`.
+pub async fn start_ephemeral(
+    broker: BrokerHandle,
+    listener: Vec<Port>,
+    ephemeral: Arc<dyn Ephemeral>,
+) {
+    let authorizer = Arc::clone(&broker.context.authorization);
+    start_api(broker, listener, authorizer, None, Some(ephemeral)).await;
 }
 
 /// `ownership` replaces the lookup of owners in tests.
@@ -84,6 +96,7 @@ async fn start_api(
     listener: Vec<Port>,
     authorizer: Arc<dyn Authorizer>,
     ownership: Option<Arc<dyn Ownership>>,
+    ephemeral: Option<Arc<dyn Ephemeral>>,
 ) -> Api {
     let (stage, inactive) = (broker.stage.clone(), broker.context.inactive_topics.take());
     let gateway = Gateway::new(Arc::clone(&broker.context), stage.clone());
@@ -101,6 +114,7 @@ async fn start_api(
         )),
         bodies: Arc::default(),
         authorizer,
+        ephemeral,
     };
     let workflows = Arc::clone(&api.workflows);
     api.broker.share_non_persistent_topics();

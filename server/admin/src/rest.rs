@@ -12,6 +12,7 @@ mod compaction;
 mod connect;
 mod console;
 mod dynamic_configuration;
+pub(crate) mod ephemeral;
 mod failure_domains;
 mod forwarded;
 mod isolation_policies;
@@ -66,6 +67,7 @@ pub fn routes() -> Vec<Route> {
         connect::declare,
         console::declare,
         dynamic_configuration::declare,
+        ephemeral::declare,
         failure_domains::declare,
         forwarded::declare,
         isolation_policies::declare,

@@ -14,7 +14,7 @@ mod sizing;
 mod stale_metadata;
 mod startup_checks;
 
-pub use sizing::DISK_BYTES_MIN;
+pub use sizing::{DISK_BYTES_MIN, use_small_segments};
 pub use stale_metadata::discard_orphan_ledgers;
 pub use startup_checks::check_data_directory;
 

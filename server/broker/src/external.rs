@@ -53,7 +53,7 @@ impl Broker {
             })
         };
         tokio::select! {
-            started = Broker::start_on(settings, open, start_http) => started,
+            started = Broker::start_on(settings, Vec::new(), open, start_http) => started,
             reason = reason(failure) => Err(StartError::Storage(reason)),
         }
     }

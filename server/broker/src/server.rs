@@ -18,7 +18,7 @@ use crate::remote_calls::RemoteCall;
 use crate::replication::{self, Endpoints};
 use crate::resources_client::ResourcesClient;
 use crate::shard_client::ShardClient;
-use crate::sockets::{Port, Sockets};
+use crate::sockets::{BoundPort, Port, Sockets};
 use crate::start_error::StartError;
 use crate::supervisor::Supervisor;
 use crate::threads::shard_inbox::ShardInbox;
@@ -95,7 +95,7 @@ impl Broker {
         directory.fit(&mut settings)?;
         let open =
             |settings: &_, services: &_, inboxes: &_| directory.open(settings, services, inboxes);
-        Broker::start_on(settings, open, start_http).await
+        Broker::start_on(settings, Vec::new(), open, start_http).await
     }
 
     /// Like [`Broker::start`], with `disk` as the data directory. No other process may use it.
@@ -107,7 +107,27 @@ impl Broker {
         let directory = DataDirectory::on_disk(disk);
         let open =
             |settings: &_, services: &_, inboxes: &_| directory.open(settings, services, inboxes);
-        Broker::start_on(settings, open, start_http).await
+        Broker::start_on(settings, Vec::new(), open, start_http).await
+    }
+
+    /// Like [`Broker::start_on_disk`], on ports that outlast the broker. So do its clients, whose generated
+    /// names must not be given out again on an empty disk: `instance` differs at each start.
+    pub async fn start_ephemeral<F: Future<Output = ()>>(
+        mut settings: BrokerSettings,
+        disk: Arc<dyn hulse_io::Disk>,
+        bound: Vec<BoundPort>,
+        instance: u64,
+        start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
+    ) -> Result<Broker, StartError> {
+        crate::embedded::use_small_segments(&mut settings)?;
+        let open = |settings: &_, services: &_, inboxes: &_| {
+            let storage = DataDirectory::on_disk(disk).open(settings, services, inboxes)?;
+            Ok(Storage {
+                instance,
+                ..storage
+            })
+        };
+        Broker::start_on(settings, bound, open, start_http).await
     }
 
     /// Joins the cluster on these stores, whose metadata must have been initialized. Uses no local
@@ -139,12 +159,13 @@ impl Broker {
                 ports,
             )
         };
-        Broker::start_on(settings, |_, _, _| Ok(storage), start_http).await
+        Broker::start_on(settings, Vec::new(), |_, _, _| Ok(storage), start_http).await
     }
 
     /// Starts on the stores that `open_storage` returns. It is called once the ports are bound.
     pub(crate) async fn start_on<F: Future<Output = ()>>(
         mut settings: BrokerSettings,
+        bound: Vec<BoundPort>,
         open_storage: impl FnOnce(
             &BrokerSettings,
             &Services,
@@ -154,7 +175,7 @@ impl Broker {
     ) -> Result<Broker, StartError> {
         let services = Services::new();
         let authenticator = authentication::authenticator(&settings, &services.clock)?;
-        let sockets = Sockets::bind(&settings).await?;
+        let sockets = Sockets::bind(&settings, bound).await?;
         let (binary_address, web_address) = (sockets.binary[0].address, sockets.web[0].address);
         let urls = sockets.urls(&settings.advertised_address);
         let advertised = addresses::binary(&settings, urls.0.clone());

@@ -23,6 +23,16 @@ pub struct Port {
     pub acceptor: Option<Acceptor>,
 }
 
+/// A port that the caller has bound for a key.
+pub struct BoundPort {
+    /// Such as `brokerServicePort`.
+    pub key: String,
+    /// The listening socket.
+    pub listener: TcpListener,
+    /// Where clients connect: its own address, or that of a proxy in front of it.
+    pub address: SocketAddr,
+}
+
 /// All bound ports.
 pub struct Sockets {
     /// The binary protocol's plain port, then its TLS port. There is at least one.
@@ -34,19 +44,36 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Reads the certificates and binds all ports.
-    pub async fn bind(settings: &BrokerSettings) -> Result<Sockets, StartError> {
+    /// Reads the certificates and binds all ports that are not in `bound`.
+    pub async fn bind(
+        settings: &BrokerSettings,
+        mut bound: Vec<BoundPort>,
+    ) -> Result<Sockets, StartError> {
         let (host, tls) = (&settings.bind_address, &settings.tls);
         let plain = settings.binary_port_enabled.then_some(settings.binary_port);
         let keys = ["brokerServicePort", "brokerServicePortTls"];
-        let binary = bind_pair(host, [plain, tls.binary_port], keys, &tls.server).await?;
+        let binary = bind_pair(
+            host,
+            [plain, tls.binary_port],
+            keys,
+            &tls.server,
+            &mut bound,
+        )
+        .await?;
         let plain = settings.web_port_enabled.then_some(settings.web_port);
         let keys = ["webServicePort", "webServicePortTls"];
-        let web = bind_pair(host, [plain, tls.web_port], keys, &tls.web_server()).await?;
+        let web = bind_pair(
+            host,
+            [plain, tls.web_port],
+            keys,
+            &tls.web_server(),
+            &mut bound,
+        )
+        .await?;
         let mut named = Vec::new();
         for address in &settings.bind_addresses {
             let tls = address.is_tls.then_some(&tls.server);
-            let port = Port::bind(&address.host, address.port, "bindAddresses", tls).await?;
+            let port = Port::bind(&address.host, address.port, "bindAddresses", tls, None).await?;
             named.push((port, address.listener.clone()));
         }
         let all = binary
@@ -85,10 +112,14 @@ impl Port {
         port: u16,
         key: &'static str,
         tls: Option<&ServerSettings>,
+        bound: Option<BoundPort>,
     ) -> Result<Port, StartError> {
         let acceptor = tls.map(Acceptor::new).transpose();
         let acceptor = acceptor.map_err(|error| StartError::Tls(key, error))?;
-        let (listener, address) = bind(host, port, key).await?;
+        let (listener, address) = match bound {
+            Some(bound) => (bound.listener, bound.address),
+            None => bind(host, port, key).await?,
+        };
         Ok(Port {
             listener,
             address,
@@ -103,11 +134,13 @@ async fn bind_pair(
     numbers: [Option<u16>; 2],
     keys: [&'static str; 2],
     tls: &ServerSettings,
+    bound: &mut Vec<BoundPort>,
 ) -> Result<Vec<Port>, StartError> {
     let mut ports = Vec::new();
     for ((number, key), tls) in numbers.into_iter().zip(keys).zip([None, Some(tls)]) {
         if let Some(number) = number {
-            ports.push(Port::bind(host, number, key, tls).await?);
+            let bound = bound.extract_if(.., |it| it.key == key).next();
+            ports.push(Port::bind(host, number, key, tls, bound).await?);
         }
     }
     match ports.is_empty() {
@@ -116,7 +149,8 @@ async fn bind_pair(
     }
 }
 
-async fn bind(
+/// Binds the port of a key.
+pub async fn bind(
     host: &str,
     port: u16,
     key: &'static str,

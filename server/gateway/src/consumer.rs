@@ -1,6 +1,6 @@
 //! A WebSocket consumer or reader.
 
-mod delivery;
+pub(crate) mod delivery;
 mod options;
 
 pub use options::Source;

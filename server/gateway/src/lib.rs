@@ -10,6 +10,7 @@ mod connections;
 mod consumer;
 mod json;
 mod memory;
+mod messages;
 mod parameters;
 mod producer;
 mod refusal;

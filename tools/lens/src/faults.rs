@@ -18,12 +18,13 @@ pub use rules::RuleError;
 use hulse_pulsar_wire::proto::base_command::Type;
 use hulse_transcript::Endpoint;
 use rules::Rule;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Fault rules and their counters, which all connections share.
 #[derive(Debug, Default)]
 pub struct Faults {
-    rules: Vec<(Rule, Mutex<Counters>)>,
+    rules: Mutex<Vec<(Rule, Counters)>>,
+    is_replaceable: bool,
 }
 
 #[derive(Debug)]
@@ -59,48 +60,66 @@ impl Faults {
                 applied: 0,
                 random: random.fork(),
             };
-            (rule, Mutex::new(counters))
+            (rule, counters)
         });
         Ok(Faults {
-            rules: rules.collect(),
+            rules: Mutex::new(rules.collect()),
+            is_replaceable: false,
         })
+    }
+
+    /// No rules so far. Every frame is decoded, so that later rules apply to the open connections.
+    #[must_use]
+    pub fn replaceable() -> Faults {
+        Faults {
+            rules: Mutex::default(),
+            is_replaceable: true,
+        }
+    }
+
+    /// Replaces the rules of [`Faults::replaceable`].
+    pub fn replace(&self, new: &Faults) {
+        *self.rules() = std::mem::take(&mut new.rules());
+    }
+
+    fn rules(&self) -> MutexGuard<'_, Vec<(Rule, Counters)>> {
+        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The counters of each rule.
     #[must_use]
     pub fn usage(&self) -> Vec<RuleUsage> {
-        let usage = self.rules.iter().map(|(rule, counters)| {
-            let counters = counters.lock().unwrap_or_else(PoisonError::into_inner);
-            RuleUsage {
-                line: rule.line,
-                text: rule.text.clone(),
-                matched: counters.matched,
-                applied: counters.applied,
-            }
+        let rules = self.rules();
+        let usage = rules.iter().map(|(rule, counters)| RuleUsage {
+            line: rule.line,
+            text: rule.text.clone(),
+            matched: counters.matched,
+            applied: counters.applied,
         });
         usage.collect()
     }
 
     /// Whether a rule may apply to commands of this type, or needs them to know a topic.
     fn inspects(&self, kind: Type) -> bool {
-        self.rules.iter().any(|(rule, _)| {
-            rule.command.is_none_or(|command| command == kind)
-                || (rule.topic.is_some() && matches!(kind, Type::Producer | Type::Subscribe))
-        })
+        self.is_replaceable
+            || self.rules().iter().any(|(rule, _)| {
+                rule.command.is_none_or(|command| command == kind)
+                    || (rule.topic.is_some() && matches!(kind, Type::Producer | Type::Subscribe))
+            })
     }
 
     fn has_topics(&self) -> bool {
-        self.rules.iter().any(|(rule, _)| rule.topic.is_some())
+        self.is_replaceable || self.rules().iter().any(|(rule, _)| rule.topic.is_some())
     }
 
     /// Counts the frame for every matching rule, and returns the first rule that is due.
     fn select(&self, speaker: Endpoint, kind: Type, topic: Option<&str>) -> Option<Action> {
         let mut selected = None;
-        for (rule, counters) in &self.rules {
+        for (rule, counters) in self.rules().iter_mut() {
             if !rule.matches(speaker, kind, topic) {
                 continue;
             }
-            let mut counters = counters.lock().unwrap_or_else(PoisonError::into_inner);
+
             counters.matched += 1;
             let position = counters.matched.saturating_sub(rule.after);
             let is_due = position > 0

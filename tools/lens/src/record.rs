@@ -69,6 +69,8 @@ pub struct Recorder {
     target: String,
     upstream: Upstream,
     faults: Arc<Faults>,
+    /// Whether the broker advertises this address as its own.
+    is_advertised: bool,
 }
 
 impl Recorder {
@@ -97,6 +99,23 @@ impl Recorder {
                 credentials: settings.credentials.clone(),
             },
             faults: Arc::default(),
+            is_advertised: false,
+        })
+    }
+
+    /// Relays to a broker that advertises the listener's address as its own, so no address is rewritten.
+    /// A connection with TLS passes unread.
+    ///
+    /// # Errors
+    /// The listener has no address.
+    pub fn in_front_of(broker: SocketAddr, listener: TcpListener) -> io::Result<Recorder> {
+        Ok(Recorder {
+            address: listener.local_addr()?,
+            listener,
+            target: broker.to_string(),
+            upstream: Upstream::default(),
+            faults: Arc::default(),
+            is_advertised: true,
         })
     }
 
@@ -137,16 +156,17 @@ impl Recorder {
     }
 
     /// Relays without recording until `stop` completes, then closes all connections.
-    pub async fn relay(self, stop: impl Future<Output = ()>) {
+    pub async fn relay(&self, stop: impl Future<Output = ()>) {
         self.serve(LineSender::disabled(), stop).await;
     }
 
-    async fn serve(self, sender: LineSender, stop: impl Future<Output = ()>) {
+    async fn serve(&self, sender: LineSender, stop: impl Future<Output = ()>) {
         let shared = Arc::new(Shared {
-            rewriter: AddressRewriter::new(self.url(), self.target.clone()),
-            target: self.target,
-            upstream: self.upstream,
-            faults: self.faults,
+            rewriter: (!self.is_advertised)
+                .then(|| AddressRewriter::new(self.url(), self.target.clone())),
+            target: self.target.clone(),
+            upstream: self.upstream.clone(),
+            faults: Arc::clone(&self.faults),
         });
         let mut connections = JoinSet::new();
         let mut number = 0_u32;

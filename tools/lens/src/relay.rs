@@ -28,7 +28,8 @@ const WRITE_BYTES: usize = 64 * 1024;
 pub struct Shared {
     /// The initial broker, `host:port`.
     pub target: String,
-    pub rewriter: AddressRewriter,
+    /// `None` if the broker advertises the proxy's address.
+    pub rewriter: Option<AddressRewriter>,
     pub upstream: Upstream,
     pub faults: Arc<Faults>,
 }
@@ -101,7 +102,7 @@ async fn relay_connection(
         return Ok(Endpoint::Broker);
     }
     let interceptor = Interceptor {
-        rewriter: &shared.rewriter,
+        rewriter: shared.rewriter.as_ref(),
         client_version,
         lookups: Lookups::new(into_bytes(first)).through(shared.upstream.clone()),
         injector,
@@ -133,14 +134,14 @@ async fn relay_connection(
 
 /// Returns the target broker and the client version.
 fn route_first_frame(first: &mut Chunk, shared: &Shared) -> io::Result<(String, String)> {
-    let Chunk::Frame(frame, bytes) = first else {
+    let (Chunk::Frame(frame, bytes), Some(rewriter)) = (first, &shared.rewriter) else {
         return Ok((shared.target.clone(), String::new()));
     };
     let Some(Cmd::Connect(connect)) = &mut frame.command.cmd else {
         return Ok((shared.target.clone(), String::new()));
     };
     let version = connect.client_version.clone().unwrap_or_default();
-    let (target, changed) = shared.rewriter.route_connect(connect)?;
+    let (target, changed) = rewriter.route_connect(connect)?;
     if changed {
         *bytes = encode_frame(frame);
     }
@@ -149,7 +150,7 @@ fn route_first_frame(first: &mut Chunk, shared: &Shared) -> io::Result<(String, 
 
 /// Follows redirects and rewrites addresses for one connection.
 pub(crate) struct Interceptor<'a> {
-    rewriter: &'a AddressRewriter,
+    rewriter: Option<&'a AddressRewriter>,
     client_version: String,
     lookups: Lookups,
     injector: Injector<'a>,
@@ -167,7 +168,7 @@ impl Interceptor<'_> {
     }
 
     async fn intercept(&self, speaker: Endpoint, connection: u32, chunk: &mut Chunk) {
-        let Chunk::Frame(frame, bytes) = chunk else {
+        let (Chunk::Frame(frame, bytes), Some(rewriter)) = (chunk, self.rewriter) else {
             return;
         };
         if speaker == Endpoint::Client {
@@ -183,9 +184,8 @@ impl Interceptor<'_> {
                 false
             }
         };
-        let is_rewritten = self
-            .rewriter
-            .rewrite_broker_command(&mut frame.command, &self.client_version);
+        let is_rewritten =
+            rewriter.rewrite_broker_command(&mut frame.command, &self.client_version);
         if is_followed || is_rewritten {
             *bytes = encode_frame(frame);
         }

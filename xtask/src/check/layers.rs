@@ -6,9 +6,9 @@ use serde_json::Value;
 use std::path::Path;
 
 /// The layers, bottom to top. A crate may depend on its own layer and those below.
-const LAYERS: [&str; 12] = [
-    "base", "wire", "core", "storage", "client", "cluster", "server", "tools", "sim", "app",
-    "xtask", "tests",
+const LAYERS: [&str; 13] = [
+    "base", "wire", "core", "storage", "client", "cluster", "server", "tools", "sim", "fixtures",
+    "app", "xtask", "tests",
 ];
 
 /// Checks that no crate depends on a higher layer. Dev-dependencies are exempt, because tests use

@@ -14,6 +14,7 @@ mod disk;
 mod dynamic_configuration;
 mod edge;
 mod entry_metadata;
+mod ephemeral;
 mod escaping;
 mod everyday_commands;
 mod fault_proxy;

@@ -25,7 +25,7 @@ pub(super) fn principal_of(extensions: &Extensions) -> Principal {
     extensions.get().cloned().unwrap_or(Principal::Anonymous)
 }
 
-pub(super) fn connection_of(extensions: &Extensions) -> ApiResult<&ActiveRequests> {
+pub fn connection_of(extensions: &Extensions) -> ApiResult<&ActiveRequests> {
     let connection = extensions.get().map(|ConnectInfo(connection)| connection);
     connection.ok_or_else(|| ApiError::new(500, "the request has no connection"))
 }

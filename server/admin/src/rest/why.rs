@@ -86,7 +86,7 @@ async fn why(
 
 /// Explains one partition. With `doubts_stores` it then tries to create a ledger, because a topic
 /// notices a fault of the stores only when it writes.
-async fn explain(
+pub(super) async fn explain(
     broker: &BrokerFacade,
     partition: &TopicName,
     op: AdminOp,

@@ -61,7 +61,7 @@ impl Node {
         };
         let (sender, api) = tokio::sync::oneshot::channel();
         let broker = Broker::start_in_cluster(settings, stores.open(), async |broker, listener| {
-            let api = crate::start_api(broker, listener, Arc::new(AllowAll), None);
+            let api = crate::start_api(broker, listener, Arc::new(AllowAll), None, None);
             drop(sender.send(api.await));
         });
         Node {

@@ -33,7 +33,7 @@ pub(super) async fn start_with_api(folder: &Path) -> (Broker, crate::Api) {
             ..BrokerSettings::default()
         },
         async |broker, listener| {
-            let api = crate::start_api(broker, listener, Arc::new(AllowAll), None);
+            let api = crate::start_api(broker, listener, Arc::new(AllowAll), None, None);
             drop(sender.send(api.await));
         },
     );

@@ -74,7 +74,7 @@ async fn start(
         ..BrokerSettings::default()
     };
     let broker = Broker::start(settings, async |broker, listener| {
-        crate::start_api(broker, listener, authorizer, ownership).await;
+        crate::start_api(broker, listener, authorizer, ownership, None).await;
     });
     broker.await.unwrap()
 }

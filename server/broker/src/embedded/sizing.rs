@@ -59,9 +59,7 @@ pub fn fit_to_disk(
     }
     // A power of two stays the same between starts although the free space varies.
     let scaled = 1 << (capacity / SEGMENTS_WANTED).max(SEGMENT_BYTES_MIN).ilog2();
-    // The log limits an entry to a quarter of a segment.
-    let entry_bytes = u64::from(settings.message_size_max) + ENTRY_OVERHEAD_BYTES;
-    let for_messages = (4 * entry_bytes).next_multiple_of(MIB);
+    let for_messages = segment_bytes_for_messages(settings);
     settings.segment_bytes = match capacity >= SEGMENTS_MIN * for_messages {
         true => for_messages.max(scaled),
         // Clients reject incoming frames above the advertised limit, so it must not fall below the
@@ -82,6 +80,24 @@ pub fn fit_to_disk(
         );
     }
     Ok(())
+}
+
+/// Lowers the default segment size as far as the messages allow, for a disk of `hulse.diskSpaceMb`. A
+/// start after a crash reads the last segment.
+pub fn use_small_segments(settings: &mut BrokerSettings) -> Result<(), StartError> {
+    let is_default = settings.segment_bytes == BrokerSettings::default().segment_bytes;
+    fit_to_disk(settings, settings.disk_bytes_max, None)?;
+    if is_default {
+        let needed = segment_bytes_for_messages(settings).max(SEGMENT_BYTES_MIN);
+        settings.segment_bytes = settings.segment_bytes.min(needed);
+    }
+    Ok(())
+}
+
+/// The log limits an entry to a quarter of a segment.
+fn segment_bytes_for_messages(settings: &BrokerSettings) -> u64 {
+    let entry_bytes = u64::from(settings.message_size_max) + ENTRY_OVERHEAD_BYTES;
+    (4 * entry_bytes).next_multiple_of(MIB)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 16] = [
+const COUNTERPARTS: [(&str, &str); 19] = [
     // Without a handshake. `server/admin/src/tests/cluster/authorization/gateway.rs` makes one.
     ("GET /ws/", "GET /admin/v2/brokers/version"),
     ("GET /ui", "GET /status.html"),
@@ -35,6 +35,9 @@ const COUNTERPARTS: [(&str, &str); 16] = [
         "POST /admin/v2/persistent/{tenant}/{namespace}/{topic}/subscription/{subName}/skip_all",
     ),
     ("GET /hulse/lag/", STATS),
+    ("GET /hulse/test/", "GET /admin/v2/bookies/all"),
+    ("PUT /hulse/test/", "GET /admin/v2/bookies/all"),
+    ("POST /hulse/test/", "GET /admin/v2/bookies/all"),
     ("GET /hulse/why/", STATS),
     (
         "GET /admin/v2/broker-stats/destinations",

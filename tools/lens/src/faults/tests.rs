@@ -74,7 +74,7 @@ async fn start(rules: &str) -> (Peer, TcpListener) {
     let faults = Arc::new(Faults::parse(rules, 1).unwrap());
     let proxy = Recorder::bind(&settings).await.unwrap().with_faults(faults);
     let socket = TcpStream::connect(host_and_port(&proxy.url())).await;
-    tokio::spawn(proxy.relay(std::future::pending()));
+    tokio::spawn(async move { proxy.relay(std::future::pending()).await });
     let mut client = Peer::new(socket.unwrap());
     client.send(&[CONNECT]).await;
     (client, broker)

@@ -87,6 +87,7 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
             // The request is no handshake, and entry metadata is off.
             route if route.starts_with("/ws/") || route == "/hulse/connect" => 400,
             "/" => 307,
+            route if route.starts_with("/hulse/test/") => 404,
             route if route.ends_with("/getMessageIdByIndex") => 412,
             route if has_none && !route.ends_with("/metadata") => 404,
             _ => 200,
