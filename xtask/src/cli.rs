@@ -65,7 +65,7 @@ pub enum Task {
         #[command(subcommand)]
         what: Option<Generate>,
     },
-    /// Writes a tarball, a Debian package and a container image to `target/packages`.
+    /// Writes a tarball, a Debian package, a container image and the test fixtures to `target/packages`.
     Dist,
 }
 

@@ -29,7 +29,7 @@ fn run(arguments: &Arguments, report: &mut Report) -> Result<()> {
         }
         Task::Sim(options) => simulator::run(workspace, options, report),
         Task::Generate { what: None } => generate::write(workspace, report),
-        Task::Dist => drop(dist::build(workspace)?),
+        Task::Dist => drop(dist::build_all(workspace)?),
         Task::Bench { .. } | Task::Cluster { .. } | Task::Generate { what: Some(_) } => {
             system::run(workspace, report)?
         }

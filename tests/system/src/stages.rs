@@ -9,6 +9,7 @@ mod deploy;
 mod dist;
 mod ecosystem;
 mod etcd;
+mod fixtures;
 pub mod guests;
 mod kills;
 mod lens;
@@ -45,7 +46,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
     &[
         &["readme", "lessons", "console"],
         &["deploy", "dist"],
-        &["transactions"],
+        &["transactions", "fixtures"],
     ],
     // `recovery` and `monitoring` mostly wait for sessions to expire.
     &[&["kills", "nats", "offload"], &["recovery", "monitoring"]],
@@ -64,6 +65,7 @@ pub enum Stage {
     Dist(dist::Options),
     Ecosystem(ecosystem::Options),
     Etcd,
+    Fixtures(fixtures::Options),
     Guests(guests::Options),
     Kills(kills::Options),
     Lens(lens::Options),
@@ -118,6 +120,7 @@ fn run_stage(
         Stage::Dist(options) => dist::run(workspace, options, report)?,
         Stage::Ecosystem(options) => ecosystem::run(workspace, options, report),
         Stage::Etcd => etcd::run(workspace, report),
+        Stage::Fixtures(options) => fixtures::run(workspace, options, report)?,
         Stage::Guests(options) => guests::run(workspace, options, report)?,
         Stage::Kills(options) => kills::run(workspace, options, report)?,
         Stage::Lens(options) => lens::run(workspace, options, pulsar, report)?,

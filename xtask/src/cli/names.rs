@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 29] = [
+pub const STAGES: [(&str, &str); 30] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -31,6 +31,7 @@ pub const STAGES: [(&str, &str); 29] = [
     ("upgrade", "A rolling upgrade from the last release and back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
     ("dist", "A broker runs from each package"),
+    ("fixtures", "The example project of each test fixture passes"),
     ("mutants", "The tests detect injected bugs"),
 ];
 

@@ -1,4 +1,4 @@
-//! Reproducible tar archives: sorted entries, fixed owners and a fixed time.
+//! Reproducible tar and zip archives: sorted entries, fixed owners and a fixed time.
 
 use anyhow::{Context, Result};
 use flate2::Compression;
@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tar::{EntryType, Header};
+use zip::ZipWriter;
+use zip::write::SimpleFileOptions;
 
 /// The mode of a program or directory.
 pub const EXECUTABLE: u32 = 0o755;
@@ -85,6 +87,26 @@ impl Archive {
                 .or_insert(entry(Content::Directory, EXECUTABLE));
         }
         self.0.insert(path.to_owned(), entry(content, mode));
+    }
+
+    /// The regular files with their modes.
+    pub fn files(&self) -> impl Iterator<Item = (&Path, u32, &[u8])> {
+        self.0
+            .iter()
+            .filter_map(|(path, entry)| match &entry.content {
+                Content::File(bytes) => Some((path.as_path(), entry.mode, bytes.as_slice())),
+                _ => None,
+            })
+    }
+
+    /// A zip archive of the regular files.
+    pub fn to_zip(&self) -> Result<Vec<u8>> {
+        let mut zip = ZipWriter::new(std::io::Cursor::new(Vec::new()));
+        for (path, mode, bytes) in self.files() {
+            zip.start_file_from_path(path, SimpleFileOptions::default().unix_permissions(mode))?;
+            zip.write_all(bytes)?;
+        }
+        Ok(zip.finish()?.into_inner())
     }
 
     /// The uncompressed archive.

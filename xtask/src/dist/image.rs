@@ -53,6 +53,8 @@ pub fn build(workspace: &Workspace, hulse: &Path) -> Result<Vec<u8>> {
             },
         },
         "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
+        // Podman builds on an image only if each layer has an entry.
+        "history": [{"created": "2020-01-01T00:00:00Z", "created_by": "cargo xtask dist"}],
     });
     let mut image = Archive::default();
     let config = add_blob(
@@ -142,7 +144,7 @@ pub fn blob_path(descriptor: &Value) -> String {
     format!("blobs/{}", digest.replace(':', "/"))
 }
 
-fn digest(bytes: &[u8]) -> String {
+pub(super) fn digest(bytes: &[u8]) -> String {
     let hash = Sha256::digest(bytes);
     let digits: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("sha256:{digits}")

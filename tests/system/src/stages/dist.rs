@@ -12,7 +12,7 @@ use container::{Container, NAMESPACES};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use xtask::dist::deb;
+use xtask::dist::{Distribution, deb};
 use xtask::report::Report;
 use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_captured, run_checked, untar};
 use xtask::workspace::Workspace;
@@ -44,7 +44,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     if options.long {
         report.step("cargo install --git", || cargo_install(workspace));
     }
-    let packages = xtask::dist::build(workspace)?;
+    let packages = xtask::dist::build(workspace, &Distribution::new(workspace, "dist")?)?;
     report.step("the tarball runs", || tarball(&packages.tarball));
     match is_installed("dpkg-deb") {
         true => report.step("the Debian package runs", || debian(&packages.deb)),
