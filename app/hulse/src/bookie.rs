@@ -16,8 +16,11 @@ use hulse_cluster::startup;
 use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
+
+/// How long a stopping bookie tries to end its metadata session. After that it expires.
+const SESSION_END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Arguments of `hulse bookie`.
 #[derive(Args)]
@@ -108,7 +111,7 @@ async fn serve(
     };
     let stop = async {
         node.stop().await;
-        stores.close().await;
+        _ = tokio::time::timeout(SESSION_END_TIMEOUT, stores.close()).await;
     };
     match ending {
         // The disk may hang, so only the session is ended.

@@ -29,7 +29,11 @@ use garbage_collector::GarbageCollector;
 use registration::Registration;
 
 /// How long a stopping bookie tries to delete its registration. After that it expires.
-const DEREGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
+const DEREGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long it tries to store its last generation. With the end of its session, a stop without a metadata
+/// store stays below the ten seconds that Docker allows.
+const LAST_GENERATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The configuration of a bookie.
 #[derive(Clone)]
@@ -234,7 +238,7 @@ impl Node {
         let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, deregistration).await;
         let handle = self.server.handle();
         let _directory = self.server.close().await;
-        let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, self.witness.end(&handle)).await;
+        let _ = tokio::time::timeout(LAST_GENERATION_TIMEOUT, self.witness.end(&handle)).await;
     }
 }
 
