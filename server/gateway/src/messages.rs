@@ -37,6 +37,7 @@ impl Gateway {
                         "the messages of {} exceed 16 MiB as JSON; use a reader",
                         partition.base()
                     );
+                    reader.close().await?;
                     return Err(Refusal::new(413, text));
                 }
                 json.extend((json.len() > 1).then_some(','));
