@@ -5,6 +5,8 @@ name: hulse
 x-hulse: &hulse
   image: ${HULSE_IMAGE:-hulse:0.1.0}
   restart: unless-stopped
+  # Docker's default. Podman 4.3 would kill at once.
+  stop_grace_period: 10s
   depends_on:
     initialize:
       condition: service_completed_successfully
@@ -47,6 +49,7 @@ services:
   etcd-1:
     image: quay.io/coreos/etcd:v3.5.21
     restart: unless-stopped
+    stop_grace_period: 10s
     command:
       - etcd
       - --name=default

@@ -1,7 +1,9 @@
 # The image that `cargo xtask dist` builds, pushed to a registry that the cluster can reach.
 image: hulse:0.1.0
+imagePullPolicy: ""
 imagePullSecrets: []
 
+# Neither can be changed after the installation.
 clusterName: hulse
 clusterDomain: cluster.local
 
@@ -13,6 +15,27 @@ metadataStoreSecret: ""
 
 # Never puts two pods of one kind on the same node. With false, that is only preferred.
 requireSeparateNodes: true
+
+# For all pods. Each of these can also be set under etcd, bookie and broker, and then replaces the common one.
+nodeSelector: {}
+tolerations: []
+# The chart's own podAntiAffinity is added to it.
+affinity: {}
+topologySpreadConstraints: []
+priorityClassName: ""
+# An existing one.
+serviceAccountName: ""
+# Replaces the chart's, which runs as user 10000.
+podSecurityContext: {}
+podLabels: {}
+podAnnotations: {}
+# Of the stateful sets.
+annotations: {}
+
+# The service for clients. Lookups return the pods' names, so clients outside need advertisedListeners.
+service:
+  type: ""
+  annotations: {}
 
 etcd:
   image: quay.io/coreos/etcd:v3.5.21
@@ -30,6 +53,7 @@ bookie:
   # At least the ensemble size; one more keeps new ledgers possible while a bookie is down.
   # Decommission the last bookie before lowering this.
   replicas: 4
+  # Can be raised if the storage class allows volume expansion, and so can etcd's.
   storage: 100Gi
   storageClass: ""
   resources: {}

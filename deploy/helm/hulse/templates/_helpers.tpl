@@ -39,35 +39,66 @@ etcd:{{ join "," $urls }}
 {{- end }}
 {{- end }}
 
-{{- define "hulse.pod" -}}
+{{/* A component's options for its pods, or else the common ones. */}}
+{{- define "hulse.options" -}}
 {{- $values := (first .).Values -}}
-automountServiceAccountToken: {{ and (eq (last .) "broker") (eq (toString $values.broker.automountServiceAccountToken) "true") }}
-enableServiceLinks: false
-imagePullSecrets: {{ toJson $values.imagePullSecrets }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 10000
-  fsGroup: 10000
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-affinity:
-  podAntiAffinity:
-    {{- if $values.requireSeparateNodes }}
-    requiredDuringSchedulingIgnoredDuringExecution:
-      - topologyKey: kubernetes.io/hostname
-        labelSelector:
-          matchLabels: {{- include "hulse.labels" . | nindent 12 }}
-    {{- else }}
-    preferredDuringSchedulingIgnoredDuringExecution:
-      - weight: 100
-        podAffinityTerm:
-          topologyKey: kubernetes.io/hostname
-          labelSelector:
-            matchLabels: {{- include "hulse.labels" . | nindent 14 }}
-    {{- end }}
+{{- $own := get $values (last .) | default dict -}}
+{{- $options := dict -}}
+{{- range list "annotations" "podAnnotations" "podLabels" "podSecurityContext" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "serviceAccountName" -}}
+{{- $_ := set $options . (get $own . | default (get $values .)) -}}
+{{- end -}}
+{{ toJson $options }}
 {{- end }}
 
-{{- define "hulse.containerSecurity" -}}
+{{- define "hulse.podMetadata" -}}
+{{- $options := include "hulse.options" . | fromJson -}}
+labels: {{ merge (include "hulse.labels" . | fromYaml) ($options.podLabels | default dict) | toJson }}
+{{- with $options.podAnnotations }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "hulse.pod" -}}
+{{- $values := (first .).Values -}}
+{{- $options := include "hulse.options" . | fromJson -}}
+automountServiceAccountToken: {{ or (eq (last .) "resize") (and (eq (last .) "broker") (eq (toString $values.broker.automountServiceAccountToken) "true")) }}
+enableServiceLinks: false
+imagePullSecrets: {{ toJson $values.imagePullSecrets }}
+{{- $security := dict "runAsNonRoot" true "runAsUser" 10000 "fsGroup" 10000 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+securityContext: {{ $options.podSecurityContext | default $security | toJson }}
+affinity: {{ merge ($options.affinity | default dict) (include "hulse.antiAffinity" . | fromYaml) | toJson }}
+{{- range $name := list "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
+{{- with get $options $name }}
+{{ $name }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- with eq (last .) "resize" | ternary (include "hulse.name" .) $options.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{- define "hulse.antiAffinity" -}}
+podAntiAffinity:
+  {{- if (first .).Values.requireSeparateNodes }}
+  requiredDuringSchedulingIgnoredDuringExecution:
+    - topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels: {{- include "hulse.labels" . | nindent 10 }}
+  {{- else }}
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - weight: 100
+      podAffinityTerm:
+        topologyKey: kubernetes.io/hostname
+        labelSelector:
+          matchLabels: {{- include "hulse.labels" . | nindent 12 }}
+  {{- end }}
+{{- end }}
+
+{{/* What all containers have in common. */}}
+{{- define "hulse.container" -}}
+{{- with .Values.imagePullPolicy -}}
+imagePullPolicy: {{ . }}
+{{ end -}}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -91,15 +122,24 @@ securityContext:
 {{ toJson (empty $secret | ternary (last .) (append (last .) $volume)) }}
 {{- end }}
 
+{{/* The claim template that a component was installed with, if Helm can look it up. Kubernetes never changes it. */}}
+{{- define "hulse.installedClaim" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" (first .).Release.Namespace (include "hulse.name" .) -}}
+{{ if $installed }}{{ toJson (first $installed.spec.volumeClaimTemplates).spec }}{{ else }}{}{{ end }}
+{{- end }}
+
+{{/* resize.yaml enlarges the claims themselves. */}}
 {{- define "hulse.volumeClaim" -}}
+{{- $own := get (first .).Values (last .) -}}
+{{- $installed := include "hulse.installedClaim" . | fromJson -}}
 - metadata: {name: data}
   spec:
     accessModes: [ReadWriteOnce]
-    {{- with .storageClass }}
+    {{- with $own.storageClass }}
     storageClassName: {{ quote . }}
     {{- end }}
     resources:
-      requests: {storage: {{ quote .storage }}}
+      requests: {storage: {{ dig "resources" "requests" "storage" $own.storage $installed | quote }}}
 {{- end }}
 
 {{/* A component's headless service and its disruption budget. */}}
@@ -133,6 +173,9 @@ kind: StatefulSet
 metadata:
   name: {{ include "hulse.name" . }}
   labels: {{- include "hulse.labels" . | nindent 4 }}
+  {{- with (include "hulse.options" . | fromJson).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   serviceName: {{ include "hulse.name" . }}
   replicas: {{ (get (first .).Values (last .)).replicas }}
@@ -140,8 +183,7 @@ spec:
   selector:
     matchLabels: {{- include "hulse.labels" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "hulse.labels" . | nindent 8 }}
+    metadata: {{- include "hulse.podMetadata" . | nindent 6 }}
     spec:
       {{- include "hulse.pod" . | nindent 6 }}
 {{- end }}

@@ -39,6 +39,6 @@
           resources: {{ toJson .Values.bookie.resources }}
           {{- $data := dict "name" "data" "mountPath" "/pulsar/data" }}
           volumeMounts: {{ include "hulse.volumeMounts" (list . (prepend .Values.bookie.volumeMounts $data)) }}
-          {{- include "hulse.containerSecurity" . | nindent 10 }}
+          {{- include "hulse.container" . | nindent 10 }}
       volumes: {{ include "hulse.volumes" (list . .Values.bookie.volumes) }}
-  volumeClaimTemplates: {{- include "hulse.volumeClaim" .Values.bookie | nindent 4 }}
+  volumeClaimTemplates: {{- include "hulse.volumeClaim" $bookie | nindent 4 }}

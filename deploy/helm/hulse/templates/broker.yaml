@@ -14,7 +14,13 @@ kind: Service
 metadata:
   name: {{ include "hulse.name" (list . "pulsar") }}
   labels: {{- include "hulse.labels" $broker | nindent 4 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ . }}
+  {{- end }}
   selector: {{- include "hulse.labels" $broker | nindent 4 }}
   ports:
     - {name: pulsar, port: 6650, targetPort: pulsar}
@@ -54,5 +60,5 @@ spec:
             failureThreshold: 12
           resources: {{ toJson .Values.broker.resources }}
           volumeMounts: {{ include "hulse.volumeMounts" (list . .Values.broker.volumeMounts) }}
-          {{- include "hulse.containerSecurity" . | nindent 10 }}
+          {{- include "hulse.container" . | nindent 10 }}
       volumes: {{ include "hulse.volumes" (list . .Values.broker.volumes) }}

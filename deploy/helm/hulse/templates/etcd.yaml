@@ -2,10 +2,6 @@
 {{- $etcd := list . "etcd" }}
 {{- $name := include "hulse.name" $etcd }}
 {{- $domain := include "hulse.domain" $etcd }}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if and $installed (ne (int $installed.spec.replicas) (int .Values.etcd.replicas)) }}
-{{- fail (printf "etcd.replicas is %d and cannot be changed: new members would form a second, empty etcd cluster" (int $installed.spec.replicas)) }}
-{{- end }}
 {{- $members := list }}
 {{- range until (int .Values.etcd.replicas) }}
 {{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . $domain) }}
@@ -26,8 +22,9 @@
             - --initial-advertise-peer-urls=http://$(POD_NAME).{{ $domain }}:2380
             - --initial-cluster={{ join "," $members }}
             - --initial-cluster-token={{ $name }}
-            - --auto-compaction-retention={{ .Values.etcd.compactionRetention }}
-            - --quota-backend-bytes={{ int64 .Values.etcd.quotaBytes }}
+            {{- /* `helm upgrade --reuse-values` leaves out the defaults of newer values. */}}
+            - --auto-compaction-retention={{ dig "compactionRetention" "1h" .Values.etcd }}
+            - --quota-backend-bytes={{ .Values.etcd.quotaBytes | default 2147483648 | int64 }}
           env: {{- include "hulse.settings" dict | nindent 12 }}
           ports:
             - {name: client, containerPort: 2379}
@@ -43,6 +40,6 @@
           resources: {{ toJson .Values.etcd.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
-          {{- include "hulse.containerSecurity" . | nindent 10 }}
-  volumeClaimTemplates: {{- include "hulse.volumeClaim" .Values.etcd | nindent 4 }}
+          {{- include "hulse.container" . | nindent 10 }}
+  volumeClaimTemplates: {{- include "hulse.volumeClaim" $etcd | nindent 4 }}
 {{- end }}

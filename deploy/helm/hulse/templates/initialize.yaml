@@ -15,8 +15,7 @@ spec:
   # Each attempt waits 30 s for the metadata store.
   backoffLimit: 30
   template:
-    metadata:
-      labels: {{- include "hulse.labels" $job | nindent 8 }}
+    metadata: {{- include "hulse.podMetadata" $job | nindent 6 }}
     spec:
       {{- include "hulse.pod" $job | nindent 6 }}
       restartPolicy: OnFailure
@@ -35,5 +34,5 @@ spec:
             - --metadata-store-config-path={{ . }}
             {{- end }}
           volumeMounts: {{ include "hulse.volumeMounts" (list . list) }}
-          {{- include "hulse.containerSecurity" . | nindent 10 }}
+          {{- include "hulse.container" . | nindent 10 }}
       volumes: {{ include "hulse.volumes" (list . list) }}

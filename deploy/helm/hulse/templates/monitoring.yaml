@@ -1,4 +1,4 @@
-{{- $monitoring := .Values.monitoring }}
+{{- $monitoring := .Values.monitoring | default dict }}
 {{- if $monitoring.podMonitors }}
 {{- range $component := list "broker" "bookie" }}
 ---
