@@ -6,7 +6,7 @@ pub mod names;
 use crate::simulator;
 use anyhow::{Result, ensure};
 use clap::{Arg, ArgAction, Command, Parser, Subcommand};
-use names::{BENCHMARKS, LONG_ONLY, STAGES};
+use names::{BENCHMARKS, DEFAULT_TIER, LONG_ONLY, STAGES};
 use std::path::PathBuf;
 
 /// Checks, tests, benchmarks and packages of this repository.
@@ -17,9 +17,12 @@ pub struct Arguments {
     /// What to do.
     #[command(subcommand)]
     pub task: Task,
+    /// For `test`: every stage of the short tier, as in CI.
+    #[arg(long, global = true)]
+    all: bool,
     /// For `test`: the counts and parts of the long tier.
     #[arg(long, global = true)]
-    pub long: bool,
+    long: bool,
     /// For `test`: a release build instead of the test build, as the whole long tier does.
     #[arg(long, global = true)]
     release: bool,
@@ -36,7 +39,7 @@ pub struct Arguments {
 pub enum Task {
     /// Checks formatting, lints, documentation, links, layout, layers and crate packaging.
     Check,
-    /// Runs the short test tier, the long one, or the named stages.
+    /// Runs the default tests, the short tier (--all), the long one (--long), or the named stages.
     #[command(after_help = names::stage_help())]
     Test {
         /// Stages, or one stage and its options, which `test STAGE --help` lists.
@@ -66,7 +69,11 @@ pub enum Task {
         what: Option<Generate>,
     },
     /// Writes a tarball, a Debian package, a container image and the test fixtures to `target/packages`.
-    Dist,
+    Dist {
+        /// A Rust target for this operating system and another processor.
+        #[arg(long)]
+        target: Option<String>,
+    },
 }
 
 /// Files that are generated only on request.
@@ -135,7 +142,7 @@ fn take_common(mut words: impl Iterator<Item = String>) -> (Vec<String>, Vec<Str
     while let Some(word) = words.next() {
         match word.as_str() {
             "--hulse" => common.push(format!("--hulse={}", words.next().unwrap_or_default())),
-            "--long" | "--release" | "--test-build" => common.push(word),
+            "--all" | "--long" | "--release" | "--test-build" => common.push(word),
             _ if word.starts_with("--hulse=") => common.push(word),
             _ => rest.push(word),
         }
@@ -149,6 +156,8 @@ pub struct Selection<'a> {
     pub stages: Vec<&'a str>,
     /// Whether they are a whole tier, because none was named.
     pub is_tier: bool,
+    /// Whether that tier is [`DEFAULT_TIER`].
+    pub is_default: bool,
     /// Whether they run as in the long tier.
     pub long: bool,
     /// The options of a single stage.
@@ -157,7 +166,8 @@ pub struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     /// Divides the words after `test` into stages and options.
-    pub fn new(words: &'a [String], long: bool) -> Result<Selection<'a>> {
+    pub fn new(words: &'a [String], arguments: &Arguments) -> Result<Selection<'a>> {
+        let Arguments { all, long, .. } = *arguments;
         let named = words.iter().map(String::as_str);
         let mut stages: Vec<&str> = named
             .take_while(|it| names::contains(&STAGES, it))
@@ -168,13 +178,18 @@ impl<'a> Selection<'a> {
             "'{}' is no stage, and only a single stage takes options; see `cargo xtask test --help`",
             options[0]
         );
-        if is_tier {
+        ensure!(is_tier || !all, "--all cannot be combined with a stage");
+        let is_default = is_tier && !all && !long;
+        if is_default {
+            stages.extend(DEFAULT_TIER.map(|(name, _)| name));
+        } else if is_tier {
             stages.extend(STAGES.map(|(name, _)| name));
             stages.retain(|name| long || !LONG_ONLY.contains(name));
         }
         Ok(Selection {
             stages,
             is_tier,
+            is_default,
             long,
             options,
         })
@@ -187,8 +202,12 @@ impl<'a> Selection<'a> {
             .global(true)
             .help("Runs the stage as the long tier does");
         let command = T::augment_subcommands(Command::new("test").arg(long));
+        let default = DEFAULT_TIER
+            .iter()
+            .filter(|it| self.is_default && it.0 == stage);
         let words = ["cargo xtask test", stage]
             .into_iter()
+            .chain(default.flat_map(|it| it.1.iter().copied()))
             .chain(self.long.then_some("--long"));
         T::from_arg_matches(
             &command.try_get_matches_from(words.chain(self.options.iter().map(String::as_str)))?,

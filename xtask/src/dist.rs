@@ -1,59 +1,71 @@
 //! `cargo xtask dist`: builds the tarball, the Debian package, the container image and the test fixtures
-//! for the platform of this machine. Their fixed files are in `xtask/packaging` and `fixtures`.
+//! for one platform. Their fixed files are in `xtask/packaging` and `fixtures`.
 
 mod archive;
 pub mod deb;
 pub mod fixtures;
 pub mod image;
+pub mod platform;
 mod system_files;
 
-use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
+use crate::run::{LONG_TIMEOUT, run_checked};
 use crate::workspace::Workspace;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use archive::{Archive, EXECUTABLE, REGULAR, gzip};
-use std::path::{Path, PathBuf};
+use platform::Platform;
+use std::path::PathBuf;
 use std::process::Command;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The paths of the built packages.
-pub struct Packages {
-    /// The tarball.
-    pub tarball: PathBuf,
-    /// The Debian package.
-    pub deb: PathBuf,
-    /// The container image.
-    pub image: PathBuf,
-}
-
 /// The stripped program, and where its packages go.
 pub struct Distribution {
     hulse: PathBuf,
+    /// What the program runs on.
+    pub platform: &'static Platform,
     /// `target/packages`
     pub directory: PathBuf,
 }
 
 impl Distribution {
-    /// Builds the program. A release build has the `dist` profile.
+    /// For this machine: the test build, the user's program, or else a build with the `dist` profile.
     pub fn new(workspace: &Workspace, scratch: &str) -> Result<Distribution> {
-        let hulse = match workspace.uses_test_build || workspace.given_hulse.is_some() {
-            true => workspace.hulse()?,
-            false => {
-                let build = ["build", "--locked", "--profile=dist", "--package=hulse"];
-                run_cargo(workspace, &build, &[])?;
-                workspace.target.join("dist/hulse")
-            }
-        };
-        let stripped = workspace.scratch(scratch)?.join("hulse");
+        let platform = Platform::find(None)?;
+        if !workspace.uses_test_build && workspace.given_hulse.is_none() {
+            return Distribution::build(workspace, platform);
+        }
+        let (given, stripped) = (
+            workspace.hulse()?,
+            workspace.scratch(scratch)?.join("hulse"),
+        );
         run_checked(
-            Command::new("strip").arg("-o").args([&stripped, &hulse]),
+            Command::new("strip").arg("-o").args([&stripped, &given]),
             LONG_TIMEOUT,
         )?;
+        Ok(Distribution::of(workspace, platform, stripped))
+    }
+
+    /// Builds the program with the `dist` profile.
+    pub fn build(workspace: &Workspace, platform: &'static Platform) -> Result<Distribution> {
+        Ok(Distribution::of(
+            workspace,
+            platform,
+            platform.build(workspace)?,
+        ))
+    }
+
+    fn of(workspace: &Workspace, platform: &'static Platform, hulse: PathBuf) -> Distribution {
         let directory = workspace.target.join("packages");
-        Ok(Distribution {
-            hulse: stripped,
+        Distribution {
+            hulse,
+            platform,
             directory,
-        })
+        }
+    }
+
+    /// The start of the names of the tarball and the image.
+    fn name(&self) -> String {
+        format!("hulse-{VERSION}-{}", self.platform.target)
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result<PathBuf> {
@@ -69,58 +81,56 @@ impl Distribution {
     }
 }
 
-/// Writes all packages.
-pub fn build_all(workspace: &Workspace) -> Result<()> {
-    let distribution = Distribution::new(workspace, "dist")?;
-    build(workspace, &distribution)?;
-    fixtures::wheel(workspace, &distribution)?;
-    fixtures::npm(workspace, &distribution)?;
-    fixtures::go(workspace, &distribution)?;
-    fixtures::maven(workspace, &distribution)
+/// Writes all packages for a Rust target, or else for this machine.
+pub fn build_all(workspace: &Workspace, target: Option<&str>) -> Result<()> {
+    let platform = Platform::find(target)?;
+    let distribution = &match &workspace.given_hulse {
+        _ if platform.is_host() => Distribution::new(workspace, "dist")?,
+        Some(given) => Distribution::of(workspace, platform, given.clone()),
+        None => Distribution::build(workspace, platform)?,
+    };
+    tarball(workspace, distribution)?;
+    // The first runs the program, and the second has this machine's tools.
+    if platform.is_host() && platform.os == "linux" {
+        debian_package(workspace, distribution)?;
+        container_image(workspace, distribution)?;
+    } else {
+        println!("the Debian package and the image are built only on Linux, for its own processor");
+    }
+    fixtures::wheel(workspace, distribution)?;
+    fixtures::npm(workspace, distribution)?;
+    fixtures::go(workspace, distribution)?;
+    fixtures::maven(workspace, distribution)
 }
 
-/// Writes the packages for running a broker.
-pub fn build(workspace: &Workspace, distribution: &Distribution) -> Result<Packages> {
-    let target = run_checked(
-        Command::new("rustc").arg("--print=host-tuple"),
-        LONG_TIMEOUT,
-    )?;
-    let name = format!("hulse-{VERSION}-{}", target.trim());
-    let write = |name: String, bytes: Vec<u8>| distribution.write(&name, &bytes);
-    let stripped = &distribution.hulse;
-    let root = &workspace.root;
-    Ok(Packages {
-        tarball: write(format!("{name}.tar.gz"), tarball(root, stripped, &name)?)?,
-        deb: write(
-            format!("hulse_{VERSION}_{}.deb", architecture()?),
-            deb::build(root, stripped)?,
-        )?,
-        image: write(
-            format!("{name}.oci.tar"),
-            image::build(workspace, stripped)?,
-        )?,
-    })
-}
-
-fn tarball(root: &Path, hulse: &Path, name: &str) -> Result<Vec<u8>> {
-    let mut files = Archive::default();
-    files.copy(format!("{name}/hulse"), EXECUTABLE, hulse)?;
+/// Writes the tarball, whose files are in a directory of its own name.
+pub fn tarball(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
+    let (name, mut files) = (distribution.name(), Archive::default());
+    files.copy(format!("{name}/hulse"), EXECUTABLE, &distribution.hulse)?;
     for file in [
         "README.md",
         "CHANGELOG.md",
         "LICENSE",
         "docs/operate/upgrading.md",
     ] {
-        files.copy(format!("{name}/{file}"), REGULAR, &root.join(file))?;
+        files.copy(
+            format!("{name}/{file}"),
+            REGULAR,
+            &workspace.root.join(file),
+        )?;
     }
-    gzip(&files.to_tar()?)
+    distribution.write(&format!("{name}.tar.gz"), &gzip(&files.to_tar()?)?)
 }
 
-/// This machine's architecture, as Debian and OCI both name it.
-fn architecture() -> Result<&'static str> {
-    match (std::env::consts::OS, std::env::consts::ARCH) {
-        ("linux", "x86_64") => Ok("amd64"),
-        ("linux", "aarch64") => Ok("arm64"),
-        (os, other) => bail!("the Debian package and the image cannot be built on {other} {os}"),
-    }
+/// Writes the Debian package.
+pub fn debian_package(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
+    let architecture = distribution.platform.debian_architecture();
+    let bytes = deb::build(&workspace.root, &distribution.hulse)?;
+    distribution.write(&format!("hulse_{VERSION}_{architecture}.deb"), &bytes)
+}
+
+/// Writes the container image.
+pub fn container_image(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
+    let bytes = image::build(workspace, &distribution.hulse)?;
+    distribution.write(&format!("{}.oci.tar", distribution.name()), &bytes)
 }

@@ -24,12 +24,10 @@ fn run(arguments: &Arguments, report: &mut Report) -> Result<()> {
     let workspace = &Workspace::find(arguments)?;
     match &arguments.task {
         Task::Check => check::all(workspace, report),
-        Task::Test { words } => {
-            stages::run(workspace, &Selection::new(words, arguments.long)?, report)?
-        }
+        Task::Test { words } => stages::run(workspace, &Selection::new(words, arguments)?, report)?,
         Task::Sim(options) => simulator::run(workspace, options, report),
         Task::Generate { what: None } => generate::write(workspace, report),
-        Task::Dist => drop(dist::build_all(workspace)?),
+        Task::Dist { target } => dist::build_all(workspace, target.as_deref())?,
         Task::Bench { .. } | Task::Cluster { .. } | Task::Generate { what: Some(_) } => {
             system::run(workspace, report)?
         }

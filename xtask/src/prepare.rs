@@ -1,5 +1,6 @@
 //! Downloads the servers and tools that the test stages need.
 
+use crate::cli::names::DEFAULT_CLIENT;
 use crate::client_setup;
 use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
 use crate::workspace::Workspace;
@@ -21,16 +22,20 @@ pub fn install_system_tools() {
     if missing.is_empty() || !is_installed("apt-get") {
         return;
     }
-    println!("installing {} with apt-get", missing.join(", "));
+    if let Err(error) = apt_install(&missing) {
+        println!("{error:#}");
+    }
+}
+
+/// Installs Debian packages.
+pub fn apt_install(packages: &[&str]) -> Result<()> {
+    println!("installing {} with apt-get", packages.join(", "));
     let apt = |arguments: &[&str]| {
         let mut command = Command::new("apt-get");
         run_checked(command.arg("-qq").args(arguments), BUILD_TIMEOUT)
     };
-    let install = ["install", "--yes", "--no-install-recommends"];
-    let install = [&install, &missing[..]].concat();
-    if let Err(error) = apt(&["update"]).and_then(|_| apt(&install)) {
-        println!("{error:#}");
-    }
+    apt(&["update"])?;
+    apt(&[&["install", "--yes", "--no-install-recommends"], packages].concat()).map(drop)
 }
 
 /// Makes sure that `oracle/cluster` finds etcd. Debian's package is only unpacked into the script's
@@ -124,6 +129,58 @@ pub fn deployment_tool(program: &str) -> Result<PathBuf> {
     )
 }
 
+/// The linter of GitHub's workflows.
+pub fn actionlint() -> Result<PathBuf> {
+    from_conda_forge("actionlint", "actionlint", &["actionlint"])
+}
+
+/// `kubectl`, `kube-apiserver` or `kube-controller-manager`.
+pub fn kubernetes_tool(program: &str) -> Result<PathBuf> {
+    from_conda_forge(
+        program,
+        "kubernetes",
+        &["kubernetes-server", "kubernetes-client"],
+    )
+}
+
+/// The directory of `cargo-zigbuild`, and of a Python that has Zig. Both come from their makers on PyPI.
+pub fn zigbuild() -> Result<PathBuf> {
+    let home = cache()?.join("zigbuild");
+    let mut venv = Command::new("python3");
+    let mut pip = Command::new(home.join("bin/python"));
+    pip.args([
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "cargo-zigbuild==0.24.1",
+        "ziglang==0.15.2",
+    ]);
+    run_checked(venv.args(["-m", "venv"]).arg(&home), BUILD_TIMEOUT)
+        .and_then(|_| run_checked(&mut pip, BUILD_TIMEOUT))
+        .context("Zig could not be installed with Python's venv and pip; --hulse packages an existing binary")?;
+    Ok(home.join("bin"))
+}
+
+/// The root of a file system with this version of glibc, for an `x86_64` or `aarch64` processor.
+pub fn sysroot(arch: &str, glibc: &str) -> Result<PathBuf> {
+    let folder = format!("sysroot-{arch}-{glibc}");
+    let root = cache()?
+        .join(&folder)
+        .join(format!("{arch}-conda-linux-gnu/sysroot"));
+    if !root.exists() {
+        let package = format!("sysroot_linux-{}={glibc}", arch.replace("x86_", ""));
+        conda_create(&cache()?.join(folder), &[&package])?;
+    }
+    Ok(root)
+}
+
+/// The path of QEMU's emulator for programs of another processor.
+pub fn qemu(arch: &str) -> Result<PathBuf> {
+    unpack("qemu-user-static").context("Debian's qemu-user-static could not be downloaded")?;
+    Ok(cache()?.join(format!("qemu-user-static/usr/bin/qemu-{arch}-static")))
+}
+
 /// A program of the PATH, or else of these packages, which are installed into a folder of the cache.
 fn from_conda_forge(program: &str, folder: &str, packages: &[&str]) -> Result<PathBuf> {
     if is_installed(program) {
@@ -132,15 +189,20 @@ fn from_conda_forge(program: &str, folder: &str, packages: &[&str]) -> Result<Pa
     let prefix = cache()?.join(folder);
     let binary = prefix.join("bin").join(program);
     if !is_installed(&binary) {
-        let mut command = Command::new("micromamba");
-        command
-            .args(["create", "--yes", "--quiet", "--prefix"])
-            .arg(&prefix);
-        command.args(["--override-channels", "--channel", "conda-forge"]);
-        run_checked(command.args(packages), BUILD_TIMEOUT)
-            .with_context(|| format!("{program} is not on the PATH, and micromamba failed"))?;
+        conda_create(&prefix, packages).with_context(|| format!("{program} is not on the PATH"))?;
     }
     Ok(binary)
+}
+
+fn conda_create(prefix: &Path, packages: &[&str]) -> Result<()> {
+    let mut command = Command::new("micromamba");
+    command
+        .args(["create", "--yes", "--quiet", "--prefix"])
+        .arg(prefix);
+    command.args(["--override-channels", "--channel", "conda-forge"]);
+    run_checked(command.args(packages), BUILD_TIMEOUT)
+        .map(drop)
+        .context("micromamba failed")
 }
 
 /// Fetches the jars of Apache's servers, and returns the directory of Pulsar's own.
@@ -162,21 +224,26 @@ pub fn cache() -> Result<PathBuf> {
     )
 }
 
-/// Runs `work` while fetching the client libraries and Apache Pulsar. Failures are ignored; the
-/// stage that needs a download retries it and reports the error.
-pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
+/// Runs `work` while fetching the clients and servers of the default or the short tier. Failures are
+/// ignored; the stage that needs a download retries it and reports the error.
+pub fn in_background<T>(workspace: &Workspace, is_default: bool, work: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
         scope.spawn(|| {
+            etcd().ok();
+            etcdctl().ok();
+            if is_default {
+                client_setup::prepare_all(workspace, &[DEFAULT_CLIENT.to_owned()]);
+                return;
+            }
             client_setup::prepare_all(workspace, &[]);
             // Not in parallel: two Maven processes would write to the same local repository.
             pulsar_jars(workspace).ok();
-            etcd().ok();
-            etcdctl().ok();
             nats_server().ok();
             prometheus().ok();
             minio_binary().ok();
             deployment_tool("helm").ok();
             deployment_tool("docker-compose").ok();
+            actionlint().ok();
         });
         work()
     })

@@ -65,8 +65,10 @@ pub fn run(workspace: &Workspace, selection: &Selection<'_>, report: &mut Report
         anyhow::Ok(Instant::now())
     };
     if selection.is_tier {
-        prepare::install_system_tools();
-        let finished = prepare::in_background(workspace, build)?;
+        if !selection.is_default {
+            prepare::install_system_tools();
+        }
+        let finished = prepare::in_background(workspace, selection.is_default, build)?;
         report.record_time("waiting for downloads", finished);
         // A release build must not compete with tests that have timeouts.
         workspace.program("hulse")?;

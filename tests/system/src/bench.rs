@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod compaction;
 mod console;
+mod ephemeral;
 mod lens;
 mod monitor;
 mod nats;
@@ -32,6 +33,7 @@ pub enum Benchmark {
     Cluster(cluster::Options),
     Compaction(compaction::Options),
     Console(console::Options),
+    Ephemeral(ephemeral::Options),
     Lens(lens::Options),
     Nats(nats::Options),
     Offload(offload::Options),
@@ -50,6 +52,7 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Cluster(options) => cluster::measure(workspace, options, report),
         Benchmark::Compaction(options) => compaction::measure(workspace, options, report),
         Benchmark::Console(options) => console::measure(workspace, options),
+        Benchmark::Ephemeral(options) => ephemeral::measure(workspace, options),
         Benchmark::Lens(options) => lens::measure(workspace, options),
         Benchmark::Nats(options) => nats::measure(workspace, options),
         Benchmark::Offload(options) => offload::measure(workspace, options),

@@ -29,7 +29,7 @@ fn run(arguments: &Arguments, report: &mut Report) -> Result<()> {
     let workspace = &Workspace::find(arguments)?;
     match &arguments.task {
         Task::Test { words } => {
-            stages::run(workspace, &Selection::new(words, arguments.long)?, report);
+            stages::run(workspace, &Selection::new(words, arguments)?, report);
             Ok(())
         }
         Task::Bench { words } => bench::run(workspace, &Parser::parse_from(words), report),

@@ -5,6 +5,7 @@ mod check_client;
 mod client;
 mod cluster;
 mod console;
+mod containers;
 mod deploy;
 mod dist;
 mod ecosystem;
@@ -18,6 +19,7 @@ mod monitoring;
 mod nats;
 mod offload;
 mod oracle;
+mod platforms;
 mod readme;
 mod recovery;
 mod replication;
@@ -50,7 +52,14 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
     ],
     // `recovery` and `monitoring` mostly wait for sessions to expire.
     &[&["kills", "nats", "offload"], &["recovery", "monitoring"]],
-    &[&["ecosystem", "etcd", "upgrade", "cluster"]],
+    &[&[
+        "ecosystem",
+        "etcd",
+        "upgrade",
+        "containers",
+        "platforms",
+        "cluster",
+    ]],
 ];
 
 /// A stage with its options. [`xtask::cli::names`] has the summaries.
@@ -61,6 +70,7 @@ pub enum Stage {
     Client(client::Options),
     Cluster(cluster::Options),
     Console(console::Options),
+    Containers(containers::Options),
     Deploy,
     Dist(dist::Options),
     Ecosystem(ecosystem::Options),
@@ -74,6 +84,7 @@ pub enum Stage {
     Nats(nats::Options),
     Offload(offload::Options),
     Oracle(oracle::Options),
+    Platforms(platforms::Options),
     Readme(readme::Options),
     Recovery(recovery::Options),
     Replication(replication::Options),
@@ -116,6 +127,7 @@ fn run_stage(
         Stage::Client(options) => client::run(workspace, options, pulsar, report)?,
         Stage::Cluster(options) => cluster::run(workspace, options, report)?,
         Stage::Console(options) => console::run(workspace, options, report),
+        Stage::Containers(options) => containers::run(workspace, options, report)?,
         Stage::Deploy => deploy::run(workspace, report)?,
         Stage::Dist(options) => dist::run(workspace, options, report)?,
         Stage::Ecosystem(options) => ecosystem::run(workspace, options, report),
@@ -129,6 +141,7 @@ fn run_stage(
         Stage::Nats(options) => nats::run(workspace, options, report)?,
         Stage::Offload(options) => offload::run(workspace, options, report)?,
         Stage::Oracle(options) => oracle::run(workspace, options, pulsar, report)?,
+        Stage::Platforms(options) => platforms::run(workspace, options, report)?,
         Stage::Readme(options) => readme::run(workspace, options, report)?,
         Stage::Recovery(options) => recovery::run(workspace, options, report)?,
         Stage::Replication(options) => replication::run(workspace, options, pulsar, report)?,

@@ -54,7 +54,7 @@ fn parse(line: &str) -> Result<()> {
     let arguments = Arguments::of(line.split_whitespace().map(str::to_owned))?;
     match &arguments.task {
         Task::Test { words } => {
-            let selection = Selection::new(words, arguments.long)?;
+            let selection = Selection::new(words, &arguments)?;
             for name in &selection.stages {
                 match stages::Stage::has_subcommand(name) {
                     true => _ = selection.parse::<stages::Stage>(name)?,

@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 30] = [
+pub const STAGES: [(&str, &str); 32] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -23,25 +23,49 @@ pub const STAGES: [(&str, &str); 30] = [
     ("lens", "`hulse record` and `hulse lens` with Apache Pulsar"),
     ("nats", "Storage in NATS JetStream, with either process killed"),
     ("offload", "Tiered storage with MinIO and Apache Pulsar's reader"),
-    ("deploy", "The compose file and the Helm chart, as local processes"),
+    ("deploy", "The compose file and the Helm chart pass their linters"),
     ("monitoring", "The dashboard's queries and the alerts, in Prometheus"),
     ("recovery", "A cluster's stores are destroyed, filled, moved and restored"),
     ("ecosystem", "Pulsar 5's client and tools, Spring Boot, Flink, functions and connectors"),
     ("etcd", "The crates' etcd tests on etcd 3.5 and 3.6"),
     ("upgrade", "A rolling upgrade from the last release and back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
-    ("dist", "A broker runs from each package"),
+    ("dist", "A broker runs from the tarball and the Debian package"),
+    ("containers", "The image and the compose file in Podman, and the chart on a Kubernetes API server"),
+    ("platforms", "The kills on the packaged program with glibc 2.28, for x86-64 and ARM"),
     ("fixtures", "The example project of each test fixture passes"),
     ("mutants", "The tests detect injected bugs"),
 ];
 
+/// The stages of `cargo xtask test` without `--all`, with their options. None starts Apache's servers.
+pub const DEFAULT_TIER: [(&str, &[&str]); 6] = [
+    ("rust", &[]),
+    ("cuts", &[]),
+    ("sim", &[]),
+    ("guests", &["--only", DEFAULT_CLIENT]),
+    ("kills", &[]),
+    ("recovery", &["--only", "hulse"]),
+];
+
+/// The real client of the default tier. The kills need it too.
+pub const DEFAULT_CLIENT: &str = "java";
+
 /// The stages that the short tier leaves out.
-pub const LONG_ONLY: [&str; 5] = ["authorization", "ecosystem", "etcd", "upgrade", "mutants"];
+pub const LONG_ONLY: [&str; 7] = [
+    "authorization",
+    "ecosystem",
+    "etcd",
+    "upgrade",
+    "containers",
+    "platforms",
+    "mutants",
+];
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 13] = [
+pub const BENCHMARKS: [(&str, &str); 14] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
+    ("ephemeral", "The start of a throwaway broker beside Apache Pulsar's, and fifty at once"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
     ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
     ("transactions", "CPU time and commit latency beside Apache Pulsar's, and loading a topic"),
@@ -62,9 +86,11 @@ pub fn contains(list: &[(&str, &str)], name: &str) -> bool {
 }
 
 pub(super) fn stage_help() -> String {
+    let default = DEFAULT_TIER.map(|(name, options)| [&[name], options].concat().join(" "));
     format!(
-        "Stages:\n{}The short tier leaves out: {}.\n",
+        "Stages:\n{}The default is: {}.\n--all leaves out only: {}.\n",
         rows(&STAGES),
+        default.join(", "),
         LONG_ONLY.join(", ")
     )
 }

@@ -5,17 +5,13 @@ fn parse(line: &str) -> Result<Arguments, clap::Error> {
 }
 
 fn select(line: &str) -> Result<String> {
-    let Arguments {
-        task: Task::Test { words },
-        long,
-        ..
-    } = parse(line)?
-    else {
+    let arguments = parse(line)?;
+    let Task::Test { words } = &arguments.task else {
         panic!("{line} is no test");
     };
     let Selection {
         stages, options, ..
-    } = Selection::new(&words, long)?;
+    } = Selection::new(words, &arguments)?;
     Ok(format!("{}; {}", stages.join(" "), options.join(" ")))
 }
 
@@ -36,11 +32,22 @@ fn only_a_single_stage_takes_options() {
 }
 
 #[test]
-fn the_long_tier_has_more_stages() {
-    for stage in LONG_ONLY {
-        assert!(!select("test").unwrap().contains(stage));
-        assert!(select("test --long").unwrap().contains(stage));
+fn each_tier_has_more_stages() {
+    assert_eq!(
+        select("test").unwrap(),
+        "rust cuts sim guests kills recovery; "
+    );
+    for (stage, _) in STAGES {
+        let has = |line| {
+            select(line)
+                .unwrap()
+                .split([' ', ';'])
+                .any(|it| it == stage)
+        };
+        assert_eq!(has("test --all"), !LONG_ONLY.contains(&stage), "{stage}");
+        assert!(has("test --long"), "{stage}");
     }
+    assert!(select("test nats --all").is_err());
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! The Debian package, in the format of deb(5).
 
+use super::VERSION;
 use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
-use super::{VERSION, architecture};
+use super::platform::{Platform, glibc_minor};
 use crate::run::{LONG_TIMEOUT, run_checked};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use std::path::Path;
 use std::process::Command;
 
@@ -65,35 +66,20 @@ pub fn build(root: &Path, hulse: &Path) -> Result<Vec<u8>> {
 }
 
 fn control_file(hulse: &Path, installed_bytes: usize) -> Result<String> {
-    let symbols = run_checked(Command::new("objdump").arg("-p").arg(hulse), LONG_TIMEOUT)?;
-    let glibc = newest_glibc(&symbols).context("the binary is not linked with glibc")?;
+    let minor = glibc_minor(hulse)?;
     Ok(format!(
         "Package: hulse\n\
          Version: {VERSION}\n\
          Architecture: {}\n\
          Maintainer: The Hulse project\n\
          Installed-Size: {}\n\
-         Depends: ca-certificates, libc6 (>= {glibc}), libgcc-s1\n\
+         Depends: ca-certificates, libc6 (>= 2.{minor}), libgcc-s1\n\
          Section: net\n\
          Priority: optional\n\
          Description: Pulsar-compatible message broker\n \
          Broker, storage and metadata store in one program, for unmodified Apache\n \
          Pulsar clients and admin tools.\n",
-        architecture()?,
+        Platform::find(None)?.debian_architecture(),
         installed_bytes.div_ceil(1024),
     ))
 }
-
-/// The highest glibc symbol version in the output of `objdump -p`.
-fn newest_glibc(symbols: &str) -> Option<&str> {
-    let versions = symbols
-        .split_whitespace()
-        .filter_map(|word| word.strip_prefix("GLIBC_"));
-    versions.max_by_key(|version| {
-        let numbers = version.split('.').map(|number| number.parse().ok());
-        numbers.collect::<Vec<Option<u32>>>()
-    })
-}
-
-#[cfg(test)]
-mod tests;

@@ -2,51 +2,26 @@
 
 use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
 use super::image::digest;
+use super::platform::PLATFORMS;
 use super::{Distribution, VERSION};
 use crate::run::{LONG_TIMEOUT, run_checked};
 use crate::workspace::Workspace;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::env::consts::{ARCH, OS};
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 const SUMMARY: &str = "A throwaway Pulsar-compatible broker for tests";
-
-/// Those that a `manylinux` wheel may need, by the start of their names.
-const SYSTEM_LIBRARIES: [&str; 7] = [
-    "ld-linux",
-    "libc.",
-    "libdl.",
-    "libgcc_s.",
-    "libm.",
-    "libpthread.",
-    "librt.",
-];
-
-/// The operating system and processor as npm names them, and as Maven's classifiers do.
-const PLATFORMS: [((&str, &str), &str, &str); 2] = [
-    (("linux", "x86_64"), "linux-x64", "linux-x86_64"),
-    (("linux", "aarch64"), "linux-arm64", "linux-aarch_64"),
-];
-
-/// This machine's platform for npm, and its classifier.
-pub fn platform() -> Result<(&'static str, &'static str)> {
-    let found = PLATFORMS.iter().find(|it| it.0 == (OS, ARCH));
-    found
-        .map(|it| (it.1, it.2))
-        .with_context(|| format!("the fixtures cannot be packaged on {ARCH} {OS}"))
-}
 
 /// Writes the wheel `hulse-broker`.
 pub fn wheel(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
     let (name, mut files) = (format!("hulse_broker-{VERSION}"), Archive::default());
     let tag = format!(
-        "py3-none-manylinux_2_{}_{ARCH}",
-        glibc_minor(&distribution.hulse)?
+        "py3-none-{}",
+        distribution.platform.wheel_tag(&distribution.hulse)?
     );
     for file in ["__init__.py", "py.typed", "pytest_plugin.py"] {
         let path = format!("hulse_broker/{file}");
@@ -91,28 +66,7 @@ pub fn wheel(workspace: &Workspace, distribution: &Distribution) -> Result<PathB
     distribution.write(&format!("{name}-{tag}.whl"), &files.to_zip()?)
 }
 
-/// The N of the oldest glibc 2.N that a program runs on. Fails if it needs other libraries.
-fn glibc_minor(program: &Path) -> Result<u32> {
-    let headers = run_checked(Command::new("objdump").arg("-p").arg(program), LONG_TIMEOUT)?;
-    let mut minor = 17;
-    for line in headers.lines() {
-        match Vec::from_iter(line.split_whitespace())[..] {
-            ["NEEDED", library] if !SYSTEM_LIBRARIES.iter().any(|it| library.starts_with(it)) => {
-                bail!(
-                    "{} needs {library}, which not every Linux has",
-                    program.display()
-                )
-            }
-            [.., version] if let Some(rest) = version.strip_prefix("GLIBC_2.") => {
-                minor = minor.max(rest.split('.').next().unwrap_or(rest).parse()?);
-            }
-            _ => {}
-        }
-    }
-    Ok(minor)
-}
-
-/// Writes the npm package `hulse-broker`, and that with this platform's program.
+/// Writes the npm package `hulse-broker`, and that with the program.
 pub fn npm(workspace: &Workspace, distribution: &Distribution) -> Result<[PathBuf; 2]> {
     let source = workspace.root.join("fixtures/node");
     let write = |mut files: Archive, manifest: Value| {
@@ -131,13 +85,13 @@ pub fn npm(workspace: &Workspace, distribution: &Distribution) -> Result<[PathBu
     }
     let mut manifest: Value = serde_json::from_slice(&std::fs::read(source.join("package.json"))?)?;
     manifest["version"] = VERSION.into();
-    for (_, platform, _) in PLATFORMS {
+    for platform in PLATFORMS.iter().map(|it| it.npm) {
         // npm would look for optional dependencies in the registry, where anybody can take their names.
         let name = format!("hulse-broker-{platform}");
         manifest["peerDependencies"][&name] = VERSION.into();
         manifest["peerDependenciesMeta"][&name]["optional"] = true.into();
     }
-    let (platform, mut program) = (platform()?.0, Archive::default());
+    let (platform, mut program) = (distribution.platform.npm, Archive::default());
     program.copy("package/hulse", EXECUTABLE, &distribution.hulse)?;
     let (os, cpu) = platform.split_once('-').unwrap_or_default();
     let own = json!({
@@ -168,7 +122,7 @@ pub fn go(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf>
     )
 }
 
-/// Writes the repository `maven`, with `hulse:hulse-junit` and the jar of this platform's program.
+/// Writes the repository `maven`, with `hulse:hulse-junit` and the jar of the program.
 pub fn maven(workspace: &Workspace, distribution: &Distribution) -> Result<()> {
     let project = workspace.scratch("hulse-junit")?;
     let mut copy = Command::new("cp");
@@ -188,7 +142,7 @@ pub fn maven(workspace: &Workspace, distribution: &Distribution) -> Result<()> {
         jar.exists(),
         "fixtures/java/pom.xml does not have the version {VERSION}"
     );
-    let (classifier, mut files) = (platform()?.1, Archive::default());
+    let (classifier, mut files) = (distribution.platform.classifier, Archive::default());
     let program = std::fs::read(&distribution.hulse)?;
     files.file(
         format!("hulse/junit/{classifier}/hulse.sha256"),

@@ -2,7 +2,8 @@
 //! additional `manifest.json` for `docker load` before Docker 25.
 
 use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
-use super::{VERSION, architecture, system_files};
+use super::platform::Platform;
+use super::{VERSION, system_files};
 use crate::generate::configuration;
 use crate::workspace::Workspace;
 use anyhow::Result;
@@ -39,7 +40,7 @@ const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 pub fn build(workspace: &Workspace, hulse: &Path) -> Result<Vec<u8>> {
     let layer = file_system(workspace, hulse)?.to_tar()?;
     let config = json!({
-        "architecture": architecture()?,
+        "architecture": Platform::find(None)?.debian_architecture(),
         "os": "linux",
         "config": {
             "User": format!("{USER}:0"),

@@ -1,34 +1,25 @@
-//! `cargo xtask test dist`: runs a broker from each package, unpacked by the system's tools outside
-//! the checkout.
+//! `cargo xtask test dist`: builds the packages, and runs a broker from the tarball and the Debian package
+//! outside the checkout. The stage `containers` runs the image.
 
-mod container;
-mod start_scripts;
-
-use crate::support::admin::get;
 use crate::support::broker::Broker;
-use crate::support::cluster::Store;
 use anyhow::{Context, Result, ensure};
-use container::{Container, NAMESPACES};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use xtask::dist::{Distribution, deb};
+use xtask::dist::{self, Distribution, deb};
+use xtask::prepare;
 use xtask::report::Report;
-use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_captured, run_checked, untar};
+use xtask::run::{BUILD_TIMEOUT, cargo, is_installed, run_checked, run_shown, untar};
 use xtask::workspace::Workspace;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Free ports on the loopback interface, set as in a compose file.
-const ON_FREE_PORTS: [(&str, &str); 3] = [
+pub(super) const ON_FREE_PORTS: [(&str, &str); 3] = [
     ("PULSAR_PREFIX_bindAddress", "127.0.0.1"),
     ("PULSAR_PREFIX_brokerServicePort", "0"),
     ("PULSAR_PREFIX_webServicePort", "0"),
 ];
-
-/// The command of the Testcontainers modules for Java and Go.
-const TESTCONTAINERS: &str = "/pulsar/bin/apply-config-from-env.py /pulsar/conf/standalone.conf \
-                              && bin/pulsar standalone --no-functions-worker -nss";
 
 /// Options of `cargo xtask test dist`.
 ///
@@ -44,27 +35,24 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
     if options.long {
         report.step("cargo install --git", || cargo_install(workspace));
     }
-    let packages = xtask::dist::build(workspace, &Distribution::new(workspace, "dist")?)?;
-    report.step("the tarball runs", || tarball(&packages.tarball));
+    let distribution = &Distribution::new(workspace, "dist")?;
+    report.step("the tarball runs", || {
+        tarball(&dist::tarball(workspace, distribution)?)
+    });
     match is_installed("dpkg-deb") {
-        true => report.step("the Debian package runs", || debian(&packages.deb)),
+        true => report.step("the Debian package runs", || {
+            debian(&dist::debian_package(workspace, distribution)?)
+        }),
         false => report.skip("the Debian package runs", "dpkg-deb is not on the PATH"),
     }
-    let mut unshare = Command::new("unshare");
-    if let Err(error) = run_checked(unshare.args(NAMESPACES).arg("true"), TIMEOUT) {
-        report.skip("the image runs", &format!("no user namespaces: {error:#}"));
-        return Ok(());
-    }
-    let directory = tempfile::tempdir()?;
-    let container = Container::unpack(&packages.image, directory.path())?;
-    report.step("the image runs", || standalone(&container));
-    report.step("the image has the tools of Apache's start scripts", || {
-        start_scripts::tools(&container)
-    });
-    let name = "the image starts a cluster as Apache's chart and compose files do";
-    match Store::Zookeeper.check_programs() {
-        Ok(()) => report.step(name, || start_scripts::cluster(&container)),
-        Err(reason) => report.skip(name, &format!("{reason:#}")),
+    let step = "the release workflow passes actionlint";
+    match prepare::actionlint() {
+        Ok(program) => report.step(step, || {
+            run_shown(
+                Command::new(program).arg(workspace.root.join(".github/workflows/release.yaml")),
+            )
+        }),
+        Err(reason) => report.skip(step, &format!("{reason:#}")),
     }
     Ok(())
 }
@@ -84,10 +72,14 @@ fn cargo_install(workspace: &Workspace) -> Result<()> {
 
 fn tarball(package: &Path) -> Result<()> {
     let root = tempfile::tempdir()?;
-    untar(package, root.path())?;
+    serves_messages(&unpack(package, root.path())?, &["standalone"], root.path())
+}
+
+/// Unpacks a tarball, and returns the path of its program.
+pub(super) fn unpack(package: &Path, directory: &Path) -> Result<PathBuf> {
+    untar(package, directory)?;
     let name = package.file_name().unwrap_or_default().to_string_lossy();
-    let hulse = root.path().join(name.replace(".tar.gz", "/hulse"));
-    serves_messages(&hulse, &["standalone"], root.path())
+    Ok(directory.join(name.replace(".tar.gz", "/hulse")))
 }
 
 /// Runs the unit's command line with its absolute paths moved to the unpacked files.
@@ -124,7 +116,7 @@ fn serves_messages(hulse: &Path, arguments: &[&str], directory: &Path) -> Result
     broker.stop()
 }
 
-fn produce(mut hulse: Command, broker: &Broker) -> Result<()> {
+pub(super) fn produce(mut hulse: Command, broker: &Broker) -> Result<()> {
     hulse.args([
         "produce",
         "t",
@@ -138,7 +130,7 @@ fn produce(mut hulse: Command, broker: &Broker) -> Result<()> {
     run_checked(&mut hulse, TIMEOUT).map(drop)
 }
 
-fn consume(mut hulse: Command, broker: &Broker) -> Result<()> {
+pub(super) fn consume(mut hulse: Command, broker: &Broker) -> Result<()> {
     hulse.args([
         "consume",
         "t",
@@ -154,66 +146,4 @@ fn consume(mut hulse: Command, broker: &Broker) -> Result<()> {
     let output = run_checked(&mut hulse, TIMEOUT)?;
     ensure!(output == "one\ntwo\n", "consumed {output:?}");
     Ok(())
-}
-
-/// Starts the image with the Testcontainers command, then again with its default command.
-fn standalone(image: &Container) -> Result<()> {
-    let container = |words: &[&str]| {
-        let mut command = image.command(words);
-        command.envs(ON_FREE_PORTS);
-        command
-    };
-    let log = image.root.join("tmp/log");
-    let start = |command: &mut Command| {
-        Broker::start_under(command, &log)
-            .with_context(|| std::fs::read_to_string(&log).unwrap_or_default())
-    };
-
-    let mut command = container(&["/bin/bash", "-c", TESTCONTAINERS]);
-    let broker = start(command.envs([
-        ("clusterName", "from-env"),
-        ("advertisedAddress", "127.0.0.1"),
-    ]))?;
-    let clusters = get(&broker.http, "/admin/v2/clusters")?.1;
-    ensure!(clusters == r#"["from-env"]"#, "the clusters are {clusters}");
-    produce(container(&["hulse"]), &broker)?;
-    let admin = |words: [&str; 2]| {
-        container(
-            &[
-                &["bin/pulsar-admin", "--admin-url", &broker.http],
-                &words[..],
-            ]
-            .concat(),
-        )
-    };
-    for (words, expected) in [
-        (["brokers", "healthcheck"], "ok\n"),
-        (["clusters", "list"], "from-env\n"),
-    ] {
-        let output = run_checked(&mut admin(words), TIMEOUT)?;
-        ensure!(
-            output == expected,
-            "pulsar-admin {words:?} printed {output:?}"
-        );
-    }
-    let script = "cd /; export PATH=/pulsar/bin:$PATH
-        pulsar-admin --admin-url $0 topics create-subscription set-up -s s
-        pulsar-client --url $1 produce set-up -m hello; pulsar-client --url $1 consume set-up -s s";
-    let mut set_up = container(&["bash", "-ec", script, &broker.http, &broker.url]);
-    let output = run_checked(&mut set_up, TIMEOUT)?;
-    ensure!(output.contains("content:hello\n"), "{output}");
-    let mut health_check = admin(["brokers", "healthcheck"]);
-    let output = broker.stop_with_output()?;
-    ensure!(
-        output.contains("messaging service is ready"),
-        "the broker printed {output:?}"
-    );
-    ensure!(
-        !run_captured(&mut health_check, TIMEOUT)?.success,
-        "a stopped broker is healthy"
-    );
-
-    let broker = start(&mut container(&image.list("Cmd")))?;
-    consume(container(&["sh", "-c", "hulse \"$@\"", "sh"]), &broker)?;
-    broker.stop()
 }

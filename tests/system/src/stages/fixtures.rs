@@ -145,7 +145,10 @@ fn java(it: &Project<'_>) -> Result<()> {
         "-Dhulse.packages={}",
         it.distribution.directory.display()
     ));
-    maven.arg(format!("-Dhulse.platform={}", fixtures::platform()?.1));
+    maven.arg(format!(
+        "-Dhulse.platform={}",
+        it.distribution.platform.classifier
+    ));
     maven.env(
         "JDK_JAVA_OPTIONS",
         crate::support::java::FAST_START.join(" "),

@@ -1,11 +1,11 @@
 //! The commands that Apache Pulsar's Helm chart and compose files run in the image.
 
-use super::container::Container;
-use super::{ON_FREE_PORTS, TIMEOUT, consume, produce};
+use super::podman::Container;
+use crate::stages::dist::{ON_FREE_PORTS, TIMEOUT, consume, produce};
 use crate::support::admin::get;
 use crate::support::broker::Broker;
 use crate::support::eventually;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use hulse_test_servers::{Metadata, MetadataKind, Server, free_port, pem_key_store};
 use hulse_util::tls::test_certificates::TestCa;
 use std::process::Command;
@@ -139,8 +139,7 @@ pub fn cluster(container: &Container) -> Result<()> {
     check(INITIALIZATION, shell)?;
     bookie.wait_for_output("hulse is ready")?;
     let log = directory.path().join("log");
-    let broker = Broker::start_under(shell(BROKER).envs(ON_FREE_PORTS), &log)
-        .with_context(|| std::fs::read_to_string(&log).unwrap_or_default())?;
+    let broker = Broker::start_logged(shell(BROKER).envs(ON_FREE_PORTS), &log)?;
     let bookie_http = format!("http://127.0.0.1:{http_port}");
     for (server, probe) in [
         (&bookie_http, "/api/v1/bookie/state"),
