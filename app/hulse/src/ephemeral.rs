@@ -11,7 +11,7 @@ use crate::server::{self, Signals};
 use crate::{ConfigurationArguments, config_command, exit};
 use hulse_broker::{Broker, BrokerSettings};
 use process::Process;
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::FileType;
 use serde_json::json;
 use std::error::Error;
@@ -81,6 +81,13 @@ fn watch_stdin() -> oneshot::Receiver<()> {
         std::thread::spawn(move || {
             let stdin = io::stdin();
             let mut readable = [PollFd::new(&stdin, PollFlags::IN)];
+            if poll(&mut readable, Some(&Timespec::default())).is_ok()
+                && readable[0].revents().contains(PollFlags::HUP)
+            {
+                tracing::warn!(
+                    "stopping, because stdin is a closed pipe; to keep running, add </dev/null"
+                );
+            }
             // Another process may have made it non-blocking.
             while io::copy(&mut io::stdin(), &mut io::sink())
                 .is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)

@@ -49,6 +49,7 @@ const LOG_DIRECTORY: &str = "log";
 pub struct DataDirectory {
     disk: Arc<dyn Disk>,
     lock: Option<DirectoryLock>,
+    earlier_starts: u64,
 }
 
 impl DataDirectory {
@@ -63,12 +64,26 @@ impl DataDirectory {
         Ok(DataDirectory {
             disk: Arc::new(disk),
             lock: Some(DirectoryLock::acquire(path).map_err(StartError::Directory)?),
+            earlier_starts: 0,
         })
     }
 
     /// A directory on a disk that no other process can use.
     pub fn on_disk(disk: Arc<dyn Disk>) -> DataDirectory {
-        DataDirectory { disk, lock: None }
+        DataDirectory {
+            disk,
+            lock: None,
+            earlier_starts: 0,
+        }
+    }
+
+    /// Clients that were connected to these earlier brokers may hold their message ids, so even an
+    /// empty directory gives out higher ones.
+    pub fn after_starts(self, earlier_starts: u64) -> DataDirectory {
+        DataDirectory {
+            earlier_starts,
+            ..self
+        }
     }
 
     /// Adapts the settings to a small disk.
@@ -93,7 +108,11 @@ impl DataDirectory {
         services: &Services,
         inboxes: &[Arc<ShardInbox>],
     ) -> Result<Storage, StartError> {
-        let DataDirectory { disk, lock } = self;
+        let DataDirectory {
+            disk,
+            lock,
+            earlier_starts,
+        } = self;
         let has_log = startup_checks::has_log(disk.as_ref(), LOG_DIRECTORY);
         let sizes = disk_monitor::reserve_sizes(settings.segment_bytes);
         let reserve = Reserve::open(Arc::clone(&disk), disk_monitor::RESERVE_FILE, sizes)
@@ -108,6 +127,7 @@ impl DataDirectory {
         let stamp = CommitStamp::open(&critical_disk);
         let keep_entries_up_to =
             stale_metadata::check(&critical_disk, &stamp, &mut store, now, highest_ledger)?;
+        stale_metadata::skip_ledger_ids(&mut store, now, earlier_starts)?;
 
         let disk_monitor = Arc::new(DiskMonitor::new(
             disk,

@@ -120,8 +120,12 @@ impl Broker {
         start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
     ) -> Result<Broker, StartError> {
         crate::embedded::use_small_segments(&mut settings)?;
+        // Tests wait until their acks are stored.
+        settings.topics.ack_save_delay = Duration::from_millis(2);
         let open = |settings: &_, services: &_, inboxes: &_| {
-            let storage = DataDirectory::on_disk(disk).open(settings, services, inboxes)?;
+            let storage = DataDirectory::on_disk(disk)
+                .after_starts(instance)
+                .open(settings, services, inboxes)?;
             Ok(Storage {
                 instance,
                 ..storage

@@ -96,6 +96,7 @@ impl Dispatcher {
             acked_by_broker: self.totals.acked_by_broker,
             filtered: self.filters.totals(),
             damaged_entries_seen: self.totals.damaged_seen,
+            has_unsaved_acks: false,
             cursor_saves: 0,
             cursor_save_failures: 0,
             active: self.mode.active_key(),

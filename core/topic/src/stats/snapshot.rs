@@ -182,6 +182,8 @@ pub struct SubscriptionStats {
     pub filtered: FilterTotals,
     /// Number of times that a damaged entry was skipped.
     pub damaged_entries_seen: u64,
+    /// Whether a crash now would undo an ack.
+    pub has_unsaved_acks: bool,
     /// Cursor records saved.
     pub cursor_saves: u64,
     /// Failed cursor writes.

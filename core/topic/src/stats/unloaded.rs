@@ -320,6 +320,7 @@ fn stats_of(unloaded: &UnloadedSubscription) -> SubscriptionStats {
         filtered: counters.filtered,
         damaged_entries_seen: counters.totals.damaged_seen,
         is_paused: counters.is_paused,
+        has_unsaved_acks: false,
         cursor_saves: counters.cursor_saves,
         cursor_save_failures: counters.cursor_save_failures,
         active: None,

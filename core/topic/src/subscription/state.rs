@@ -228,6 +228,8 @@ impl Subscription {
     pub fn stats(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionStats {
         SubscriptionStats {
             persisted_mark_delete: self.persistence.persisted_mark_delete,
+            has_unsaved_acks: self.persistence.is_in_flight()
+                || self.dispatcher.cursor().is_dirty(),
             cursor_saves: self.persistence.saved,
             cursor_save_failures: self.persistence.failed,
             replicator: self.replicator_stats(),

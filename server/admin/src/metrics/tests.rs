@@ -91,6 +91,7 @@ fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
         acked_by_broker: 0,
         filtered: FilterTotals::default(),
         damaged_entries_seen: 0,
+        has_unsaved_acks: false,
         cursor_saves: 1,
         cursor_save_failures: 0,
         active: None,

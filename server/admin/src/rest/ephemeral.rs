@@ -32,6 +32,8 @@ pub fn declare(routes: &mut Routes) {
 
 const WAIT_DEFAULT_MILLIS: u64 = 10_000;
 const WAIT_MAX_MILLIS: u64 = 600_000;
+/// The broker's own part of a wait does not count against the test's time-out.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The process around an ephemeral broker.
@@ -200,11 +202,16 @@ async fn acknowledged(
     )?;
     let deadline = Instant::now() + Duration::from_millis(millis);
     loop {
-        let obstacle = match first_obstacle(&broker, &topic, &query.subscription).await {
+        let (obstacle, deadline) = match first_obstacle(&broker, &topic, &query.subscription).await
+        {
             Ok(None) => return Ok(Empty::NoContent),
-            Ok(Some(sentence)) => sentence,
+            Ok(Some(Obstacle::Unacknowledged(sentence))) => (sentence, deadline),
+            Ok(Some(Obstacle::Unsaved)) => (
+                format!("{topic} cannot store the acknowledgements"),
+                deadline + SAVE_TIMEOUT,
+            ),
             // The application may still be starting.
-            Err(error) if error.is_not_found() => error.reason().to_owned(),
+            Err(error) if error.is_not_found() => (error.reason().to_owned(), deadline),
             Err(error) => return Err(error),
         };
         if Instant::now() >= deadline {
@@ -217,12 +224,18 @@ async fn acknowledged(
     }
 }
 
-/// What `hulse why` says about the first partition that is not caught up.
+enum Obstacle {
+    /// With what `hulse why` says.
+    Unacknowledged(String),
+    Unsaved,
+}
+
+/// That of the first partition that has one.
 async fn first_obstacle(
     broker: &BrokerFacade,
     topic: &TopicName,
     subscription: &str,
-) -> ApiResult<Option<String>> {
+) -> ApiResult<Option<Obstacle>> {
     let op = AdminOp::Explain {
         subscription: Some(subscription.to_owned()),
         message: None,
@@ -239,7 +252,17 @@ async fn first_obstacle(
                     it.text
                 )
             });
-            return Ok(Some(Vec::from_iter(sentences).join("; ")));
+            return Ok(Some(Obstacle::Unacknowledged(
+                Vec::from_iter(sentences).join("; "),
+            )));
+        }
+        // A test may crash the broker next.
+        let all = broker.stats(partition).await?.stats.subscriptions;
+        if all
+            .iter()
+            .any(|it| it.name == subscription && it.is_durable && it.has_unsaved_acks)
+        {
+            return Ok(Some(Obstacle::Unsaved));
         }
     }
     Ok(None)

@@ -123,6 +123,19 @@ pub fn discard_orphan_ledgers(settings: &BrokerSettings) -> Result<bool, StartEr
     }
 }
 
+/// Leaves a gap of ledger ids for each earlier start, whose metadata may be gone.
+pub fn skip_ledger_ids(
+    store: &mut EmbeddedStore,
+    now: WallTime,
+    earlier_starts: u64,
+) -> Result<(), StartError> {
+    let first = earlier_starts.cast_signed() * LEDGER_ID_GAP;
+    match first > 0 && next_ledger_id(store, now)? < first {
+        true => set_next_ledger_id(store, now, first),
+        false => Ok(()),
+    }
+}
+
 /// A malformed counter counts as the highest id. It is reported when an id is allocated.
 fn next_ledger_id(store: &mut EmbeddedStore, now: WallTime) -> Result<i64, StartError> {
     let path = NEXT_LEDGER_ID.to_owned();

@@ -170,12 +170,12 @@ fn crashes_under_load_lose_nothing_and_repeat_nothing_with_deduplication() {
 }
 
 #[test]
-fn a_reset_deletes_everything_and_gives_out_no_name_twice() {
+fn a_reset_deletes_everything_and_gives_out_no_name_or_id_twice() {
     run(&[], async |hulse, client| {
         let web = hulse.web_service_url();
         request(web, "PUT", "/admin/v2/namespaces/public/other", "");
         let earlier = client.producer("t").create().await.unwrap();
-        earlier.send("0").await.unwrap();
+        let first = earlier.send("0").await.unwrap();
         hulse
             .set_faults("refuse PRODUCER error=NotAllowedError")
             .unwrap();
@@ -185,7 +185,7 @@ fn a_reset_deletes_everything_and_gives_out_no_name_twice() {
             r#"["public/default"]"#
         );
         assert!(texts(hulse, "t").is_empty());
-        earlier.send("1").await.unwrap();
+        assert!(earlier.send("1").await.unwrap() > first);
         client
             .producer("t")
             .create()
@@ -344,10 +344,23 @@ fn waiting_names_what_is_missing_until_every_partition_is_acknowledged() {
         );
         all.ack(&message).unwrap();
         hulse.wait_until_acknowledged("t", "s", LONG).unwrap();
-        all.close().await.unwrap();
-        producer.close().await.unwrap();
-        hulse.crash().unwrap();
-        hulse.wait_until_acknowledged("t", "s", LONG).unwrap();
+    });
+}
+
+#[test]
+fn a_crash_keeps_the_acks_that_were_waited_for() {
+    run(&[], async |hulse, client| {
+        for number in 0..5 {
+            let topic = &format!("t{number}");
+            let consumer = consumer(client, topic).subscribe().await.unwrap();
+            publish(&client.producer(topic).create().await.unwrap(), 0..1).await;
+            consumer.ack(&consumer.receive().await.unwrap()).unwrap();
+            hulse.wait_until_acknowledged(topic, "s", LONG).unwrap();
+            hulse.crash().unwrap();
+            hulse
+                .wait_until_acknowledged(topic, "s", Duration::ZERO)
+                .unwrap();
+        }
     });
 }
 
