@@ -120,6 +120,14 @@ impl Subscriptions {
             // Subscriptions whose tracker was full resume reading.
             self.drive_subscriptions(ledgers, ctx);
         }
+        let needs_room = ctx.shared.should_index_delayed && self.is_mutable_bucket_full(ctx.config);
+        self.prune_and_write_buckets(ctx);
+        if needs_room && !self.is_mutable_bucket_full(ctx.config) {
+            self.maintain_delayed_index(ledgers, ctx);
+        }
+    }
+
+    fn prune_and_write_buckets(&mut self, ctx: &mut Context<'_>) {
         let Some(delayed_index) = &mut self.delayed_index else {
             return;
         };
