@@ -62,8 +62,10 @@ fn ack_without_receipt_is_saved_within_half_a_second() {
     fixture.advance(200);
     fixture.ack(1, 1, &[at(1)]);
     assert_eq!(fixture.log.saves, 0);
+    assert!(fixture.topic.stats().subscriptions[0].has_unsaved_acks);
     fixture.advance(300);
     assert_eq!(fixture.log.saves, 1);
+    assert!(!fixture.topic.stats().subscriptions[0].has_unsaved_acks);
     fixture.crash();
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 100);
