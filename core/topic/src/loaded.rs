@@ -233,6 +233,7 @@ impl LoadedTopic {
         self.check_deduplication(ctx);
         if self.is_open() {
             self.backlog_manager(ctx.config).expire_now(ctx);
+            self.backlog_manager(ctx.config).trim_if_disk_full(ctx);
             self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
         }
     }

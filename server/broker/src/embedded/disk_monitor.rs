@@ -138,9 +138,9 @@ impl DiskMonitor {
         let (available, headroom) = (available >> 20, headroom >> 20);
         match is_full {
             true => tracing::error!(
-                "the disk is nearly full: {available} MB available, {headroom} MB reserved for reading, \
-                 acknowledging and deleting. Publishing is blocked. Consume or delete messages, \
-                 or enlarge the disk"
+                "the disk is nearly full: {available} MB are available, and reading, acknowledging and deleting \
+                 need {headroom} MB. Publishing is blocked. Consume or delete messages, lower their retention, \
+                 or enlarge the disk or hulse.diskSpaceMb"
             ),
             false => {
                 tracing::info!("{available} MB of disk space available; publishing has resumed")

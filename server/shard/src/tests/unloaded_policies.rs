@@ -128,6 +128,26 @@ fn a_subscription_of_an_unloaded_topic_expires_across_a_restart() {
 }
 
 #[test]
+fn a_lowered_retention_frees_a_full_disk_whether_the_topic_is_loaded_or_not() {
+    let retention = |bytes| Policies {
+        retention: Some(Retention { age: None, bytes }),
+        ..Policies::default()
+    };
+    for is_loaded in [true, false] {
+        let mut fixture = Fixture::new();
+        fixture.set_namespace_policies(&retention(None));
+        fixture.producer();
+        fixture.publish(0);
+        fixture.node.inputs[0].push(ShardInput::DiskChanged { is_full: true });
+        fixture.advance(if is_loaded { 1 } else { 5 * MINUTE });
+        assert_eq!((fixture.ledgers(), fixture.node.is_idle()), (1, !is_loaded));
+        fixture.set_namespace_policies(&retention(Some(0)));
+        fixture.advance(1000);
+        assert_eq!(fixture.ledgers(), 0);
+    }
+}
+
+#[test]
 fn quotas_and_the_ttl_act_on_an_unloaded_topic_also_after_a_restart() {
     let evicting = |limit| {
         Some(BacklogQuota {
