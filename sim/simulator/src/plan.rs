@@ -101,6 +101,11 @@ impl Plan {
         }
     }
 
+    /// Whether standalone brokers start as with `--ephemeral`.
+    pub fn is_ephemeral(&self) -> bool {
+        self.choose("ephemeral", &[false, false, false, true])
+    }
+
     pub fn ttl(&self) -> Option<Duration> {
         let ttl = || Duration::from_secs(self.choose("ttl", &[1, 3, 10, 30]));
         self.has(Switch::Ttl).then(ttl)

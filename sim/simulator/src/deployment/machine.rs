@@ -39,6 +39,7 @@ pub struct Machine {
     /// Its holder decides when the program starts again.
     holder: Mutex<()>,
     is_retired: Cell<bool>,
+    starts: Cell<u64>,
 }
 
 impl Machine {
@@ -57,6 +58,7 @@ impl Machine {
             is_ready: Arc::default(),
             holder: Mutex::new(()),
             is_retired: Cell::new(false),
+            starts: Cell::new(0),
         };
         machine.replace_disk(SimDisk::new());
         machine
@@ -186,8 +188,10 @@ impl Machine {
                     settings::broker(plan, sites, self),
                     settings::bookie_client(plan),
                 );
+                let earlier_starts = self.starts.replace(self.starts.get() + 1);
+                let instance = plan.is_ephemeral().then_some(earlier_starts);
                 programs::spawn(host, move || {
-                    programs::broker(settings, server, disk, control)
+                    programs::broker(settings, server, instance, disk, control)
                 })
             }
         };

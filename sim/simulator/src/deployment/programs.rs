@@ -55,9 +55,11 @@ pub fn spawn<F: Future<Output = Exit>>(
     })
 }
 
+/// A standalone broker with an `ephemeral_instance` starts as with `--ephemeral`.
 pub async fn broker(
-    (settings, bookies): (BrokerSettings, hulse_quorum::Settings),
+    (mut settings, bookies): (BrokerSettings, hulse_quorum::Settings),
     metadata: Option<MetadataServer>,
+    ephemeral_instance: Option<u64>,
     disk: HostDisk,
     control: Arc<Control>,
 ) -> Exit {
@@ -74,7 +76,15 @@ pub async fn broker(
         }
         None => {
             let was_full = is_full(&disk);
-            let started = Broker::start_on_disk(settings, Arc::new(disk.clone()), start_http).await;
+            let files = Arc::new(disk.clone());
+            let started = match ephemeral_instance {
+                Some(instance) => {
+                    settings.disk_bytes_max = DISK_BYTES;
+                    settings.journal_group_wait = Duration::ZERO;
+                    Broker::start_ephemeral(settings, files, Vec::new(), instance, start_http).await
+                }
+                None => Broker::start_on_disk(settings, files, start_http).await,
+            };
             if let Some(error) = started
                 .as_ref()
                 .err()
