@@ -42,7 +42,7 @@ mod tokens;
 mod topic_schema;
 mod units;
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use connection_options::ConnectionOptions;
 use endpoint::{BrokerOptions, DEFAULT_URL};
 use hulse_bench::{BenchArguments, BenchError};
@@ -251,9 +251,7 @@ pub enum Position {
 }
 
 fn main() -> ExitCode {
-    let arguments = std::env::args_os().collect();
-    let arguments = pulsar_flags::with_long_forms(&CommandLine::command(), arguments);
-    let command_line = CommandLine::parse_from(arguments);
+    let command_line = parse_arguments();
     log::start(
         &command_line.log,
         command_line
@@ -265,6 +263,15 @@ fn main() -> ExitCode {
     let code = run(command_line.command);
     log::flush();
     code
+}
+
+/// Like `CommandLine::parse`, with the short options of Pulsar's scripts.
+fn parse_arguments() -> CommandLine {
+    let mut program = CommandLine::command();
+    let arguments = pulsar_flags::with_long_forms(&program, std::env::args_os().collect());
+    let matches = program.try_get_matches_from_mut(arguments);
+    let parsed = CommandLine::from_arg_matches_mut(&mut matches.unwrap_or_else(|it| it.exit()));
+    parsed.unwrap_or_else(|error| error.format(&mut program).exit())
 }
 
 fn run(command: Option<Command>) -> ExitCode {

@@ -135,13 +135,12 @@ async fn start_api(
     }
     let workflows = Arc::clone(&api.workflows);
     tokio::spawn(async move { workflows.delete_inactive_continuously().await });
-    let router = http::router::build(rest::routes(), &api);
-    tokio::spawn(http::server::serve(
-        router,
-        api.broker.clone(),
-        listener,
-        stage,
-    ));
+    let served = api.clone();
+    // The router takes a few milliseconds, for which clients of the binary protocol need not wait.
+    tokio::spawn(async move {
+        let router = http::router::build(rest::routes(), &served);
+        http::server::serve(router, served.broker, listener, stage).await;
+    });
     api
 }
 

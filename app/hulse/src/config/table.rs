@@ -3,6 +3,7 @@
 //! holds the rows that differ for `hulse broker`.
 
 use super::kind::{Kind, TypedValue};
+use std::collections::HashMap;
 use std::sync::OnceLock;
 
 const TABLE: &str = include_str!("keys.tsv");
@@ -43,7 +44,10 @@ impl Deployment {
 
     /// Looks up a key by name.
     pub fn find(self, name: &str) -> Option<&'static Key> {
-        self.keys().iter().find(|key| key.name == name)
+        // Both tables have the same order.
+        static INDEXES: OnceLock<HashMap<&str, usize>> = OnceLock::new();
+        let indexes = INDEXES.get_or_init(|| keys().iter().map(|key| key.name).zip(0..).collect());
+        indexes.get(name).map(|index| &self.keys()[*index])
     }
 }
 

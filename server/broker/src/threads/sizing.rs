@@ -1,6 +1,7 @@
 //! How many threads suit the machine.
 
 use std::num::NonZero;
+use std::sync::OnceLock;
 
 /// Beyond this, one disk or network card is the limit, and each shard has its own queues to fill.
 const SHARDS_MAX: usize = 8;
@@ -13,9 +14,10 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, NonZero::get)
 }
 
-/// The default of `hulse.shards`.
+/// The default of `hulse.shards`. Finding it reads a dozen files.
 pub(crate) fn default_shards() -> u32 {
-    shards_for(cores(), hulse_os_io::memory::limit())
+    static SHARDS: OnceLock<u32> = OnceLock::new();
+    *SHARDS.get_or_init(|| shards_for(cores(), hulse_os_io::memory::limit()))
 }
 
 /// The other half of the cores is for sockets and storage.
