@@ -3,7 +3,7 @@
 use crate::config::{Deployment, StoreSettings};
 use crate::escape::escape;
 use crate::stores::MetadataStores;
-use crate::{config_command, server};
+use crate::{config_command, exit, server};
 use clap::Args;
 use hulse_broker::{Broker, BrokerSettings};
 use std::error::Error;
@@ -35,7 +35,7 @@ pub fn run(arguments: &BrokerArguments) -> ExitCode {
     let is_advertised = advertised.is_some_and(|value| !value.text.is_empty());
     let mut config = match server::validate(config) {
         Ok(config) => config,
-        Err(code) => return code,
+        Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };
     if !is_advertised {
         config.settings.advertised_address = hulse_os_io::host::Host::find(None).full_name;

@@ -10,12 +10,15 @@ use crate::config::Deployment;
 use crate::server::{self, Signals};
 use crate::{ConfigurationArguments, config_command, exit};
 use hulse_broker::{Broker, BrokerSettings};
+use hulse_os_io::exec;
 use process::Process;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::FileType;
 use serde_json::json;
 use std::error::Error;
+use std::fmt::Display;
 use std::io::{self, Write};
+use std::net::TcpStream;
 use std::process::ExitCode;
 use tokio::sync::oneshot;
 
@@ -27,7 +30,10 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     let config = config.and_then(|config| Ok(defaults::apply(config)?));
     let settings = match server::validate(config) {
         Ok(checked) => checked.settings,
-        Err(code) => return code,
+        Err(errors) => {
+            announce_failure(&errors);
+            return exit::with_errors(exit::USAGE, &errors.0);
+        }
     };
     server::block_on(async {
         match serve(settings).await {
@@ -43,10 +49,10 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
 /// Returns why it ends. Nothing is saved.
 async fn serve(settings: BrokerSettings) -> Result<&'static str, Box<dyn Error>> {
     let mut signals = Signals::listen()?;
-    let (process, ports, requester) = Process::start(&settings).await?;
-    let (disk, instance) = (process.disk(), process.instance());
-    let start_http = |handle, ports| hulse_admin::start_ephemeral(handle, ports, process);
-    let broker = Broker::start_ephemeral(settings, disk, ports, instance, start_http).await?;
+    let (broker, requester) = start(settings)
+        .await
+        .inspect_err(|error| announce_failure(error))?;
+    let stdin_closed = watch_stdin();
     match requester {
         // It may have given up.
         Some(mut requester) => drop(requester.write_all(RESTARTED)),
@@ -56,7 +62,23 @@ async fn serve(settings: BrokerSettings) -> Result<&'static str, Box<dyn Error>>
         error = broker.failed() => Err(error.into()),
         name = signals.next() => Ok(name),
         () = broker.shutdown_requested() => Ok("a shutdown request"),
-        Ok(()) = watch_stdin() => Ok("the end of stdin"),
+        Ok(()) = stdin_closed => Ok("the end of stdin"),
+    }
+}
+
+/// Also returns the connection that has asked for a restart.
+async fn start(settings: BrokerSettings) -> Result<(Broker, Option<TcpStream>), Box<dyn Error>> {
+    let (process, ports, requester) = Process::start(&settings).await?;
+    let (disk, instance) = (process.disk(), process.instance());
+    let start_http = |handle, ports| hulse_admin::start_ephemeral(handle, ports, process);
+    let broker = Broker::start_ephemeral(settings, disk, ports, instance, start_http).await?;
+    Ok((broker, requester))
+}
+
+/// Takes the place of the ready line, because test runners often hide stderr.
+fn announce_failure(error: &dyn Display) {
+    if exec::inherited_state().is_none() {
+        server::announce(&json!({"error": error.to_string()}).to_string());
     }
 }
 
@@ -78,24 +100,26 @@ fn watch_stdin() -> oneshot::Receiver<()> {
     let (closed, receiver) = oneshot::channel();
     let kind = rustix::fs::fstat(io::stdin()).map(|it| FileType::from_raw_mode(it.st_mode));
     if let Ok(FileType::Fifo | FileType::Socket) = kind {
+        if poll_stdin(Some(&Timespec::default())).contains(PollFlags::HUP) {
+            tracing::warn!(
+                "stopping, because stdin is a closed pipe; to keep running, add </dev/null"
+            );
+        }
         std::thread::spawn(move || {
-            let stdin = io::stdin();
-            let mut readable = [PollFd::new(&stdin, PollFlags::IN)];
-            if poll(&mut readable, Some(&Timespec::default())).is_ok()
-                && readable[0].revents().contains(PollFlags::HUP)
-            {
-                tracing::warn!(
-                    "stopping, because stdin is a closed pipe; to keep running, add </dev/null"
-                );
-            }
             // Another process may have made it non-blocking.
             while io::copy(&mut io::stdin(), &mut io::sink())
                 .is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)
             {
-                _ = poll(&mut readable, None);
+                poll_stdin(None);
             }
             closed.send(())
         });
     }
     receiver
+}
+
+fn poll_stdin(timeout: Option<&Timespec>) -> PollFlags {
+    let stdin = io::stdin();
+    let mut readable = [PollFd::new(&stdin, PollFlags::IN)];
+    poll(&mut readable, timeout).map_or(PollFlags::empty(), |_| readable[0].revents())
 }

@@ -21,15 +21,12 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 /// as on a full disk.
 const SIGXFSZ: i32 = 25;
 
-/// Validates the configuration and logs its warnings, or prints its errors.
-pub fn validate(config: Result<RawConfig, ConfigErrors>) -> Result<ValidConfig, ExitCode> {
-    let checked = config.and_then(|config| {
-        let mut checked = check(&config)?;
-        checked.settings.configuration = values(&config);
-        checked.settings.dynamic = crate::config::dynamic_parser(config.deployment());
-        Ok(checked)
-    });
-    let checked = checked.map_err(|errors| exit::with_errors(exit::USAGE, &errors.0))?;
+/// Validates the configuration and logs its warnings.
+pub fn validate(config: Result<RawConfig, ConfigErrors>) -> Result<ValidConfig, ConfigErrors> {
+    let config = config?;
+    let mut checked = check(&config)?;
+    checked.settings.configuration = values(&config);
+    checked.settings.dynamic = crate::config::dynamic_parser(config.deployment());
     for warning in &checked.warnings {
         tracing::warn!("{warning}");
     }

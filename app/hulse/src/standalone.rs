@@ -18,7 +18,7 @@ pub fn run(arguments: &StandaloneArguments) -> ExitCode {
     let config = config_command::load_config(&arguments.configuration, Deployment::Standalone);
     let (settings, nats) = match server::validate(config) {
         Ok(checked) => (checked.settings, checked.nats),
-        Err(code) => return code,
+        Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };
     if let Some(nats) = nats {
         if arguments.wipe_data {

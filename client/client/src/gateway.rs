@@ -239,6 +239,11 @@ pub fn encryption(message: &Message) -> Option<&MessageMetadata> {
     message.envelope.delivery.opaque_metadata()
 }
 
+/// Whether the message has no value, as opposed to an empty one.
+pub fn is_null(message: &Message) -> bool {
+    message.envelope.metadata().null_value()
+}
+
 /// Frees what an ack or nack does not need, and returns the size of the rest.
 pub fn shrink(message: &mut Message) -> usize {
     message.envelope.shrink()

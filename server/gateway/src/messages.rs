@@ -4,7 +4,7 @@ use crate::connections::CallerClient;
 use crate::consumer::delivery::to_json;
 use crate::{Caller, Gateway, Refusal};
 use hulse_client::Position;
-use hulse_client::gateway::ConsumerOptions;
+use hulse_client::gateway::{ConsumerOptions, is_null};
 use hulse_model::TopicName;
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ const PREFETCH_BYTES: usize = 1024 * 1024;
 
 impl Gateway {
     /// A JSON array of the messages as the WebSocket API delivers them, one partition after the other.
+    /// Those without a value also have `isNull`.
     pub async fn messages(
         self: &Arc<Self>,
         caller: Caller,
@@ -42,6 +43,9 @@ impl Gateway {
                 }
                 json.extend((json.len() > 1).then_some(','));
                 json += &to_json(&message);
+                if is_null(&message) {
+                    json.insert_str(json.len() - 1, r#","isNull":true"#);
+                }
             }
             reader.close().await?;
         }

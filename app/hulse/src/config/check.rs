@@ -5,7 +5,7 @@ use super::authentication;
 use super::authorization;
 use super::cluster::{self, StoreSettings};
 use super::error::{ConfigError, ConfigErrors};
-use super::layers::{RawConfig, Value};
+use super::layers::{Origin, RawConfig, Value};
 use super::nats;
 use super::secrets::{printable, redact};
 use super::setters;
@@ -85,7 +85,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
         };
         match deployment.find(name) {
             Some(key) => validator.known(key, value),
-            None => validator.unknown(name, value),
+            None => validator.unknown(name, value, config.is_strict()),
         }
     }
     for (name, value) in config.unprefixed() {
@@ -195,7 +195,7 @@ impl Validator {
         }
     }
 
-    fn unknown(&mut self, name: &str, value: &Value) {
+    fn unknown(&mut self, name: &str, value: &Value, is_strict: bool) {
         let names = || table::keys().iter().map(|key| key.name);
         if table::passthrough_reason(name).is_some() {
             self.not_applicable.push(with_origin(name, value));
@@ -212,6 +212,13 @@ impl Validator {
                 key: printable(name),
                 origin: value.origin.clone(),
                 advice,
+            });
+        } else if is_strict && matches!(value.origin, Origin::Option(_)) {
+            let near = nearest(name, names()).map(|near| format!("did you mean {near}?"));
+            self.errors.push(ConfigError::NoSuchKey {
+                key: printable(name),
+                origin: value.origin.clone(),
+                advice: near.unwrap_or_else(|| "'hulse config --all' lists the keys".to_owned()),
             });
         } else {
             let hint = nearest(name, names()).map(|near| format!("; did you mean {near}?"));

@@ -76,7 +76,7 @@ pub enum ConfigError {
         /// What would be lost, and what to do.
         note: &'static str,
     },
-    /// An unknown `hulse.` key. There are few such keys, so it must be a typo.
+    /// An unknown key that must be a typo, such as one with the prefix `hulse.`.
     #[error("{key} ({origin}) is not a key: {advice}")]
     NoSuchKey {
         /// The key.

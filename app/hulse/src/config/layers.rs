@@ -58,6 +58,7 @@ pub struct RawConfig {
     unprefixed: BTreeMap<String, Value>,
     /// A notice for each key that a file sets to different values.
     repeated: BTreeMap<String, String>,
+    is_strict: bool,
 }
 
 impl RawConfig {
@@ -72,6 +73,19 @@ impl RawConfig {
     /// The command that this configuration is for.
     pub fn deployment(&self) -> Deployment {
         self.deployment
+    }
+
+    /// Makes an unknown key on the command line an error.
+    pub fn strict(self) -> RawConfig {
+        RawConfig {
+            is_strict: true,
+            ..self
+        }
+    }
+
+    /// Whether an unknown key on the command line is an error.
+    pub fn is_strict(&self) -> bool {
+        self.is_strict
     }
 
     /// Adds the values of a properties file.

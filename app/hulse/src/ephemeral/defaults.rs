@@ -64,5 +64,6 @@ pub fn apply(mut config: RawConfig) -> Result<RawConfig, ConfigError> {
     for (key, value) in values {
         config.put(key.to_owned(), value.to_owned(), ORIGIN)?;
     }
-    Ok(config)
+    // Nobody reads the warnings of a test that passes.
+    Ok(config.strict())
 }

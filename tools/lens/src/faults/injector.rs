@@ -72,7 +72,7 @@ pub fn refusal_of(action: Option<Action>, request: &Chunk) -> Option<Chunk> {
     let (Some(Action::Refuse(error)), Chunk::Frame(request, _)) = (action, request) else {
         return None;
     };
-    let message = "refused by a rule of hulse lens proxy";
+    let message = "refused by a fault rule";
     let frame = Box::new(Frame {
         command: BaseCommand::new(refusal(request.command.cmd.as_ref()?, error, message)?),
         payload: None,

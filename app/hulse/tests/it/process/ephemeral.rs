@@ -1,7 +1,7 @@
 //! `hulse standalone --ephemeral`, through the Rust fixture.
 
 use crate::client::support::{block_on, consume, consumer, kind, padded, publish};
-use crate::support::{self, Broker, failure, hulse};
+use crate::support::{self, Broker, hulse};
 use hulse_admin_compare::http::call;
 use hulse_client::{Batching, Client, Compression, Credentials, ErrorKind, SubscriptionType, Tls};
 use hulse_test::Hulse;
@@ -122,13 +122,50 @@ fn a_file_does_not_choose_its_addresses_and_stored_data_is_refused() {
         ("--set=hulse.storage=nats://127.0.0.1:1", "hulse.storage"),
         ("--set=hulse.diskSpaceMb=0", "hulse.diskSpaceMb"),
     ] {
-        let (code, error) = failure(support::run(&mut hulse(&[
-            "standalone",
-            "--ephemeral",
-            option,
-        ])));
-        assert!(code == Some(2) && error.contains(cause), "{error}");
+        let output = support::run(&mut hulse(&["standalone", "--ephemeral", option]));
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.code() == Some(2) && error.contains(cause),
+            "{error}"
+        );
     }
+}
+
+#[test]
+fn a_failed_start_tells_the_fixture_why() {
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = port.local_addr().unwrap().port().to_string();
+    for (setting, cause) in [
+        (("maxMesageSize", "1"), "did you mean maxMessageSize?"),
+        (("webServicePort", &*taken), "webServicePort"),
+    ] {
+        let error = Hulse::start_program(env!("CARGO_BIN_EXE_hulse"), &[setting]).unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn calls_outlast_crashes_and_say_when_it_has_ended() {
+    run(&[], async |hulse, client| {
+        publish(&client.producer("u").create().await.unwrap(), 0..1).await;
+        let subscribe = [
+            "PUT",
+            "/admin/v2/persistent/public/default/t/subscription/s",
+        ];
+        std::thread::scope(|scope| {
+            let wait = scope.spawn(|| hulse.wait_until_acknowledged("t", "s", LONG));
+            let crashes = scope.spawn(|| (0..5).try_for_each(|_| hulse.crash()));
+            while !crashes.is_finished() {
+                assert_eq!(hulse.messages("u").unwrap().len(), 1);
+            }
+            crashes.join().unwrap().unwrap();
+            request(hulse.web_service_url(), subscribe[0], subscribe[1], "");
+            wait.join().unwrap().unwrap();
+        });
+        let id = rustix::process::Pid::from_raw(hulse.process_id() as i32).unwrap();
+        rustix::process::kill_process(id, rustix::process::Signal::KILL).unwrap();
+        assert_eq!(hulse.reset().unwrap_err().to_string(), "hulse has ended");
+    });
 }
 
 #[test]
@@ -176,6 +213,7 @@ fn a_reset_deletes_everything_and_gives_out_no_name_or_id_twice() {
         request(web, "PUT", "/admin/v2/namespaces/public/other", "");
         let earlier = client.producer("t").create().await.unwrap();
         let first = earlier.send("0").await.unwrap();
+        let transaction = client.transaction(DAY).await.unwrap();
         hulse
             .set_faults("refuse PRODUCER error=NotAllowedError")
             .unwrap();
@@ -186,6 +224,10 @@ fn a_reset_deletes_everything_and_gives_out_no_name_or_id_twice() {
         );
         assert!(texts(hulse, "t").is_empty());
         assert!(earlier.send("1").await.unwrap() > first);
+        assert_ne!(
+            client.transaction(DAY).await.unwrap().id(),
+            transaction.id()
+        );
         client
             .producer("t")
             .create()
@@ -224,6 +266,7 @@ fn faults_reach_open_connections_and_http_lookups() {
         let expected =
             json!([{"rule": "cut SEND_RECEIPT topic=t times=1", "matched": 2, "applied": 1}]);
         assert_eq!(serde_json::from_str::<Value>(&usage).unwrap(), expected);
+        assert_eq!(hulse.faults_applied().unwrap(), 1);
     });
 }
 
