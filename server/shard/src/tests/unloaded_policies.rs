@@ -129,19 +129,19 @@ fn a_subscription_of_an_unloaded_topic_expires_across_a_restart() {
 
 #[test]
 fn a_lowered_retention_frees_a_full_disk_whether_the_topic_is_loaded_or_not() {
-    let retention = |bytes| Policies {
-        retention: Some(Retention { age: None, bytes }),
+    let retention = |age, bytes| Policies {
+        retention: Some(Retention { age, bytes }),
         ..Policies::default()
     };
     for is_loaded in [true, false] {
         let mut fixture = Fixture::new();
-        fixture.set_namespace_policies(&retention(None));
+        fixture.set_namespace_policies(&retention(None, None));
         fixture.producer();
         fixture.publish(0);
         fixture.node.inputs[0].push(ShardInput::DiskChanged { is_full: true });
         fixture.advance(if is_loaded { 1 } else { 5 * MINUTE });
         assert_eq!((fixture.ledgers(), fixture.node.is_idle()), (1, !is_loaded));
-        fixture.set_namespace_policies(&retention(Some(0)));
+        fixture.set_namespace_policies(&retention(Some(Duration::ZERO), Some(0)));
         fixture.advance(1000);
         assert_eq!(fixture.ledgers(), 0);
     }
