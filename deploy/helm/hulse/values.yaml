@@ -32,6 +32,9 @@ podAnnotations: {}
 # Of the stateful sets.
 annotations: {}
 
+# Of the jobs that initialize the cluster and enlarge its volumes.
+jobResources: {}
+
 # The service for clients. Lookups return the pods' names, so clients outside need advertisedListeners.
 service:
   type: ""

@@ -28,14 +28,23 @@ etcd:{{ join "," $urls }}
 {{- end -}}
 {{- end }}
 
-{{/* Environment variables for a map of settings. Helm would print large numbers with an exponent. */}}
+{{/* Environment variables for a map of settings. */}}
 {{- define "hulse.settings" -}}
 - name: POD_NAME
   valueFrom:
     fieldRef: {fieldPath: metadata.name}
-{{- range $key, $value := . }}
-- name: PULSAR_PREFIX_{{ $key }}
-  value: {{ if kindIs "float64" $value }}{{ toJson $value | quote }}{{ else }}{{ toString $value | quote }}{{ end }}
+{{- include "hulse.variables" (list "PULSAR_PREFIX_" .) }}
+{{- end }}
+
+{{/* Takes a prefix and a map. `--set` turns a key with a dot into a map, and Helm would print large numbers with an exponent. */}}
+{{- define "hulse.variables" -}}
+{{- range $key, $value := last . }}
+{{- if kindIs "map" $value }}
+{{- include "hulse.variables" (list (print (first $) $key ".") $value) }}
+{{- else }}
+- name: {{ first $ }}{{ $key }}
+  value: {{ if kindIs "float64" $value }}{{ toJson $value | quote }}{{ else if kindIs "slice" $value }}{{ join "," $value | quote }}{{ else }}{{ toString $value | quote }}{{ end }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -45,7 +54,7 @@ etcd:{{ join "," $urls }}
 {{- $own := get $values (last .) | default dict -}}
 {{- $options := dict -}}
 {{- range list "annotations" "podAnnotations" "podLabels" "podSecurityContext" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "serviceAccountName" -}}
-{{- $_ := set $options . (get $own . | default (get $values .)) -}}
+{{- $_ := set $options . (get (hasKey $own . | ternary $own $values) .) -}}
 {{- end -}}
 {{ toJson $options }}
 {{- end }}
@@ -66,7 +75,12 @@ enableServiceLinks: false
 imagePullSecrets: {{ toJson $values.imagePullSecrets }}
 {{- $security := dict "runAsNonRoot" true "runAsUser" 10000 "fsGroup" 10000 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
 securityContext: {{ $options.podSecurityContext | default $security | toJson }}
-affinity: {{ merge ($options.affinity | default dict) (include "hulse.antiAffinity" . | fromYaml) | toJson }}
+{{- $affinity := $options.affinity | default dict }}
+{{- $apart := $affinity.podAntiAffinity | default dict }}
+{{- range $kind, $rules := include "hulse.antiAffinity" . | fromYaml }}
+{{- $_ := set $apart $kind (concat $rules (get $apart $kind | default list)) }}
+{{- end }}
+affinity: {{ set $affinity "podAntiAffinity" $apart | toJson }}
 {{- range $name := list "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
 {{- with get $options $name }}
 {{ $name }}: {{ toJson . }}
@@ -78,20 +92,19 @@ serviceAccountName: {{ quote . }}
 {{- end }}
 
 {{- define "hulse.antiAffinity" -}}
-podAntiAffinity:
-  {{- if (first .).Values.requireSeparateNodes }}
-  requiredDuringSchedulingIgnoredDuringExecution:
-    - topologyKey: kubernetes.io/hostname
+{{- if (first .).Values.requireSeparateNodes }}
+requiredDuringSchedulingIgnoredDuringExecution:
+  - topologyKey: kubernetes.io/hostname
+    labelSelector:
+      matchLabels: {{- include "hulse.labels" . | nindent 8 }}
+{{- else }}
+preferredDuringSchedulingIgnoredDuringExecution:
+  - weight: 100
+    podAffinityTerm:
+      topologyKey: kubernetes.io/hostname
       labelSelector:
         matchLabels: {{- include "hulse.labels" . | nindent 10 }}
-  {{- else }}
-  preferredDuringSchedulingIgnoredDuringExecution:
-    - weight: 100
-      podAffinityTerm:
-        topologyKey: kubernetes.io/hostname
-        labelSelector:
-          matchLabels: {{- include "hulse.labels" . | nindent 12 }}
-  {{- end }}
+{{- end }}
 {{- end }}
 
 {{/* What all containers have in common. */}}

@@ -34,5 +34,8 @@ spec:
             - --metadata-store-config-path={{ . }}
             {{- end }}
           volumeMounts: {{ include "hulse.volumeMounts" (list . list) }}
+          {{- with .Values.jobResources }}
+          resources: {{ toJson . }}
+          {{- end }}
           {{- include "hulse.container" . | nindent 10 }}
       volumes: {{ include "hulse.volumes" (list . list) }}

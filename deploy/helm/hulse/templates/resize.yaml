@@ -65,5 +65,8 @@ spec:
             {{- range $claim, $size := $sizes }}
             - {{ printf "%s=%v" $claim $size | quote }}
             {{- end }}
+          {{- with .Values.jobResources }}
+          resources: {{ toJson . }}
+          {{- end }}
           {{- include "hulse.container" . | nindent 10 }}
 {{- end }}

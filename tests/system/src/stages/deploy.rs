@@ -1,7 +1,7 @@
 //! `cargo xtask test deploy`: lints and renders `deploy/`. The stage `containers` runs it.
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use xtask::prepare;
@@ -100,6 +100,9 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
     for (values, cause) in [
         ("bookie.replicas=2", "at least the ensemble size"),
         ("bookie.nodeselector.a=b", "nodeselector"),
+        ("etcd.quotaBytes=4Gi", "quotaBytes"),
+        ("bookie.storage=100GB", "storage"),
+        ("broker.resources.limit.cpu=1", "limit"),
     ] {
         let errors = run_captured(
             &mut tools.helm(workspace, &["template", "--set", values]),
@@ -120,8 +123,47 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
             "{text}: {rendered}"
         );
     }
+    check_merged_values(workspace, tools)?;
     let own = format!("image: \"hulse:{}\"", env!("CARGO_PKG_VERSION"));
     ensure!(rendered.matches(&own).count() == 3, "the chart lacks {own}");
+    Ok(())
+}
+
+/// The user's values beside the chart's own.
+fn check_merged_values(workspace: &Workspace, tools: &Tools) -> Result<()> {
+    const KIND: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+    let values = format!(
+        "affinity.podAntiAffinity.{KIND}[0].topologyKey=zone,nodeSelector.pool=common,\
+         broker.settings.superUserRoles={{a,b}},broker.settings.hulse.shards=2"
+    );
+    let arguments = [
+        "template",
+        "-s",
+        "templates/broker.yaml",
+        "--set",
+        &values,
+        "--set-json",
+        "broker.nodeSelector={}",
+    ];
+    let rendered = run_checked(&mut tools.helm(workspace, &arguments), LONG_TIMEOUT)?;
+    let set: Value = yaml_serde::from_str(rendered.rsplit("\n---\n").next().unwrap_or_default())?;
+    let pod = &set["spec"]["template"]["spec"];
+    let rules = items(&pod["affinity"]["podAntiAffinity"][KIND]);
+    ensure!(
+        rules
+            .iter()
+            .map(|it| &it["topologyKey"])
+            .eq(["kubernetes.io/hostname", "zone"]),
+        "{pod}"
+    );
+    ensure!(pod["nodeSelector"].is_null(), "{pod}");
+    for (key, value) in [("superUserRoles", "a,b"), ("hulse.shards", "2")] {
+        let variable = json!({"name": format!("PULSAR_PREFIX_{key}"), "value": value});
+        ensure!(
+            items(&pod["containers"][0]["env"]).contains(&variable),
+            "{pod}"
+        );
+    }
     Ok(())
 }
 
