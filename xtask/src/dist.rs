@@ -107,12 +107,10 @@ pub fn build_all(workspace: &Workspace, target: Option<&str>) -> Result<()> {
 pub fn tarball(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
     let (name, mut files) = (distribution.name(), Archive::default());
     files.copy(format!("{name}/hulse"), EXECUTABLE, &distribution.hulse)?;
-    for file in [
-        "README.md",
-        "CHANGELOG.md",
-        "LICENSE",
-        "docs/operate/upgrading.md",
-    ] {
+    let is_manual = |it: &String| {
+        it.starts_with("docs/") || ["README.md", "CHANGELOG.md", "LICENSE"].contains(&it.as_str())
+    };
+    for file in workspace.files()?.iter().filter(|it| is_manual(it)) {
         files.copy(
             format!("{name}/{file}"),
             REGULAR,
