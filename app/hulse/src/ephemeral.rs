@@ -14,15 +14,11 @@ use hulse_os_io::exec;
 use process::Process;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::FileType;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::error::Error;
-use std::fmt::Display;
-use std::io::{self, Write};
-use std::net::TcpStream;
+use std::io;
 use std::process::ExitCode;
 use tokio::sync::oneshot;
-
-const RESTARTED: &[u8] = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
 
 /// Runs until stdin closes, a signal or a fatal error.
 pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
@@ -31,7 +27,7 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     let settings = match server::validate(config) {
         Ok(checked) => checked.settings,
         Err(errors) => {
-            announce_failure(&errors);
+            announce(&json!({"error": errors.to_string()}));
             return exit::with_errors(exit::USAGE, &errors.0);
         }
     };
@@ -49,15 +45,10 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
 /// Returns why it ends. Nothing is saved.
 async fn serve(settings: BrokerSettings) -> Result<&'static str, Box<dyn Error>> {
     let mut signals = Signals::listen()?;
-    let (broker, requester) = start(settings)
-        .await
-        .inspect_err(|error| announce_failure(error))?;
+    let broker = start(settings).await;
+    let broker = broker.inspect_err(|error| announce(&json!({"error": error.to_string()})))?;
     let stdin_closed = watch_stdin();
-    match requester {
-        // It may have given up.
-        Some(mut requester) => drop(requester.write_all(RESTARTED)),
-        None => server::announce(&ready_line(&broker.urls())),
-    }
+    announce(&ready_line(&broker.urls()));
     tokio::select! {
         error = broker.failed() => Err(error.into()),
         name = signals.next() => Ok(name),
@@ -66,23 +57,22 @@ async fn serve(settings: BrokerSettings) -> Result<&'static str, Box<dyn Error>>
     }
 }
 
-/// Also returns the connection that has asked for a restart.
-async fn start(settings: BrokerSettings) -> Result<(Broker, Option<TcpStream>), Box<dyn Error>> {
-    let (process, ports, requester) = Process::start(&settings).await?;
+async fn start(settings: BrokerSettings) -> Result<Broker, Box<dyn Error>> {
+    let (process, ports) = Process::start(&settings).await?;
     let (disk, instance) = (process.disk(), process.instance());
     let start_http = |handle, ports| hulse_admin::start_ephemeral(handle, ports, process);
-    let broker = Broker::start_ephemeral(settings, disk, ports, instance, start_http).await?;
-    Ok((broker, requester))
+    Ok(Broker::start_ephemeral(settings, disk, ports, instance, start_http).await?)
 }
 
-/// Takes the place of the ready line, because test runners often hide stderr.
-fn announce_failure(error: &dyn Display) {
+/// Prints the one line of stdout, which a restart does not repeat. An error goes there too, because test
+/// runners often hide stderr.
+fn announce(line: &Value) {
     if exec::inherited_state().is_none() {
-        server::announce(&json!({"error": error.to_string()}).to_string());
+        server::announce(&line.to_string());
     }
 }
 
-fn ready_line(urls: &[&str]) -> String {
+fn ready_line(urls: &[&str]) -> Value {
     let mut line = json!({"serviceUrl": urls[0], "webServiceUrl": urls[1]});
     for (field, scheme) in [
         ("serviceUrlTls", "pulsar+ssl:"),
@@ -92,7 +82,7 @@ fn ready_line(urls: &[&str]) -> String {
             line[field] = json!(url);
         }
     }
-    line.to_string()
+    line
 }
 
 /// Completes when stdin closes, and fails at once unless that is a pipe. Node.js uses a socket as one.

@@ -87,7 +87,15 @@ pub async fn start_ephemeral(
     ephemeral: Arc<dyn Ephemeral>,
 ) {
     let authorizer = Arc::clone(&broker.context.authorization);
-    start_api(broker, listener, authorizer, None, Some(ephemeral)).await;
+    let api = start_api(
+        broker,
+        listener,
+        authorizer,
+        None,
+        Some(Arc::clone(&ephemeral)),
+    )
+    .await;
+    tokio::spawn(rest::ephemeral::finish_restart(ephemeral, api.broker));
 }
 
 /// `ownership` replaces the lookup of owners in tests.

@@ -11,12 +11,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::io;
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
+
+/// The handover is one environment variable, which Linux limits to 128 KiB.
+const AWAITED_BYTES_MAX: usize = 64 * 1024;
+
+const RESTARTED: &[u8] = b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n";
 
 /// What a restart hands over.
 #[derive(Default, Serialize, Deserialize)]
@@ -26,6 +31,7 @@ struct Handover {
     listeners: BTreeMap<String, RawFd>,
     files: Vec<(String, Option<RawFd>)>,
     requester: Option<RawFd>,
+    awaited: Vec<(String, String)>,
 }
 
 pub struct Process {
@@ -35,13 +41,16 @@ pub struct Process {
     faults: Arc<Faults>,
     /// Each has a proxy close its connections, and then drop the sender that it was given.
     proxies: Vec<mpsc::Sender<oneshot::Sender<()>>>,
+    /// The connection that has asked for the restart, until it is answered.
+    requester: Mutex<Option<TcpStream>>,
+    awaited: Vec<(String, String)>,
 }
 
 impl Process {
-    /// Also returns the ports for the broker, and the connection that has asked for a restart.
+    /// Also returns the ports for the broker.
     pub async fn start(
         settings: &BrokerSettings,
-    ) -> Result<(Arc<Process>, Vec<BoundPort>, Option<TcpStream>), Box<dyn Error>> {
+    ) -> Result<(Arc<Process>, Vec<BoundPort>), Box<dyn Error>> {
         let inherited = exec::inherited_state().map(|it| serde_json::from_str(&it));
         let inherited: Handover = inherited.transpose()?.unwrap_or_default();
         let files = inherited
@@ -49,12 +58,15 @@ impl Process {
             .into_iter()
             .map(|(path, file)| Ok((path, file.map(exec::inherit).transpose()?)));
         let disk = TemporaryDisk::new(settings.disk_bytes_max, files.collect::<io::Result<_>>()?)?;
+        let requester = inherited.requester.map(exec::inherit).transpose()?;
         let mut process = Process {
             restarts: inherited.restarts,
             listeners: BTreeMap::new(),
             disk: Arc::new(disk),
             faults: Arc::new(Faults::replaceable()),
             proxies: Vec::new(),
+            requester: Mutex::new(requester.map(TcpStream::from)),
+            awaited: inherited.awaited,
         };
         let mut ports = Vec::new();
         for (key, port, is_binary) in [
@@ -91,8 +103,7 @@ impl Process {
                 address,
             });
         }
-        let requester = inherited.requester.map(exec::inherit).transpose()?;
-        Ok((Arc::new(process), ports, requester.map(TcpStream::from)))
+        Ok((Arc::new(process), ports))
     }
 
     pub fn disk(&self) -> Arc<TemporaryDisk> {
@@ -122,7 +133,17 @@ impl Process {
 }
 
 impl Ephemeral for Process {
-    fn restart(&self, keeps_data: bool, requester: RawFd) -> io::Error {
+    fn restart(
+        &self,
+        keeps_data: bool,
+        mut awaited: Vec<(String, String)>,
+        requester: RawFd,
+    ) -> io::Error {
+        let mut bytes = 0;
+        awaited.retain(|it| {
+            bytes += json!(it).to_string().len() + 1;
+            bytes <= AWAITED_BYTES_MAX
+        });
         log::flush();
         self.disk.with_entries(|files| {
             let handover = Handover {
@@ -130,12 +151,24 @@ impl Ephemeral for Process {
                 listeners: self.listeners.clone(),
                 files: if keeps_data { files } else { Vec::new() },
                 requester: Some(requester),
+                awaited,
             };
             let mut descriptors =
                 Vec::from_iter(handover.files.iter().filter_map(|(_, file)| *file));
             descriptors.extend(self.listeners.values().chain([&requester]));
             exec::restart(&descriptors, &json!(handover).to_string())
         })
+    }
+
+    fn awaited(&self) -> &[(String, String)] {
+        &self.awaited
+    }
+
+    fn confirm_restart(&self) {
+        if let Ok(Some(mut requester)) = self.requester.lock().map(|mut it| it.take()) {
+            // It may have given up.
+            _ = requester.write_all(RESTARTED);
+        }
     }
 
     fn drop_connections(&self) -> BoxFuture<'_, ()> {

@@ -1,6 +1,8 @@
 //! `/hulse/test`: what the test fixtures ask of `hulse standalone --ephemeral`. A topic is named in the
 //! query, so that a fixture can pass on a short name.
 
+mod returning;
+
 use super::prelude::*;
 use crate::http::caller::connection_of;
 use axum::body::Bytes;
@@ -38,8 +40,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The process around an ephemeral broker.
 pub trait Ephemeral: Send + Sync {
-    /// Crashes and starts again. The new broker answers on `requester`. Returns only if that fails.
-    fn restart(&self, keeps_data: bool, requester: RawFd) -> io::Error;
+    /// Crashes and starts again. The new broker answers on `requester` once the `awaited` subscriptions of
+    /// topics exist. Returns only if that fails.
+    fn restart(
+        &self,
+        keeps_data: bool,
+        awaited: Vec<(String, String)>,
+        requester: RawFd,
+    ) -> io::Error;
+    /// Those of the restart that has started this broker.
+    fn awaited(&self) -> &[(String, String)];
+    /// Answers the request for that restart, if there was one.
+    fn confirm_restart(&self);
     /// Closes the connections of the binary protocol.
     fn drop_connections(&self) -> BoxFuture<'_, ()>;
     /// Replaces the fault rules.
@@ -100,6 +112,7 @@ fn persistent_topic(name: &str) -> ApiResult<TopicName> {
 
 async fn restart<const KEEPS_DATA: bool>(
     Process(process): Process,
+    broker: BrokerFacade,
     request: Request,
 ) -> ApiResult<Empty> {
     let connection = connection_of(request.extensions())?;
@@ -109,8 +122,18 @@ async fn restart<const KEEPS_DATA: bool>(
             "A TLS connection cannot outlast the restart; use webServicePort",
         ));
     }
-    let error = process.restart(KEEPS_DATA, connection.descriptor());
+    let awaited = match KEEPS_DATA {
+        true => Vec::new(),
+        false => returning::in_use(&broker).await?,
+    };
+    let error = process.restart(KEEPS_DATA, awaited, connection.descriptor());
     Err(ApiError::new(500, format!("cannot restart: {error}")))
+}
+
+/// The new broker's part of a restart.
+pub async fn finish_restart(process: Arc<dyn Ephemeral>, broker: BrokerFacade) {
+    returning::wait_for(&broker, process.awaited()).await;
+    process.confirm_restart();
 }
 
 async fn drop_connections(Process(process): Process) -> Empty {

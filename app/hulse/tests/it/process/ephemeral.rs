@@ -241,6 +241,25 @@ fn a_reset_deletes_everything_and_gives_out_no_name_or_id_twice() {
 }
 
 #[test]
+fn a_reset_returns_when_the_consumers_have_their_subscriptions_again() {
+    run(&[], async |hulse, client| {
+        let web = hulse.web_service_url();
+        request(web, "PUT", "/admin/v2/namespaces/public/other", "");
+        let mut consumers = Vec::new();
+        for topic in ["t", "u", "public/other/t"] {
+            consumers.push(consumer(client, topic).subscribe().await.unwrap());
+        }
+        for _ in 0..3 {
+            hulse.reset().unwrap();
+            for topic in ["t", "u"] {
+                let path = format!("/admin/v2/persistent/public/default/{topic}/subscriptions");
+                assert_eq!(request(web, "GET", &path, "").1, r#"["s"]"#);
+            }
+        }
+    });
+}
+
+#[test]
 fn faults_reach_open_connections_and_http_lookups() {
     run(&[], async |hulse, _| {
         let client = Client::connect(hulse.web_service_url()).await.unwrap();
@@ -435,6 +454,33 @@ fn publishing_stops_at_the_limit_and_the_messages_can_be_consumed() {
         hulse.reset().unwrap();
         publish(&client.producer("u").create().await.unwrap(), 0..1).await;
     });
+}
+
+#[test]
+fn the_fixture_has_the_urls_of_tls_ports() {
+    let directory = tempfile::tempdir().unwrap();
+    let files = TestCa::new(directory.path()).issue("broker", &["127.0.0.1"]);
+    let hulse = start(&[
+        ("brokerServicePortTls", "0"),
+        ("webServicePortTls", "0"),
+        (
+            "tlsCertificateFilePath",
+            files.certificate.to_str().unwrap(),
+        ),
+        ("tlsKeyFilePath", files.key.to_str().unwrap()),
+    ]);
+    assert!(
+        hulse
+            .service_url_tls()
+            .unwrap()
+            .starts_with("pulsar+ssl://127.0.0.1:")
+    );
+    assert!(
+        hulse
+            .web_service_url_tls()
+            .unwrap()
+            .starts_with("https://127.0.0.1:")
+    );
 }
 
 #[test]
