@@ -31,6 +31,8 @@ const PACKAGES: [&str; 7] = [
 
 const SETTINGS: &str = r#"[containers]
 default_ulimits = []
+# aardvark-dns would forward the name of a container that has not started, and answer nobody for 5 s.
+dns_options = ["no-tld-query"]
 http_proxy = false
 log_driver = "k8s-file"
 [network]
