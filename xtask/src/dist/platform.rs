@@ -1,7 +1,7 @@
 //! The platforms that have packages, and how the program is built for each.
 
 use crate::prepare;
-use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, run_cargo, run_checked};
+use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, run_cargo, run_checked, run_shown};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::env::consts::{ARCH, OS};
@@ -72,17 +72,12 @@ impl Platform {
 
     /// Builds the program with the `dist` profile, and returns its path.
     pub(super) fn build(&self, workspace: &Workspace) -> Result<PathBuf> {
-        if !self.is_host() {
-            let mut rustup = Command::new("rustup");
-            run_checked(rustup.args(["target", "add", self.target]), BUILD_TIMEOUT)?;
-        }
+        self.install_standard_library()?;
         let (verb, target, variable) = match self.os {
             // Zig compiles the C code and links against an old glibc, for any processor.
             "linux" => {
-                let path = std::env::var("PATH").unwrap_or_default();
-                let path = format!("{}:{path}", prepare::zigbuild()?.display());
                 let target = format!("{}.{GLIBC}", self.target);
-                ("zigbuild", target, ("PATH", path))
+                ("zigbuild", target, ("PATH", path_with_zig()?))
             }
             _ => {
                 let oldest = ("MACOSX_DEPLOYMENT_TARGET", MACOS.to_owned());
@@ -95,6 +90,32 @@ impl Platform {
         Ok(workspace.target.join(self.target).join("dist/hulse"))
     }
 
+    /// Type-checks the program, which is possible for another operating system too.
+    pub fn check(&self, workspace: &Workspace) -> Result<()> {
+        self.install_standard_library()?;
+        let mut command = Command::new(prepare::zigbuild()?.join("cargo-zigbuild"));
+        command.args([
+            "check",
+            "--locked",
+            "--package=hulse",
+            "--target",
+            self.target,
+        ]);
+        run_shown(
+            command
+                .env("PATH", path_with_zig()?)
+                .current_dir(&workspace.root),
+        )
+    }
+
+    fn install_standard_library(&self) -> Result<()> {
+        if !self.is_host() {
+            let mut rustup = Command::new("rustup");
+            run_checked(rustup.args(["target", "add", self.target]), BUILD_TIMEOUT)?;
+        }
+        Ok(())
+    }
+
     /// The platform tag of a wheel with this program.
     pub(super) fn wheel_tag(&self, program: &Path) -> Result<String> {
         Ok(match self.os {
@@ -103,6 +124,11 @@ impl Platform {
                 .replace('.', "_"),
         })
     }
+}
+
+fn path_with_zig() -> Result<String> {
+    let path = std::env::var("PATH").unwrap_or_default();
+    Ok(format!("{}:{path}", prepare::zigbuild()?.display()))
 }
 
 /// The N of the oldest glibc 2.N that a program runs on. Fails if it needs other libraries.

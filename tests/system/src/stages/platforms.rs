@@ -1,5 +1,5 @@
 //! `cargo xtask test platforms`: builds the tarball for each Linux platform, and runs the kill test on it
-//! with the oldest glibc that is supported. QEMU emulates the other processor.
+//! with the oldest glibc that is supported. QEMU emulates the other processor. For macOS it only type-checks.
 
 use super::{dist, kills};
 use anyhow::Result;
@@ -15,14 +15,22 @@ const KILLS: u32 = 30;
 /// Options of `cargo xtask test platforms`.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Only this processor.
-    #[arg(long, value_parser = ["x86_64", "aarch64"])]
+    /// Only Linux on this processor, or only macOS.
+    #[arg(long, value_parser = ["x86_64", "aarch64", "macos"])]
     only: Option<String>,
 }
 
 /// Tests the selected platforms.
 pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
-    let is_selected = |arch| options.only.as_ref().is_none_or(|it| it == arch);
+    let is_selected = |name| options.only.as_ref().is_none_or(|it| it == name);
+    if let Some(macos) = PLATFORMS
+        .iter()
+        .rfind(|it| it.os == "macos" && is_selected(it.os))
+    {
+        report.step("the program type-checks for macOS", || {
+            macos.check(workspace)
+        });
+    }
     for platform in PLATFORMS
         .iter()
         .filter(|it| it.os == "linux" && is_selected(it.arch))
