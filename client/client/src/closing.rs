@@ -1,12 +1,17 @@
 //! Lets a producer or consumer wait for one that it replaces. A dropped one closes in the background,
 //! and until then the broker would refuse another with the same name or exclusive access.
 
-use crate::Client;
+use crate::driver::Reply;
 use crate::util::lock;
+use crate::{Client, Error, Result};
 use futures_util::future::join_all;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
+
+/// How long a start goes on although its caller has stopped waiting.
+const START_GRACE: Duration = Duration::from_secs(2);
 
 /// Those that were dropped, by name.
 #[derive(Clone, Default)]
@@ -49,6 +54,29 @@ impl Client {
             })
         });
         (claim, claimed)
+    }
+
+    /// Waits for `started`, and holds `keep_open` that long even if the call is dropped. Apache Pulsar confirms
+    /// a close that arrives during the start at once, but still refuses a successor until the start has ended.
+    pub(crate) async fn finish_start(
+        &self,
+        started: impl Future<Output = Option<Result<()>>> + Send + 'static,
+        keep_open: Option<impl Send + 'static>,
+    ) -> Result<()> {
+        let (reply, result) = Reply::new();
+        self.spawn(async move {
+            let mut started = pin!(started);
+            let in_time = tokio::time::timeout(START_GRACE, &mut started).await;
+            drop(keep_open);
+            let outcome = match in_time {
+                Ok(outcome) => outcome,
+                Err(_) => started.await,
+            };
+            if let Some(outcome) = outcome {
+                reply.send(outcome);
+            }
+        });
+        result.await.unwrap_or_else(|| Err(Error::closed("client")))
     }
 }
 

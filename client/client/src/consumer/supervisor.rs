@@ -102,7 +102,7 @@ pub(super) async fn start(
         claimed,
     };
     client.spawn(supervisor.run(started, receiver, letters, client.close_signal()));
-    let result = async { result.await.unwrap_or_else(|| Err(Error::closed("client"))) };
+    let result = client.finish_start(result, is_exclusive.then(|| operations.clone()));
     client.in_time("accept the consumer", result).await?;
     Ok(Handle {
         subscription,

@@ -117,9 +117,15 @@ pub(super) async fn start(client: Client, mut options: Options) -> Result<Handle
         claimed,
     };
     client.spawn(supervisor.run(started, close_requests, client_close));
-    result
-        .await
-        .unwrap_or_else(|| Err(Error::closed("client")))?;
+    // An abandoned one must not go on to wait for access, or to fence others.
+    let may_finish = is_exclusive
+        && matches!(
+            shared.options.access_mode,
+            AccessMode::Shared | AccessMode::Exclusive
+        );
+    client
+        .finish_start(result, may_finish.then(|| closes.clone()))
+        .await?;
     Ok(Handle {
         shared,
         client,
