@@ -111,13 +111,20 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
         .errors;
         ensure!(errors.contains(cause), "{values}: {errors}");
     }
-    let values = "nodeSelector.pool=common,etcd.nodeSelector.pool=fast,tolerations[0].key=spot,podAnnotations.team=a";
+    let values = "nodeSelector.pool=common,etcd.nodeSelector.pool=fast,tolerations[0].key=spot,podAnnotations.team=a,\
+        jobResources.limits.memory=77Mi";
     let rendered = run_checked(
         &mut tools.helm(workspace, &["template", "--set", values]),
         LONG_TIMEOUT,
     )?;
     // The bookies, the brokers, etcd and the job.
-    for (text, count) in [("common", 3), ("fast", 1), ("spot", 4), ("team", 4)] {
+    for (text, count) in [
+        ("common", 3),
+        ("fast", 1),
+        ("spot", 4),
+        ("team", 4),
+        ("77Mi", 1),
+    ] {
         ensure!(
             rendered.matches(&format!("\"{text}\"")).count() == count,
             "{text}: {rendered}"
