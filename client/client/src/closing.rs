@@ -56,8 +56,9 @@ impl Client {
         (claim, claimed)
     }
 
-    /// Waits for `started`, and holds `keep_open` that long even if the call is dropped. Apache Pulsar confirms
-    /// a close that arrives during the start at once, but still refuses a successor until the start has ended.
+    /// Waits for `started`, and holds `keep_open` until then or for [`START_GRACE`], even if the call is
+    /// dropped. Apache Pulsar confirms a close that arrives during the start at once, but still refuses a
+    /// successor until the start has ended.
     pub(crate) async fn finish_start(
         &self,
         started: impl Future<Output = Option<Result<()>>> + Send + 'static,
