@@ -17,6 +17,10 @@ pub(crate) fn convert(key: &str, error: &object_store::Error) -> OffloadError {
         | object_store::Error::Unauthenticated { .. } => {
             OffloadError::Refused(format!("the object store denies access to {key} ({cause})"))
         }
+        // A range that starts after the end. The second is `object_store`'s text for a file.
+        _ if cause.starts_with("416") || cause.starts_with("Wanted range starting") => {
+            OffloadError::Damaged(format!("{key} is truncated ({cause})"))
+        }
         _ => unavailable(key, error),
     }
 }

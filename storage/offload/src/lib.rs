@@ -18,6 +18,7 @@ mod http;
 mod ledger_reader;
 mod offloader;
 mod read;
+mod scan;
 mod stores;
 mod upload;
 

@@ -1,10 +1,12 @@
 //! Reads entries block by block, through a cache that all topics share. A reader that goes from one
-//! block to the next has the following ones downloaded in parallel.
+//! block to the next has the following ones downloaded in parallel. Of Pulsar's objects, the cache
+//! holds ranges in place of blocks, and `scan` finds the entries in them.
 
 use crate::cache::{Cache, Download, Key};
 use crate::counters::add;
-use crate::format::{Block, Index};
+use crate::format::{Block, Index, RANGE_BYTES};
 use crate::offloader::{Shared, lock};
+use crate::scan::{Offsets, Scanner};
 use crate::upload;
 use crate::{download, errors};
 use bytes::Bytes;
@@ -13,8 +15,9 @@ use hulse_ledger_store::Entry;
 use hulse_managed_ledger::offload::{LedgerObjects, OffloadError};
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
+use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 const CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
@@ -29,10 +32,15 @@ const READ_AHEAD_BLOCKS_MAX: usize = 16;
 const VERIFIED_BLOCKS_IN_FLIGHT: usize = 4;
 
 pub(crate) struct Caches {
-    indexes: Cache<Index>,
+    indexes: Cache<CachedIndex>,
     blocks: Cache<Block>,
     /// Halved when a block is evicted before it is read, as happens with many readers.
     read_ahead: usize,
+}
+
+struct CachedIndex {
+    index: Arc<Index>,
+    offsets: Mutex<Offsets>,
 }
 
 impl Default for Caches {
@@ -60,9 +68,20 @@ pub(crate) async fn read(
     bytes_max: usize,
 ) -> Result<Vec<Entry>, OffloadError> {
     let missing = || OffloadError::Damaged(format!("{} has no entry {first}", objects.data_key()));
-    let index = cached_index(shared, objects).ok_or_else(missing)?.await?;
+    let cached = cached_index(shared, objects).ok_or_else(missing)?.await?;
+    let index = &cached.index;
     let number = index.block_of(first).ok_or_else(missing)?;
-    let block = cached_block(shared, objects, &index, number, first < last);
+    if index.is_pulsars() {
+        let block = index.extent_of(number).ok_or_else(missing)?;
+        return read_pulsars(shared, objects, &cached, block, (first, last), bytes_max).await;
+    }
+    let block = cached_block(
+        shared,
+        objects,
+        index,
+        number..index.range_count(),
+        first < last,
+    );
     let block = block.ok_or_else(missing)?.await?;
     let bodies = block
         .bodies
@@ -89,6 +108,38 @@ pub(crate) async fn read(
         body: part.slice(body.start - head.start..body.end - head.start),
     });
     Ok(entries.collect())
+}
+
+async fn read_pulsars(
+    shared: &Arc<Shared>,
+    objects: &LedgerObjects,
+    CachedIndex { index, offsets }: &CachedIndex,
+    block: (Range<i64>, Range<u64>),
+    (first, last): (i64, i64),
+    bytes_max: usize,
+) -> Result<Vec<Entry>, OffloadError> {
+    // Even cached ranges have to be scanned and checked, which is no work for the caller's thread.
+    tokio::task::yield_now().await;
+    // A search by time reads no further ahead than the end of the block.
+    let end = match first < last {
+        true => index.range_count(),
+        false => block.1.end.div_ceil(RANGE_BYTES) as usize,
+    };
+    let mut used = Vec::new();
+    let fetch = |number| {
+        used.push(number);
+        cached_block(shared, objects, index, number..end, first < last)
+    };
+    let mut scanner = Scanner::new(objects, offsets, fetch);
+    let result = scanner.read(block, (first, last), bytes_max).await;
+    if let Err(OffloadError::Damaged(_)) = result {
+        // The object may be restored.
+        let blocks = &mut lock(&shared.caches).blocks;
+        for number in used {
+            blocks.remove(&key_of(objects, number));
+        }
+    }
+    result
 }
 
 /// Checks the objects in the store, not the cache. `Damaged` gets them deleted, so it is returned
@@ -128,9 +179,35 @@ async fn check_objects(
     if (index.entries, index.data_bytes) != (entries, data.size) {
         return Err(OffloadError::Damaged(format!("{key} has the wrong size")));
     }
-    for first in (0..index.block_count()).step_by(VERIFIED_BLOCKS_IN_FLIGHT) {
-        let numbers = first..index.block_count().min(first + VERIFIED_BLOCKS_IN_FLIGHT);
+    if index.is_pulsars() {
+        return check_pulsars(shared, objects, &index).await;
+    }
+    for first in (0..index.range_count()).step_by(VERIFIED_BLOCKS_IN_FLIGHT) {
+        let numbers = first..index.range_count().min(first + VERIFIED_BLOCKS_IN_FLIGHT);
         try_join_all(download::blocks(shared, objects, &index, numbers)).await?;
+    }
+    Ok(())
+}
+
+async fn check_pulsars(
+    shared: &Arc<Shared>,
+    objects: &LedgerObjects,
+    index: &Arc<Index>,
+) -> Result<(), OffloadError> {
+    let mut started = HashMap::new();
+    let fetch = |first| {
+        if !started.contains_key(&first) {
+            let numbers = first..index.range_count().min(first + VERIFIED_BLOCKS_IN_FLIGHT);
+            let downloads = download::blocks(shared, objects, index, numbers.clone());
+            started = numbers.zip(downloads).collect();
+        }
+        let download = started.remove(&first)?;
+        Some(async { download.await.map(Arc::new) })
+    };
+    let offsets = Mutex::default();
+    let mut scanner = Scanner::new(objects, &offsets, fetch);
+    for block in (0..).map_while(|number| index.extent_of(number)) {
+        scanner.check(block).await?;
     }
     Ok(())
 }
@@ -139,26 +216,32 @@ fn key_of(objects: &LedgerObjects, number: usize) -> Key {
     (objects.copy.id, objects.ledger, number)
 }
 
-fn cached_index(shared: &Arc<Shared>, objects: &LedgerObjects) -> Option<Download<Index>> {
+fn cached_index(shared: &Arc<Shared>, objects: &LedgerObjects) -> Option<Download<CachedIndex>> {
     let (key, mut caches) = (key_of(objects, 0), lock(&shared.caches));
     if !caches.indexes.contains(&key) {
         let (shared, objects) = (Arc::clone(shared), objects.clone());
         caches.indexes.start(key, 1, async move {
             let index = download::index(&shared, &objects).await;
-            index.inspect_err(|_| lock(&shared.caches).indexes.remove(&key))
+            let index = index.inspect_err(|_| lock(&shared.caches).indexes.remove(&key))?;
+            Ok(CachedIndex {
+                index: Arc::new(index),
+                offsets: Mutex::default(),
+            })
         });
     }
     Some(caches.indexes.get(&key)?.0)
 }
 
+/// The first of `numbers`; the others may be read ahead.
 /// `is_range`: the caller reads more than one entry, unlike a search by time.
 fn cached_block(
     shared: &Arc<Shared>,
     objects: &LedgerObjects,
     index: &Arc<Index>,
-    number: usize,
+    numbers: Range<usize>,
     is_range: bool,
 ) -> Option<Download<Block>> {
+    let number = numbers.start;
     let start = |caches: &mut Caches, numbers: Range<usize>| {
         let downloads = download::blocks(shared, objects, index, numbers.clone());
         for (number, download) in numbers.zip(downloads) {
@@ -188,7 +271,7 @@ fn cached_block(
     if is_sequential && is_first_use {
         caches.read_ahead = READ_AHEAD_BLOCKS_MAX.min(caches.read_ahead + usize::from(was_cached));
         let is_missing = |number: &usize| {
-            *number < index.block_count() && !caches.blocks.contains(&key_of(objects, *number))
+            numbers.contains(number) && !caches.blocks.contains(&key_of(objects, *number))
         };
         let length = caches.read_ahead.div_ceil(2);
         if let Some(first) = (number + 1..=number + length).find(is_missing) {

@@ -1,6 +1,7 @@
 //! The driver against a directory, and against a local socket that plays an S3 endpoint.
 
 mod access;
+mod pulsar;
 
 use crate::format::{BLOCK_BYTES, BlockWriter, Index};
 use crate::{Offloader, Settings};
