@@ -13,11 +13,12 @@ use crate::{
 use hulse_model::TopicName;
 use hulse_pulsar_wire::client::ClientSettings;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The longest wait before a reconnect or another attempt to open a producer or consumer.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -37,6 +38,8 @@ struct Shared {
     operation_timeout: Duration,
     discovery_interval: Duration,
     last_id: AtomicU64,
+    /// The latest error after which a request was repeated, and when.
+    last_retried: Mutex<Option<(Instant, String)>>,
     coordinators: Coordinators,
     transactions: Transactions,
     selector: Arc<Selector>,
@@ -204,6 +207,10 @@ impl Client {
         self.0.has_spans
     }
 
+    pub(crate) fn last_retried(&self) -> &Mutex<Option<(Instant, String)>> {
+        &self.0.last_retried
+    }
+
     pub(crate) fn operation_timeout(&self) -> Duration {
         self.0.operation_timeout
     }
@@ -357,6 +364,7 @@ impl ClientBuilder {
             operation_timeout: self.operation_timeout,
             discovery_interval: self.discovery_interval,
             last_id: AtomicU64::new(0),
+            last_retried: Mutex::default(),
             coordinators: Coordinators::new(is_tls, self.prefer_service_url, self.listener_name),
             transactions: Transactions::default(),
             selector,

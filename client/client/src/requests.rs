@@ -2,6 +2,7 @@
 
 use crate::client::BACKOFF_MAX;
 use crate::message_id::from_wire;
+use crate::util::lock;
 use crate::{Client, Error, ErrorKind, Result};
 use bytes::Bytes;
 use hulse_model::{Backoff, ConsumerId, Domain, Position, RequestId, TopicName};
@@ -36,10 +37,16 @@ impl Client {
         result.unwrap_or_else(|_| Err(self.timed_out(what)))
     }
 
+    /// An operation has several steps, so its time can end in the middle of the retries of one.
     pub(crate) fn timed_out(&self, what: &str) -> Error {
+        let timeout = self.operation_timeout();
+        let cause = lock(self.last_retried())
+            .clone()
+            .filter(|(at, _)| at.elapsed() <= timeout);
+        let cause = cause.map(|(_, error)| format!("; the client's latest error: {error}"));
         let text = format!(
-            "the broker did not {what} within {:?}",
-            self.operation_timeout()
+            "the broker did not {what} within {timeout:?}{}",
+            cause.unwrap_or_default()
         );
         Error::new(ErrorKind::Timeout, text)
     }
@@ -58,7 +65,10 @@ impl Client {
                     Err(error)
                         if error.is_retryable()
                             && !self.driver().has_stopped()
-                            && started.elapsed() + delay < self.operation_timeout() => {}
+                            && started.elapsed() + delay < self.operation_timeout() =>
+                    {
+                        *lock(self.last_retried()) = Some((Instant::now(), error.to_string()));
+                    }
                     result => return result,
                 }
                 sleep(delay).await;

@@ -49,6 +49,21 @@ fn creating_a_producer_consumer_or_reader_times_out() {
 }
 
 #[test]
+fn a_timeout_during_a_retry_names_the_error_before_it() {
+    run(async |it| {
+        let rules =
+            "refuse PARTITIONED_METADATA error=TooManyRequests times=1\ndrop PARTITIONED_METADATA";
+        let proxy = FaultProxy::start(it, rules, 0);
+        let result = connect(&proxy).await.producer(it.topic("t")).create().await;
+        let text = result.map(drop).unwrap_err().to_string();
+        assert!(
+            text.contains("within 2s; the client's latest error: "),
+            "{text}"
+        );
+    });
+}
+
+#[test]
 fn the_operations_of_a_consumer_time_out() {
     run(async |it| {
         let check = async |command: &str| {
