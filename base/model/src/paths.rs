@@ -121,6 +121,9 @@ pub const LOCAL_POLICIES: &str = "/admin/local-policies";
 /// The format and name of a cluster, and its BookKeeper instance. The first broker writes it.
 pub const CLUSTER_MARKER: &str = "/hulse/cluster";
 
+/// The state of a takeover from Apache Pulsar, or of a hand-back. Hulse only.
+pub const TAKEOVER: &str = "/hulse/takeover";
+
 /// The path of Pulsar's `LocalPolicies`.
 pub fn local_policies(namespace: &NamespaceName) -> String {
     format!("{LOCAL_POLICIES}/{namespace}")

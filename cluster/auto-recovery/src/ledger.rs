@@ -62,6 +62,12 @@ impl StoredLedger {
         metadata::decode(&self.value).map_or(String::new(), |it| metadata::label(&it))
     }
 
+    /// Whether it can only be read with a password.
+    #[must_use]
+    pub fn has_password(&self) -> bool {
+        metadata::decode(&self.value).is_ok_and(|it| !it.password().is_empty())
+    }
+
     /// The bookies of all ensembles, or `None` if the metadata cannot be decoded.
     #[must_use]
     pub fn members(&self) -> Option<Vec<String>> {

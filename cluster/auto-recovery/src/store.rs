@@ -164,6 +164,43 @@ impl Store {
         }
     }
 
+    /// Writes a persistent key, or deletes it for `None`, if all conditions hold. Returns its new version,
+    /// or `None` if it or another key was not as expected.
+    pub async fn change_if(
+        &self,
+        path: &str,
+        value: Option<Bytes>,
+        expect: Expect,
+        conditions: Vec<Condition>,
+    ) -> Result<Option<i64>, Error> {
+        let (op_id, path) = (0, path.to_owned());
+        let change = Box::new(match value {
+            Some(value) => MetadataRequest::Put {
+                op_id,
+                path,
+                value,
+                expect,
+                kind: KeyKind::Persistent,
+            },
+            None => MetadataRequest::Delete {
+                op_id,
+                path,
+                expect,
+            },
+        });
+        match self
+            .execute(vec![MetadataRequest::OnlyIf { conditions, change }])
+            .await?
+            .remove(0)
+        {
+            MetadataReply::Put { result, .. } => {
+                unless_conflict(result.map(|(_, stat)| stat.version))
+            }
+            MetadataReply::Deleted { result, .. } => unless_conflict(result.map(|()| -1)),
+            other => unreachable!("Invariant: {other:?} is no reply to a change"),
+        }
+    }
+
     /// Watches the keys at and below `prefixes`, and the session, for the life of the store.
     pub fn watch(&self, prefixes: &[String]) -> Result<Arc<Changes>, Error> {
         let changes = Arc::new(Changes::default());

@@ -70,23 +70,27 @@ fn take_record(block: &mut Bytes) -> Option<Record> {
 
 /// Collects records into blocks.
 #[derive(Debug)]
-pub(crate) struct BlockBuilder {
+pub struct BlockBuilder {
     bytes: Vec<u8>,
     bytes_max: usize,
 }
 
 impl BlockBuilder {
-    pub(crate) fn new(bytes_max: usize) -> BlockBuilder {
+    /// A block exceeds `bytes_max` only by its framing, or if it has one record.
+    #[must_use]
+    pub fn new(bytes_max: usize) -> BlockBuilder {
         let bytes = vec![VERSION];
         BlockBuilder { bytes, bytes_max }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether the current block has no record.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.bytes.len() == 1
     }
 
     /// Adds a record. Returns the previous block if the record does not fit into it.
-    pub(crate) fn push(&mut self, record: &Record) -> Option<Bytes> {
+    pub fn push(&mut self, record: &Record) -> Option<Bytes> {
         let fits = self.is_empty() || self.bytes.len() + record.body.len() <= self.bytes_max;
         let full = (!fits).then(|| self.finish());
         let (ledger, entry) = record.position.to_wire();
@@ -102,7 +106,7 @@ impl BlockBuilder {
     }
 
     /// Returns the block and starts the next.
-    pub(crate) fn finish(&mut self) -> Bytes {
+    pub fn finish(&mut self) -> Bytes {
         let block = Bytes::copy_from_slice(&self.bytes);
         self.bytes.truncate(1);
         block

@@ -22,8 +22,9 @@ const PLACEHOLDER: [u8; 8] = [0, 0, 0, 4, 3 << 3, 0, 4 << 3, 1];
 
 const CHECKSUM_MAGIC: u16 = 0x0e01;
 
-/// A field of `MessageMetadata`.
+/// Fields of `MessageMetadata` that a rewrite outdates.
 const UNCOMPRESSED_SIZE: u64 = 9;
+const COMPACTED_BATCH_INDEXES: u64 = 31;
 
 /// Fields of `SingleMessageMetadata`.
 const PARTITION_KEY: u64 = 2;
@@ -191,7 +192,9 @@ impl<'a> Batch<'a> {
             });
         }
         let mut metadata = Vec::with_capacity(self.metadata.len() + 8);
-        for field in fields(self.metadata).filter(|field| field.number != UNCOMPRESSED_SIZE) {
+        for field in fields(self.metadata)
+            .filter(|field| ![UNCOMPRESSED_SIZE, COMPACTED_BATCH_INDEXES].contains(&field.number))
+        {
             metadata.extend_from_slice(&self.metadata[field.bytes]);
         }
         metadata.extend(varint::encode(UNCOMPRESSED_SIZE << 3));

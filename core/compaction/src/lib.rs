@@ -10,6 +10,7 @@
 
 mod block;
 mod entry;
+mod interchange;
 mod key_table;
 mod round;
 mod search;
@@ -17,7 +18,7 @@ mod selection;
 mod settings;
 mod source;
 
-pub use block::{BlockError, Record, decode_block};
+pub use block::{BlockBuilder, BlockError, Record, decode_block};
 pub use round::{Log, Outcome, Round, RoundStats};
 pub use search::BlockSearch;
 pub use settings::CompactionSettings;

@@ -9,7 +9,9 @@ use crate::changes::Changes;
 use crate::codec::CursorError;
 use crate::cursor::Cursor;
 use crate::entry_ranges::EntryRanges;
+use crate::position_set::PositionSet;
 use crate::{delta, snapshot, spans};
+use hulse_model::{AckSet, Position};
 
 /// A snapshot replaces the deltas once their total size exceeds both this value and the size of the
 /// last snapshot. This bounds write amplification to a factor of two.
@@ -40,6 +42,26 @@ impl Cursor {
         cursor.normalize();
         cursor.trimmed = crate::trimmed_acks::TrimmedAcks::restore(&cursor.properties);
         Ok(cursor)
+    }
+
+    /// Adds acks to a cursor that has not been saved yet. `partial` has the remaining messages of batches.
+    #[must_use]
+    pub fn with_acks(
+        mut self,
+        up_to: Position,
+        acked: &PositionSet,
+        partial: impl IntoIterator<Item = (Position, AckSet)>,
+    ) -> Cursor {
+        self.mark_delete = self.mark_delete.max(up_to);
+        self.individually_acked.merge(acked);
+        for (position, left) in partial {
+            self.partial
+                .entry(position)
+                .and_modify(|it| it.intersect(&left))
+                .or_insert(left);
+        }
+        self.normalize();
+        self
     }
 
     /// Whether the cursor has unsaved changes.

@@ -84,6 +84,8 @@ pub struct Policies {
     pub replicator_rate: Option<Rate>,
     /// The migration target, if the namespace or cluster is marked `migrated`.
     pub migrated_to: Option<ClusterUrl>,
+    /// The topic is inherited from Apache Pulsar, and keeps all data until the takeover is finished.
+    pub is_held: bool,
 }
 
 /// A cluster's service URLs. At least one is set.

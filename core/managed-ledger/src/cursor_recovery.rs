@@ -3,7 +3,7 @@
 
 use crate::formats::cursor_node::CursorNode;
 use crate::procedure::Stores;
-use crate::record::{self, Kind, Part, State};
+use crate::record::{self, Part, State};
 use crate::store::StoreReply::Ledger;
 use crate::store::{StoreError, bodies};
 use bytes::Bytes;
@@ -148,15 +148,15 @@ async fn read_state(stores: &Stores, ledger: i64) -> Result<State, ReadError> {
     let base = loop {
         let body = read(last, last).await?.swap_remove(0);
         let part = Part::decode(last, body).map_err(ReadError::Unrecognized)?;
-        if part.kind != Kind::Snapshot || !part.has_more_parts() {
-            break part.base;
+        match part.complete_base() {
+            Ok(base) => break base,
+            Err(..0) => {
+                return Err(ReadError::Lost(
+                    "its only snapshot is incomplete".to_owned(),
+                ));
+            }
+            Err(earlier) => last = earlier,
         }
-        // The newest snapshot is incomplete: use the records before it.
-        if part.base == 0 {
-            let text = "its only snapshot is incomplete".to_owned();
-            return Err(ReadError::Lost(text));
-        }
-        last = part.base - 1;
     };
     let (mut entries, count) = (read(base, last).await?, last - base + 1);
     while (entries.len() as i64) < count {

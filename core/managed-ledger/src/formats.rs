@@ -1,6 +1,6 @@
 //! The formats of metadata nodes, byte-compatible with Pulsar.
 
-pub(crate) mod compacted;
+pub mod compacted;
 pub mod compressed;
 pub mod cursor_node;
 pub mod label;
@@ -20,11 +20,6 @@ pub enum FormatError {
     /// Not the expected protobuf message.
     #[error("not a readable {0}: {1}")]
     Unreadable(&'static str, String),
-    /// Compressed with an unsupported codec.
-    #[error(
-        "compressed with {0}, which is not supported here: write it with managedLedgerInfoCompressionType=NONE and managedCursorInfoCompressionType=NONE"
-    )]
-    Codec(String),
     /// The message decodes, but its contents are invalid.
     #[error("{0}")]
     Invalid(String),

@@ -27,7 +27,7 @@ mod open;
 mod outage;
 mod properties;
 pub mod range;
-mod retention;
+pub mod retention;
 mod rollover;
 mod termination;
 mod trimming;
@@ -37,7 +37,7 @@ mod cursor_ledger;
 mod cursor_recovery;
 mod cursor_writer;
 mod cursors;
-mod record;
+pub mod record;
 
 mod context;
 pub mod formats;

@@ -249,6 +249,7 @@ impl ManagedLedger {
 
     fn claim(&mut self, now: Now, expect: Option<i64>, effects: &mut Vec<Effect>) {
         self.list.owner.clone_from(&self.owner);
+        self.list.excludes_pulsar |= self.settings.excludes_pulsar;
         self.dropped.record_in(&mut self.list);
         let (path, value) = (self.path.clone(), self.list.encode());
         let only_if = match &mut self.phase {

@@ -15,7 +15,7 @@ const HEADER_BYTES: usize = 18;
 
 /// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// The whole state.
     Snapshot = 1,
     /// A change.
@@ -24,7 +24,7 @@ pub(crate) enum Kind {
 
 /// One decoded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Part {
+pub struct Part {
     pub(crate) kind: Kind,
     pub(crate) base: i64,
     pub(crate) part: u32,
@@ -33,7 +33,8 @@ pub(crate) struct Part {
 }
 
 /// Splits a record into entries with at most `part_bytes_max` payload bytes each.
-pub(crate) fn split(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) -> Vec<Bytes> {
+#[must_use]
+pub fn split(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) -> Vec<Bytes> {
     let part_bytes_max = part_bytes_max.max(1);
     let parts = body.len().div_ceil(part_bytes_max).max(1);
     (0..parts)
@@ -54,7 +55,7 @@ pub(crate) fn split(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) 
 
 impl Part {
     /// Decodes the entry with id `entry`.
-    pub(crate) fn decode(entry: i64, mut bytes: Bytes) -> Result<Part, String> {
+    pub fn decode(entry: i64, mut bytes: Bytes) -> Result<Part, String> {
         if bytes.len() < HEADER_BYTES {
             return Err(format!(
                 "entry {entry} has {} bytes, fewer than a cursor record's header",
@@ -94,6 +95,17 @@ impl Part {
         })
     }
 
+    /// Where the newest complete snapshot begins, if this is the last entry. Otherwise, the entry to ask instead.
+    ///
+    /// # Errors
+    /// The entry is within an incomplete snapshot.
+    pub fn complete_base(&self) -> Result<i64, i64> {
+        match self.kind == Kind::Snapshot && self.has_more_parts() {
+            false => Ok(self.base),
+            true => Err(self.base - 1),
+        }
+    }
+
     /// More parts of the same record follow.
     pub(crate) fn has_more_parts(&self) -> bool {
         self.part + 1 < self.parts
@@ -102,14 +114,16 @@ impl Part {
 
 /// A saved state: the newest complete snapshot and what changed after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct State {
-    pub(crate) snapshot: Bytes,
-    pub(crate) deltas: Vec<Bytes>,
+pub struct State {
+    /// The whole state.
+    pub snapshot: Bytes,
+    /// The changes, in order.
+    pub deltas: Vec<Bytes>,
 }
 
 /// Reassembles the records from entry `base` on. A truncated last record was never confirmed and is
 /// skipped.
-pub(crate) fn assemble(base: i64, entries: Vec<Bytes>) -> Result<State, String> {
+pub fn assemble(base: i64, entries: Vec<Bytes>) -> Result<State, String> {
     let mut records: Vec<Bytes> = Vec::new();
     let mut open = BytesMut::new();
     let mut expected: Option<Part> = None;

@@ -2,6 +2,7 @@
 
 use crate::formats::ledger_list::ListedLedger;
 use crate::settings::Settings;
+use crate::trimming::retention_without_subscription;
 use hulse_model::{Position, WallTime};
 use std::time::Duration;
 
@@ -11,6 +12,30 @@ pub(crate) struct TrimDecision {
     pub(crate) count: usize,
     /// Time until the retention of the next ledger expires.
     pub(crate) recheck_after: Option<Duration>,
+}
+
+/// How many of the oldest ledgers a log without an open one loses now. `consumed` is `None` without a
+/// subscription.
+#[must_use]
+pub fn expired_count(
+    ledgers: &[ListedLedger],
+    consumed: Option<Position>,
+    settings: &Settings,
+    now: WallTime,
+) -> usize {
+    match consumed {
+        Some(consumed) => decide(ledgers, 0, consumed, settings, now).count,
+        None => {
+            decide(
+                ledgers,
+                0,
+                Position::LATEST,
+                &retention_without_subscription(settings),
+                now,
+            )
+            .count
+        }
+    }
 }
 
 /// `sealed` holds the sealed ledgers, oldest first. A ledger is trimmed if it is fully consumed and

@@ -53,6 +53,8 @@ pub struct Settings {
     /// The stores are remote and shared with other brokers. Rollovers are then postponed while no
     /// ledger can be created, unreadable data is not skipped, and the two limits below apply.
     pub is_clustered: bool,
+    /// The cluster was Apache Pulsar's, so every list gets a property that its brokers cannot parse.
+    pub excludes_pulsar: bool,
     /// How long appends and other operations wait for an unreachable metadata store. A broker uses
     /// its session timeout.
     pub outage_timeout: Duration,
@@ -81,6 +83,7 @@ impl Default for Settings {
             entry_metadata: Default::default(),
             offload: Arc::default(),
             is_clustered: false,
+            excludes_pulsar: false,
             outage_timeout: Duration::from_secs(60),
             list_bytes_max: 900 * 1024,
         }

@@ -48,10 +48,13 @@ mod transactions;
 
 pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
+pub use dispatch::resume_point::ResumePoint;
 pub use hulse_compaction::CompactionSettings;
 pub use hulse_replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};
 pub use hulse_transactions::TransactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
+pub use publish::deduplication::CURSOR_NAME as DEDUPLICATION_CURSOR;
+pub use publish::deduplication::sequences::Sequences;
 pub use replicator_settings::ReplicatorSettings;
 pub use settings::{
     DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,

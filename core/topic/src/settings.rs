@@ -7,8 +7,8 @@ use hulse_entry_filter::Filter;
 use hulse_events::replication::remote_of_cursor;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
 use hulse_events::{
-    BacklogQuota, ClusterUrl, CompatibilityStrategy, DelayedDelivery, InactiveTopicPolicy,
-    Policies, Rate, SubscriptionType,
+    BacklogQuota, BacklogQuotaPolicy, ClusterUrl, CompatibilityStrategy, DelayedDelivery,
+    InactiveTopicPolicy, Policies, Rate, SubscriptionType,
 };
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -440,6 +440,11 @@ impl TopicSettings {
         }
         apply_override(&mut settings.backlog_bytes, &policies.backlog_bytes);
         apply_override(&mut settings.backlog_age, &policies.backlog_age);
+        for quota in [&mut settings.backlog_bytes, &mut settings.backlog_age] {
+            if policies.is_held && quota.policy == BacklogQuotaPolicy::ConsumerBacklogEviction {
+                *quota = BacklogQuota::UNLIMITED;
+            }
+        }
         apply_override(&mut settings.replicators.remotes, &policies.replication);
         apply_override(&mut settings.replicators.rate, &policies.replicator_rate);
         if policies.migrated_to.is_some() {

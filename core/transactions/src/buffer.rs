@@ -15,9 +15,11 @@ mod entries;
 mod outcomes;
 mod replay;
 mod reports;
+mod stored;
 
 pub use outcomes::is_outcome_entry;
 pub use replay::abort_marker;
+pub use stored::StoredBuffer;
 
 use crate::Host;
 use crate::journal::{Journal, RecordNumber};

@@ -8,7 +8,10 @@
 mod notifier;
 mod outcomes;
 mod reports;
+mod stored;
 mod table;
+
+pub use stored::StoredCoordinator;
 
 use crate::journal::{Journal, RecordNumber};
 use crate::{Host, Requester};

@@ -10,8 +10,8 @@ mod journal;
 mod resolver;
 mod settings;
 
-pub use buffer::{Buffer, OpenTransaction, abort_marker, is_outcome_entry};
-pub use coordinator::Coordinator;
+pub use buffer::{Buffer, OpenTransaction, StoredBuffer, abort_marker, is_outcome_entry};
+pub use coordinator::{Coordinator, StoredCoordinator};
 pub use resolver::{Resolver, Verdict};
 pub use settings::TransactionSettings;
 

@@ -39,6 +39,7 @@ use workflows::Workflows;
 
 pub use http::target::Target;
 pub use policies::catalog;
+pub use policies::has_effect;
 pub use rest::ephemeral::Ephemeral;
 
 /// How long startup waits for interrupted topic operations to complete.

@@ -37,6 +37,12 @@ pub fn is_enforced(settings: &BrokerSettings, field: &str) -> bool {
         || (field == "persistence" && settings.ledgers.is_clustered)
 }
 
+/// Whether a stored value of a policy has an effect on a broker with these settings.
+#[must_use]
+pub fn has_effect(settings: &BrokerSettings, field: &str, value: &Value) -> bool {
+    is_enforced(settings, field) && !has_no_effect(settings, field, value)
+}
+
 /// Logs and returns a warning if storing `value` in `fields` will have no effect.
 pub fn warn_if_unenforced(
     settings: &BrokerSettings,
@@ -52,9 +58,7 @@ pub fn warn_if_unenforced(
         return Some(format!("stored, but nothing will be offloaded: {reason}"));
     }
     let mut fields = fields.to_vec();
-    fields.retain(|field| {
-        !value.is_null() && (!is_enforced(settings, field) || has_no_effect(settings, field, value))
-    });
+    fields.retain(|field| !value.is_null() && !has_effect(settings, field, value));
     warn_unenforced(owner, &fields)
 }
 

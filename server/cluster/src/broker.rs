@@ -10,7 +10,9 @@ use hulse_broker::{
     BookieList, Broker, BrokerSettings, ClusterStores, IncompatibleCluster, check_cluster,
 };
 use hulse_metadata_store::{MetadataError, MetadataStore};
+use hulse_model::paths::TAKEOVER;
 use hulse_model::paths::ledgers::ROOT;
+use hulse_resources::takeover::Phase;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,9 +52,14 @@ pub async fn start<F: Future<Output = ()>>(
     let connected = Arc::new(sessions);
     let root = &client.ledgers_root.clone();
     startup::wait_while(|| obstacle(&*connected, root, &settings.cluster)).await?;
-    // Never below the bookies' default: cursor records and schemas can be larger than messages.
-    let frame_bytes = settings.message_size_max as usize + ENTRY_OVERHEAD_BYTES;
-    client.frame_bytes_max = client.frame_bytes_max.max(frame_bytes);
+    let takeover = Store::new(connected.pulsar(), root).get(TAKEOVER).await?;
+    settings.ledgers.excludes_pulsar = takeover.is_some();
+    if takeover.is_some_and(|(value, _)| Phase::decode(&value) == Ok(Phase::Held)) {
+        tracing::warn!(
+            "the topics inherited from Apache Pulsar keep all data until 'hulse takeover finish'"
+        );
+    }
+    fit_messages(&mut client, &settings);
     let cluster = &mut settings.cluster_settings;
     cluster.session_timeout = connected.session_timeout();
     cluster.ensemble_size = client.default_quorum.ensemble.into();
@@ -91,6 +98,14 @@ pub async fn start<F: Future<Output = ()>>(
         close: Box::new(move || runtime.block_on(connected.close())),
     };
     Ok(Broker::start_in_cluster(settings, stores, start_http).await?)
+}
+
+/// Lets the BookKeeper client take the broker's largest message. The limit never falls below the bookies'
+/// default: cursor records and schemas can be larger than messages.
+pub fn fit_messages(client: &mut hulse_quorum::Settings, settings: &BrokerSettings) {
+    client.frame_bytes_max = client
+        .frame_bytes_max
+        .max(settings.message_size_max as usize + ENTRY_OVERHEAD_BYTES);
 }
 
 /// Why the broker cannot start yet. Without such a reason, the cluster is checked and marked.

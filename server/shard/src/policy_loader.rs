@@ -11,6 +11,7 @@ use hulse_managed_ledger::StoreError;
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::{Instant, NamespaceName, Now, TopicName, paths};
 use hulse_resources::enforced;
+use hulse_resources::takeover::Phase;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -85,10 +86,10 @@ impl PolicyLoader {
         let op_id = REFRESH | u64::from(self.last_load);
         let mut nodes = Vec::from(self.shared_paths());
         nodes.push(paths::policies(topic.namespace()));
-        if self.topic_policies_enabled {
-            let base = TopicName::parse(topic.base());
-            nodes.push(paths::topic_policies(base.as_ref().unwrap_or(&topic)));
-        }
+        let base = TopicName::parse(topic.base());
+        nodes.push(paths::topic_policies(base.as_ref().unwrap_or(&topic)));
+        // A broker that was cut off must not come back into the middle of a hand-back.
+        nodes.push(paths::TAKEOVER.to_owned());
         let load = Load {
             topic,
             request,
@@ -145,6 +146,10 @@ impl PolicyLoader {
             return Vec::new();
         };
         let changes = match result {
+            Ok(Some((value, _))) if path == paths::TAKEOVER => {
+                let checked = Phase::decode(value).and_then(Phase::check_serving);
+                checked.map(|()| Vec::new()).map_err(LogError::Io)
+            }
             Ok(node) => {
                 let value = node.as_ref().map(|(value, _)| value.clone());
                 let changes = self.update(path, value.unwrap_or_default());
@@ -226,7 +231,11 @@ impl PolicyLoader {
         let Some(topic) = paths::topic_of_policies(path) else {
             return Ok(None);
         };
-        let policies = Box::new(enforced::policies_of_topic(value, &self.cluster)?);
+        let policies = Box::new(enforced::policies_of_topic(
+            value,
+            &self.cluster,
+            self.topic_policies_enabled,
+        )?);
         Ok(Some(PolicyChange::Topic(topic.to_string(), policies)))
     }
 }

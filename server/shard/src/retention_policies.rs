@@ -49,6 +49,7 @@ impl RetentionTracker {
         if changed {
             self.0.insert(scope.to_owned(), current);
         }
-        changed
+        // Nothing of a held topic expires.
+        changed && !policies.is_held
     }
 }

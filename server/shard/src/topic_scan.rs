@@ -130,8 +130,14 @@ impl TopicScan {
         }
         let (only, ranges) = (only.map(str::to_owned), ranges.to_vec());
         let mut queued = self.directories.iter_mut();
-        match queued.find(|to| to.path == path && to.only == only) {
-            Some(queued) => queued.ranges.extend(ranges),
+        match queued.find(|to| to.path == path) {
+            // Each scan lists the namespace, so many single topics are scanned as one.
+            Some(queued) => {
+                queued.only.take_if(|it| Some(&*it) != only.as_ref());
+                let new =
+                    Vec::from_iter(ranges.into_iter().filter(|it| !queued.ranges.contains(it)));
+                queued.ranges.extend(new);
+            }
             None => self.directories.push(Directory { path, only, ranges }),
         }
         self.wake(now);

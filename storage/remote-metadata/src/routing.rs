@@ -8,12 +8,13 @@ use hulse_metadata_store::{
 };
 
 /// The subtrees that Pulsar keeps in the configuration store, which several clusters may share.
-pub(crate) const CONFIGURATION_PATHS: [&str; 5] = [
+pub(crate) const CONFIGURATION_PATHS: [&str; 6] = [
     "/admin/clusters",
     "/admin/flags",
     "/admin/partitioned-topics",
     "/admin/policies",
     "/admin/resourcegroups",
+    "/admin/topic-policies/global",
 ];
 
 #[derive(Clone)]

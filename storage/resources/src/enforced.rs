@@ -7,6 +7,7 @@ use crate::paths::is_valid_name;
 use crate::policies::AUTO_UPDATE_IS_SET;
 use crate::policy_table::POLICIES;
 use crate::topic_policies;
+use hulse_events::offload::OffloadPolicy;
 use hulse_events::replication::Remotes;
 use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, CompatibilityStrategy,
@@ -88,12 +89,38 @@ pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Result
     })
 }
 
-/// Parses topic-level policies. Local ones take precedence over global ones.
+/// Parses topic-level policies. Local ones take precedence over global ones, and a takeover's hold over
+/// both. Without `are_enabled`, only the hold applies.
 ///
 /// # Errors
 /// `stored` is neither empty nor a JSON object.
-pub fn policies_of_topic(stored: &[u8], cluster: &str) -> Result<Policies, String> {
-    Ok(read(&topic_policies::effective(&parse(stored)?), cluster))
+pub fn policies_of_topic(
+    stored: &[u8],
+    cluster: &str,
+    are_enabled: bool,
+) -> Result<Policies, String> {
+    let stored = parse(stored)?;
+    let policies = match are_enabled {
+        true => read(&topic_policies::effective(&stored), cluster),
+        false => Policies::default(),
+    };
+    if !topic_policies::is_held(&stored) {
+        return Ok(policies);
+    }
+    let keep = keep_all_data();
+    let offload = OffloadPolicy {
+        deletion_lag_ms: Some(-1),
+        ..policies.offload.map(|it| *it).unwrap_or_default()
+    };
+    Ok(Policies {
+        is_held: true,
+        retention: keep.retention,
+        message_ttl: keep.message_ttl,
+        inactive_topics: keep.inactive_topics,
+        subscription_expiry: keep.subscription_expiry,
+        offload: Some(Box::new(offload)),
+        ..policies
+    })
 }
 
 fn parse(stored: &[u8]) -> Result<Value, String> {

@@ -21,6 +21,7 @@ pub mod view;
 pub mod enforced;
 pub mod grants;
 pub mod policy_table;
+pub mod takeover;
 
 mod bundles;
 mod clusters;
@@ -45,6 +46,7 @@ pub use operation::{ResourceOp, Step};
 pub use permissions::TopicGrant;
 pub use placement::PlacementRequest;
 pub use policies::{AUTO_UPDATE_IS_SET, exceeds_retention, is_default};
+pub use topic_policies::BYTES_MAX as TOPIC_POLICIES_BYTES_MAX;
 pub use topics::{TOPIC_EXISTS, is_coordinator, is_system_topic, partitions_max};
 pub use view::{ResourceError, ResourceErrorKind};
 pub use watchers::Watchers;
@@ -108,6 +110,11 @@ pub enum ResourceRequest {
     },
     /// Checks that a namespace has no topics. Changes nothing.
     CheckNamespaceEmpty { namespace: NamespaceName },
+    /// Checks that no takeover holds a topic, or for `None` any topic of the namespace. Changes nothing.
+    CheckNotHeld {
+        namespace: NamespaceName,
+        topic: Option<TopicName>,
+    },
     /// Removes a namespace without topics.
     DeleteNamespace { namespace: NamespaceName },
     /// Adds boundaries inside a bundle. Only for a standalone broker: ownership is not updated.

@@ -235,6 +235,10 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         ResourceRequest::CheckNamespaceEmpty { namespace } => {
             namespaces::check_empty(view, namespace).and_then(|_| respond(Value::Null))
         }
+        ResourceRequest::CheckNotHeld { namespace, topic } => {
+            topic_policies::check_not_held(view, namespace, topic.as_ref())
+                .and_then(|()| respond(Value::Null))
+        }
         ResourceRequest::DeleteNamespace { namespace } => namespaces::delete(view, namespace),
         ResourceRequest::SplitBundle { bundle, boundaries } => {
             bundles::split(view, bundle, boundaries)

@@ -5,9 +5,12 @@
 //! {"local": {field: value, …}, "global": {field: value, …}}
 //! ```
 //! Pulsar copies the global ones to the other clusters of a topic; here they apply where no local policy is set.
+//! A topic that is inherited from Pulsar also has `"held": true`, until the takeover is finished.
 
 use crate::paths;
 use crate::policies::put_field;
+use crate::takeover::HELD_FIELD;
+use crate::topics::parent_of;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use hulse_model::{Domain, NamespaceName, TopicName};
@@ -15,7 +18,9 @@ use serde_json::{Map, Value, json};
 
 /// Maximum size of a topic's stored policies. Every shard holds the policies of all topics in
 /// memory.
-const BYTES_MAX: usize = 64 * 1024;
+pub const BYTES_MAX: usize = 64 * 1024;
+
+const READS_AT_ONCE: usize = 1000;
 
 /// Merges a topic's local policies over its global ones.
 pub(crate) fn effective(stored: &Value) -> Value {
@@ -32,7 +37,54 @@ pub(crate) fn effective(stored: &Value) -> Value {
 
 pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let stored = view.json(&paths::topic_policies(topic))?;
-    respond(stored.map_or(Value::Null, |(stored, _)| stored))
+    let mut stored = stored.map_or(Value::Null, |(stored, _)| stored);
+    if is_held(&stored) {
+        put_field(&mut stored, HELD_FIELD, Value::Null);
+    }
+    respond(Some(stored).filter(|it| *it != json!({})))
+}
+
+pub(crate) fn is_held(stored: &Value) -> bool {
+    stored.get(HELD_FIELD) == Some(&Value::Bool(true))
+}
+
+/// Fails if a takeover holds the topic, or for `None` any topic of the namespace.
+pub(crate) fn check_not_held(
+    view: &mut View,
+    namespace: &NamespaceName,
+    topic: Option<&TopicName>,
+) -> Result<(), Halt> {
+    let nodes = match topic {
+        Some(topic) => vec![paths::topic_policies(
+            &parent_of(topic).unwrap_or_else(|| topic.clone()),
+        )],
+        None => {
+            let parent = paths::topic_policies_of(namespace, Domain::Persistent);
+            Vec::from_iter(
+                view.children(&parent)?
+                    .iter()
+                    .map(|leaf| format!("{parent}/{leaf}")),
+            )
+        }
+    };
+    for batch in nodes.chunks(READS_AT_ONCE) {
+        for (path, node) in batch
+            .iter()
+            .zip(Vec::from_iter(batch.iter().map(|path| view.node(path))))
+        {
+            if node?.is_some_and(|(value, _)| {
+                serde_json::from_slice(&value).is_ok_and(|it| is_held(&it))
+            }) {
+                let topic =
+                    paths::topic_of_policies(path).map_or(path.clone(), |it| it.to_string());
+                let text = format!(
+                    "{topic} is inherited from Apache Pulsar, and keeps all data until 'hulse takeover finish'"
+                );
+                return reject(ResourceErrorKind::Precondition, text);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Sets a field, or one entry of a field that is a map; null removes it.
@@ -81,6 +133,13 @@ pub(crate) fn set(
 pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let path = paths::topic_policies(topic);
     match view.node(&path)? {
+        Some((value, version)) if serde_json::from_slice(&value).is_ok_and(|it| is_held(&it)) => {
+            change(vec![Write::update(
+                path,
+                version,
+                json!({HELD_FIELD: true}).to_string().into(),
+            )])
+        }
         Some((_, version)) => change(vec![Write::delete(path, version)]),
         None => respond(Value::Null),
     }

@@ -113,6 +113,7 @@ pub(crate) fn begin_deletion(
     force: bool,
     inactive: bool,
 ) -> Result<Outcome, Halt> {
+    crate::topic_policies::check_not_held(view, topic.namespace(), Some(topic))?;
     let mut state = effective(view, topic)?.unwrap_or_default();
     state.force |= force;
     state.incarnation = incarnation(view, topic)?;

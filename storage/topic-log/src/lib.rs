@@ -21,5 +21,5 @@ pub mod suite;
 
 pub use error_reply::for_request as error_reply;
 pub use logs::{Effect, LOG_NUMBER_MAX, TopicLogs};
-pub use retention::RetentionScope;
+pub use retention::{RetentionScope, with_policies};
 pub use settings::{Settings, Stats};

@@ -37,6 +37,14 @@ struct LogPolicies {
 }
 
 impl LogPolicies {
+    fn of(policies: &Policies) -> LogPolicies {
+        LogPolicies {
+            retention: policies.retention,
+            persistence: policies.persistence,
+            offload: policies.offload.clone(),
+        }
+    }
+
     fn apply_to(&self, inherited: &Settings) -> Arc<Settings> {
         let mut settings = inherited.clone();
         if let Some(Retention { age, bytes }) = self.retention {
@@ -48,6 +56,12 @@ impl LogPolicies {
         }
         Arc::new(settings)
     }
+}
+
+/// The settings of a log under a namespace's or topic's policies.
+#[must_use]
+pub fn with_policies(inherited: &Settings, policies: &Policies) -> Arc<Settings> {
+    LogPolicies::of(policies).apply_to(inherited)
 }
 
 /// Managed ledger settings by scope.
@@ -86,11 +100,7 @@ impl RetentionPolicies {
 
     /// Replaces the policies of a scope. Returns `false` if it has none and had none.
     pub fn set(&mut self, scope: RetentionScope<'_>, policies: &Policies) -> bool {
-        let policies = LogPolicies {
-            retention: policies.retention,
-            persistence: policies.persistence,
-            offload: policies.offload.clone(),
-        };
+        let policies = LogPolicies::of(policies);
         let is_set = policies != LogPolicies::default();
         match scope {
             RetentionScope::Namespace(name) if is_set => {

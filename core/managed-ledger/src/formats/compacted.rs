@@ -33,7 +33,9 @@ pub(crate) fn encode(CompactedLedger { ledger, summary }: &CompactedLedger) -> S
     format!("{ledger}:{VERSION}:{blocks}:{entries}:{bytes}:{horizon}{last}")
 }
 
-pub(crate) fn last_entry(compacted: &CompactedLedger) -> bytes::Bytes {
+/// The entry with which a compacted ledger describes itself.
+#[must_use]
+pub fn last_entry(compacted: &CompactedLedger) -> bytes::Bytes {
     format!("{COMPACTED}={}", encode(compacted)).into()
 }
 
@@ -48,7 +50,7 @@ pub(crate) fn of_last_entry(body: &[u8]) -> Option<CompactedLedger> {
 }
 
 /// The compacted ledger of a list, if it has one.
-pub(crate) fn decode(list: &LedgerList) -> Result<Option<CompactedLedger>, FormatError> {
+pub fn decode(list: &LedgerList) -> Result<Option<CompactedLedger>, FormatError> {
     let invalid = |value| FormatError::Invalid(format!("unknown format of {COMPACTED}: {value}"));
     let value = value_of(list, COMPACTED);
     value

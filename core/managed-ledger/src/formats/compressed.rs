@@ -8,14 +8,18 @@
 //! No plain value starts with 0x47: it would be field 8 with a wire type that does not exist.
 
 use super::FormatError;
-use super::proto::{CompressionType, ManagedLedgerInfoMetadata};
+use super::proto::ManagedLedgerInfoMetadata;
 use bytes::{Buf, Bytes};
+use hulse_pulsar_wire::compression::decompress;
+use hulse_pulsar_wire::proto::CompressionType;
 use prost::Message;
 
 const MAGIC: [u8; 2] = [0x47, 0x78];
 
-/// Returns the protobuf bytes of a stored value. Any codec other than NONE is an error that names
-/// the codec.
+/// Limits the memory for a damaged or hostile value.
+const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Returns the protobuf bytes of a stored value.
 pub fn body(value: &Bytes) -> Result<Bytes, FormatError> {
     if !value.starts_with(&MAGIC) {
         return Ok(value.clone());
@@ -35,13 +39,18 @@ pub fn body(value: &Bytes) -> Result<Bytes, FormatError> {
     let size = header
         .uncompressed_size
         .ok_or_else(|| unreadable("missing size"))?;
-    match CompressionType::try_from(number) {
-        Ok(CompressionType::None) if usize::try_from(size) == Ok(rest.len()) => Ok(rest),
-        Ok(CompressionType::None) => Err(unreadable(&format!(
+    // The two enumerations have the same numbers.
+    let codec = CompressionType::try_from(number)
+        .map_err(|_| unreadable(&format!("unknown codec {number}")))?;
+    match (codec, usize::try_from(size)) {
+        (CompressionType::None, Ok(size)) if size == rest.len() => Ok(rest),
+        (CompressionType::None, _) => Err(unreadable(&format!(
             "declares {size} bytes, but {} follow",
             rest.len()
         ))),
-        Ok(codec) => Err(FormatError::Codec(codec.as_str_name().to_owned())),
-        Err(_) => Err(FormatError::Codec(format!("unknown codec {number}"))),
+        (_, Ok(size @ ..=BODY_BYTES_MAX)) => decompress(codec, &rest, size)
+            .map(Bytes::from)
+            .map_err(|error| FormatError::Unreadable("compressed value", error.to_string())),
+        _ => Err(unreadable(&format!("declares {size} bytes"))),
     }
 }

@@ -31,6 +31,10 @@ const REQUIRES_COMPACTION: &str = "hulse.requires.compaction";
 /// cannot read it.
 const REQUIRES_ENTRY_METADATA: &str = "hulse.requires.entry-metadata";
 
+/// The cluster was Apache Pulsar's. Its brokers cannot parse any property without a value, and older
+/// versions of Hulse would ignore the takeover's hold.
+const REQUIRES_TAKEOVER: &str = "hulse.requires.takeover";
+
 /// One ledger of the list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedLedger {
@@ -76,6 +80,8 @@ pub struct LedgerList {
     pub last_stored_ms: u64,
     /// Set if entries may have broker entry metadata: the index that follows the sealed ledgers.
     pub next_index: Option<u64>,
+    /// Apache Pulsar's brokers must not open the log.
+    pub excludes_pulsar: bool,
 }
 
 impl ListedLedger {
@@ -127,10 +133,20 @@ impl ListedLedger {
 impl LedgerList {
     /// Reads a stored list.
     pub fn decode(value: &Bytes) -> Result<LedgerList, FormatError> {
-        let body = compressed::body(value)?;
-        let mut info = ManagedLedgerInfo::decode(body)
-            .map_err(|error| FormatError::Unreadable("ManagedLedgerInfo", error.to_string()))?;
-        let has_copies = take_requirement(&mut info.properties, REQUIRES_OFFLOAD);
+        let info = ManagedLedgerInfo::decode(compressed::body(value)?);
+        LedgerList::from_message(
+            info.map_err(|error| FormatError::Unreadable("ManagedLedgerInfo", error.to_string()))?,
+            false,
+        )
+    }
+
+    /// With `has_copies`, offloaded copies are read even if the list does not require that.
+    pub fn from_message(
+        mut info: ManagedLedgerInfo,
+        mut has_copies: bool,
+    ) -> Result<LedgerList, FormatError> {
+        has_copies |= take_requirement(&mut info.properties, REQUIRES_OFFLOAD);
+        let excludes_pulsar = take_requirement(&mut info.properties, REQUIRES_TAKEOVER);
         take_requirement(&mut info.properties, REQUIRES_COMPACTION);
         take_requirement(&mut info.properties, REQUIRES_ENTRY_METADATA);
         let mut ledgers: Vec<ListedLedger> = Vec::with_capacity(info.ledger_info.len());
@@ -164,6 +180,7 @@ impl LedgerList {
             created_ms: info.hulse_created.unwrap_or(0),
             last_stored_ms: info.hulse_last_stored.unwrap_or(0),
             next_index: info.hulse_next_index,
+            excludes_pulsar,
             highest_removed: info.hulse_highest_ledger_id,
             last_removed: info.hulse_last_entry.and_then(|it| read_position(it).ok()),
             obsolete_copies: (info.hulse_obsolete_copies.into_iter())
@@ -180,7 +197,7 @@ impl LedgerList {
     }
 
     /// Call before ledgers with entries are removed.
-    pub(crate) fn remember_highest(&mut self) {
+    pub fn remember_highest(&mut self) {
         self.highest_removed = self.highest_ledger();
         self.last_removed = self.last_removed.max(self.last_sealed_entry());
     }
@@ -217,6 +234,12 @@ impl LedgerList {
     /// Encodes the list as Pulsar does, uncompressed.
     #[must_use]
     pub fn encode(&self) -> Bytes {
+        self.to_message().encode_to_vec().into()
+    }
+
+    /// The message that [`Self::encode`] encodes.
+    #[must_use]
+    pub fn to_message(&self) -> ManagedLedgerInfo {
         let mut info = ManagedLedgerInfo {
             ledger_info: self.ledgers.iter().map(write_ledger).collect(),
             terminated_position: self.terminated.map(write_position),
@@ -243,7 +266,9 @@ impl LedgerList {
             self.next_index
                 .map(|_| requirement(REQUIRES_ENTRY_METADATA)),
         );
-        info.encode_to_vec().into()
+        info.properties
+            .extend(self.excludes_pulsar.then(|| requirement(REQUIRES_TAKEOVER)));
+        info
     }
 }
 

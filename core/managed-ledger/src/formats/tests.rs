@@ -1,6 +1,5 @@
 //! Checks the stored formats against hand-assembled bytes.
 
-use super::FormatError;
 use super::compressed::body;
 use super::cursor_node::CursorNode;
 use super::ledger_list::{LedgerList, ListedLedger};
@@ -80,24 +79,13 @@ fn a_compressed_value_is_recognised() {
             .len(),
         1
     );
-    for (codec, name) in [
-        (1, "LZ4"),
-        (2, "ZLIB"),
-        (3, "ZSTD"),
-        (4, "SNAPPY"),
-        (9, "unknown codec 9"),
-    ] {
-        assert_eq!(
-            body(&framed(codec, 4)),
-            Err(FormatError::Codec(name.to_owned()))
+    for codec in [1, 2, 3, 4, 9] {
+        assert!(
+            body(&framed(codec, 4)).is_err(),
+            "codec {codec} cannot have produced it"
         );
     }
     assert!(body(&framed(0, 5)).is_err(), "the size must fit");
-    let text = body(&framed(3, 4)).expect_err("not supported").to_string();
-    assert!(
-        text.contains("ZSTD") && text.contains("managedLedgerInfoCompressionType"),
-        "{text}"
-    );
 }
 
 #[test]

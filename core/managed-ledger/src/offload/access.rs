@@ -6,7 +6,9 @@ use super::{Driver, LedgerObjects, OffloadSettings, OffloadedCopy};
 use hulse_events::offload::OffloadPolicy;
 
 impl OffloadSettings {
-    pub(super) fn objects_of(&self, ledger: i64, copy: &OffloadedCopy) -> LedgerObjects {
+    /// How to reach a copy.
+    #[must_use]
+    pub fn objects_of(&self, ledger: i64, copy: &OffloadedCopy) -> LedgerObjects {
         let mut objects = LedgerObjects {
             ledger,
             copy: copy.clone(),

@@ -13,7 +13,7 @@ const SINCE: &str = "hulse.compacted.since";
 
 /// Where a consumer resumes in the compacted ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ResumePoint {
+pub struct ResumePoint {
     /// Entries up to here are acknowledged.
     pub after: Position,
     /// After a seek by time, so are trimmed entries that were published earlier.
@@ -21,11 +21,15 @@ pub(crate) struct ResumePoint {
 }
 
 impl ResumePoint {
+    /// Directly after a position.
+    #[must_use]
     pub fn after(after: Position) -> ResumePoint {
         let since_ms = None;
         ResumePoint { after, since_ms }
     }
 
+    /// The one in a cursor's properties.
+    #[must_use]
     pub fn of(cursor: &Cursor) -> Option<ResumePoint> {
         let get = |name| cursor.properties().get(name).copied();
         Some(ResumePoint {
@@ -34,7 +38,7 @@ impl ResumePoint {
         })
     }
 
-    pub fn store(point: Option<ResumePoint>, cursor: &mut Cursor) {
+    pub(crate) fn store(point: Option<ResumePoint>, cursor: &mut Cursor) {
         cursor.forget_trimmed(
             Position::EARLIEST,
             point.map_or(Position::LATEST, |point| point.after),

@@ -12,7 +12,7 @@
 //! reports as an error, therefore cannot occur.
 
 mod recovery;
-mod sequences;
+pub(crate) mod sequences;
 mod snapshots;
 pub(super) mod sources;
 
@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The cursor that keeps the sequence ids.
-pub(crate) const CURSOR_NAME: &str = "pulsar.dedup";
+pub const CURSOR_NAME: &str = "pulsar.dedup";
 
 /// Retry delay after a failure. A connecting producer triggers an earlier retry.
 const RETRY_AFTER: Duration = Duration::from_secs(60);

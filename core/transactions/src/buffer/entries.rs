@@ -64,6 +64,15 @@ impl Entries {
         }
     }
 
+    /// Of a log that lacks its commits.
+    pub fn underived(last: Position, aborted: &PositionSet) -> Entries {
+        Entries {
+            last,
+            aborted: aborted.clone(),
+            ..Entries::undecoded()
+        }
+    }
+
     pub fn is_derived(&self) -> bool {
         self.is_derived
     }

@@ -177,7 +177,7 @@ pub fn abort_marker() -> bytes::Bytes {
     encode_entry(&metadata, &[])
 }
 
-fn transaction_of(entry: &StoredEntry) -> Option<TxnId> {
+pub(super) fn transaction_of(entry: &StoredEntry) -> Option<TxnId> {
     let metadata = peek(EntryHeaders::parse(&entry.body).ok()?.metadata).ok()?;
     TxnId::from_wire(metadata.txnid_most_bits, metadata.txnid_least_bits)
 }

@@ -89,6 +89,13 @@ fn refuse<T>(text: String) -> Result<T, BrokerError> {
 }
 
 impl Table {
+    pub fn starting_at(next_sequence: u64) -> Table {
+        Table {
+            next_sequence,
+            ..Table::default()
+        }
+    }
+
     pub fn get(&self, id: TxnId) -> Option<&Transaction> {
         self.unfinished.get(&id)
     }
@@ -106,18 +113,21 @@ impl Table {
         self.unfinished.iter().map(|(id, found)| (*id, found))
     }
 
-    /// `None` while the transaction is open. Another role's is not found.
-    pub fn outcome(&self, id: TxnId, actor: &Actor) -> Result<Option<Outcome>, BrokerError> {
+    /// The owner of a transaction, and its outcome if it has one.
+    pub fn find(&self, id: TxnId) -> Option<(&Option<String>, Option<Outcome>)> {
         let finished = || {
             self.finished
                 .get(id.sequence)
                 .map(|(owner, outcome)| (owner, Some(*outcome)))
         };
-        match self
-            .get(id)
+        self.get(id)
             .map(|it| (&it.info.owner, it.outcome))
             .or_else(finished)
-        {
+    }
+
+    /// `None` while the transaction is open. Another role's is not found.
+    pub fn outcome(&self, id: TxnId, actor: &Actor) -> Result<Option<Outcome>, BrokerError> {
+        match self.find(id) {
             Some((owner, outcome)) if actor.may_use(owner.as_deref()) => Ok(outcome),
             _ => {
                 let text = format!("Transaction {id} was not found, or belongs to another role");

@@ -161,6 +161,9 @@ async fn delete(
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Json<SchemaVersion>> {
     let force = query.force.is_true();
+    if force {
+        broker.check_not_held(&topic).await?;
+    }
     let found = broker
         .schema(&topic, SchemaRequest::Delete { force })
         .await?;

@@ -89,6 +89,7 @@ async fn trim(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
 /// Clears every subscription's backlog and deletes all ledgers before the current one.
 async fn truncate(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
     require_persistent(&topic, 412, "unsupport truncate")?;
+    broker.check_not_held(&topic).await?;
     let partitions = broker.partitions(&topic).await?;
     for result in broker
         .each(&partitions.names, |partition| {

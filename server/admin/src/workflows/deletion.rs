@@ -1,6 +1,7 @@
 //! Topic deletion: one write of the topic's state, and a cleanup that any broker can repeat.
 
 use super::{LeasedTopic, Workflows};
+use crate::facade::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
 use hulse_events::topic_state::{Deletion, TopicState};
 use hulse_events::{AdminOp, ErrorCode, SchemaRequest, schema_owner};
@@ -37,6 +38,16 @@ impl Workflows {
     }
 }
 
+impl BrokerFacade {
+    /// Fails if the topic is inherited from Apache Pulsar, and the takeover is not finished.
+    pub(crate) async fn check_not_held(&self, topic: &TopicName) -> ApiResult<()> {
+        let (namespace, topic) = (topic.namespace().clone(), Some(topic.clone()));
+        self.update_metadata(ResourceRequest::CheckNotHeld { namespace, topic })
+            .await
+            .map(drop)
+    }
+}
+
 impl LeasedTopic {
     pub(crate) async fn delete_on_request(
         &self,
@@ -49,6 +60,7 @@ impl LeasedTopic {
             is_partitioned,
         };
         broker.update_metadata(kind).await?;
+        broker.check_not_held(topic).await?;
         if topic.partition().is_some() {
             // Only its log is its own, and a load completes the deletion of that.
             return broker.delete_topic(topic, force, self.lease.path()).await;

@@ -48,7 +48,15 @@ impl Workflows {
             [other] if force && *other != settings.cluster => {
                 format!("Namespace {namespace} belongs to the cluster {other}; delete it there")
             }
-            _ => return Ok(()),
+            _ if !force => return Ok(()),
+            _ => {
+                let (namespace, topic) = (namespace.clone(), None);
+                return self
+                    .broker
+                    .update_metadata(ResourceRequest::CheckNotHeld { namespace, topic })
+                    .await
+                    .map(drop);
+            }
         };
         Err(ApiError::new(412, reason))
     }
@@ -171,10 +179,32 @@ impl Workflows {
                 _ => {}
             }
         }
+        self.delete_system_topics(namespace, lease).await?;
         self.delete_schemas(namespace, lease).await?;
         let namespace = namespace.clone();
         let request = ResourceRequest::DeleteNamespace { namespace };
         lease.update_metadata(request).await
+    }
+
+    /// Apache Pulsar leaves them, and listings hide them. They stay if there is any other topic.
+    async fn delete_system_topics(
+        &self,
+        namespace: &NamespaceName,
+        lease: &Lease,
+    ) -> ApiResult<()> {
+        let partitioned = self.broker.partitioned_topics(namespace, true).await?;
+        let names = self.broker.persistent_topics(namespace, true).await?;
+        let mut topics = Vec::from_iter(names.iter().flat_map(|name| TopicName::parse(name)));
+        if topics
+            .iter()
+            .chain(&partitioned)
+            .all(|it| hulse_resources::is_system_topic(it.local()))
+        {
+            topics.retain(|it| it.partition().is_none());
+            self.delete_all(partitioned, true, lease).await?;
+            self.delete_all(topics, false, lease).await?;
+        }
+        Ok(())
     }
 
     /// A schema can exist without its topic, and must not pass to the next owner of the name. It

@@ -10,6 +10,7 @@
 use super::MetadataClient;
 use hulse_metadata_store::{Expect, MetadataError, MetadataStore};
 use hulse_model::paths;
+use hulse_resources::takeover::Phase;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -24,7 +25,7 @@ const FORMAT: u64 = 1;
 const JAVA_CURSOR: &str = "persistent/__change_events/__compaction";
 
 const MIGRATE: &str = "Java and Hulse brokers store cursors and topic policies in different formats, \
-    so sharing a cluster would lose messages; initialize a new cluster for Hulse (see docs/operate/cluster.md)";
+    so sharing a cluster would lose messages; stop the Java brokers and run 'hulse takeover run' (see docs/operate/takeover.md)";
 
 /// Why this broker must not join a cluster.
 #[derive(Debug, Error)]
@@ -45,6 +46,9 @@ pub enum IncompatibleCluster {
     /// A Java broker has stored topics.
     #[error("a Java broker has written {0}. {MIGRATE}")]
     JavaTopic(String),
+    /// The data is not, or not wholly, in Hulse's formats.
+    #[error("{0} (see docs/operate/takeover.md)")]
+    Takeover(String),
     /// A later version of Hulse has changed the stored formats.
     #[error("{MARKER} holds {0}, but this version of Hulse supports format {FORMAT}: upgrade it")]
     Format(String),
@@ -89,7 +93,24 @@ pub async fn check_cluster(
     }
     let instance = instance(&MetadataClient::new(bookkeeper), ledgers_root).await?;
     check_brokers(&metadata).await?;
-    // List the topics before reading the marker: a Hulse broker writes them in the other order.
+    // After a conflict, another broker was first.
+    loop {
+        let marked = async {
+            let is_taken_over = check_takeover(&metadata).await?;
+            if !is_taken_over {
+                check_topics(&metadata).await?;
+            }
+            mark(&metadata, cluster, &instance, is_taken_over).await
+        };
+        match marked.await {
+            Err(IncompatibleCluster::Metadata(MetadataError::BadVersion(..))) => {}
+            result => return result,
+        }
+    }
+}
+
+/// Call before reading the marker: a Hulse broker writes topics after it.
+async fn check_topics(metadata: &MetadataClient) -> Result<(), IncompatibleCluster> {
     let namespaces = metadata.descendants(paths::MANAGED_LEDGERS, 2).await?;
     let cursors: Vec<String> = (namespaces.iter())
         .map(|namespace| format!("{namespace}/{JAVA_CURSOR}"))
@@ -99,13 +120,31 @@ pub async fn check_cluster(
             return Err(IncompatibleCluster::JavaTopic(path.clone()));
         }
     }
-    loop {
-        match mark(&metadata, cluster, &instance).await {
-            // Another broker was first.
-            Err(IncompatibleCluster::Metadata(MetadataError::BadVersion(..))) => {}
-            result => return result,
-        }
+    Ok(())
+}
+
+/// Whether the cluster was taken over. Fails unless that is complete. The first broker ends the time for an undo.
+async fn check_takeover(metadata: &MetadataClient) -> Result<bool, IncompatibleCluster> {
+    let Some((value, stat)) = metadata.get(paths::TAKEOVER).await? else {
+        return Ok(false);
+    };
+    let phase = Phase::decode(&value).map_err(IncompatibleCluster::Takeover)?;
+    if phase != Phase::Converted {
+        phase
+            .check_serving()
+            .map_err(IncompatibleCluster::Takeover)?;
+        return Ok(true);
     }
+    let mut state = parse(&value);
+    state["phase"] = json!(Phase::Held);
+    metadata
+        .put(
+            paths::TAKEOVER,
+            state.to_string(),
+            Expect::Version(stat.version),
+        )
+        .await?;
+    Ok(true)
 }
 
 /// Fails if the brokers of another cluster use this store.
@@ -159,6 +198,7 @@ async fn mark(
     metadata: &MetadataClient,
     cluster: &str,
     instance: &Value,
+    is_taken_over: bool,
 ) -> Result<(), IncompatibleCluster> {
     let stored = metadata.get(MARKER).await?;
     let (old, expect) = match &stored {
@@ -170,6 +210,7 @@ async fn mark(
     }
     check_marked_name(&old, cluster)?;
     let refusal = match &old["bookkeeperInstance"] {
+        _ if stored.is_none() && is_taken_over => None,
         _ if stored.is_none() => {
             let mut topics = metadata.descendants(paths::MANAGED_LEDGERS, 4).await?;
             topics.pop().map(IncompatibleCluster::JavaTopic)

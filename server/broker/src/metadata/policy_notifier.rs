@@ -142,10 +142,10 @@ impl PolicyNotifier {
                 namespace: namespace.clone(),
                 policies: policies.clone(),
             });
-        } else if let Some(topic) = paths::topic_of_policies(path)
-            && self.topic_policies_enabled
-        {
-            let parse = |value: Bytes| enforced::policies_of_topic(&value, &self.cluster);
+        } else if let Some(topic) = paths::topic_of_policies(path) {
+            let parse = |value: Bytes| {
+                enforced::policies_of_topic(&value, &self.cluster, self.topic_policies_enabled)
+            };
             let policies = or_keep_all(stored.and_then(parse));
             self.push(|| ShardInput::TopicPoliciesChanged {
                 topic: topic.to_string(),

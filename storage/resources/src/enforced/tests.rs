@@ -81,6 +81,7 @@ fn all_enforced_policies_are_parsed() {
         policy,
     };
     let expected = Policies {
+        is_held: false,
         auto_topics: Some(AutoTopics {
             allowed: true,
             partitions: 3,

@@ -100,9 +100,9 @@ fn local_policies_override_global_ones() {
         subscription_rate_overrides: vec![("a".to_owned(), rate(1)), ("b".to_owned(), rate(2))],
         ..Policies::default()
     };
-    assert_eq!(policies_of_topic(stored, "standalone"), Ok(expected));
+    assert_eq!(policies_of_topic(stored, "standalone", true), Ok(expected));
     assert_eq!(
-        policies_of_topic(b"", "standalone"),
+        policies_of_topic(b"", "standalone", true),
         Ok(Policies::default())
     );
 }

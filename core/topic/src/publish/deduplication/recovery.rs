@@ -1,10 +1,9 @@
 //! Recovers sequence ids by replaying the entries after the last snapshot.
 
 use super::sequences::Sequences;
-use super::{Deduplication, DeduplicationChange, EntryKind, State, highest, kind_of};
+use super::{Deduplication, DeduplicationChange, State};
 use crate::context::{Context, PendingOp};
 use crate::ledgers::Ledgers;
-use crate::publish::inbound::ReplicatedEntry;
 use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::{Instant, Position};
 
@@ -101,17 +100,6 @@ impl Deduplication {
 impl Deduplication {
     fn record_entry(&mut self, entry: &StoredEntry, now: Instant) {
         self.snapshots.record_entry(entry.position);
-        let parsed = ReplicatedEntry::parse(&entry.body);
-        let Some(parsed) = parsed.filter(|parsed| parsed.metadata.marker_type.is_none()) else {
-            return;
-        };
-        if let Some((cluster, mark)) = parsed.source() {
-            self.sequences.sources_mut().record_persisted(cluster, mark);
-        } else if matches!(kind_of(&entry.body), EntryKind::Complete) {
-            let metadata = parsed.metadata;
-            let highest = highest(metadata.sequence_id, metadata.highest_sequence_id);
-            let name = metadata.producer_name.into();
-            self.sequences.record_persisted(&name, highest, now);
-        }
+        self.sequences.replay(&entry.body, now);
     }
 }

@@ -8,7 +8,10 @@
 //! Numbers are big-endian. Sequence ids are signed, as in Pulsar: clients count from -1.
 
 use super::sources::Sources;
+use super::{EntryKind, highest, kind_of};
+use crate::publish::inbound::ReplicatedEntry;
 use hulse_model::{Instant, Position};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +31,7 @@ struct Sequence {
 
 /// Sequence ids by producer name.
 #[derive(Debug, Default)]
-pub(crate) struct Sequences {
+pub struct Sequences {
     by_name: BTreeMap<Arc<str>, Sequence>,
     /// Allocated by the first replicated entry.
     sources: Option<Box<Sources>>,
@@ -41,7 +44,7 @@ impl Sequences {
 
     /// Accepts a publish with these ids and returns the shared name, or `None` if it is a
     /// duplicate.
-    pub fn try_push(&mut self, name: &str, first: i64, highest: i64) -> Option<Arc<str>> {
+    pub(crate) fn try_push(&mut self, name: &str, first: i64, highest: i64) -> Option<Arc<str>> {
         let Some(sequence) = self.by_name.get_mut(name) else {
             let name: Arc<str> = name.into();
             let sequence = Sequence {
@@ -61,13 +64,13 @@ impl Sequences {
     }
 
     /// Whether this id has already been accepted.
-    pub fn has_pushed(&self, name: &str, id: i64) -> bool {
+    pub(crate) fn has_pushed(&self, name: &str, id: i64) -> bool {
         let known = self.by_name.get(name);
         known.is_some_and(|sequence| id <= sequence.pushed)
     }
 
     /// Records that a publish is on disk.
-    pub fn record_persisted(&mut self, name: &Arc<str>, highest: i64, now: Instant) {
+    pub(crate) fn record_persisted(&mut self, name: &Arc<str>, highest: i64, now: Instant) {
         let sequence = self
             .by_name
             .entry(Arc::clone(name))
@@ -85,7 +88,7 @@ impl Sequences {
     }
 
     /// Rolls back ids that were pushed but not persisted, so that they can be resent.
-    pub fn reset_to_persisted(&mut self) {
+    pub(crate) fn reset_to_persisted(&mut self) {
         self.by_name.retain(|_, sequence| {
             sequence.pushed = sequence.persisted.unwrap_or(sequence.pushed);
             sequence.persisted.is_some()
@@ -96,17 +99,17 @@ impl Sequences {
     }
 
     /// Whether this name has ids that were pushed but not yet persisted.
-    pub fn has_unpersisted(&self, name: &str) -> bool {
+    pub(crate) fn has_unpersisted(&self, name: &str) -> bool {
         let known = self.by_name.get(name);
         known.is_some_and(|sequence| sequence.persisted != Some(sequence.pushed))
     }
 
-    pub fn highest_persisted(&self, name: &str) -> Option<i64> {
+    pub(crate) fn highest_persisted(&self, name: &str) -> Option<i64> {
         self.by_name.get(name)?.persisted
     }
 
     /// Records a disconnect time, or `None` when the producer connects.
-    pub fn set_disconnected_at(&mut self, name: &str, disconnected_at: Option<Instant>) {
+    pub(crate) fn set_disconnected_at(&mut self, name: &str, disconnected_at: Option<Instant>) {
         if let Some(sequence) = self.by_name.get_mut(name) {
             sequence.disconnected_at = disconnected_at;
         }
@@ -114,7 +117,7 @@ impl Sequences {
 
     /// Removes producers that have been inactive for `timeout`, then the longest inactive until at
     /// most `max` remain.
-    pub fn purge_inactive(&mut self, now: Instant, timeout: Duration, max: usize) {
+    pub(crate) fn purge_inactive(&mut self, now: Instant, timeout: Duration, max: usize) {
         let is_due = |at: &Instant| at.after(timeout) <= now;
         self.by_name.retain(|_, sequence| {
             sequence.persisted != Some(sequence.pushed)
@@ -135,25 +138,51 @@ impl Sequences {
         }
     }
 
+    /// Records an entry that is in the log.
+    pub fn replay(&mut self, entry: &[u8], now: Instant) {
+        let parsed = ReplicatedEntry::parse(entry);
+        let Some(parsed) = parsed.filter(|parsed| parsed.metadata.marker_type.is_none()) else {
+            return;
+        };
+        if let Some((cluster, mark)) = parsed.source() {
+            self.sources_mut().record_persisted(cluster, mark);
+        } else if matches!(kind_of(entry), EntryKind::Complete) {
+            let metadata = parsed.metadata;
+            let highest = highest(metadata.sequence_id, metadata.highest_sequence_id);
+            self.record_persisted(&metadata.producer_name.into(), highest, now);
+        }
+    }
+
+    /// The persisted ids by name. Each source cluster has three names.
+    pub fn persisted(&self) -> impl Iterator<Item = (Cow<'_, str>, i64)> {
+        let own = self
+            .by_name
+            .iter()
+            .filter_map(|(name, it)| Some((Cow::from(&**name), it.persisted?)));
+        let sources = self.sources.iter().flat_map(|all| all.to_sequences());
+        own.chain(sources.map(|(name, id)| (name.into(), id)))
+    }
+
+    /// Takes one of those.
+    pub fn restore(&mut self, name: &str, id: i64, now: Instant) {
+        match Sources::parse_name(name) {
+            Some(part) => self.sources_mut().restore(part, id),
+            None => self.record_persisted(&name.into(), id, now),
+        }
+    }
+
     /// Encodes the persisted ids as a snapshot that covers entries up to `up_to`.
+    #[must_use]
     pub fn encode(&self, up_to: Position) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&up_to.ledger.to_be_bytes());
         bytes.extend_from_slice(&up_to.entry.to_be_bytes());
-        let mut put = |name: &str, stored: i64| {
+        for (name, stored) in self.persisted() {
             // A name cannot be longer than a frame.
             let length = u32::try_from(name.len()).unwrap_or(u32::MAX);
             bytes.extend_from_slice(&length.to_be_bytes());
             bytes.extend_from_slice(name.as_bytes());
             bytes.extend_from_slice(&stored.to_be_bytes());
-        };
-        for (name, sequence) in &self.by_name {
-            if let Some(stored) = sequence.persisted {
-                put(name, stored);
-            }
-        }
-        for (name, stored) in self.sources.iter().flat_map(|all| all.to_sequences()) {
-            put(&name, stored);
         }
         bytes
     }
@@ -190,10 +219,7 @@ impl Sequences {
             let stored = take(&mut rest)
                 .map(i64::from_be_bytes)
                 .ok_or_else(truncated)?;
-            match Sources::parse_name(name) {
-                Some(part) => sequences.sources_mut().restore(part, stored),
-                None => sequences.record_persisted(&name.into(), stored, now),
-            }
+            sequences.restore(name, stored, now);
         }
         Ok((Position::new(ledger, entry), sequences))
     }
