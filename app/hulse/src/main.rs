@@ -19,6 +19,7 @@ mod pulsar_flags;
 mod server;
 mod standalone;
 mod stores;
+mod takeover;
 mod wipe;
 
 mod admin;
@@ -69,6 +70,8 @@ enum Command {
     Bookie(bookie::BookieArguments),
     /// Show, check and restore a cluster, and remove or rebuild its bookies
     Cluster(cluster::ClusterArguments),
+    /// Take over a stopped Apache Pulsar cluster in place, or hand one back
+    Takeover(takeover::TakeoverArguments),
     /// Create the metadata of a new cluster, before its bookies and brokers first start
     InitializeClusterMetadata(Box<initialize::InitializeArguments>),
     /// Read a key of a cluster's metadata store, or create an empty one
@@ -285,6 +288,7 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Broker(arguments)) => broker::run(&arguments),
         Some(Command::Bookie(arguments)) => bookie::run(&arguments),
         Some(Command::Cluster(arguments)) => cluster::run(&arguments),
+        Some(Command::Takeover(arguments)) => takeover::run(&arguments),
         Some(Command::InitializeClusterMetadata(arguments)) => initialize::run(&arguments),
         Some(Command::Metadata(arguments)) => metadata::run(&arguments),
         Some(Command::Config(arguments)) => config_command::run(&arguments),

@@ -213,6 +213,11 @@ impl RawConfig {
         Ok(())
     }
 
+    /// Gives a key its default again.
+    pub fn remove(&mut self, key: &str) {
+        self.values.remove(key);
+    }
+
     /// All keys with their values, in the order of the keys, except those that a synonym overrides.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
         let all = self.values.iter().map(|(key, value)| (key.as_str(), value));
