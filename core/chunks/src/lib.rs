@@ -8,12 +8,13 @@
 //! Dispatch adds them when it reads them, and a cursor that moves among them has the index read the
 //! entries around its target first.
 //!
-//! The topic's tests cover this crate.
+//! The topic's tests cover this crate, except for [`InheritedChunks`].
 
 mod chunk;
 mod forgotten;
 mod format;
 mod index;
+mod inherited;
 mod journal;
 mod message;
 mod messages;
@@ -21,6 +22,7 @@ mod reading;
 
 pub use chunk::{Chunk, Sender};
 pub use index::{ChunkIndex, Host, Verdict};
+pub use inherited::InheritedChunks;
 pub use message::{ChunkedMessage, State};
 
 /// The cursor that keeps the index.

@@ -1,5 +1,6 @@
 //! Reads and writes a topic in Hulse's formats.
 
+mod chunks;
 mod coordinators;
 
 pub(crate) use coordinators::Coordinators;
@@ -81,11 +82,14 @@ pub(crate) async fn read(
     });
     list.properties
         .retain(|(key, _)| !key.starts_with(RESERVED) || key == DEAD_LETTERS_PROPERTY);
-    for obsolete in std::mem::take(&mut list.obsolete_copies) {
-        let key = settings
-            .offload
-            .objects_of(obsolete.ledger, &obsolete.copy)
-            .data_key();
+    let obsolete = std::mem::take(&mut list.obsolete_copies).into_iter();
+    // An upload that has not ended may have stored its objects.
+    let unfinished = list.ledgers.iter().filter_map(|listed| {
+        let copy = listed.copy.as_deref().filter(|it| !it.is_complete)?;
+        Some((listed.ledger, copy.clone()))
+    });
+    for (ledger, copy) in obsolete.map(|it| (it.ledger, it.copy)).chain(unfinished) {
+        let key = settings.offload.objects_of(ledger, &copy).data_key();
         pass.note(
             FindingKind::Warning,
             topic,
@@ -95,7 +99,8 @@ pub(crate) async fn read(
     let was_open = list.ledgers.iter().any(|it| it.entries == 0);
     let mut log = Log::open(pass, topic, list, settings).await?;
     log.leftovers.extend(others);
-    if was_open && log.list.next_index.is_some() {
+    // A restore adds closed ledgers without raising the stored index.
+    if pass.broker().entry_metadata.has_index || was_open && log.list.next_index.is_some() {
         log.list.next_index = log.list.next_index.max(log.index_after_last(pass).await?);
     }
     log.compacted = stored.map(|it| Compacted {
@@ -332,6 +337,8 @@ pub(crate) async fn write(pass: &Pass<'_>, log: &Log) -> Result<Nodes> {
             StoredBuffer::record(log.ranges().end(), it),
         )
     }));
+    let chunks = chunks::index(pass, log).await.context("its last entries")?;
+    records.extend(chunks.map(|it| (hulse_chunks::CURSOR_NAME, it)));
     let mut nodes = Nodes {
         list: Some(list.encode()),
         ..Nodes::default()
