@@ -8,7 +8,7 @@ use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::name::url_encode;
-use hulse_model::paths::MANAGED_LEDGERS;
+use hulse_model::paths::{MANAGED_LEDGERS, TAKEOVER};
 use hulse_schema_registry::formats::Locator;
 use std::collections::BTreeSet;
 
@@ -73,8 +73,16 @@ impl Reference {
     }
 }
 
-/// All references of a cluster, sorted by path.
-pub struct References(Vec<Reference>);
+/// All references of a cluster, sorted by path, and the journal of its last unfinished takeover.
+pub struct References(Vec<Reference>, Option<i64>);
+
+/// The latest journal that the state of a takeover names.
+fn last_journal(state: &[u8]) -> Option<i64> {
+    let state: serde_json::Value = serde_json::from_slice(state).ok()?;
+    let earlier = state["earlierJournals"].as_array().into_iter().flatten();
+    let all = earlier.chain([&state["journal"]]);
+    all.filter_map(serde_json::Value::as_i64).max()
+}
 
 impl References {
     /// Reads them from Pulsar's store.
@@ -95,7 +103,9 @@ impl References {
             }
         }
         references.sort_unstable_by(|a, b| a.path.cmp(&b.path));
-        Ok(References(references))
+        let takeover = pulsar.get(&pulsar.pulsar_path(TAKEOVER)).await?;
+        let journal = takeover.and_then(|(state, _)| last_journal(&state));
+        Ok(References(references, journal))
     }
 
     fn get(&self, path: &str) -> Option<&Reference> {
@@ -134,6 +144,10 @@ impl References {
         label: &Label,
         is_current: bool,
     ) -> Option<String> {
+        // A conversion keeps the ledgers that it has replaced until it is finished, and no key names them.
+        if Some(ledger) < self.1 {
+            return None;
+        }
         let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
         // A topic gets its creation time when it is first loaded.
         let is_same = |it: &&Reference| {
