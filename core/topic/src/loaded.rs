@@ -181,14 +181,19 @@ impl LoadedTopic {
 
     /// Call after each input.
     pub(crate) fn finish_input(&mut self, ctx: &mut Context<'_>) {
-        if self.is_open() {
+        while self.is_open() {
             self.drive_transactions(ctx);
             self.subscriptions
                 .maintain_delayed_index(&self.ledgers, ctx);
             self.compaction.check_threshold(&self.ledgers, ctx);
             self.pause_replicators_if_inactive(ctx);
             self.continue_interruptions(ctx);
+            // Dispatch goes on after such a chunk, and may leave work for the steps above.
+            let has_unknown_chunk = ctx.shared.unknown_chunk.is_some();
             self.drive_chunks(ctx);
+            if !has_unknown_chunk {
+                break;
+            }
         }
         self.write_subscription_updates(ctx);
         self.redirect_caught_up_consumers(ctx);
