@@ -8,12 +8,14 @@ mod metadata_server;
 mod object_store;
 mod programs;
 mod settings;
+mod takeover;
 
 pub use disk::DISK_BYTES;
 pub use machine::{Machine, Role};
 pub use metadata_server::MetadataServer;
 pub use object_store::Bucket;
 pub use settings::{BINARY_PORT, EDGE_NAME, WEB_PORT, cache_bytes, quorum, unwritten_bytes_max};
+pub use takeover::TakeoverProcess;
 
 use crate::plan::Plan;
 use crate::switches::Switch;
@@ -40,6 +42,8 @@ pub struct Site {
     pub metadata: Option<MetadataServer>,
     /// Held while a disk is damaged or replaced, so that no entry loses two copies.
     pub repairs: tokio::sync::Mutex<usize>,
+    /// Held during a backup, a restore and a conversion, which no operator runs at the same time.
+    pub maintenance: tokio::sync::Mutex<()>,
 }
 
 impl Site {
@@ -69,6 +73,7 @@ impl Site {
             metadata: is_cluster
                 .then(|| MetadataServer::new(host(first + 19), plan.session_timeout())),
             repairs: Default::default(),
+            maintenance: Default::default(),
         }
     }
 

@@ -56,6 +56,8 @@ known! {
     "While no ledger can be written, only the metadata store has a commit, so its restore takes it back."
     ObjectOfLostTopic
     "A restore loses the topics that its backup lacks. Their objects stay in the bucket."
+    LeftoverAfterRestore
+    "A restore to before `takeover finish` brings back the metadata of leftover ledgers, but not the journal that lists them."
     MissingCopyOnApache
     "Apache's bookies do not count their entries, so only `check --repair` finds those that one has missed."
     OrphanLedger

@@ -116,7 +116,8 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
             let hosts = world
                 .machines()
                 .map(Machine::host)
-                .chain([CLIENT_HOST, BUCKET_HOST]);
+                .chain([CLIENT_HOST, BUCKET_HOST])
+                .chain(world.has(Switch::Takeover).then(|| site.command_host()));
             let others = hosts.filter(|it| *it != any.host() && dice::one_in(2));
             partition(&[any.host()], &Vec::from_iter(others), sleep(duration)).await;
         }

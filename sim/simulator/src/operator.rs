@@ -4,11 +4,13 @@ mod control;
 mod provisioning;
 mod restore;
 mod servers;
+mod takeover;
 mod topics;
 
 pub use control::lift_holds;
 pub use provisioning::{IDLE_NAMESPACE, NAMESPACE, provision, set_up};
 pub use servers::{check_ledgers, flip_bit, replace_damaged_disks};
+pub use takeover::finish as finish_takeover;
 
 use crate::switches::{Kind, Switch};
 use crate::world::{Activity, Phase, World};
@@ -39,7 +41,7 @@ pub fn start(world: &'static World) {
             Switch::Unloads | Switch::BundleMoves | Switch::Compaction | Switch::Release => {
                 world.plan.fault_millis() / 3
             }
-            Switch::Restore => world.plan.fault_millis() / 2,
+            Switch::Restore | Switch::Takeover => world.plan.fault_millis() / 2,
             _ => world.plan.fault_millis() * 9 / 10,
         };
         spawn_local(async move {
@@ -59,6 +61,7 @@ pub fn start(world: &'static World) {
                 trace!("action {action} in site {}", site.number);
                 let done = match action {
                     Switch::Restore => restore::run(world, site).await,
+                    Switch::Takeover => takeover::run(world, site).await,
                     _ if action.kind() == Kind::Operation => {
                         servers::act(world, site, action).await
                     }
@@ -72,7 +75,13 @@ pub fn start(world: &'static World) {
                     outcome::exercised(action);
                 }
                 drop(busy);
-                dice::pause(2 * interval).await;
+                // The next hand-back is to meet a hold now and then.
+                let pause = if action == Switch::Takeover {
+                    interval / 2
+                } else {
+                    2 * interval
+                };
+                dice::pause(pause).await;
             }
         });
     }

@@ -78,6 +78,31 @@ impl Plan {
         self.cuts.is_some() || !self.switches.iter().all(is_harmless)
     }
 
+    /// Whether a fault or an operator can keep a command from the metadata store, a bookie or the
+    /// object store.
+    pub fn can_fail_commands(&self) -> bool {
+        use Switch::*;
+        self.has_any(&[
+            ConnectionResets,
+            NetworkPartitions,
+            PowerCuts,
+            DiskStalls,
+            FullDisks,
+            BookieKills,
+            StaleHostNames,
+            BitFlips,
+            MetadataTimeouts,
+            MetadataPartitions,
+            MetadataStalls,
+            FullMetadataStore,
+            ObjectStoreErrors,
+            AddressSwaps,
+            DiskReplacement,
+            Decommissioning,
+            Restore,
+        ])
+    }
+
     /// The seed's choice for a setting. It does not depend on the switches.
     pub fn choose<T: Copy>(&self, setting: &str, values: &[T]) -> T {
         let mut hasher = DefaultHasher::new();
@@ -93,10 +118,11 @@ impl Plan {
         }
     }
 
-    /// How long clients work under faults. A restore needs time before and after it.
+    /// How long clients work under faults. A restore and a takeover need time before and after them.
     pub fn fault_millis(&self) -> usize {
         match self.has(Switch::Restore) {
             true => 16_000,
+            false if self.has(Switch::Takeover) => 10_000,
             false => self.choose("faults", &[3000, 4000, 6000, 10_000]),
         }
     }

@@ -55,6 +55,7 @@ async fn phases(world: &'static World) {
     {
         audit::stuck(world, "operation does not end", error).await;
     }
+    operator::finish_takeover(world, &world.sites[0]).await;
     audit::check_statistics(world).await;
 
     world.set_phase(Phase::Draining);

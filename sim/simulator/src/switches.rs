@@ -60,7 +60,7 @@ switches! {
     }
     Operation {
         Unloads, BrokerRestarts, BundleMoves: Cluster, BundleSplits: Cluster, AddressSwaps: Cluster,
-        DiskReplacement: Cluster, Decommissioning: Cluster, Restore: Cluster,
+        DiskReplacement: Cluster, Decommissioning: Cluster, Restore: Cluster, Takeover: Cluster,
     }
 }
 

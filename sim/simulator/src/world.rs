@@ -1,5 +1,6 @@
 //! What the tasks of clients, operators and faults share. They all run on one thread.
 
+use crate::audit::Inherited;
 use crate::deployment::{Bucket, Machine, Site};
 use crate::model::{Answer, Log, Model, TOPICS};
 use crate::plan::Plan;
@@ -74,6 +75,9 @@ pub struct World {
     pub permits: RefCell<BTreeMap<String, i64>>,
     /// The subscriptions that have been told the end of a terminated log.
     pub ended: RefCell<BTreeSet<(usize, Log)>>,
+    /// Cleared while the operator prepares a hand-back of the first site.
+    pub may_begin_transactions: Cell<bool>,
+    pub inherited: RefCell<Inherited>,
     model: RefCell<Model>,
     orders: watch::Sender<Orders>,
     activities: RefCell<Vec<(Activity, String)>>,
@@ -91,6 +95,8 @@ impl World {
             partitions: std::array::from_fn(|topic| Cell::new(partitions(topic))),
             permits: RefCell::default(),
             ended: RefCell::default(),
+            may_begin_transactions: Cell::new(true),
+            inherited: RefCell::default(),
             model: RefCell::new(Model::new(plan.clone())),
             orders: watch::Sender::new(Orders {
                 phase: Phase::Setup,
@@ -172,6 +178,16 @@ impl World {
         Busy(self, activity, name)
     }
 
+    /// Counts a transaction as work.
+    pub fn busy_with_transaction(&'static self, site: usize) -> Busy {
+        self.busy(Activity::Work, transaction_in(site))
+    }
+
+    pub fn has_transactions(&self, site: usize) -> bool {
+        self.activities(Activity::Work)
+            .contains(&transaction_in(site))
+    }
+
     /// The names of those under way.
     pub fn activities(&self, activity: Activity) -> Vec<String> {
         let all = self.activities.borrow();
@@ -181,6 +197,10 @@ impl World {
                 .map(|it| it.1.clone()),
         )
     }
+}
+
+fn transaction_in(site: usize) -> String {
+    format!("a transaction in site {site}")
 }
 
 /// Repeats `attempt`, with growing pauses, until it succeeds or `seconds` have passed.

@@ -76,6 +76,10 @@ fn find_untrimmed(world: &World, site: &Site) -> Result<(), (usize, String, Stri
         let [namespace, _, topic] = name.split('/').collect::<Vec<_>>()[..] else {
             continue;
         };
+        // A hand-back writes the topic policies here, and Pulsar's compaction subscription keeps them.
+        if topic == "__change_events" {
+            continue;
+        }
         let number = topic[1..2].parse().unwrap_or(0);
         let may_keep =
             world.has(Switch::Compaction) || world.model(|it| it.may_keep_backlog(number));
@@ -93,7 +97,10 @@ fn find_untrimmed(world: &World, site: &Site) -> Result<(), (usize, String, Stri
         }
         let has_entries = !kept.is_empty();
         let is_idle = IDLE_NAMESPACE.ends_with(namespace);
-        if is_idle && list.highest_removed.is_none() || has_entries && (is_idle || !may_keep) {
+        // A hand-back drops the record of the last trim.
+        let was_trimmed =
+            list.highest_removed.is_some() || list.excludes_pulsar && list.ledgers.is_empty();
+        if is_idle && !was_trimmed || has_entries && (is_idle || !may_keep) {
             let ledgers = Vec::from_iter(list.ledgers.iter().map(|it| (it.ledger, it.entries)));
             let text = format!("{path} in site {} keeps {ledgers:?}", site.number);
             return Err((site.number, format!("sim/{namespace}/{topic}"), text));
@@ -172,7 +179,12 @@ async fn find_leak(world: &World, site: &Site) -> Result<(), (String, Option<Kno
             ledger = Some(format!("the ledger {path} ({label})"));
         }
     }
-    let mut objects = world.bucket.iter().flat_map(|it| it.objects());
+    let leftovers = super::takeover::find_leftovers(world, site);
+    if let Some(leftover) = leftovers.iter().find(|it| it.1.is_none()) {
+        return Err(leftover.clone());
+    }
+    let objects = world.bucket.iter().flat_map(|it| it.objects());
+    let mut objects = objects.filter(|it| !world.inherited.borrow().has_reported(&it.0));
     if let Some(object) =
         objects.find(|(key, log)| key.contains(&site.name()) && log.contains(NAMESPACE))
     {
@@ -196,6 +208,7 @@ async fn find_leak(world: &World, site: &Site) -> Result<(), (String, Option<Kno
             return Err((format!("the entries of {orphan}"), None));
         }
     }
+    leftovers.into_iter().try_for_each(Err)?;
     ledger.map_or(Ok(()), |text| {
         Err((
             text,

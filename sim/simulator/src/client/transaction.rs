@@ -4,7 +4,7 @@
 use super::connection::{Client, Failure, Result};
 use crate::model::Log;
 use crate::switches::Switch;
-use crate::world::{Activity, Phase, World, eventually};
+use crate::world::{Phase, World, eventually};
 use crate::{dice, outcome};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
@@ -54,7 +54,9 @@ impl Drop for Part {
 impl Pool {
     pub async fn run(self: Rc<Self>, client: Rc<Client>, site: usize) {
         while client.world.phase() <= Phase::Faults {
-            spawn_local(Rc::clone(&self).run_one(Rc::clone(&client), site));
+            if site > 0 || client.world.may_begin_transactions.get() {
+                spawn_local(Rc::clone(&self).run_one(Rc::clone(&client), site));
+            }
             dice::pause(
                 client
                     .world
@@ -110,7 +112,7 @@ impl Pool {
 
     async fn run_one(self: Rc<Self>, client: Rc<Client>, site: usize) {
         let world = client.world;
-        let _busy = world.busy(Activity::Work, format!("a transaction in site {site}"));
+        let _busy = world.busy_with_transaction(site);
         let time_limit = Duration::from_millis(dice::pick(&[500, 2000, 6000]));
         let coordinator = dice::below(Transaction::coordinators(world, site) as usize) as u64;
         let Ok(transaction) = Transaction::begin(client, site, coordinator, time_limit).await
@@ -186,7 +188,7 @@ impl Transaction {
         }))
     }
 
-    /// Returns whether it is committed.
+    /// Returns whether it is known to be committed.
     pub async fn end(&self, commits: bool) -> Result<bool> {
         let command = |id| {
             self.client
@@ -211,7 +213,16 @@ impl Transaction {
         trace!("transaction {}: {evidence}", self.number);
         let is_committed = match answer {
             Ok(()) => commits,
-            Err(error) if error.is(ServerError::TransactionNotFound) => false,
+            Err(error) if error.is(ServerError::TransactionNotFound) => {
+                if self
+                    .client
+                    .world
+                    .model(|it| it.may_have_lost_outcome(self.number))
+                {
+                    return Ok(false);
+                }
+                false
+            }
             Err(error) if error.is(ServerError::InvalidTxnStatus) => true,
             Err(error) => return Err(error),
         };

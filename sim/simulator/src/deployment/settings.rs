@@ -159,6 +159,11 @@ pub fn recovery() -> hulse_auto_recovery::Settings {
 }
 
 pub fn bookie(plan: &Plan, machine: &Machine) -> NodeSettings {
+    // A conversion's journal and Pulsar's schemas of system topics are larger than any message.
+    let segment_bytes = match plan.has(Switch::Takeover) {
+        true => 256 * KIB,
+        false => segment_bytes(plan),
+    };
     NodeSettings {
         id: machine.name.clone(),
         address: Address {
@@ -166,8 +171,8 @@ pub fn bookie(plan: &Plan, machine: &Machine) -> NodeSettings {
             port: BOOKIE_PORT,
         },
         server: hulse_bookie_server::Settings {
-            segment_bytes: segment_bytes(plan),
-            frame_bytes_max: segment_bytes(plan) as usize / 4,
+            segment_bytes,
+            frame_bytes_max: segment_bytes as usize / 4,
             reader_threads: 1,
             disk_check_interval: SECOND,
             ..Default::default()

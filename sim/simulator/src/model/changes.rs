@@ -23,6 +23,8 @@ pub enum Effect {
     Restore {
         backup: Duration,
     },
+    /// It ends pauses, and coordinators forget the outcomes of finished transactions.
+    HandBack,
     /// Brokers may lose their leases without noticing.
     LeaseLoss,
 }
@@ -104,7 +106,7 @@ impl Change {
     pub fn moves_cursor(&self) -> bool {
         !matches!(
             self.effect,
-            Effect::Pause | Effect::Resume | Effect::Release(_)
+            Effect::Pause | Effect::Resume | Effect::Release(_) | Effect::HandBack
         )
     }
 
@@ -191,8 +193,17 @@ impl Model {
         })
     }
 
+    pub fn was_restored_since(&self, site: usize, time: Duration) -> bool {
+        (self.changes_of(Scope::site(site))).any(|it| it.is_restore() && it.ended > time)
+    }
+
+    /// Whether a restore has taken back what happened at `time`.
+    pub fn was_rolled_back(&self, site: usize, time: Duration) -> bool {
+        (self.changes_of(Scope::site(site))).any(|it| it.undoes(time) && time < it.started)
+    }
+
     pub fn is_restore_pending(&self, site: usize) -> bool {
-        (self.changes_of(Scope::site(site))).any(|it| it.is_restore() && it.ended > self.now)
+        self.was_restored_since(site, self.now)
     }
 
     /// Whether a log's counters may have started again.

@@ -1,6 +1,7 @@
 //! What producers have sent, and where it is stored.
 
 use super::{Delivery, Model};
+use crate::exceptions::Known;
 use crate::switches::Switch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -276,7 +277,10 @@ impl Model {
             self.find("stored twice", text, None);
         } else if let Some(other) = message.previous.and_then(place_of).filter(|it| *it > place) {
             let text = format!("{log} has message {id} at {place:?}, its predecessor at {other:?}");
-            self.find("stored out of order", text, None);
+            let known = self
+                .is_restore_pending(log.site)
+                .then_some(Known::DuringRestore);
+            self.find("stored out of order", text, known);
         }
         self.messages[id].places.push((log, place));
     }

@@ -1,7 +1,7 @@
 //! The outcome of each transaction. Replies and deliveries must agree on it, and a request or the
 //! timeout must have caused it.
 
-use super::{Model, Scope};
+use super::{Effect, Model, Scope};
 use crate::exceptions::Known;
 use crate::switches::Switch;
 use std::time::Duration;
@@ -22,7 +22,8 @@ pub(super) struct Transaction {
     begun_at: Duration,
     /// It cannot time out before this.
     expires_at: Duration,
-    asks_commit: bool,
+    /// When its client first asked for a commit.
+    commit_asked_at: Option<Duration>,
     asks_abort: bool,
     /// Whether it is committed, and since when that is known.
     outcome: Option<(bool, Duration)>,
@@ -47,7 +48,7 @@ impl Model {
             id,
             begun_at: asked_at,
             expires_at: (asked_at + timeout).saturating_sub(slack),
-            asks_commit: false,
+            commit_asked_at: None,
             asks_abort: false,
             outcome: None,
         });
@@ -57,8 +58,20 @@ impl Model {
     /// Its client asks for an outcome, or will never ask for a commit.
     pub fn ask_to_end(&mut self, number: usize, commits: bool) {
         let transaction = &mut self.transactions[number];
-        transaction.asks_commit |= commits;
+        transaction.commit_asked_at = transaction.commit_asked_at.or(commits.then_some(self.now));
         transaction.asks_abort |= !commits;
+    }
+
+    /// Whether a hand-back may have dropped the record of its commit.
+    pub fn may_have_lost_outcome(&self, number: usize) -> bool {
+        let Transaction {
+            site,
+            commit_asked_at,
+            ..
+        } = self.transactions[number];
+        self.changes_of(Scope::site(site)).any(|it| {
+            it.effect == Effect::HandBack && commit_asked_at.is_some_and(|at| at < it.started)
+        })
     }
 
     /// A reply has shown the outcome.
@@ -100,11 +113,11 @@ impl Model {
 
     pub(super) fn may_commit(&self, number: usize) -> bool {
         let transaction = &self.transactions[number];
-        transaction.asks_commit && !matches!(transaction.outcome, Some((false, _)))
+        transaction.commit_asked_at.is_some() && !matches!(transaction.outcome, Some((false, _)))
     }
 
     pub(super) fn is_open(&self, number: usize) -> bool {
-        !self.transactions[number].asks_commit && self.cannot_have_aborted(number)
+        self.transactions[number].commit_asked_at.is_none() && self.cannot_have_aborted(number)
     }
 
     pub(super) fn cannot_have_aborted(&self, number: usize) -> bool {

@@ -34,7 +34,9 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
         .metadata
         .as_ref()
         .filter(|_| !world.model(|it| it.was_restored(site.number)))?;
+    let maintenance = site.maintenance.lock().await;
     server.back_up();
+    drop(maintenance);
     let generations = || {
         let bookies = site.all(Role::Bookie).into_iter();
         Vec::from_iter(bookies.map(|it| server.version(&generation_path(ROOT, &it.name))))
@@ -43,6 +45,7 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
     trace!("the metadata store is backed up");
     // Within a second, a ledger that was being created could be collected as deleted.
     sleep(Duration::from_millis(1500) + dice::millis(7000)).await;
+    let _maintenance = site.maintenance.lock().await;
     // Apache's bookies do not notice a restore.
     let is_stopped = world.has(Switch::ApacheBookies) || dice::one_in(2);
     let (mut brokers, mut bookies) = (Vec::new(), Vec::new());
@@ -119,6 +122,7 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
     }
     server.delete_backup();
     drop(brokers);
+    super::takeover::after_restore(site).await;
     // Brokers that were running learn of it a moment later.
     world.end_change(change, Answer::Done, !is_stopped).await;
     Some(())
