@@ -12,18 +12,22 @@ use hulse_model::{Position, WallTime};
 struct Tail {
     entries: i64,
     bytes: i64,
+    /// Whether it reaches into the object store, which is read in large blocks.
+    has_offloaded: bool,
 }
 
 /// A topic gets an index if it has a chunk in here.
 const PROBED: Tail = Tail {
     entries: 100,
     bytes: 4 << 20,
+    has_offloaded: false,
 };
 
 /// The index has the messages in here.
 const INDEXED: Tail = Tail {
     entries: 1000,
     bytes: 256 << 20,
+    has_offloaded: true,
 };
 
 impl Tail {
@@ -31,8 +35,7 @@ impl Tail {
     fn start(mut self, log: &Log) -> Position {
         for listed in log.list.ledgers.iter().rev().filter(|it| it.entries > 0) {
             let size = (listed.size / listed.entries).max(1);
-            // Nobody resends what is so old, and an object is read in large blocks.
-            let count = match listed.is_local() {
+            let count = match listed.is_local() || self.has_offloaded {
                 true => self.entries.min((self.bytes + size - 1) / size),
                 false => 0,
             };
