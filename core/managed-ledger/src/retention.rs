@@ -2,7 +2,6 @@
 
 use crate::formats::ledger_list::ListedLedger;
 use crate::settings::Settings;
-use crate::trimming::retention_without_subscription;
 use hulse_model::{Position, WallTime};
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ pub(crate) struct TrimDecision {
     pub(crate) recheck_after: Option<Duration>,
 }
 
-/// How many of the oldest ledgers a log without an open one loses now. `consumed` is `None` without a
+/// How many of the oldest ledgers neither retention nor a subscription keeps. `consumed` is `None` without a
 /// subscription.
 #[must_use]
 pub fn expired_count(
@@ -23,19 +22,14 @@ pub fn expired_count(
     settings: &Settings,
     now: WallTime,
 ) -> usize {
-    match consumed {
-        Some(consumed) => decide(ledgers, 0, consumed, settings, now).count,
-        None => {
-            decide(
-                ledgers,
-                0,
-                Position::LATEST,
-                &retention_without_subscription(settings),
-                now,
-            )
-            .count
-        }
-    }
+    decide(
+        ledgers,
+        0,
+        consumed.unwrap_or(Position::LATEST),
+        settings,
+        now,
+    )
+    .count
 }
 
 /// `sealed` holds the sealed ledgers, oldest first. A ledger is trimmed if it is fully consumed and

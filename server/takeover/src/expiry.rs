@@ -164,7 +164,7 @@ fn drop_backlog(
 }
 
 async fn last_published_before(pass: &Pass<'_>, log: &Log, time_ms: u64) -> Result<Position> {
-    let ranges = log.ranges();
+    let ranges = log.readable();
     let (mut old, mut new, mut found) = (
         0_u64,
         ranges.count(ranges.start(), ranges.end()),

@@ -84,6 +84,8 @@ pub(crate) struct Log {
     pub aborted: Option<PositionSet>,
     /// The ledgers that only the source's format needs.
     pub leftovers: Vec<i64>,
+    /// The listed ledgers that are damaged, and that brokers may skip.
+    missing: BTreeSet<i64>,
 }
 
 impl Log {
@@ -152,6 +154,7 @@ impl Log {
         Ok(Log {
             settings: Arc::clone(settings),
             leftovers: empty.filter(|it| !missing.contains(it)).collect(),
+            missing,
             list,
             cursors: BTreeMap::new(),
             compacted_readers: BTreeMap::new(),
@@ -162,13 +165,21 @@ impl Log {
     }
 
     pub fn ranges(&self) -> EntryRanges {
-        EntryRanges::new(
-            self.list
-                .ledgers
-                .iter()
-                .map(|it| (it.ledger, it.last_entry()))
-                .collect(),
-        )
+        self.ranges_without(&BTreeSet::new())
+    }
+
+    /// The entries that can be read.
+    pub fn readable(&self) -> EntryRanges {
+        self.ranges_without(&self.missing)
+    }
+
+    fn ranges_without(&self, ledgers: &BTreeSet<i64>) -> EntryRanges {
+        let listed = self
+            .list
+            .ledgers
+            .iter()
+            .filter(|it| !ledgers.contains(&it.ledger));
+        EntryRanges::new(listed.map(|it| (it.ledger, it.last_entry())).collect())
     }
 
     /// Adds a newer ledger.
@@ -239,7 +250,7 @@ impl Log {
         until: Position,
         mut visit: impl AsyncFnMut(StoredEntry) -> Result<()>,
     ) -> Result<()> {
-        let ranges = self.ranges();
+        let ranges = self.readable();
         while let Some(first) = ranges.next_valid(after).filter(|it| *it <= until) {
             let last = if first.ledger == until.ledger {
                 until.entry
@@ -256,7 +267,7 @@ impl Log {
 
     /// The index that follows that of the last entry, if it has one.
     pub async fn index_after_last(&self, pass: &Pass<'_>) -> Result<Option<u64>> {
-        let Some(last) = self.ranges().last() else {
+        let Some(last) = self.readable().last() else {
             return Ok(None);
         };
         Ok(broker_entry_metadata(&self.entry(pass, last).await?)

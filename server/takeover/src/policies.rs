@@ -99,7 +99,11 @@ const DELAYED_NAMES: [(&str, &str); 3] = [
     ("delayedDeliveryTickTimeMillis", "tickTime"),
 ];
 
-const DERIVED: [&str; 2] = ["clusterThatCanDeleteNamespace", "globalPolicies"];
+const DERIVED: [&str; 3] = [
+    "clusterThatCanDeleteNamespace",
+    "globalPolicies",
+    "replicationClustersSet",
+];
 
 /// The dispatch rates of single subscriptions, in Pulsar and in Hulse.
 const SUBSCRIPTIONS: (&str, &str) = ("subscriptionPolicies", "subscriptionDispatchRates");

@@ -123,11 +123,7 @@ async fn add_cursor(
     let mut cursor = cursor::read(pass, value, &ranges, &mut log.leftovers).await?;
     let mark_delete = cursor.mark_delete();
     // A list that is cut off between two ledgers still decodes.
-    if log
-        .list
-        .highest_ledger()
-        .is_some_and(|highest| highest < mark_delete.ledger)
-    {
+    if mark_delete.ledger > log.list.highest_ledger().unwrap_or(-1) {
         let exists = pass.cluster.ledgers.describe(&[mark_delete.ledger]).await?[0].is_some();
         ensure!(
             !exists,
@@ -303,9 +299,18 @@ pub(crate) async fn write(pass: &Pass<'_>, topic: &str, log: &Log) -> Result<Nod
     for listed in &mut list.ledgers {
         (listed.messages, listed.delayed_until_ms) = (None, None);
     }
+    // Pulsar ignores this field. It tells a later takeover that the list is not truncated.
+    list.highest_removed = log
+        .cursors
+        .values()
+        .map(Cursor::mark_delete)
+        .chain(log.sequences.iter().map(|it| it.0))
+        .map(|it| it.ledger)
+        .max();
     let ManagedLedgerInfo {
         ledger_info,
         terminated_position,
+        hulse_highest_ledger_id,
         mut properties,
         ..
     } = list.to_message();
@@ -313,6 +318,7 @@ pub(crate) async fn write(pass: &Pass<'_>, topic: &str, log: &Log) -> Result<Nod
     let info = ManagedLedgerInfo {
         ledger_info,
         terminated_position,
+        hulse_highest_ledger_id,
         properties,
         ..ManagedLedgerInfo::default()
     };
