@@ -33,9 +33,8 @@ impl Metadata {
         command.args([&port.to_string(), self.url(), "zkTimeout=10000"]);
         command.arg(format!("advertisedAddress={host}"));
         command.args(settings);
-        let is_ready = |log: &str| {
-            log.contains("Started component bookie-server") && !log.contains("Couldn't register")
-        };
+        let is_ready =
+            |log: &str| log.contains("Started component") && !log.contains("Couldn't register");
         let (address, proxies) = (format!("{host}:{port}"), options.proxies(&[port])?);
         Server::spawn(command, directory, address, proxies, Box::new(is_ready))
     }

@@ -3,7 +3,7 @@
 use crate::metadata::Metadata;
 use crate::network::{free_port, http_get};
 use crate::server::Server;
-use crate::{CLUSTER_NAME, script};
+use crate::{CLUSTER_NAME, Minio, script};
 use anyhow::Result;
 use std::path::Path;
 use std::process::Command;
@@ -47,6 +47,29 @@ impl Metadata {
         self.start_apache("proxy", "servicePort", settings)
     }
 
+    /// Starts an Apache Pulsar broker with exactly these settings, which name these ports. It has [`Minio`]'s
+    /// credentials, and resolves no name outside this machine.
+    pub fn start_apache_broker_on(
+        &self,
+        ports: [u16; 2],
+        settings: &[String],
+        heap_mib: usize,
+    ) -> Result<Broker> {
+        let directory = script::directory("broker")?;
+        let mut command = self.options().command("broker", directory.path());
+        command
+            .arg(self.url())
+            .args(settings)
+            .env("HEAP", format!("{heap_mib}m"));
+        command.envs([
+            ("ACCESS_KEY_ID", Minio::KEY_ID),
+            ("ACCESS_KEY_SECRET", Minio::SECRET),
+        ]);
+        self.options()
+            .resolve_own_name(&mut command, directory.path(), "localhost", &[])?;
+        ready(spawn(command, directory, ports)?)
+    }
+
     fn start_apache(&self, task: &str, port_key: &str, settings: &[&str]) -> Result<Broker> {
         let directory = script::directory(task)?;
         let mut command = self.options().command(task, directory.path());
@@ -67,6 +90,13 @@ impl Metadata {
         ];
         settings.extend(more.iter().map(|setting| (*setting).to_owned()));
         settings
+    }
+}
+
+impl Broker {
+    /// Starts a command that runs a broker on these ports.
+    pub fn start(command: Command, ports: [u16; 2]) -> Result<Broker> {
+        ready(spawn(command, script::directory("broker")?, ports)?)
     }
 }
 

@@ -38,6 +38,8 @@ pub struct Options {
     pub proxied: bool,
     /// Runs the JVMs with their default compiler and garbage collector, at a higher start-up cost.
     pub for_benchmark: bool,
+    /// The release of Apache Pulsar, if it is not the script's default.
+    pub release: Option<&'static str>,
 }
 
 /// A metadata store.
@@ -145,9 +147,10 @@ impl Metadata {
     fn initialize_with(&self, flags: &[&str]) -> Result<()> {
         // The URLs are only stored, for peer clusters and replication.
         let urls = ["-uw", "http://127.0.0.1:1", "-ub", "pulsar://127.0.0.1:1"];
-        script::run(
+        script::run_with(
             "init",
             &[&[self.url(), CLUSTER_NAME], &urls[..], flags].concat(),
+            self.options.environment().as_slice(),
         )
         .map(drop)
     }
@@ -159,7 +162,13 @@ impl Metadata {
 
 impl Options {
     pub(crate) fn command(self, task: &str, directory: &Path) -> Command {
-        script::command(task, directory, !self.for_benchmark)
+        let mut command = script::command(task, directory, !self.for_benchmark);
+        command.envs(self.environment());
+        command
+    }
+
+    fn environment(self) -> Option<(&'static str, &'static str)> {
+        self.release.map(|it| ("PULSAR_VERSION", it))
     }
 
     /// The address on which a server listens.

@@ -10,6 +10,7 @@ pub(crate) fn command(task: &str, directory: &Path, fast_start: bool) -> Command
     let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../oracle/cluster");
     let mut command = Command::new(script);
     command.arg(task).arg(directory).env("FOREGROUND", "1");
+    command.env_remove("PULSAR_VERSION");
     if fast_start {
         command.env("FAST_START", "1");
     }
@@ -37,7 +38,11 @@ pub fn run_java_program(source: &str, environment: &[(&str, &str)]) -> Result<St
     run_with("program", &["memory:local", source], environment)
 }
 
-fn run_with(task: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Result<String> {
+pub(crate) fn run_with(
+    task: &str,
+    arguments: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<String> {
     let directory = directory(task)?;
     let output = command(task, directory.path(), true)
         .args(arguments)
