@@ -16,6 +16,7 @@ mod replication;
 mod runner;
 mod suspend;
 mod syncs;
+mod takeover;
 mod topics;
 mod transactions;
 mod websocket;
@@ -39,6 +40,7 @@ pub enum Benchmark {
     Offload(offload::Options),
     Pulsar(pulsar::Options),
     Replication(replication::Options),
+    Takeover(takeover::Options),
     Topics(topics::Options),
     Transactions(transactions::Options),
     Websocket(websocket::Options),
@@ -58,6 +60,7 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Offload(options) => offload::measure(workspace, options),
         Benchmark::Pulsar(options) => pulsar::measure(workspace, options, report),
         Benchmark::Replication(options) => replication::measure(workspace, options, report),
+        Benchmark::Takeover(options) => takeover::measure(workspace, options),
         Benchmark::Topics(options) => topics::measure(workspace, options, report),
         Benchmark::Transactions(options) => transactions::measure(workspace, options, report),
         Benchmark::Websocket(options) => websocket::measure(workspace, options),

@@ -25,6 +25,7 @@ mod recovery;
 mod replication;
 mod security;
 mod strace;
+pub mod takeover;
 mod transactions;
 mod upgrade;
 
@@ -58,6 +59,7 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
         "upgrade",
         "containers",
         "platforms",
+        "takeover",
         "cluster",
     ]],
 ];
@@ -90,6 +92,7 @@ pub enum Stage {
     Replication(replication::Options),
     Security(security::Options),
     Strace,
+    Takeover(takeover::Options),
     Transactions(transactions::Options),
     Upgrade(upgrade::Options),
 }
@@ -147,6 +150,7 @@ fn run_stage(
         Stage::Replication(options) => replication::run(workspace, options, pulsar, report)?,
         Stage::Security(options) => security::run(workspace, options, report)?,
         Stage::Strace => strace::run(workspace, report)?,
+        Stage::Takeover(options) => takeover::run(workspace, options, report),
         Stage::Transactions(options) => transactions::run(workspace, options, report)?,
         Stage::Upgrade(options) => upgrade::run(workspace, options, report)?,
     }

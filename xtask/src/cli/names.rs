@@ -2,7 +2,7 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 32] = [
+pub const STAGES: [(&str, &str); 33] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
@@ -29,6 +29,7 @@ pub const STAGES: [(&str, &str); 32] = [
     ("ecosystem", "Pulsar 5's client and tools, Spring Boot, Flink, functions and connectors"),
     ("etcd", "The crates' etcd tests on etcd 3.5 and 3.6"),
     ("upgrade", "A rolling upgrade from the last release and back"),
+    ("takeover", "An Apache Pulsar cluster is taken over in place and handed back"),
     ("cluster", "Clients, moves and faults on real ZooKeeper, etcd and bookies"),
     ("dist", "A broker runs from the tarball and the Debian package"),
     ("containers", "The image and the compose file in Podman, and the chart on a Kubernetes API server"),
@@ -38,13 +39,14 @@ pub const STAGES: [(&str, &str); 32] = [
 ];
 
 /// The stages of `cargo xtask test` without `--all`, with their options. None starts Apache's servers.
-pub const DEFAULT_TIER: [(&str, &[&str]); 6] = [
+pub const DEFAULT_TIER: [(&str, &[&str]); 7] = [
     ("rust", &[]),
     ("cuts", &[]),
     ("sim", &[]),
     ("guests", &["--only", DEFAULT_CLIENT]),
     ("kills", &[]),
     ("recovery", &["--only", "hulse"]),
+    ("takeover", &["--only", "fixtures"]),
 ];
 
 /// The real client of the default tier. The kills need it too.
@@ -63,7 +65,7 @@ pub const LONG_ONLY: [&str; 7] = [
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 14] = [
+pub const BENCHMARKS: [(&str, &str); 15] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
     ("ephemeral", "The start of a throwaway broker beside Apache Pulsar's, and fifty at once"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
@@ -73,6 +75,7 @@ pub const BENCHMARKS: [(&str, &str); 14] = [
     ("client", "CPU time per message of hulse-client and three other clients"),
     ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
     ("topics", "Thousands of topics: creation, fail-over, repair of their ledgers, and metrics"),
+    ("takeover", "The stop and the memory of a takeover of thousands of topics"),
     ("bookie", "Apache's bookie and Hulse's under the same adds"),
     ("offload", "Memory while offloading, and reading beside a plain download"),
     ("nats", "Publishing through Hulse beside a native JetStream client"),

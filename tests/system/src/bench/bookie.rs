@@ -75,6 +75,7 @@ fn run(hulse: &Path, options: &Options, runner: &mut Runner) -> Result<()> {
     let start = hulse_test_servers::Options {
         proxied: false,
         for_benchmark: true,
+        release: None,
     };
     let metadata = Metadata::start_with(MetadataKind::ZooKeeper, 1, start)?;
     initialize(hulse, &metadata)?;

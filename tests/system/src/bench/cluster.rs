@@ -83,6 +83,7 @@ fn run(hulse: &Path, class_path: &str, options: &Options, runner: &mut Runner) -
     let start = hulse_test_servers::Options {
         proxied: false,
         for_benchmark: true,
+        release: None,
     };
     let metadata = Metadata::start_with(MetadataKind::ZooKeeper, 1, start)?;
     initialize(hulse, &metadata)?;

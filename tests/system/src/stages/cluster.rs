@@ -244,6 +244,7 @@ impl Suite<'_> {
         let options = hulse_test_servers::Options {
             proxied: true,
             for_benchmark: false,
+            release: None,
         };
         let metadata = Metadata::start_with(store.kind(), 3, options)?;
         // One store for each of the two tools.

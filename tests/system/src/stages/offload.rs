@@ -1,6 +1,6 @@
 //! `cargo xtask test offload`: a standalone broker against MinIO, with either side killed.
 
-mod pulsar_reader;
+pub mod pulsar_reader;
 
 use super::cluster;
 use crate::support::admin::call_url;

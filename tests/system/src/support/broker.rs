@@ -156,6 +156,11 @@ impl RestartableBroker {
         Ok(broker)
     }
 
+    /// Kills it until the next start.
+    pub fn kill(&mut self) {
+        drop(self.running.take());
+    }
+
     /// Sends SIGKILL and starts it again, with `extra` settings until the next kill.
     pub fn kill_and_start(&mut self, extra: &[&str]) -> Result<()> {
         drop(self.running.take());

@@ -47,6 +47,7 @@ pub fn run(
         let options = hulse_test_servers::Options {
             proxied: false,
             for_benchmark: true,
+            release: None,
         };
         let metadata = Metadata::start_with(store.kind(), 1, options)?;
         initialize(hulse, &metadata)?;

@@ -10,6 +10,7 @@ use crate::support::cluster::{Cluster, service_url};
 use crate::support::java::{FAST_START, Program};
 use crate::support::{admin, eventually};
 use anyhow::{Context, Result, ensure};
+use hulse_test_servers::Broker;
 use hulse_test_servers::{Proxy, Server};
 use serde_json::json;
 use std::path::Path;
@@ -87,17 +88,25 @@ impl Random {
 
 /// Creates the topics and starts `FaultLoad.java` on them.
 pub fn start_load(cluster: &Cluster, class_path: &str) -> Result<Program> {
+    start_load_on(
+        &cluster.brokers[0],
+        &service_url(&cluster.brokers),
+        class_path,
+    )
+}
+
+/// Like [`start_load`], with a broker that creates the namespaces and the clients' URL.
+pub fn start_load_on(broker: &Broker, url: &str, class_path: &str) -> Result<Program> {
     let deduplicated = json!({ "deduplicationEnabled": true });
-    admin::create_namespace(&cluster.brokers[0], "public/deduplicated", 4, deduplicated)?;
+    admin::create_namespace(broker, "public/deduplicated", 4, deduplicated)?;
     let striped = json!({ "persistence": {
         "bookkeeperEnsemble": 3,
         "bookkeeperWriteQuorum": 2,
         "bookkeeperAckQuorum": 2,
         "managedLedgerMaxMarkDeleteRate": 0.0,
     }});
-    admin::create_namespace(&cluster.brokers[0], "public/striped", 4, striped)?;
-    let url = service_url(&cluster.brokers);
-    let arguments = [&FAST_START[..], &["FaultLoad", &url], &TOPICS].concat();
+    admin::create_namespace(broker, "public/striped", 4, striped)?;
+    let arguments = [&FAST_START[..], &["FaultLoad", url], &TOPICS].concat();
     let mut client = Program::start(class_path, &arguments)?;
     client.request("progress")?;
     Ok(client)

@@ -7,7 +7,7 @@ use xtask::prepare;
 use xtask::run::{LONG_TIMEOUT, once, run_checked};
 use xtask::workspace::Workspace;
 
-const ARTIFACT: &str = "org.apache.pulsar:tiered-storage-jcloud:4.0.8";
+pub const ARTIFACT: &str = "org.apache.pulsar:tiered-storage-jcloud:4.0.8";
 
 /// The payloads of the ledger whose data object has this key, a line each.
 pub fn read(workspace: &Workspace, minio: &Minio, key: &str) -> Result<String> {
