@@ -101,10 +101,16 @@ fn namespace_or_topic_can_be_rescanned() {
         found.iter().map(TopicName::as_str).collect::<Vec<_>>(),
         [t7]
     );
-    for only in [None, Some(t7), None] {
-        scan.rescan(now, &namespace, only, &[BundleRange::FULL]);
+    // One scan serves them all.
+    for all in [
+        [None, Some(t7), None],
+        [Some(t7), Some("persistent://public/default/t9"), Some(t7)],
+    ] {
+        for only in all {
+            scan.rescan(now, &namespace, only, &[BundleRange::FULL]);
+        }
+        assert_eq!(run_scan(&mut scan, &mut now).len(), TOPICS / 2);
     }
-    assert_eq!(run_scan(&mut scan, &mut now).len(), TOPICS / 2);
 }
 
 /// Rescanning one topic in a large namespace must not block the shard.

@@ -120,3 +120,50 @@ fn the_topic_is_parsed_from_the_policy_path() {
         None
     );
 }
+
+#[test]
+fn a_hold_is_hidden_and_outlives_the_policies() {
+    let mut fixture = Fixture::new();
+    fixture.put(
+        "/hulse/topic-policies/public/default/persistent/t",
+        r#"{"held":true}"#,
+    );
+    assert_eq!(get_policies(&mut fixture, "t"), Value::Null);
+    fixture
+        .run(set("t", false, "message_ttl_in_seconds", json!(1)))
+        .unwrap();
+    fixture
+        .run(set("t", false, "message_ttl_in_seconds", Value::Null))
+        .unwrap();
+    fixture
+        .run(ResourceRequest::DeleteTopicPolicies { topic: topic("t") })
+        .unwrap();
+    let check = |name: Option<&str>| ResourceRequest::CheckNotHeld {
+        namespace: topic("t").namespace().clone(),
+        topic: name.map(topic),
+    };
+    for name in [Some("t"), Some("t-partition-1"), None] {
+        assert_eq!(
+            fixture.rejected(check(name)).0,
+            ResourceErrorKind::Precondition,
+            "{name:?}"
+        );
+    }
+    fixture.run(check(Some("other"))).unwrap();
+}
+
+#[test]
+fn a_hold_overrides_what_deletes_even_without_topic_policies() {
+    let stored =
+        br#"{"held":true,"local":{"message_ttl_in_seconds":1,"max_producers_per_topic":2}}"#;
+    let keep = crate::enforced::keep_all_data();
+    for are_enabled in [true, false] {
+        let found = policies_of_topic(stored, "here", are_enabled).unwrap();
+        assert_eq!(
+            (found.message_ttl, found.retention, found.inactive_topics),
+            (keep.message_ttl, keep.retention, keep.inactive_topics)
+        );
+        assert_eq!(found.offload.unwrap().deletion_lag_ms, Some(-1));
+        assert_eq!(found.producers_max.is_some(), are_enabled);
+    }
+}

@@ -137,3 +137,33 @@ async fn unreadable_metadata_is_refused() {
     store.set_unreadable(&["/managed-ledgers"]);
     assert!(check(&store).await.contains("cannot read"));
 }
+
+#[tokio::test]
+async fn a_broker_starts_only_after_a_complete_takeover_and_ends_the_time_for_an_undo() {
+    let (store, metadata) = initialized();
+    store.write(TOPIC, Some(""));
+    store.write(&format!("/managed-ledgers/t/n/{JAVA_CURSOR}"), Some(""));
+    for (phase, text) in [
+        ("taking-over", "a takeover is unfinished"),
+        ("handing-back", "a hand-back is unfinished"),
+        ("handed-back", "run 'hulse takeover run' first"),
+        ("of a later version", "unreadable"),
+    ] {
+        store.write(
+            paths::TAKEOVER,
+            Some(json!({"phase": phase}).to_string().leak()),
+        );
+        assert!(check(&store).await.contains(text), "{phase}");
+        assert_eq!(metadata.get(MARKER).await, Ok(None));
+    }
+    store.write(
+        paths::TAKEOVER,
+        Some(r#"{"phase":"converted","journal":7}"#),
+    );
+    assert_eq!(
+        tokio::join!(check(&store), check(&store)),
+        ("ok".into(), "ok".into())
+    );
+    let (state, _) = metadata.get(paths::TAKEOVER).await.unwrap().unwrap();
+    assert_eq!(parse(&state), json!({"phase": "held", "journal": 7}));
+}

@@ -31,6 +31,7 @@ fn retention_set_a_moment_ago_protects_acknowledged_messages() {
         (NAMESPACE_NODE, "{}".to_owned(), false),
         (NAMESPACE_NODE, format!("{{{KEEP_ALL}}}"), true),
         (TOPIC_POLICIES_NODE, topic_policies(KEEP_ALL), true),
+        (TOPIC_POLICIES_NODE, r#"{"held":true}"#.to_owned(), true),
     ];
     for (node, value, is_kept) in cases {
         let mut cluster = Cluster::new();
@@ -67,6 +68,46 @@ fn a_topic_does_not_open_without_its_policies() {
         assert_eq!(rejection(&cluster.run(A)).code, ErrorCode::ServiceNotReady);
         assert!(!cluster.exists(LOG_NODE));
         cluster.producer(A);
+    }
+}
+
+#[test]
+fn no_topic_opens_during_a_hand_back() {
+    let mut cluster = Cluster::new();
+    cluster.write("/hulse/takeover", r#"{"phase":"handing-back"}"#);
+    let events = cluster.try_producer(A);
+    assert!(
+        rejection(&events)
+            .message
+            .contains("a hand-back is unfinished"),
+        "{events:?}"
+    );
+    assert!(!cluster.exists(LOG_NODE));
+    cluster.write("/hulse/takeover", r#"{"phase":"finished"}"#);
+    cluster.producer(A);
+}
+
+#[test]
+fn a_held_topic_keeps_its_backlog_and_subscriptions() {
+    let eviction = r#""backlog_quota_map":{"message_age":{"limitTime":1,"policy":"consumer_backlog_eviction"}}"#;
+    for policy in [
+        r#""message_ttl_in_seconds":1"#,
+        r#""subscription_expiration_time_minutes":1"#,
+        eviction,
+    ] {
+        for is_held in [false, true] {
+            let mut cluster = Cluster::new();
+            cluster.write(TOPIC_POLICIES_NODE, &format!(r#"{{"held":{is_held}}}"#));
+            cluster.producer(A);
+            cluster.consume(A);
+            let stored = cluster.publish_many(A, 2);
+            cluster.expire(A);
+            cluster.write(NAMESPACE_NODE, &format!("{{{policy}}}"));
+            cluster.acquire(B);
+            cluster.producer(B);
+            (0..30).for_each(|_| _ = cluster.advance(B, 60_000));
+            assert_eq!(retained(&mut cluster, B) == stored, is_held, "{policy}");
+        }
     }
 }
 
