@@ -69,7 +69,7 @@ impl Printer {
                     .is_none_or(|(last, at)| last != step || at.elapsed() >= PROGRESS_INTERVAL)
                 {
                     self.progress = Some((step, Instant::now()));
-                    log::print_line(Level::INFO, &format!("{step}: {done}"));
+                    log::print_line(Level::INFO, &format!("{step} so far: {done}"));
                 }
             }
         }
@@ -124,7 +124,7 @@ impl Printer {
             self.output
                 .json(&format!("{start}], {}", &fields.to_string()[1..]));
         } else if let Ok(summary) = result {
-            if summary.topics > 0 {
+            if summary.topics > 0 && summary.refusals == 0 {
                 self.output.line(&format!(
                     "{}, {}",
                     counted(summary.topics, "topic"),

@@ -73,8 +73,13 @@ impl Reference {
     }
 }
 
-/// All references of a cluster, sorted by path, and the journal of its last unfinished takeover.
-pub struct References(Vec<Reference>, Option<i64>);
+/// All references of a cluster.
+pub struct References {
+    /// Sorted by path.
+    all: Vec<Reference>,
+    /// The journal of the last conversion, until `hulse takeover finish`.
+    journal: Option<i64>,
+}
 
 /// The latest journal that the state of a takeover names.
 fn last_journal(state: &[u8]) -> Option<i64> {
@@ -105,12 +110,15 @@ impl References {
         references.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         let takeover = pulsar.get(&pulsar.pulsar_path(TAKEOVER)).await?;
         let journal = takeover.and_then(|(state, _)| last_journal(&state));
-        Ok(References(references, journal))
+        Ok(References {
+            all: references,
+            journal,
+        })
     }
 
     fn get(&self, path: &str) -> Option<&Reference> {
-        self.0.get(
-            self.0
+        self.all.get(
+            self.all
                 .binary_search_by(|it| it.path.as_str().cmp(path))
                 .ok()?,
         )
@@ -123,15 +131,15 @@ impl References {
     /// Whether any key has the same parent.
     pub fn has_sibling(&self, path: &str) -> bool {
         let parent = path.trim_end_matches(|it| it != '/');
-        let next = self.0.partition_point(|it| it.path.as_str() < parent);
-        self.0
+        let next = self.all.partition_point(|it| it.path.as_str() < parent);
+        self.all
             .get(next)
             .is_some_and(|it| it.path.starts_with(parent))
     }
 
     pub fn add_topic(&mut self, path: &str, value: &Bytes) {
-        let at = self.0.partition_point(|it| it.path.as_str() < path);
-        self.0
+        let at = self.all.partition_point(|it| it.path.as_str() < path);
+        self.all
             .splice(at..at, Reference::parse(Kind::Topic, path, value));
     }
 
@@ -145,7 +153,7 @@ impl References {
         is_current: bool,
     ) -> Option<String> {
         // A conversion keeps the ledgers that it has replaced until it is finished, and no key names them.
-        if Some(ledger) < self.1 {
+        if Some(ledger) < self.journal {
             return None;
         }
         let path = pulsar.pulsar_path(&format!("{MANAGED_LEDGERS}/{}", label.log));
@@ -201,7 +209,7 @@ impl References {
 
     /// Every ledger that is referred to.
     pub fn ledgers(&self) -> BTreeSet<i64> {
-        self.0.iter().flat_map(|it| &it.all).copied().collect()
+        self.all.iter().flat_map(|it| &it.all).copied().collect()
     }
 
     /// The required ledgers that have no metadata, each with the key that needs it. `listed` are the
@@ -217,7 +225,7 @@ impl References {
             path,
             required,
             ..
-        } in &self.0
+        } in &self.all
         {
             for &ledger in required
                 .iter()
@@ -237,7 +245,7 @@ impl References {
 
     /// The keys of one kind, each with the ledgers that it refers to.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&str, &[i64])> {
-        let all = self.0.iter().filter(move |it| it.kind == kind);
+        let all = self.all.iter().filter(move |it| it.kind == kind);
         all.map(|it| (&it.path[..], &it.all[..]))
     }
 }

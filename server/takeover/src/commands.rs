@@ -132,6 +132,9 @@ impl Takeover {
                 "a conversion is unfinished: run {} or 'hulse takeover undo'",
                 next.command()
             );
+            if node.phase() == Some(Phase::Converted) {
+                walk::check_all_converted(self).await?;
+            }
             return Ok(format!(
                 "the cluster is already stored for {}",
                 target.brokers()

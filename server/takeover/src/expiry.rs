@@ -33,8 +33,8 @@ pub(crate) async fn report(
         };
         for (name, cursor) in cursors.extract_if(.., |name, _| is_orphan(name)) {
             report(format!(
-                "the replicator {name} with its backlog of {} entries: no policy names that cluster",
-                cursor.backlog(&ranges)
+                "the replicator {name} with its backlog of {}: no policy names that cluster",
+                entries(cursor.backlog(&ranges))
             ));
         }
     }
@@ -96,11 +96,11 @@ pub(crate) async fn report(
             remote_of_cursor(name).is_none() && !it.properties().contains_key(REPLICATED)
         }) {
             let (backlog, seconds) = (
-                cursor.backlog(&ranges),
+                entries(cursor.backlog(&ranges)),
                 settings.subscription_expiry.as_secs(),
             );
             report(format!(
-                "the subscription {name} with its backlog of {backlog} entries, after {seconds} s without a consumer"
+                "the subscription {name} with its backlog of {backlog}, after {seconds} s without a consumer"
             ));
         }
     }
@@ -112,11 +112,10 @@ pub(crate) async fn report(
     let expired =
         &log.list.ledgers[..expired_count(&log.list.ledgers, consumed, &log.settings, pass.now)];
     if !expired.is_empty() {
-        let (entries, bytes) = expired.iter().fold((0, 0), |(entries, bytes), it| {
-            (entries + it.entries, bytes + it.size)
-        });
+        let entries = entries(expired.iter().map(|it| it.entries.unsigned_abs()).sum());
+        let bytes: i64 = expired.iter().map(|it| it.size).sum();
         report(format!(
-            "{entries} entries of {bytes} bytes, which no subscription needs and retention does not keep"
+            "{entries} of {bytes} bytes, which no subscription needs and retention does not keep"
         ));
     }
     let policy = settings.inactive_topics;
@@ -137,12 +136,16 @@ pub(crate) async fn report(
             .max(settings.inactive_duration_min)
             .max(kept_for)
             .as_secs();
-        let entries = ranges.count(ranges.start(), ranges.end());
+        let entries = entries(ranges.count(ranges.start(), ranges.end()));
         report(format!(
-            "the topic with its {entries} entries, schemas and policies, after {seconds} s without clients"
+            "the topic with its {entries}, schemas and policies, after {seconds} s without clients"
         ));
     }
     Ok(())
+}
+
+fn entries(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "entry" } else { "entries" })
 }
 
 fn drop_backlog(
@@ -158,7 +161,8 @@ fn drop_backlog(
     cursor.clamp(ranges);
     if let dropped @ 1.. = before - cursor.backlog(ranges) {
         report(format!(
-            "from the backlog of {name}, {dropped} entries {cause}"
+            "from the backlog of {name}, {} {cause}",
+            entries(dropped)
         ));
     }
 }

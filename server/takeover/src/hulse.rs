@@ -8,6 +8,7 @@ pub(crate) use coordinators::Coordinators;
 use crate::compacted::Compacted;
 use crate::context::{Pass, Target};
 use crate::log::{Log, Nodes};
+use crate::pulsar;
 use crate::report::FindingKind;
 use anyhow::{Context, Error, Result, bail, ensure};
 use bytes::Bytes;
@@ -112,6 +113,10 @@ pub(crate) async fn read(
     for (leaf, value) in &nodes.cursors {
         let name = url_decode(leaf).with_context(|| format!("invalid cursor name {leaf}"))?;
         let added = async {
+            // A stray broker of Apache Pulsar has created the topic.
+            if pulsar::cursor::is_pulsars(value) {
+                return pulsar::add_cursor(pass, topic, &mut log, &name, value).await;
+            }
             match read_cursor(pass, &name, value, &mut log.leftovers).await? {
                 Some(saved) => add_cursor(pass, topic, &mut log, &saved, coordinators).await,
                 None => Ok(()),

@@ -64,9 +64,9 @@ impl Ledgers {
             .call(|op_id| LedgerRequest::Recover { op_id, ledger })
             .await?
         {
-            LedgerReply::Recovered { result, .. } => {
-                Ok(result.map(|(last, bytes)| (last + 1, bytes))?)
-            }
+            LedgerReply::Recovered { result, .. } => result
+                .map(|(last, bytes)| (last + 1, bytes))
+                .map_err(explained),
             other => unreachable!("Invariant: {other:?} is no reply to a Recover"),
         }
     }
@@ -114,7 +114,7 @@ impl Ledgers {
                 })
                 .await?
             {
-                LedgerReply::Read { result, .. } => result.map_err(Into::into),
+                LedgerReply::Read { result, .. } => result.map_err(explained),
                 other => unreachable!("Invariant: {other:?} is no reply to a Read"),
             },
             Some(objects) => {
@@ -211,6 +211,16 @@ impl Ledgers {
             self.delete(&Vec::from_iter(own.map(|it| it.id))).await?;
         }
         Ok(())
+    }
+}
+
+/// Keeps an outage from being taken for damage, which an operator might delete.
+fn explained(error: LedgerError) -> anyhow::Error {
+    match error {
+        LedgerError::Io(_) | LedgerError::Timeout(_) => {
+            anyhow!("{error}. This need not be damage: repeat when all bookies run")
+        }
+        _ => error.into(),
     }
 }
 

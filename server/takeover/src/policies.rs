@@ -284,18 +284,35 @@ pub(crate) fn to_event(
     policies[SUBSCRIPTIONS.0] = rates.collect();
     // Pulsar expects its collections to exist.
     policies["backLogQuotaMap"] = Value::from_iter(fields(&own[QUOTAS]).map(|(kind, quota)| {
-        let size = quota.get("limitSize").or(quota.get("limit")).cloned().unwrap_or(json!(-1));
-        (kind, json!({"limit": size, "limitSize": size, "limitTime": quota.get("limitTime").unwrap_or(&json!(-1)), "policy": quota["policy"]}))
+        let unlimited = &json!(-1);
+        let size = quota
+            .get("limitSize")
+            .or(quota.get("limit"))
+            .unwrap_or(unlimited);
+        let time = quota.get("limitTime").unwrap_or(unlimited);
+        let policy = &quota["policy"];
+        (
+            kind,
+            json!({"limit": size, "limitSize": size, "limitTime": time, "policy": policy}),
+        )
     }));
     if policies["subscriptionTypesEnabled"].is_null() {
         policies["subscriptionTypesEnabled"] = json!([]);
     }
     let namespace = topic.namespace();
-    let event = json!({"domain": topic.domain().as_str(), "tenant": namespace.tenant(), "namespace": namespace.local(), "topic": topic.local(), "policies": policies});
-    (
-        key,
-        json!({"actionType": "UPDATE", "eventType": "TOPIC_POLICY", "replicateTo": [cluster], "topicPoliciesEvent": event}),
-    )
+    let event = json!({
+        "actionType": "UPDATE",
+        "eventType": "TOPIC_POLICY",
+        "replicateTo": [cluster],
+        "topicPoliciesEvent": {
+            "domain": topic.domain().as_str(),
+            "tenant": namespace.tenant(),
+            "namespace": namespace.local(),
+            "topic": topic.local(),
+            "policies": policies,
+        },
+    });
+    (key, event)
 }
 
 /// Fails unless a record that was read back has all of one scope of a topic's policies.

@@ -1,7 +1,7 @@
 //! Reads and writes a topic in Apache Pulsar's formats.
 
 pub(crate) mod buffer;
-mod cursor;
+pub(crate) mod cursor;
 pub(crate) mod system_topic;
 pub(crate) mod transaction_logs;
 
@@ -112,7 +112,7 @@ fn read_list(nodes: &Nodes, settings: &Settings) -> Result<LedgerList> {
     Ok(list)
 }
 
-async fn add_cursor(
+pub(crate) async fn add_cursor(
     pass: &Pass<'_>,
     topic: &str,
     log: &mut Log,
@@ -181,7 +181,12 @@ async fn add_cursor(
             .flat_map(|(_, it)| it.parse::<i64>()),
     );
     if !buckets.is_empty() {
-        pass.note(FindingKind::Warning, topic, format_args!("the subscription {name}: its first consumer reads the backlog to find the delayed messages"));
+        let text = "its first consumer reads the backlog to find the delayed messages";
+        pass.note(
+            FindingKind::Warning,
+            topic,
+            format_args!("the subscription {name}: {text}"),
+        );
     }
     log.leftovers.extend(buckets);
     internal

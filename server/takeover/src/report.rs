@@ -50,7 +50,7 @@ pub struct Summary {
     pub phase: Option<Phase>,
     /// The result, and the next step.
     pub text: String,
-    /// The topics that were read. Each partition counts.
+    /// The topics without a refusal. Each partition counts.
     pub topics: u64,
     /// Their subscriptions and replicators.
     pub subscriptions: u64,

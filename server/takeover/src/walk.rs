@@ -111,7 +111,7 @@ pub(crate) async fn check_all_converted(cluster: &Takeover) -> Result<()> {
                     found
                         .is_none_or(|(value, _)| LedgerList::decode(&value)
                             .is_ok_and(|it| it.excludes_pulsar)),
-                    "{parent}/{leaf} was created during the takeover: run 'hulse takeover undo', and begin again"
+                    "{parent}/{leaf} was created by a broker of Apache Pulsar meanwhile: stop it, run 'hulse takeover undo', and begin again"
                 );
             }
         }

@@ -48,6 +48,7 @@ mod stale_metadata;
 mod start_and_stop;
 mod subscription_control;
 mod suspend;
+mod takeover;
 mod tls;
 mod top;
 mod transaction_admin;

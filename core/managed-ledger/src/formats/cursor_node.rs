@@ -59,7 +59,7 @@ impl CursorNode {
                 ledgers: info.hulse_before,
             }),
             (Some(-1), None) => Err(FormatError::Invalid(
-                "the cursor state is in a format that only Apache Pulsar reads".to_owned(),
+                "the cursor state is in a format that only Apache Pulsar reads (see docs/operate/takeover.md)".to_owned(),
             )),
             (Some(ledger), _) => Err(FormatError::Invalid(format!(
                 "invalid cursor ledger id {ledger}"

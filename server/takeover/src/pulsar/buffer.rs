@@ -191,11 +191,20 @@ pub(crate) async fn snapshot(
         .await?;
     }
     // Pulsar forgets them in this order, each when the ledger of its position is trimmed.
-    let aborts = BTreeSet::from_iter(last_entries.into_iter().map(|(id, last)| (last, id))).into_iter().map(|(last, id)| {
-        json!({"txnIdMostBits": id.coordinator.cast_signed(), "txnIdLeastBits": id.sequence.cast_signed(), "ledgerId": last.ledger, "entryId": last.entry})
+    let sorted = BTreeSet::from_iter(last_entries.into_iter().map(|(id, last)| (last, id)));
+    let aborts = sorted.into_iter().map(|(last, id)| {
+        json!({
+            "txnIdMostBits": id.coordinator.cast_signed(),
+            "txnIdLeastBits": id.sequence.cast_signed(),
+            "ledgerId": last.ledger,
+            "entryId": last.entry,
+        })
     });
     let end = log.ranges().end();
-    Ok(
-        json!({"topicName": topic, "maxReadPositionLedgerId": end.ledger, "maxReadPositionEntryId": end.entry, "aborts": Vec::from_iter(aborts)}),
-    )
+    Ok(json!({
+        "topicName": topic,
+        "maxReadPositionLedgerId": end.ledger,
+        "maxReadPositionEntryId": end.entry,
+        "aborts": Vec::from_iter(aborts),
+    }))
 }

@@ -24,6 +24,14 @@ const NODE_BYTES_MAX: usize = 256 * 1024;
 /// The default of `managedLedgerMaxUnackedRangesToPersist`.
 const RANGES_KEPT: usize = 10_000;
 
+/// Whether a cursor's node has Pulsar's format. Hulse stores no position in it.
+pub(crate) fn is_pulsars(value: &Bytes) -> bool {
+    let node = compressed::body(value)
+        .ok()
+        .and_then(|it| ManagedCursorInfo::decode(it).ok());
+    node.is_some_and(|it| it.mark_delete_ledger_id.is_some() && it.hulse_snapshot.is_none())
+}
+
 /// Reads a cursor, and adds its ledger to `leftovers`. Its mark-delete position is as stored.
 pub(super) async fn read(
     pass: &Pass<'_>,

@@ -71,8 +71,11 @@ fn decode(schema: &Schema, mut payload: &[u8]) -> Result<Value> {
     Ok(value.try_into()?)
 }
 
-/// The schema version of an entry, and the key and payload of each message.
-fn rows_of(entry: &[u8]) -> Result<(Option<Bytes>, Vec<(String, Bytes)>)> {
+/// The key and the payload of a message.
+type Row = (String, Bytes);
+
+/// The schema version of an entry, and its messages.
+fn rows_of(entry: &[u8]) -> Result<(Option<Bytes>, Vec<Row>)> {
     let headers = EntryHeaders::parse(entry)?;
     ensure!(
         headers.verify_checksum().is_ok(),

@@ -11,6 +11,7 @@ use crate::pulsar::{self, system_topic};
 use crate::report::FindingKind;
 use crate::schemas;
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_events::replication::Remotes;
 use hulse_events::transactions::{COORDINATOR_TOPIC, coordinator_of, coordinator_topic};
@@ -269,8 +270,8 @@ async fn read_policies(walk: &Walk<'_>, namespace: &Namespace) -> Result<Option<
 
 /// Plans a node for each topic that has policies, or that is inherited and so held.
 async fn write_policies(walk: &Walk<'_>, namespace: &Namespace, table: &Table) -> Result<()> {
-    let (pass, store) = (walk.pass, walk.store());
-    let partitioned = store
+    let partitioned = walk
+        .store()
         .children(&paths::partitioned_of(&namespace.name, Domain::Persistent))
         .await?;
     let parent = paths::logs_of(&namespace.name);
@@ -303,21 +304,13 @@ async fn write_policies(walk: &Walk<'_>, namespace: &Namespace, table: &Table) -
     };
     let others = table.keys().filter(|it| !exists(it)).cloned();
     let write = async |topic: TopicName| {
-        walk.attempt(&topic, async |plan| {
-            let mut stored = policies::to_stored(table.get(&topic), walk.cluster_name())?;
-            SCOPES.iter().try_for_each(|scope| policies::check(pass, &topic, &stored[scope]))?;
-            let is_replicated = matches!(&namespace.policies.replication, Some(Remotes::Known(all)) if !all.is_empty());
-if is_replicated && stored["global"].as_object().is_some_and(|it| !it.is_empty()) {
-                pass.note(FindingKind::Warning, &topic, "its global policies apply here, but Hulse exchanges no later changes with other clusters");
-            }
-            if exists(&topic) && !is_pulsars_own(&topic) {
-                stored[HELD_FIELD] = true.into();
-            }
-            let (path, value) = (paths::topic_policies(&topic), stored.to_string());
-            ensure!(value.len() <= TOPIC_POLICIES_BYTES_MAX, "its policies have {} bytes, and Hulse's limit is {TOPIC_POLICIES_BYTES_MAX}", value.len());
-            plan.change(Step::Middle, path, None, (stored != json!({})).then(|| value.into()));
+        let is_held = exists(&topic) && !is_pulsars_own(&topic);
+        let work = async |plan: &mut Plan| {
+            let value = policy_node(walk, namespace, &topic, table, is_held)?;
+            plan.change(Step::Middle, paths::topic_policies(&topic), None, value);
             Ok(())
-        }).await.map(drop)
+        };
+        walk.attempt(&topic, work).await.map(drop)
     };
     let all = plain
         .chain(partitioned.iter().filter_map(named))
@@ -328,6 +321,40 @@ if is_replicated && stored["global"].as_object().is_some_and(|it| !it.is_empty()
         .buffer_unordered(TOPICS_AT_ONCE)
         .try_collect()
         .await
+}
+
+/// The value of a topic's policy node, if it needs one.
+fn policy_node(
+    walk: &Walk<'_>,
+    namespace: &Namespace,
+    topic: &TopicName,
+    table: &Table,
+    is_held: bool,
+) -> Result<Option<Bytes>> {
+    let mut stored = policies::to_stored(table.get(topic), walk.cluster_name())?;
+    for scope in SCOPES {
+        policies::check(walk.pass, topic, &stored[scope])?;
+    }
+    let is_replicated =
+        matches!(&namespace.policies.replication, Some(Remotes::Known(all)) if !all.is_empty());
+    if is_replicated
+        && stored["global"]
+            .as_object()
+            .is_some_and(|it| !it.is_empty())
+    {
+        let text = "its global policies apply here, but Hulse exchanges no later changes with other clusters";
+        walk.pass.note(FindingKind::Warning, topic, text);
+    }
+    if is_held {
+        stored[HELD_FIELD] = true.into();
+    }
+    let value = stored.to_string();
+    ensure!(
+        value.len() <= TOPIC_POLICIES_BYTES_MAX,
+        "its policies have {} bytes, and Hulse's limit is {TOPIC_POLICIES_BYTES_MAX}",
+        value.len()
+    );
+    Ok((stored != json!({})).then(|| value.into()))
 }
 
 /// Whether only Pulsar's brokers use the topic, so that it is set aside or replaced.

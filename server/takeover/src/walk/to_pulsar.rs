@@ -42,12 +42,10 @@ pub(super) async fn begin(walk: &Walk<'_>) -> Result<Coordinators> {
         };
         let open = walk.attempt(format!("transaction coordinator {id}"), async |plan| {
             let (open, next_sequence) = coordinators.take(walk.pass, id, &topic, plan).await?;
-            Nodes::default().replace(
-                &coordinator_nodes(next_sequence),
-                &format!("{SYSTEM_LOGS}/{COORDINATOR_PREFIX}{id}"),
-                Step::First,
-                plan,
-            );
+            let name = format!("{COORDINATOR_PREFIX}{id}");
+let path = format!("{SYSTEM_LOGS}/{name}");
+ensure!(walk.store().get(&path).await?.is_none(), "a stray broker of Apache Pulsar has run it: delete persistent://pulsar/system/{name}");
+Nodes::default().replace(&coordinator_nodes(next_sequence), &path, Step::First, plan);
             Ok(open)
         });
         walk.refuse_open(open.await?.unwrap_or_default());
@@ -142,25 +140,17 @@ async fn write_policies(walk: &Walk<'_>, namespace: &Namespace) -> Result<Append
     }
     let events = Mutex::new(Appender::new(namespace.topic(EVENTS)?, EVENT_SCHEMA)?);
     let write = async |topic: TopicName| {
-        walk.attempt(&topic, async |plan| {
-            let ((old, stored), before) = (stored_policies(walk, &topic).await?, policies::to_stored(known.get(&topic), cluster).ok());
+        let work = async |plan: &mut Plan| {
+            let (old, stored) = stored_policies(walk, &topic).await?;
+            let before = policies::to_stored(known.get(&topic), cluster).ok();
             for scope in SCOPES {
-                policies::check(pass, &topic, &stored[scope])?;
-                let (key, event) = policies::to_event(&topic, scope, &stored[scope], cluster);
-                if before.as_ref().is_some_and(|it| policies::to_event(&topic, scope, &it[scope], cluster).1 == event) {
-                    policies::compare(&stored[scope], &event, cluster)?;
-                    continue;
-                }
-                ensure!(event.is_null() || pass.setting("systemTopicEnabled") != Some("false"), "Pulsar would ignore its policies: set systemTopicEnabled=true");
-                let found = events.lock().await.add(pass, &key, event).await.context("Pulsar cannot store its policies")?;
-                policies::compare(&stored[scope], &found, cluster)?;
-                if !stored[scope]["subscription_expiration_time_minutes"].is_null() {
-                    pass.note(FindingKind::Warning, &topic, "Pulsar 4.0 ignores its subscription expiration time, and applies the namespace's");
-                }
+                let before = before.as_ref().map(|it| &it[scope]);
+                write_scope(walk, &events, &topic, scope, &stored[scope], before).await?;
             }
             plan.change(Step::Middle, paths::topic_policies(&topic), old, None);
             Ok(())
-        }).await.map(drop)
+        };
+        walk.attempt(&topic, work).await.map(drop)
     };
     for domain in [Domain::Persistent, Domain::NonPersistent] {
         let parent = paths::topic_policies_of(&namespace.name, domain);
@@ -202,6 +192,38 @@ async fn write_policies(walk: &Walk<'_>, namespace: &Namespace) -> Result<Append
         }
     }
     Ok(events.into_inner())
+}
+
+/// Appends one scope of a topic's policies, unless it is as `before`.
+async fn write_scope(
+    walk: &Walk<'_>,
+    events: &Mutex<Appender>,
+    topic: &TopicName,
+    scope: &str,
+    stored: &Value,
+    before: Option<&Value>,
+) -> Result<()> {
+    let (pass, cluster) = (walk.pass, walk.cluster_name());
+    policies::check(pass, topic, stored)?;
+    let (key, event) = policies::to_event(topic, scope, stored, cluster);
+    if before.is_some_and(|it| policies::to_event(topic, scope, it, cluster).1 == event) {
+        return policies::compare(stored, &event, cluster);
+    }
+    ensure!(
+        event.is_null() || pass.setting("systemTopicEnabled") != Some("false"),
+        "Pulsar would ignore its policies: set systemTopicEnabled=true"
+    );
+    if !stored["subscription_expiration_time_minutes"].is_null() {
+        let text =
+            "Pulsar 4.0 ignores its subscription expiration time, and applies the namespace's";
+        pass.note(FindingKind::Warning, topic, text);
+    }
+    let found = events.lock().await.add(pass, &key, event).await;
+    policies::compare(
+        stored,
+        &found.context("Pulsar cannot store its policies")?,
+        cluster,
+    )
 }
 
 /// `rows` is a new ledger of a system topic.

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, PLAIN, RELEASES};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
-use hulse_managed_ledger::formats::proto::ManagedLedgerInfo;
+use hulse_managed_ledger::formats::proto::{ManagedCursorInfo, ManagedLedgerInfo};
 use hulse_model::paths::{TAKEOVER, topic_of_log};
 use hulse_resources::takeover::Phase;
 use hulse_takeover::Command::{self, Check, Finish, HandBack, Run, Undo};
@@ -181,7 +181,7 @@ fn pulsar_can_never_open_a_list_with_a_cursor_of_hulse() {
             let mut cluster = before.clone();
             cluster.kill_after(command, writes);
             let is_hulses = |it: &Cluster| {
-                it.message::<hulse_managed_ledger::formats::proto::ManagedCursorInfo>(&cursor)
+                it.message::<ManagedCursorInfo>(&cursor)
                     .hulse_snapshot
                     .is_some()
             };
@@ -279,4 +279,43 @@ fn a_node_that_a_broker_has_changed_meanwhile_is_never_overwritten() {
         (cluster.get(&cursor), cluster.get(PLAIN)),
         ("newer".into(), original.get(PLAIN))
     );
+}
+
+#[test]
+fn a_topic_of_a_stray_broker_is_converted_by_an_undo_or_a_hand_back() {
+    for release in RELEASES {
+        // The topic appears only after the takeover, with its cursors in ledgers or in nodes.
+        let mut cluster = Cluster::of(release);
+        let stray = Vec::from_iter(
+            cluster
+                .nodes()
+                .into_iter()
+                .filter(|it| it.0.starts_with(PLAIN)),
+        );
+        let expected = cluster.run(Check).result.unwrap().subscriptions;
+        stray
+            .iter()
+            .rev()
+            .for_each(|(path, _)| cluster.remove(path));
+        cluster.run(Run);
+        for (path, value) in stray {
+            cluster.set(&path, value);
+        }
+        let error = cluster.try_run(Run).result.unwrap_err();
+        assert!(
+            error.contains(&format!("{PLAIN} was created by a broker of Apache Pulsar")),
+            "{error}"
+        );
+        let mut served = cluster.clone();
+        served.start_broker();
+        let cursors = [(cluster, Undo), (served, HandBack)].map(|(mut cluster, command)| {
+            cluster.run(command);
+            assert_eq!(cluster.run(Run).result.unwrap().subscriptions, expected);
+            cluster
+                .message::<ManagedCursorInfo>(&format!("{PLAIN}/shared+holes+%C3%A9"))
+                .hulse_snapshot
+                .unwrap()
+        });
+        assert_eq!(cursors[0], cursors[1]);
+    }
 }

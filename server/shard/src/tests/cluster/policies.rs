@@ -106,7 +106,9 @@ fn a_held_topic_keeps_its_backlog_and_subscriptions() {
             cluster.acquire(B);
             cluster.producer(B);
             (0..30).for_each(|_| _ = cluster.advance(B, 60_000));
-            assert_eq!(retained(&mut cluster, B) == stored, is_held, "{policy}");
+            let is_subscribed = cluster.exists(&format!("{LOG_NODE}/sub"));
+            let is_kept = is_subscribed && retained(&mut cluster, B) == stored;
+            assert_eq!(is_kept, is_held, "{policy}");
         }
     }
 }
