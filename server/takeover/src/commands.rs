@@ -12,9 +12,9 @@ use hulse_model::paths::cluster::BROKERS;
 use hulse_resources::takeover::Phase;
 use std::time::Instant;
 
-/// For the expected time: what a small cluster does in a second.
-const CHANGES_PER_SECOND: u64 = 2000;
-const LEDGERS_PER_SECOND: u64 = 500;
+/// For the expected time: what a cluster on two cores does in a second.
+const CHANGES_PER_SECOND: u64 = 8000;
+const LEDGERS_PER_SECOND: u64 = 1000;
 
 /// A command of `hulse takeover`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,10 +103,10 @@ impl Takeover {
         pass.reports_expiry =
             target == Target::Hulse || matches!(node.phase(), Some(Phase::Converted | Phase::Held));
         walk::run(&pass, Writer::discarding(), summary).await?;
-        // The conversion reads everything twice, and writes a copy of what it has read whole.
+        // The conversion reads everything twice.
         let writing = pass.counts.changes.get() / CHANGES_PER_SECOND
             + pass.counts.ledgers.get() / LEDGERS_PER_SECOND;
-        let seconds = (3 * started.elapsed()).as_secs() + writing + 1;
+        let seconds = (2 * started.elapsed()).as_secs() + writing + 1;
         summary.expected_seconds = Some(seconds);
         Ok(match summary.refusals {
             0 => format!(
