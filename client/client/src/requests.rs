@@ -40,9 +40,10 @@ impl Client {
     /// An operation has several steps, so its time can end in the middle of the retries of one.
     pub(crate) fn timed_out(&self, what: &str) -> Error {
         let timeout = self.operation_timeout();
+        // Timers fire late, so an error at the operation's start is older than the timeout.
         let cause = lock(self.last_retried())
             .clone()
-            .filter(|(at, _)| at.elapsed() <= timeout);
+            .filter(|(at, _)| at.elapsed() / 2 <= timeout);
         let cause = cause.map(|(_, error)| format!("; the client's latest error: {error}"));
         let text = format!(
             "the broker did not {what} within {timeout:?}{}",

@@ -35,7 +35,7 @@ fn only_a_single_stage_takes_options() {
 fn each_tier_has_more_stages() {
     assert_eq!(
         select("test").unwrap(),
-        "rust cuts sim guests kills recovery; "
+        "rust cuts sim guests kills recovery takeover; "
     );
     for (stage, _) in STAGES {
         let has = |line| {
