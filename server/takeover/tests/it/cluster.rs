@@ -54,6 +54,7 @@ pub struct Cluster {
     /// The writes of the last command. Of a ledger's appends, the first two count.
     pub writes: usize,
     killed_after: usize,
+    pub are_bookies_down: bool,
 }
 
 pub struct Outcome {
@@ -107,6 +108,7 @@ impl Cluster {
             settings,
             writes: 0,
             killed_after: usize::MAX,
+            are_bookies_down: false,
         };
         for (path, value) in &fixture.nodes {
             cluster.set(path, decode(value));
@@ -297,6 +299,9 @@ impl Cluster {
     }
 
     fn execute(&mut self, request: LedgerRequest) -> LedgerReply {
+        if self.are_bookies_down {
+            return request.failed(LedgerError::Io("connection refused".to_owned()));
+        }
         if !self.is_alive(!matches!(
             request,
             LedgerRequest::Read { .. } | LedgerRequest::Append { entry: 2.., .. }

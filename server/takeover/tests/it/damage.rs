@@ -136,6 +136,13 @@ fn damaged_policies_schemas_and_system_topics_are_refused_by_name() {
 }
 
 #[test]
+fn an_outage_is_not_reported_as_damage() {
+    assert_refused(RELEASES[1], &[TOPIC, "repeat when all bookies run"], |it| {
+        it.are_bookies_down = true
+    });
+}
+
+#[test]
 fn a_missing_ledger_is_only_a_warning_if_brokers_may_skip_it() {
     let mut cluster = Cluster::of(RELEASES[0]);
     for listed in cluster.message::<ManagedLedgerInfo>(PLAIN).ledger_info {

@@ -318,6 +318,12 @@ fn a_hand_back_names_what_prevents_it() {
             );
         },
     );
+    assert_refused(&["transaction coordinator 0: a stray broker"], &|it| {
+        it.set(
+            "/managed-ledgers/pulsar/system/persistent/__transaction_log_0",
+            "",
+        );
+    });
     assert_refused(&["deletion or expansion is unfinished"], &|it| {
         it.set("/hulse/deletions/topic", "")
     });
