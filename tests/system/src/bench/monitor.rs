@@ -1,11 +1,18 @@
-//! Samples CPU usage, memory and loopback traffic from `/proc` while a client runs.
+//! Measures what a server uses: CPU time, memory, loopback traffic and disk space.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use hulse_test_servers::wait_until_every;
+use std::path::Path;
+use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use xtask::run::{LONG_TIMEOUT, run_checked};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Apache's bookie frees its journal once a minute.
+const FREE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Linux's `USER_HZ`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -86,6 +93,25 @@ pub fn process_value(pid: u32, file: &str, label: &str) -> Result<u64> {
     value.with_context(|| format!("{path} has no {label}"))
 }
 
+/// The CPU time of a JVM's compiler threads so far; zero for any other process.
+pub fn compiler_time(pid: u32) -> Result<Duration> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
+    let stats = threads.filter_map(|it| std::fs::read_to_string(it.path().join("stat")).ok());
+    let compilers = stats.filter(|stat| stat.contains(" CompilerThre"));
+    let ticks: u64 = compilers.map(|stat| cpu_ticks(&stat)).sum();
+    Ok(Duration::from_secs_f64(ticks as f64 / TICKS_PER_SECOND))
+}
+
+/// Waits until a server has freed the space of deleted topics.
+pub fn wait_until_smaller(data: &Path, limit_mib: u64) -> Result<()> {
+    wait_until_every(SAMPLE_INTERVAL, FREE_TIMEOUT, || {
+        let output = run_checked(Command::new("du").arg("-sm").arg(data), LONG_TIMEOUT)?;
+        let mib: u64 = output.split('\t').next().unwrap_or_default().parse()?;
+        ensure!(mib < limit_mib, "{} still has {mib} MiB", data.display());
+        Ok(())
+    })
+}
+
 fn summarize(samples: &[Sample]) -> Usage {
     let first = samples.first().copied().unwrap_or_default();
     let last = samples.last().copied().unwrap_or_default();
@@ -111,13 +137,6 @@ fn summarize(samples: &[Sample]) -> Usage {
 
 fn take_sample(pid: u32, started: Instant) -> Sample {
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
-    let numbers = |text: &str| -> Vec<u64> {
-        let words = text.split_whitespace();
-        words.map(|word| word.parse().unwrap_or(0)).collect()
-    };
-    // The name of a process may hold spaces and parentheses: only what follows it counts. Fields 14 and 15 are its ticks.
-    let process = read(format!("/proc/{pid}/stat"));
-    let process = numbers(process.rsplit_once(')').map_or("", |(_, rest)| rest));
     // cpu user nice system idle iowait irq softirq steal; what follows is counted in user and nice too.
     let machine = read("/proc/stat".to_owned());
     let machine = numbers(machine.lines().next().unwrap_or_default());
@@ -131,10 +150,21 @@ fn take_sample(pid: u32, started: Instant) -> Sample {
             .copied()
             .unwrap_or(0),
         at: started.elapsed(),
-        server: process.iter().skip(11).take(2).sum(),
+        server: cpu_ticks(&read(format!("/proc/{pid}/stat"))),
         idle: machine.iter().skip(4).take(2).sum(),
         all: machine.iter().skip(1).take(8).sum(),
     }
+}
+
+/// Fields 14 and 15 of a `stat` file. The name before them may hold spaces and parentheses.
+fn cpu_ticks(stat: &str) -> u64 {
+    let fields = numbers(stat.rsplit_once(')').map_or("", |(_, rest)| rest));
+    fields.iter().skip(11).take(2).sum()
+}
+
+fn numbers(text: &str) -> Vec<u64> {
+    let words = text.split_whitespace();
+    words.map(|word| word.parse().unwrap_or(0)).collect()
 }
 
 #[cfg(test)]

@@ -14,6 +14,12 @@ impl SuspendGuard {
         run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
         signal(pid, "STOP").map(|()| SuspendGuard(pid))
     }
+
+    /// Suspends the processes of all sides but one.
+    pub fn all_but(pids: &[u32], side: usize) -> Result<Vec<SuspendGuard>> {
+        let others = pids.iter().filter(|pid| **pid != pids[side]);
+        others.map(|pid| SuspendGuard::suspend(*pid)).collect()
+    }
 }
 
 impl Drop for SuspendGuard {

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use xtask::run::{LONG_TIMEOUT, run_checked};
 
-const SENDS: usize = 50;
+pub const SENDS: usize = 50;
 /// Without `journalSyncData`, Apache's bookie still syncs about once a second. The sends must be too
 /// quick for those syncs to be enough.
 const TIME_MAX: Duration = Duration::from_secs(20);
@@ -31,15 +31,9 @@ pub fn verify_broker(name: &str, pids: &[u32], hulse: &Path, connection: &[&str]
 pub fn verify(name: &str, pids: &[u32], mut send: impl FnMut() -> Result<()>) -> Result<()> {
     // The first message also creates metadata, whose syncs must not count.
     send()?;
-    let tracers: Vec<_> = pids.iter().map(|pid| attach(*pid)).collect::<Result<_>>()?;
     let started = Instant::now();
-    (0..SENDS).try_for_each(|_| send())?;
+    let counts = count(pids, None, || (0..SENDS).try_for_each(|_| send()))?;
     let time = started.elapsed();
-    let mut counts = Vec::new();
-    for (mut strace, trace) in tracers {
-        strace.terminate()?;
-        counts.push(count_syncs(&trace.join().unwrap_or_default()));
-    }
     let seen = format!("{counts:?} syncs for {SENDS} sequential sends in {time:.1?}");
     ensure!(
         are_enough(&counts),
@@ -53,9 +47,31 @@ pub fn verify(name: &str, pids: &[u32], mut send: impl FnMut() -> Result<()>) ->
     Ok(())
 }
 
-fn attach(pid: u32) -> Result<(Process, JoinHandle<String>)> {
+/// The number of syncs of each process during `work`: those of one file, or else all.
+pub fn count(
+    pids: &[u32],
+    file: Option<&Path>,
+    work: impl FnOnce() -> Result<()>,
+) -> Result<Vec<usize>> {
+    let tracers: Vec<_> = pids
+        .iter()
+        .map(|pid| attach(*pid, file))
+        .collect::<Result<_>>()?;
+    work()?;
+    let mut counts = Vec::new();
+    for (mut strace, trace) in tracers {
+        strace.terminate()?;
+        counts.push(count_syncs(&trace.join().unwrap_or_default()));
+    }
+    Ok(counts)
+}
+
+fn attach(pid: u32, file: Option<&Path>) -> Result<(Process, JoinHandle<String>)> {
     let mut command = Command::new("strace");
     command.args(["-f", "-e", "trace=fsync,fdatasync", "-e", "signal=none"]);
+    if let Some(file) = file {
+        command.arg("-P").arg(file.canonicalize()?);
+    }
     command
         .args(["-p", &pid.to_string()])
         .stderr(Stdio::piped());
