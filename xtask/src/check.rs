@@ -121,7 +121,8 @@ pub fn package(workspace: &Workspace, options: &[&str]) -> Result<()> {
 }
 
 /// The shell scripts that shellcheck lints, as shell patterns.
-const SHELL_SCRIPTS: &str = ".ci/run oracle/cluster xtask/packaging/image/* xtask/packaging/deb/p*";
+const SHELL_SCRIPTS: &str =
+    ".ci/run oracle/cluster xtask/packaging/image/* xtask/packaging/deb/p* xtask/src/dist/pgo-cc";
 
 fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
     if !is_installed("shellcheck") {

@@ -73,7 +73,12 @@ pub enum Task {
         /// A Rust target for this operating system and another processor.
         #[arg(long)]
         target: Option<String>,
+        /// Builds once, without profile-guided optimization.
+        #[arg(long)]
+        plain: bool,
     },
+    /// Runs the loads whose profile guides the optimization of the packages.
+    Train,
 }
 
 /// Files that are generated only on request.

@@ -27,10 +27,11 @@ fn run(arguments: &Arguments, report: &mut Report) -> Result<()> {
         Task::Test { words } => stages::run(workspace, &Selection::new(words, arguments)?, report)?,
         Task::Sim(options) => simulator::run(workspace, options, report),
         Task::Generate { what: None } => generate::write(workspace, report),
-        Task::Dist { target } => dist::build_all(workspace, target.as_deref())?,
-        Task::Bench { .. } | Task::Cluster { .. } | Task::Generate { what: Some(_) } => {
-            system::run(workspace, report)?
-        }
+        Task::Dist { target, plain } => dist::build_all(workspace, target.as_deref(), *plain)?,
+        Task::Bench { .. }
+        | Task::Train
+        | Task::Cluster { .. }
+        | Task::Generate { what: Some(_) } => system::run(workspace, report)?,
     }
     Ok(())
 }

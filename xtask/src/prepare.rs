@@ -162,6 +162,30 @@ pub fn zigbuild() -> Result<PathBuf> {
     Ok(home.join("bin"))
 }
 
+/// An `llvm-profdata` of rustc's major version of LLVM: that of rustup's `llvm-tools`, the PATH or conda-forge.
+pub fn llvm_profdata() -> Result<PathBuf> {
+    let ask =
+        |program: &Path, option| run_checked(Command::new(program).arg(option), BUILD_TIMEOUT);
+    let version = ask("rustc".as_ref(), "-vV")?;
+    let llvm = version.split("LLVM version: ").nth(1);
+    let major = llvm
+        .and_then(|it| it.split('.').next())
+        .context("rustc names no LLVM version")?;
+    let libraries = ask("rustc".as_ref(), "--print=target-libdir")?;
+    let of_rustup = Path::new(libraries.trim()).join("../bin/llvm-profdata");
+    let prefix = cache()?.join(format!("llvm-tools-{major}"));
+    let of_conda = prefix.join("bin/llvm-profdata");
+    for program in [of_rustup, "llvm-profdata".into(), of_conda.clone()] {
+        if ask(&program, "--version").is_ok_and(|it| it.contains(&format!("version {major}."))) {
+            return Ok(program);
+        }
+    }
+    conda_create(&prefix, &[&format!("llvm-tools={major}")]).with_context(|| {
+        format!("llvm-profdata {major} is missing; `rustup component add llvm-tools` installs it")
+    })?;
+    Ok(of_conda)
+}
+
 /// The root of a file system with this version of glibc, for an `x86_64` or `aarch64` processor.
 pub fn sysroot(arch: &str, glibc: &str) -> Result<PathBuf> {
     let folder = format!("sysroot-{arch}-{glibc}");

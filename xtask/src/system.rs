@@ -4,6 +4,7 @@ use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::{TEST_BUILD_VARIABLE, Workspace};
 use anyhow::{Result, ensure};
+use std::ffi::OsString;
 use std::process::Command;
 
 /// The package and its program.
@@ -14,6 +15,15 @@ pub const REPORT_VARIABLE: &str = "XTASK_REPORT";
 /// Gives the program this process's command line, of which it does its part, and adds its results
 /// to the report. If the program only prints its usage, this process ends with it.
 pub fn run(workspace: &Workspace, report: &mut Report) -> Result<()> {
+    run_with(workspace, std::env::args_os().skip(1), report)
+}
+
+/// Like [`run`], with another command line.
+pub fn run_with(
+    workspace: &Workspace,
+    words: impl IntoIterator<Item = OsString>,
+    report: &mut Report,
+) -> Result<()> {
     let directory = workspace.scratch(&format!("calls/{}", std::process::id()))?;
     let (artifacts, results) = (directory.join("artifacts"), directory.join("report"));
     let mut command = Command::new(workspace.target.join("debug").join(PACKAGE));
@@ -29,7 +39,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) -> Result<()> {
             &[],
         )?,
     }
-    command.args(std::env::args_os().skip(1));
+    command.args(words);
     let status = command.env(REPORT_VARIABLE, &results).status()?;
     let results = Report::load(&results);
     std::fs::remove_dir_all(directory)?;

@@ -7,6 +7,7 @@ mod bench;
 mod local_cluster;
 mod stages;
 mod support;
+mod training;
 mod transcripts;
 
 use anyhow::{Context, Result, bail};
@@ -34,6 +35,7 @@ fn run(arguments: &Arguments, report: &mut Report) -> Result<()> {
         }
         Task::Bench { words } => bench::run(workspace, &Parser::parse_from(words), report),
         Task::Cluster { options } => local_cluster::run(workspace, &Parser::parse_from(options)),
+        Task::Train => training::run(workspace),
         Task::Generate {
             what: Some(Generate::Transcripts { client, scenarios }),
         } => transcripts::record(workspace, client, scenarios),

@@ -71,7 +71,11 @@ impl Platform {
     }
 
     /// Builds the program with the `dist` profile, and returns its path.
-    pub(super) fn build(&self, workspace: &Workspace) -> Result<PathBuf> {
+    pub(super) fn build(
+        &self,
+        workspace: &Workspace,
+        environment: &[(&str, &str)],
+    ) -> Result<PathBuf> {
         self.install_standard_library()?;
         let (verb, target, variable) = match self.os {
             // Zig compiles the C code and links against an old glibc, for any processor.
@@ -86,7 +90,8 @@ impl Platform {
         };
         let options = ["--locked", "--profile=dist", "--package=hulse", "--target"];
         let arguments = [&[verb][..], &options, &[&target]].concat();
-        run_cargo(workspace, &arguments, &[(variable.0, &variable.1)])?;
+        let environment = [environment, &[(variable.0, &variable.1)]].concat();
+        run_cargo(workspace, &arguments, &environment)?;
         Ok(workspace.target.join(self.target).join("dist/hulse"))
     }
 
