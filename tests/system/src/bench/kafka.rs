@@ -29,8 +29,8 @@ const BATCH_MILLIS: u32 = 100;
 /// Makes Kafka's producer send a message only when the one before is confirmed.
 const ONE_AT_A_TIME: &str = "batch.size=0 linger.ms=0 max.in.flight.requests.per.connection=1";
 
-/// What a server may keep on disk after its turn.
-const KEPT_MIB: u64 = 512;
+/// What each side may keep on disk after its turn.
+const KEPT_MIB: [u64; 3] = [512, 512, super::pulsar::HULSE_KEPT_MIB];
 
 /// Options of `cargo xtask bench kafka`.
 #[derive(clap::Args)]
@@ -75,7 +75,7 @@ pub fn measure(workspace: &Workspace, options: &Options) -> Result<()> {
             round.add("mean batch", batch, "messages");
             let peak = monitor::memory_mib(pids[round.side], "VmHWM:")?;
             round.add_with(runner::highest, "peak memory", peak, "MiB");
-            monitor::wait_until_smaller(&data[round.side], KEPT_MIB)
+            monitor::wait_until_smaller(&data[round.side], KEPT_MIB[round.side])
         })
     })
 }

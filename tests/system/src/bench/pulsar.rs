@@ -3,18 +3,24 @@
 //! Pulsar runs with `journalSyncData=true` (its standalone.conf says false), because Hulse always
 //! syncs, and with `managedLedgerNewEntriesCheckDelayInMillis=0` (default 10). `hulse bench` runs
 //! first, with cheaper clients and microsecond resolution, then `pulsar-perf`. The first round is a
-//! warm-up; the median of the others is reported. While one broker is measured, the other is
-//! suspended and its writes are synced, so that neither its wakeups nor its writeback interfere.
+//! warm-up; the median of the others is reported. While one broker is measured, the others are
+//! suspended and their writes are synced, so that neither wakeups nor writeback interfere.
+//!
+//! `hulse bench` writes as much as the disk takes, so the topics are deleted after each load, and the
+//! next load starts when their space is free.
 
-use super::monitor::Monitor;
-use super::runner::{self, PULSAR_AND_HULSE, Round, WARM_UP};
+use super::monitor::{self, Monitor};
+use super::runner::{self, Round, WARM_UP};
 use super::suspend::SuspendGuard;
 use super::syncs;
+use crate::support::admin::call_v2;
 use crate::support::broker::Broker;
-use crate::support::pulsar::{self, Pulsar};
+use crate::support::eventually;
+use crate::support::pulsar::{self, Endpoints, Pulsar};
 use crate::support::secrets::Secrets;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use hulse_test_servers::{free_port, wait_until};
+use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -25,11 +31,18 @@ use xtask::workspace::Workspace;
 /// Timeout of one client run.
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
+const SIDES: [&str; 3] = ["Apache Pulsar", "Hulse", "Second Hulse"];
+
+/// What Pulsar may keep on disk between loads. Its open journal and entry log take up to 3 GiB.
+const PULSAR_KEPT_MIB: u64 = 8192;
+/// Hulse keeps up to 2 GiB of spare segments after a burst.
+pub const HULSE_KEPT_MIB: u64 = 3072;
+
 /// The `hulse bench` workloads and the measurements taken from them. Workloads that write gigabytes
 /// run last, because they keep the disk busy afterwards.
-const BENCH_MEASUREMENTS: [(&[&str], &[&str]); 2] = [
+const BENCH_MEASUREMENTS: [(&str, &[&str]); 4] = [
     (
-        &["through"],
+        "through",
         &[
             "producer to consumer, p50",
             "producer to consumer, p99",
@@ -41,17 +54,9 @@ const BENCH_MEASUREMENTS: [(&[&str], &[&str]); 2] = [
             "bare relay, with rests, p99",
         ],
     ),
-    (
-        &["latency", "publish", "consume"],
-        &[
-            "one at a time, p50",
-            "one at a time, p99",
-            "publish",
-            "publish, processor of the broker",
-            "consume",
-            "consume, processor of the broker",
-        ],
-    ),
+    ("latency", &["one at a time, p50", "one at a time, p99"]),
+    ("publish", &["publish", "publish, processor of the broker"]),
+    ("consume", &["consume", "consume, processor of the broker"]),
 ];
 
 /// Options of `cargo xtask bench pulsar`.
@@ -63,6 +68,9 @@ pub struct Options {
     /// Messages that `pulsar-perf` publishes and consumes per round; half as many without batches.
     #[arg(long, default_value_t = 2_000_000)]
     messages: u64,
+    /// Another build of Hulse, which takes its own turns and gets its own column.
+    #[arg(long, value_name = "BINARY")]
+    second_hulse: Option<PathBuf>,
     /// Connect with TLS and a token, and enable authorization.
     #[arg(long)]
     secure: bool,
@@ -98,39 +106,61 @@ struct Target<'a> {
     /// `HOST:PORT` of the admin API, with TLS if there are secrets.
     web: String,
     pid: u32,
+    data: PathBuf,
+    kept_mib: u64,
     secrets: Option<&'a Secrets>,
 }
 
 impl<'a> Target<'a> {
-    fn secure(self, secrets: &'a Secrets, [binary, web]: [u16; 2]) -> Result<Target<'a>> {
-        let web = format!("localhost:{web}");
-        // Apache Pulsar answers 401 before it has created the namespace.
-        wait_until(LONG_TIMEOUT, || secrets.grant(&format!("https://{web}")))?;
-        Ok(Target {
-            url: format!("pulsar+ssl://localhost:{binary}"),
+    fn new(Endpoints { url, web }: Endpoints, pid: u32, data: PathBuf, kept_mib: u64) -> Self {
+        Target {
+            url,
             web,
-            pid: self.pid,
-            secrets: Some(secrets),
+            pid,
+            data,
+            kept_mib,
+            secrets: None,
+        }
+    }
+
+    fn secure(&mut self, secrets: &'a Secrets, [binary, web]: [u16; 2]) -> Result<()> {
+        self.url = format!("pulsar+ssl://localhost:{binary}");
+        self.web = format!("localhost:{web}");
+        self.secrets = Some(secrets);
+        // Apache Pulsar answers 401 before it has created the namespace.
+        wait_until(LONG_TIMEOUT, || {
+            secrets.grant(&format!("https://{}", self.web))
         })
     }
 
-    fn put(&self, path: &str, body: &str) -> Result<()> {
-        if let Some(secrets) = self.secrets {
-            let url = format!("https://{}{path}", self.web);
-            return secrets.request("PUT", &url, body).map(drop);
-        }
-        let output = hulse_admin_compare::http::call(&self.web, "PUT", path, body)?;
-        ensure!(
-            output.status < 300,
-            "{path}: {}, {}",
-            output.status,
-            output.body
-        );
-        Ok(())
+    fn call(&self, method: &str, path: &str, body: &str) -> Result<Value> {
+        let Some(secrets) = self.secrets else {
+            return call_v2(&Endpoints::new(&self.url, &self.web), method, path, body);
+        };
+        let url = format!("https://{}/admin/v2/{path}", self.web);
+        let response = secrets.request(method, &url, body)?;
+        Ok(serde_json::from_str(&response.body).unwrap_or_default())
+    }
+
+    /// Records the peak memory since the broker's start, and frees the disk.
+    fn finish_load(&self, round: &mut Round<'_>) -> Result<()> {
+        let peak = monitor::memory_mib(self.pid, "VmHWM:")?;
+        round.add_with(runner::highest, "peak memory", peak, "MiB");
+        // The broker may delete an inactive topic at the same time.
+        eventually(|| {
+            let topics = self.call("GET", "persistent/public/default", "")?;
+            let topics: Vec<String> = serde_json::from_value(topics)?;
+            for topic in topics.iter().filter(|it| !it.contains("/__")) {
+                self.call("DELETE", &(topic.replace("://", "/") + "?force=true"), "")?;
+            }
+            Ok(())
+        })?;
+        monitor::wait_until_smaller(&self.data, self.kept_mib)?;
+        run_checked(&mut Command::new("sync"), LONG_TIMEOUT).map(drop)
     }
 }
 
-/// Measures both and prints a table.
+/// Measures the brokers and prints a table.
 pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
     if !pulsar::can_run("bench pulsar", report) {
         return Ok(());
@@ -141,74 +171,57 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             .secure
             .then(|| Secrets::new(&workspace.scratch("beside-secrets")?));
         let secrets = secrets.transpose()?;
-        let ports = [[free_port()?, free_port()?], [free_port()?, free_port()?]];
-        let security = ports.map(|ports| {
-            secrets
-                .as_ref()
-                .map(|secrets| secrets.broker_settings(ports))
-        });
-        let [mut settings, hulse_settings] = (security.each_ref())
-            .map(|all| all.iter().flatten().map(String::as_str).collect::<Vec<_>>());
-        settings.extend([
+        let ports = SIDES.iter().map(|_| Ok([free_port()?, free_port()?]));
+        let ports = ports.collect::<Result<Vec<_>>>()?;
+        let security = |ports: &[u16; 2]| secrets.as_ref().map(|it| it.broker_settings(*ports));
+        let security = Vec::from_iter(ports.iter().map(security));
+        let settings =
+            |side: usize| Vec::from_iter(security[side].iter().flatten().map(String::as_str));
+        let mut of_pulsar = settings(0);
+        of_pulsar.extend([
             "journalSyncData=true",
             "managedLedgerNewEntriesCheckDelayInMillis=0",
+            // By default, it keeps 10 GiB of old journals, and deleted ledgers for five minutes.
+            "journalMaxBackups=0",
+            "gcWaitTime=30000",
         ]);
-        let pulsar = Pulsar::start_for_benchmark(workspace, pulsar::CURRENT, &settings)?;
-        let hulse =
-            Broker::start_with(&tool, &workspace.scratch("beside-hulse")?, &hulse_settings)?;
-        let mut targets = [
-            Target {
-                url: pulsar.url.clone(),
-                web: pulsar.web.clone(),
-                pid: pulsar.pid()?,
-                secrets: None,
-            },
-            Target {
-                url: hulse.url.clone(),
-                web: hulse.http.trim_start_matches("http://").to_owned(),
-                pid: hulse.pid(),
-                secrets: None,
-            },
-        ];
-        if let Some(secrets) = &secrets {
-            let [first, second] = targets;
-            targets = [
-                first.secure(secrets, ports[0])?,
-                second.secure(secrets, ports[1])?,
-            ];
+        let pulsar = Pulsar::start_for_benchmark(workspace, pulsar::CURRENT, &of_pulsar)?;
+        let (pid, data) = (pulsar.pid()?, pulsar.directory.clone());
+        let mut targets = vec![Target::new(pulsar.endpoints(), pid, data, PULSAR_KEPT_MIB)];
+        let scratch = tempfile::tempdir_in(workspace.scratch("beside-hulse")?)?;
+        let mut running = Vec::new();
+        for (side, binary) in (1..).zip(std::iter::once(&tool).chain(&options.second_hulse)) {
+            println!("{}: {}", SIDES[side], binary.display());
+            let data = scratch.path().join(side.to_string());
+            let it = Broker::start_with(binary, &data, &settings(side))?;
+            targets.push(Target::new(it.endpoints(), it.pid(), data, HULSE_KEPT_MIB));
+            running.push(it);
         }
-        let security = secrets.as_ref().map(Secrets::hulse_options);
-        for (name, target) in PULSAR_AND_HULSE.iter().zip(&targets) {
+        let credentials = secrets.as_ref().map(Secrets::hulse_options);
+        for (side, target) in targets.iter_mut().enumerate() {
+            if let Some(secrets) = &secrets {
+                target.secure(secrets, ports[side])?;
+            }
             let mut connection = vec!["--url", &target.url];
-            connection.extend(security.iter().flatten().map(String::as_str));
-            syncs::verify_broker(name, &[target.pid], &tool, &connection)?;
+            connection.extend(credentials.iter().flatten().map(String::as_str));
+            syncs::verify_broker(SIDES[side], &[target.pid], &tool, &connection)?;
         }
-        runner::compare(PULSAR_AND_HULSE, |runner| {
+        let pids = Vec::from_iter(targets.iter().map(|it| it.pid));
+        runner::compare(&SIDES[..pids.len()], |runner| {
             runner.alternate(WARM_UP..=options.rounds, |round| {
-                let _suspended = SuspendGuard::suspend(targets[1 - round.side].pid)?;
+                let _suspended = SuspendGuard::all_but(&pids, round.side)?;
+                let target = &targets[round.side];
                 if !options.perf_only {
-                    bench(workspace, &tool, &targets[round.side], round)?;
+                    bench(workspace, &tool, target, round)?;
                 }
                 let loads = match options.unbatched {
                     true => &[Load::Unbatched],
                     false => &options.loads[..],
                 };
-                loads.iter().try_for_each(|load| {
-                    perf(
-                        &pulsar,
-                        &targets[round.side],
-                        *load,
-                        options.messages,
-                        round,
-                    )
-                })
+                (loads.iter())
+                    .try_for_each(|it| perf(&pulsar, target, *it, options.messages, round))
             })
-        })?;
-        // Delete the data, which is many gigabytes.
-        drop((pulsar, hulse));
-        workspace.scratch("oracle-pulsar")?;
-        workspace.scratch("beside-hulse")?;
-        Ok(())
+        })
     });
     Ok(())
 }
@@ -230,7 +243,7 @@ fn perf(
         (path.clone(), ""),
         (format!("{path}/subscription/s"), "\"earliest\""),
     ] {
-        target.put(&format!("/admin/v2/{path}"), body)?;
+        target.call("PUT", &path, body)?;
     }
     let produce = "produce -r 10000000 -s 1024 -n 4 -c 4 -o 10000";
     let consume = (
@@ -294,7 +307,7 @@ fn perf(
             "%",
         );
     }
-    Ok(())
+    target.finish_load(round)
 }
 
 /// Runs the `hulse bench` workloads.
@@ -304,8 +317,7 @@ fn bench(
     target: &Target<'_>,
     round: &mut Round<'_>,
 ) -> Result<()> {
-    for (loads, names) in BENCH_MEASUREMENTS {
-        run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
+    for (load, names) in BENCH_MEASUREMENTS {
         let mut command = Command::new(tool);
         command.args(["bench", "--json", "--seconds", "2", "--url", &target.url]);
         command.args(
@@ -316,9 +328,9 @@ fn bench(
         );
         command.arg("--pid").arg(target.pid.to_string());
         command.arg("--dir").arg(workspace.scratch("beside-probe")?);
-        command.args(loads.iter().flat_map(|load| ["--only", load]));
+        command.args(["--only", load]);
         let output = run_checked(&mut command, LONG_TIMEOUT)?;
-        let output: serde_json::Value = serde_json::from_str(&output)?;
+        let output: Value = serde_json::from_str(&output)?;
         for name in names {
             let measurement = &output["figures"][name];
             let value = measurement["value"].as_f64();
@@ -326,6 +338,7 @@ fn bench(
             let unit = measurement["unit"].as_str().unwrap_or_default();
             round.add(&format!("hulse bench, {name}"), value, unit);
         }
+        target.finish_load(round)?;
     }
     Ok(())
 }

@@ -50,7 +50,8 @@ impl Endpoints {
 /// A running Pulsar standalone, killed on drop.
 pub struct Pulsar {
     script: PathBuf,
-    directory: PathBuf,
+    /// Has its data and its log.
+    pub directory: PathBuf,
     /// `pulsar://127.0.0.1:PORT`
     pub url: String,
     /// `127.0.0.1:PORT`
