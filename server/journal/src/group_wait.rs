@@ -6,8 +6,8 @@
 
 use std::time::{Duration, Instant};
 
-/// A commit of this size does not wait: its sync is a small part of its cost.
-const FULL_BYTES: u64 = 256 * 1024;
+/// A commit of this size waits no longer: the page that it rewrites is a small part of it.
+pub(crate) const FULL_BYTES: u64 = 64 * 1024;
 
 /// The most commits between two trial waits, as a power of two.
 const BACKOFF_MAX: u32 = 9;

@@ -10,7 +10,7 @@
 
 use super::batch::JournalBatch;
 use super::compactor::run_compactions;
-use super::group_wait::GroupWait;
+use super::group_wait::{FULL_BYTES, GroupWait};
 use super::preallocator::preallocate_segments;
 use super::queue::{Queue, QueueStatus};
 use super::reader::{ReadWork, read};
@@ -20,9 +20,9 @@ use hulse_bookie::{Compaction, CompactionResult};
 use hulse_disk_log::SparePool;
 use hulse_ledger_store::Wakeup;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
+use std::sync::{Arc, OnceLock};
+use std::thread::{JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
 /// Retry interval for deferred cleanup: files still held by a reader, and compactions that ran out
@@ -86,6 +86,8 @@ pub struct JournalHandle<S: Store> {
     backlog_bytes: Arc<AtomicU64>,
     /// Total since startup.
     appended_bytes: Arc<AtomicU64>,
+    /// The journal thread, which is parked during a group wait.
+    thread: Arc<OnceLock<Thread>>,
 }
 
 impl<S: Store> Clone for JournalHandle<S> {
@@ -95,6 +97,7 @@ impl<S: Store> Clone for JournalHandle<S> {
             reads: Arc::clone(&self.reads),
             backlog_bytes: Arc::clone(&self.backlog_bytes),
             appended_bytes: Arc::clone(&self.appended_bytes),
+            thread: Arc::clone(&self.thread),
         }
     }
 }
@@ -116,6 +119,7 @@ impl<S: Store> Journal<S> {
                 .collect(),
             backlog_bytes: Arc::default(),
             appended_bytes: Arc::default(),
+            thread: Arc::default(),
         };
         let preallocation_requests = Arc::new(Queue::default());
         let mut threads = Vec::new();
@@ -199,10 +203,15 @@ impl<S: Store> JournalHandle<S> {
             journal_requests.push(request);
         }
         if !journal_requests.is_empty() {
-            self.backlog_bytes.fetch_add(bytes, Ordering::Relaxed);
+            let backlog = self.backlog_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
             self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
             let request = JournalRequest::Requests(journal_requests, bytes, caller, Instant::now());
             self.work.push(request);
+            if backlog >= FULL_BYTES
+                && let Some(thread) = self.thread.get()
+            {
+                thread.unpark();
+            }
         }
     }
 
@@ -234,6 +243,7 @@ struct JournalThread<S: Store> {
 
 impl<S: Store> JournalThread<S> {
     fn run(mut self) {
+        self.handle.thread.get_or_init(std::thread::current);
         let mut waiting = Vec::new();
         self.request_preallocation();
         let work = Arc::clone(&self.handle.work);
@@ -268,11 +278,16 @@ impl<S: Store> JournalThread<S> {
         let Some(deadline) = self.group_wait.deadline(now, first, bytes) else {
             return;
         };
-        // Not on the queue's condition variable, so that the senders wake nobody.
-        std::thread::sleep(deadline - now);
-        self.handle.work.take(waiting, Some(deadline));
-        let last = waiting.iter().rev().find_map(arrival);
-        self.group_wait.record(deadline, last.unwrap_or(first));
+        // Not on the queue's condition variable, so that only the sender that fills the group wakes it.
+        let is_full = || self.handle.backlog_bytes() >= FULL_BYTES;
+        while !is_full() && Instant::now() < deadline {
+            std::thread::park_timeout(deadline.saturating_duration_since(Instant::now()));
+        }
+        self.handle.work.take(waiting, Some(now));
+        if !is_full() {
+            let last = waiting.iter().rev().find_map(arrival);
+            self.group_wait.record(deadline, last.unwrap_or(first));
+        }
     }
 
     /// Cleanup needs its own timer because no publish wakes the thread when the disk is full.

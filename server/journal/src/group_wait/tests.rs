@@ -28,7 +28,7 @@ fn a_stream_is_grouped_and_clients_that_await_their_receipts_are_not_delayed() {
 fn a_large_or_old_commit_never_waits() {
     let mut policy = GroupWait::new(WAIT);
     waits(&mut policy, 100, WAIT);
-    assert_eq!(waits(&mut policy, 1 << 20, WAIT), 0);
+    assert_eq!(waits(&mut policy, 127 * 1024, WAIT), 0);
     let first = Instant::now();
     assert_eq!(policy.deadline(first + WAIT, first, 100), None);
     assert_eq!(policy.deadline(first, first, 100), Some(first + WAIT));

@@ -1,3 +1,4 @@
+use crate::group_wait::FULL_BYTES;
 use crate::journal::{Caller, Journal, JournalSettings};
 use crate::queue::Queue;
 use crate::supervisor::Supervisor;
@@ -8,6 +9,7 @@ use hulse_ledger_store::Wakeup;
 use hulse_sim_io::SimDisk;
 use hulse_sim_io::disk::OpKind;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 fn bookie(disk: &SimDisk) -> Bookie {
     let mut settings = LogSettings::new("log", [7; 16]);
@@ -19,7 +21,7 @@ fn journal_settings(reader_threads: u32) -> JournalSettings {
     JournalSettings {
         reader_threads,
         compaction_bytes_per_second: u64::MAX,
-        group_wait: std::time::Duration::from_millis(1),
+        group_wait: Duration::from_millis(1),
         is_urgent: Arc::default(),
     }
 }
@@ -195,6 +197,31 @@ fn an_idle_log_gets_a_sync_marker() {
         let bytes = disk.bytes_of("log/segments/0000000000000001.seg").unwrap();
         bytes.windows(5).any(|it| it == b"HuRe\x02")
     };
-    hulse_test_servers::wait_until(std::time::Duration::from_secs(60), has_marker).unwrap();
+    hulse_test_servers::wait_until(Duration::from_secs(60), has_marker).unwrap();
     journal.close();
+}
+
+#[test]
+fn a_group_that_becomes_large_ends_its_wait() {
+    let settings = JournalSettings {
+        group_wait: Duration::from_secs(3600),
+        ..journal_settings(1)
+    };
+    let bookie = bookie(&SimDisk::new());
+    let journal = Journal::start(&Supervisor::default(), bookie, settings, |_| {}, || {}).unwrap();
+    let (handle, inbox) = (journal.handle(), Arc::<Inbox>::default());
+    let is_confirmed = |within| {
+        let mut replies = Vec::new();
+        inbox.take(&mut replies, Some(Instant::now() + within));
+        !replies.is_empty()
+    };
+    // The first trial wait comes after some hundred commits.
+    let waits = |entry| {
+        handle.send(vec![append(1, entry)], inbox.clone());
+        !is_confirmed(Duration::from_millis(200))
+    };
+    assert!((0..1000).any(waits));
+    let more = (0..FULL_BYTES as i64 / 4).map(|entry| append(2, entry));
+    handle.send(more.collect(), inbox.clone());
+    assert!(is_confirmed(Duration::from_secs(20)));
 }
