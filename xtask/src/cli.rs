@@ -73,9 +73,9 @@ pub enum Task {
         /// A Rust target for this operating system and another processor.
         #[arg(long)]
         target: Option<String>,
-        /// Builds once, without profile-guided optimization.
+        /// Builds twice, with profile-guided optimization. Only on Linux, for its own processor.
         #[arg(long)]
-        plain: bool,
+        pgo: bool,
     },
     /// Runs the loads whose profile guides the optimization of the packages.
     Train,
