@@ -15,7 +15,8 @@ use std::sync::{Arc, Mutex};
 const BOOKIE_ID: &str = "hulse-standalone";
 
 /// The journal backlog, over all clients, above which those with unconfirmed appends are saturated.
-pub const BACKLOG_BYTES_MAX: u64 = 24 * 1024 * 1024;
+/// Larger groups would take more memory and hardly more of the disk's bandwidth.
+pub const BACKLOG_BYTES_MAX: u64 = 12 * 1024 * 1024;
 
 /// Stores entries through the journal and ledger metadata in the metadata store.
 pub struct EmbeddedLedgerStore {

@@ -2,11 +2,10 @@
 //!
 //! Entries that nobody reads again cost a copy, and evict those of other logs.
 
-use super::COPY_BYTES_MAX;
 use hulse_events::StoredEntry;
 use hulse_model::Position;
 
-/// A log's small entries are not cached once this much has been appended without a read.
+/// A log's entries are not cached once this much has been appended without a read.
 pub(crate) const UNREAD_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// A log's reads are not cached once this much has been read without going back. A redelivery goes
@@ -29,11 +28,10 @@ impl Demand {
         }
     }
 
-    /// Records a stored entry, and returns whether to cache it. A large one costs no copy, and
-    /// freeing it at once would make the allocator return its pages and fault them in again.
+    /// Records a stored entry, and returns whether to cache it.
     pub(crate) fn on_stored(&mut self, bytes: usize) -> bool {
         add(&mut self.unread_bytes, bytes);
-        self.unread_bytes <= UNREAD_BYTES_MAX || bytes > COPY_BYTES_MAX
+        self.unread_bytes <= UNREAD_BYTES_MAX
     }
 
     pub(crate) fn caches_reads(&self) -> bool {

@@ -41,10 +41,10 @@ fn with_empty_cache(entries: i64) -> Fixture {
 }
 
 #[test]
-fn small_entries_that_nobody_reads_are_cached_again_after_a_read() {
+fn entries_that_nobody_reads_are_cached_again_after_a_read() {
     let mut fixture = with_empty_cache(1);
     assert!(fixture.store(1, 100));
-    assert!(fixture.store(2, UNREAD_BYTES_MAX));
+    assert!(!fixture.store(2, UNREAD_BYTES_MAX));
     assert!(!fixture.store(3, 100));
     fixture.fetch(3, 100);
     assert!(fixture.store(4, 100));
