@@ -2,7 +2,7 @@
 
 use super::BenchError;
 use super::report::Latencies;
-use hulse_io::{Disk, DiskFile, OpenMode};
+use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
 use hulse_os_io::OsDisk;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -27,6 +27,9 @@ pub struct DiskProbe {
     file: File,
     /// The same file, opened the way the entry log opens it for large writes.
     log: Arc<dyn DiskFile>,
+    disk: OsDisk,
+    /// The number of files that [`DiskProbe::new_block_rate`] has written.
+    new_files: u32,
     offset: u64,
     bytes: Vec<u8>,
 }
@@ -99,6 +102,8 @@ impl DiskProbe {
             log: disk
                 .open("probe", OpenMode::ReadWriteOnce)
                 .map_err(failed)?,
+            disk,
+            new_files: 0,
             offset: 0,
             bytes,
         })
@@ -152,6 +157,26 @@ impl DiskProbe {
             bytes += GROUP_SIZES[2];
         }
         bytes as f64 / started.elapsed().as_secs_f64()
+    }
+
+    /// The same in newly allocated files, as a growing backlog needs them. They stay, so that the next
+    /// call does not get their blocks.
+    pub fn new_block_rate(&mut self) -> Result<f64, BenchError> {
+        let (mut bytes, mut time) = (0, Duration::ZERO);
+        while time < PROBE_TIME {
+            self.new_files += 1;
+            let name = format!("probe-{}", self.new_files);
+            let failed = |error| BenchError::File(name.clone(), error);
+            let allocated = (self.disk).preallocate(&name, FILE_BYTES, Preallocation::Fallocate);
+            let file = allocated.and_then(|()| self.disk.open(&name, OpenMode::ReadWriteOnce));
+            let (file, started) = (file.map_err(failed)?, Instant::now());
+            for offset in (0..FILE_BYTES).step_by(self.bytes.len()) {
+                let written = file.write_at(&[&self.bytes], offset);
+                written.and_then(|()| file.sync_data()).map_err(failed)?;
+            }
+            (bytes, time) = (bytes + FILE_BYTES, time + started.elapsed());
+        }
+        Ok(bytes as f64 / time.as_secs_f64())
     }
 
     /// Latencies of sequential synced writes.

@@ -18,8 +18,10 @@ use hulse_test_servers::{Metadata, MetadataKind, Server};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use xtask::report::Report;
+use xtask::run::run_checked;
 use xtask::workspace::Workspace;
 
 const CONNECTIONS: usize = 4;
@@ -104,6 +106,7 @@ fn run(hulse: &Path, options: &Options, runner: &mut Runner) -> Result<()> {
         runner.alternate(WARM_UP..=options.rounds, |round| {
             let bookie = &bookies[round.side];
             let written = || process_value(bookie.pid(), "io", "write_bytes:");
+            let device_before = device_bytes()?;
             let (before, monitor) = (written()?, Monitor::start(bookie.pid()));
             let latencies = add(bookie, rate, count)?;
             let cpu = monitor.finish().micros_each(count as u64);
@@ -116,12 +119,33 @@ fn run(hulse: &Path, options: &Options, runner: &mut Runner) -> Result<()> {
             // ahead, so the bytes of all rounds count.
             let bytes = (written()? - before) as f64 / count as f64;
             round.add_with(runner::mean, &name("written per entry"), bytes, "bytes");
+            if let Some((after, before)) = device_bytes()?.zip(device_before) {
+                let bytes = (after - before) as f64 / count as f64;
+                round.add_with(
+                    runner::mean,
+                    &name("the same at the device"),
+                    bytes,
+                    "bytes",
+                );
+            }
             let peak = memory_mib(bookie.pid(), "VmHWM:")?;
             round.add_with(runner::highest, &name("peak memory"), peak, "MiB");
             Ok(())
         })?;
     }
     Ok(())
+}
+
+/// What all processes and the file system have written to the bookies' disk, if it is a block device.
+fn device_bytes() -> Result<Option<u64>> {
+    let run = |command: &mut Command| run_checked(command.arg(std::env::temp_dir()), TIMEOUT);
+    run(Command::new("sync").arg("--file-system"))?;
+    let device = run(Command::new("findmnt").args(["-no", "MAJ:MIN", "--target"]))?;
+    let counters = std::fs::read_to_string(format!("/sys/dev/block/{}/stat", device.trim()));
+    let sectors = counters
+        .ok()
+        .and_then(|it| it.split_whitespace().nth(6)?.parse::<u64>().ok());
+    Ok(sectors.map(|it| it * 512))
 }
 
 impl Load {

@@ -59,6 +59,9 @@ impl Bench {
         report.add("steady rate", rate, "messages/s");
         report.add_latency("raw disk at that rate", &mut raw);
         report.add_latency("steady, to the receipt", &mut receipts);
+        let ratio =
+            report.get("steady, to the receipt, p50") / report.get("raw disk at that rate, p50");
+        report.add("steady p50, relative to the raw disk", ratio, "");
         // The target is three times the raw disk latency plus 1 ms for the network round trip.
         let target = 3.0 * report.get("raw disk at that rate, p99") + 1.0;
         let ratio = report.get("steady, to the receipt, p99") / target;

@@ -21,7 +21,7 @@ impl Bench {
         } = ctx;
         report.heading("publish, 1 KiB messages in batches, 4 producers, every receipt synced");
         let mut raw = [0.0f64; 3];
-        let mut direct_rate = 0.0f64;
+        let (mut direct_rate, mut new_block_rate) = (0.0f64, 0.0f64);
         let mut slowest = f64::MAX;
         let mut best = (0.0f64, 0.0f64);
         let broker = self.broker("publish")?;
@@ -30,6 +30,7 @@ impl Bench {
             slowest = slowest.min(fastest(now));
             keep_best(&mut raw, now);
             direct_rate = direct_rate.max(probe.direct_write_rate());
+            new_block_rate = new_block_rate.max(probe.new_block_rate()?);
             let before = broker.usage().cpu;
             let started = Instant::now();
             let sent = runtime.block_on(self.publish_unthrottled(&broker, round))?;
@@ -51,6 +52,7 @@ impl Bench {
         }
         let label = "raw disk, the same past the system's cache";
         report.add(label, direct_rate / MIB, "MiB/s");
+        report.add("raw disk, new blocks", new_block_rate / MIB, "MiB/s");
         let fastest = fastest(raw).max(direct_rate);
         // A ratio far below one means other processes used the disk, so the comparison is
         // unreliable.
@@ -65,6 +67,8 @@ impl Bench {
             best.0 * MESSAGE_BYTES as f64 / fastest,
             "",
         );
+        let ratio = best.0 * MESSAGE_BYTES as f64 / new_block_rate;
+        report.add("publish, relative to new blocks", ratio, "");
         report.add("publish, processor of the broker", best.1, "µs/message");
         report.add(
             "memory at its peak",

@@ -4,7 +4,11 @@ use super::super::BenchError;
 use super::super::clients::Producer;
 use super::super::topic_setup::create_topics;
 use super::{Bench, Context, MIB, SETTLE_TIME, micros_per_item, millis, producer_config};
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// How long the broker keeps a topic without clients loaded.
+const UNLOAD_TIME: Duration = Duration::from_secs(60);
 
 impl Bench {
     /// Measures topic creation, idle memory, and startup after a kill.
@@ -29,6 +33,9 @@ impl Bench {
         std::thread::sleep(SETTLE_TIME);
         let resident = broker.usage().resident as f64 / MIB;
         report.add("memory with all of them at rest", resident, "MiB");
+        std::thread::sleep(UNLOAD_TIME);
+        let resident = broker.usage().resident as f64 / MIB;
+        report.add("memory a minute later", resident, "MiB");
         drop(broker);
         let broker = self.broker("topics")?;
         runtime.block_on(async {

@@ -65,3 +65,22 @@ fn medium_writes_use_direct_io_only_in_a_burst() {
         );
     }
 }
+
+#[test]
+fn groups_of_many_pieces_follow_each_other_inside_a_block() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = OsDisk::new(directory.path()).unwrap();
+    disk.preallocate("log", 16 << 20, Preallocation::Fallocate)
+        .unwrap();
+    let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
+    let (all, mut start) = (bytes(0, 10_000_000), 0);
+    for end in [100, 3_000_001, 3_000_500, 5 << 20, 7_000_003, all.len()] {
+        let mut slices = Vec::from_iter(all[start..end].chunks(700_001));
+        slices.insert(1, &[]);
+        slices.push(&[0; 4096][..end.next_multiple_of(4096) - end]);
+        file.write_at(&slices, start as u64).unwrap();
+        start = end;
+    }
+    let read = std::fs::read(directory.path().join("log")).unwrap();
+    assert!(read[..all.len()] == all[..]);
+}
