@@ -1,7 +1,8 @@
 //! Follows the bookies' registrations, their racks and the restore key in the metadata store.
 //!
-//! A refresh lists both kinds of registrations, reads the racks and the registrations that have
-//! changed, and then applies the result as a whole. If it fails, the last result stays in use.
+//! A refresh reads the registrations that have changed, and then applies the result as a whole. If it
+//! fails, the last result stays in use. Every client hears of every bookie, so the registrations are
+//! listed only if more than single ones may have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,10 @@ pub(crate) struct Discovery {
     replies_pending: usize,
     /// Why the last or the running refresh failed.
     error: Option<String>,
-    modes: BTreeMap<BookieIndex, Mode>,
+    /// The registrations to read next. With `None`, all are listed and the racks are read.
+    due: Option<BTreeSet<String>>,
+    /// The existing registrations by path.
+    registered: BTreeMap<String, (BookieIndex, Mode)>,
     racks: BTreeMap<String, Location>,
     /// The paths of the registrations that were read since their last change.
     known: BTreeSet<String>,
@@ -61,6 +65,7 @@ impl Discovery {
     /// refresh whose result is newer than this call.
     pub(crate) fn confirm(&mut self, ctx: &mut Context) -> u64 {
         self.thorough_until = self.started + 1;
+        self.due = None;
         self.is_current = false;
         self.refresh(ctx);
         self.thorough_until
@@ -72,6 +77,12 @@ impl Discovery {
             Some(path) => _ = self.known.remove(path),
             None => self.known.clear(),
         }
+        match (&mut self.due, path) {
+            (Some(due), Some(path)) if registration(ctx, path).is_some() => {
+                due.insert(path.to_owned());
+            }
+            _ => self.due = None,
+        }
         self.is_current = false;
         self.refresh(ctx);
     }
@@ -82,11 +93,15 @@ impl Discovery {
         }
         self.is_current = true;
         self.error = None;
-        self.modes.clear();
         self.changed.clear();
         self.started += 1;
-        self.replies_pending = 4;
+        self.replies_pending = 1;
         ctx.get(Caller::Discovery, restore_path(&ctx.settings.ledgers_root));
+        if let Some(due) = self.due.replace(BTreeSet::new()) {
+            return due.into_iter().for_each(|path| self.read(ctx, path));
+        }
+        self.registered.clear();
+        self.replies_pending += 3;
         ctx.children(
             Caller::Discovery,
             writable_bookies(&ctx.settings.ledgers_root),
@@ -132,10 +147,20 @@ impl Discovery {
                 result: Ok(Some((value, _))),
                 ..
             } => {
-                let bookie = ctx
-                    .bookies
-                    .intern(path.rsplit('/').next().unwrap_or_default());
-                ctx.bookies[bookie].register(&value, self.changed.remove(&path));
+                if let Some(bookie) = self.on_found(ctx, &path) {
+                    ctx.bookies[bookie].register(&value, self.changed.remove(&path));
+                }
+            }
+            MetadataReply::Got {
+                path,
+                result: Ok(None),
+                ..
+            } => {
+                // A listed bookie may be changing its mode, and must still count when identities are decided.
+                if self.started > self.thorough_until {
+                    self.registered.remove(&path);
+                }
+                self.known.remove(&path);
             }
             MetadataReply::Got {
                 result: Err(error), ..
@@ -154,32 +179,55 @@ impl Discovery {
         if self.error.is_some() {
             // The timer starts the next attempt.
             self.is_current = false;
+            self.due = None;
             self.known.clear();
         } else {
             self.succeeded = self.started;
-            ctx.bookies.update(&self.modes, &self.racks);
+            let mut modes = BTreeMap::new();
+            for &(bookie, mode) in self.registered.values() {
+                // A bookie that changes its mode briefly has both registrations.
+                if mode == Mode::ReadOnly || !modes.contains_key(&bookie) {
+                    modes.insert(bookie, mode);
+                }
+            }
+            ctx.bookies.update(&modes, &self.racks);
             self.refresh(ctx);
         }
     }
 
     fn on_listed(&mut self, ctx: &mut Context, parent: &str, names: &[String]) {
-        let is_writable = parent == writable_bookies(&ctx.settings.ledgers_root);
-        for name in names.iter().filter(|name| *name != READ_ONLY_NAME) {
-            // A bookie that turns read-only is briefly in both lists.
-            let mode = self
-                .modes
-                .entry(ctx.bookies.intern(name))
-                .or_insert(Mode::Writable);
-            if !is_writable {
-                *mode = Mode::ReadOnly;
-            }
-            let path = format!("{parent}/{name}");
-            let is_changed = self.known.insert(path.clone()) && self.changed.insert(path.clone());
-            if is_changed || self.started <= self.thorough_until {
-                self.replies_pending += 1;
-                ctx.get(Caller::Discovery, path);
+        for path in names.iter().map(|name| format!("{parent}/{name}")) {
+            if self.on_found(ctx, &path).is_some() {
+                self.read(ctx, path);
             }
         }
+    }
+
+    /// Notes that a key exists. Returns the bookie if it is a registration.
+    fn on_found(&mut self, ctx: &mut Context, path: &str) -> Option<BookieIndex> {
+        let (id, mode) = registration(ctx, path)?;
+        let bookie = ctx.bookies.intern(id);
+        self.registered.insert(path.to_owned(), (bookie, mode));
+        Some(bookie)
+    }
+
+    /// Reads a registration, unless it is known.
+    fn read(&mut self, ctx: &mut Context, path: String) {
+        let is_changed = self.known.insert(path.clone()) && self.changed.insert(path.clone());
+        if is_changed || self.started <= self.thorough_until {
+            self.replies_pending += 1;
+            ctx.get(Caller::Discovery, path);
+        }
+    }
+}
+
+/// The bookie that a path registers, and in which mode.
+fn registration<'a>(ctx: &Context, path: &'a str) -> Option<(&'a str, Mode)> {
+    let (parent, id) = path.rsplit_once('/').filter(|it| it.1 != READ_ONLY_NAME)?;
+    let root = &ctx.settings.ledgers_root;
+    match parent == writable_bookies(root) {
+        true => Some((id, Mode::Writable)),
+        false => (parent == read_only_bookies(root)).then_some((id, Mode::ReadOnly)),
     }
 }
 

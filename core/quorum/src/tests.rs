@@ -2,6 +2,7 @@
 
 mod cluster;
 mod creation;
+mod discovery;
 mod identity;
 mod reading;
 mod recovering;
