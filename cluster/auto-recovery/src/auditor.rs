@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::bookies::{Bookies, DECOMMISSIONING, State};
 use crate::copy::Copier;
 use crate::copy_count::mark_short_copies;
+use crate::election::Entry;
 use crate::ledger::Scan;
 use crate::marks::{self, now_ms};
 use crate::{Changes, Counters, Error, Settings, Store, switches};
@@ -44,6 +45,7 @@ pub(crate) struct Auditor {
     settings: Settings,
     id: String,
     counters: Arc<Counters>,
+    queue: Vec<Entry>,
     term: Option<Term>,
 }
 
@@ -59,6 +61,7 @@ impl Auditor {
             settings: settings.clone(),
             id: id.to_owned(),
             counters,
+            queue: Vec::new(),
             term: None,
         }
     }
@@ -91,7 +94,11 @@ impl Auditor {
     /// Does what is due, and returns the time until more may be.
     pub(crate) async fn step(&mut self) -> Result<Duration, Error> {
         let (store, settings) = (&self.store, &self.settings);
-        if !settings.election.take_part(store, &self.id).await? {
+        if !settings
+            .election
+            .take_part(store, &self.id, &mut self.queue)
+            .await?
+        {
             self.term = None;
             return Ok(IDLE_PERIOD);
         }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::{Error, Store};
 
 pub(crate) const DECOMMISSIONING: &str = "decommissioning";
-const REBUILDING: &str = "rebuilding";
+pub(crate) const REBUILDING: &str = "rebuilding";
 
 /// Whether BookKeeper allows this bookie id. Such an id is also a valid name of a key.
 #[must_use]
@@ -82,8 +82,24 @@ pub struct Bookies(BTreeMap<String, Bookie>);
 impl Bookies {
     /// Reads them.
     pub async fn read(store: &Store) -> Result<Bookies, Error> {
+        Bookies::read_among(store, None).await
+    }
+
+    /// Reads these bookies again.
+    pub(crate) async fn refresh(
+        &mut self,
+        store: &Store,
+        ids: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let found = Bookies::read_among(store, Some(ids)).await?;
+        self.0.retain(|id, _| !ids.contains(id));
+        self.0.extend(found.0);
+        Ok(())
+    }
+
+    async fn read_among(store: &Store, only: Option<&BTreeSet<String>>) -> Result<Bookies, Error> {
         let mut all: BTreeMap<String, Bookie> = BTreeMap::new();
-        for id in store.children(&format!("{}/cookies", store.root())).await? {
+        for id in list(store, &format!("{}/cookies", store.root()), only).await? {
             all.entry(id).or_default();
         }
         // A bookie that changes its mode creates one key and then deletes the other. Two listings
@@ -91,7 +107,7 @@ impl Bookies {
         let writable = (writable_bookies(store.root()), State::Writable);
         let read_only = (read_only_bookies(store.root()), State::ReadOnly);
         for (parent, state) in [&writable, &read_only, &writable] {
-            let mut ids = store.children(parent).await?;
+            let mut ids = list(store, parent, only).await?;
             let is_new = |id: &String| {
                 let known = all.get(id).map_or(State::Down, |bookie| bookie.state);
                 known == State::Down || *state == State::ReadOnly
@@ -109,10 +125,10 @@ impl Bookies {
             }
         }
         let decommissioning = store.recovery_path(DECOMMISSIONING);
-        for id in store.children(&decommissioning).await? {
+        for id in list(store, &decommissioning, only).await? {
             all.entry(id).or_default().is_decommissioning = true;
         }
-        for id in store.children(&store.recovery_path(REBUILDING)).await? {
+        for id in list(store, &store.recovery_path(REBUILDING), only).await? {
             all.entry(id).or_default().is_rebuilding = true;
         }
         let racks = store.get(&store.pulsar_path(RACKS)).await?;
@@ -190,4 +206,22 @@ impl Bookies {
         candidates.sort_by_key(|id| (rank(id), used.contains(&rack(id)), random.hash_one(id)));
         candidates
     }
+}
+
+/// The names below `parent`: all, or `only` those among the given ones.
+async fn list(
+    store: &Store,
+    parent: &str,
+    only: Option<&BTreeSet<String>>,
+) -> Result<Vec<String>, Error> {
+    let Some(ids) = only else {
+        return store.children(parent).await;
+    };
+    let paths = ids.iter().map(|id| format!("{parent}/{id}")).collect();
+    let found = store.get_all(paths).await?;
+    Ok(ids
+        .iter()
+        .zip(found)
+        .filter_map(|(id, key)| key.map(|_| id.clone()))
+        .collect())
 }

@@ -73,9 +73,9 @@ impl Lane {
             return Ok(Attempt::Done);
         };
         // The mark may be newer than the list of bookies, which would then miss its cause.
-        let known = self.repairer.bookies().await?;
-        if !mark.bookies.iter().all(|bookie| known.is_gone(bookie)) {
-            self.repairer.read_bookies().await?;
+        let known = self.repairer.bookies().get().await?;
+        for bookie in mark.bookies.iter().filter(|it| !known.is_gone(it)) {
+            self.repairer.bookies().doubt(bookie);
         }
         while let Some(stored) = StoredLedger::read(&self.store, ledger).await? {
             let repair = self.repairer.repair(stored.decode()?, &mark.bookies);

@@ -17,6 +17,9 @@ use hulse_bookkeeper_wire::DigestType;
 /// The ledgers that are read from the metadata store at a time.
 pub const BATCH_LEDGERS: usize = 256;
 
+/// The names of a listing that count as much as the read of one key.
+const NAMES_PER_READ: usize = 10;
+
 /// One version of a ledger's key.
 #[derive(Clone, Debug)]
 pub struct StoredLedger {
@@ -184,14 +187,21 @@ pub async fn ids(store: &Store) -> Result<Vec<i64>, Error> {
     Ok(all)
 }
 
-/// Those of `ids`, which must be sorted, that the listings of their directories lack.
+/// Those of `ids`, which must be sorted, that no listing of a directory has shown. The listings end once
+/// they are mostly of other ledgers, as in a large cluster: reading the remaining keys is then cheaper.
 pub async fn unlisted(store: &Store, ids: &[i64]) -> Result<Vec<i64>, Error> {
     let (mut directory, mut names, mut found) = (String::new(), Vec::new(), Vec::new());
-    for id in ids {
+    let mut listed = 0;
+    for (index, id) in ids.iter().enumerate() {
         let path = ledger_path_under(store.root(), *id);
         let (parent, name) = path.rsplit_once('/').unwrap_or_default();
         if parent != directory {
+            if listed > NAMES_PER_READ * index {
+                found.extend(&ids[index..]);
+                break;
+            }
             (directory, names) = (parent.to_owned(), store.children(parent).await?);
+            listed += names.len();
         }
         if names.binary_search_by(|it| it.as_str().cmp(name)).is_err() {
             found.push(*id);

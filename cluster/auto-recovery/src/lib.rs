@@ -17,6 +17,7 @@ mod copy_count;
 pub mod decommission;
 mod election;
 pub mod inventory;
+mod known_bookies;
 mod lane;
 pub mod ledger;
 pub mod marks;
@@ -28,11 +29,13 @@ mod service;
 mod settings;
 mod store;
 pub mod switches;
+mod team;
 #[cfg(any(test, feature = "test-store"))]
 pub mod test_store;
 mod worker;
 
 pub use election::Election;
+pub use known_bookies::KnownBookies;
 pub use service::{AutoRecovery, Counters};
 pub use settings::Settings;
 pub use store::{Changes, Error, Store, check_layout, instance_id};

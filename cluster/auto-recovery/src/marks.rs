@@ -113,6 +113,19 @@ pub fn now_ms() -> u64 {
 
 /// The marked ledgers, in ascending order.
 pub async fn list(store: &Store) -> Result<Vec<i64>, Error> {
+    let mut marked = Vec::new();
+    for batch in directories(store)
+        .await?
+        .chunks(crate::ledger::BATCH_LEDGERS)
+    {
+        marked.extend(among(store, batch).await?);
+    }
+    Ok(marked)
+}
+
+/// The ledgers that have a directory for a mark, in ascending order. Apache's workers can leave empty
+/// ones behind.
+pub(crate) async fn directories(store: &Store) -> Result<Vec<i64>, Error> {
     // The four levels of directories spell the id.
     let mut level = vec![(store.recovery_path("ledgers"), 0_u64)];
     for _ in 0..4 {
@@ -125,13 +138,7 @@ pub async fn list(store: &Store) -> Result<Vec<i64>, Error> {
         }
         level = next;
     }
-    // Apache's workers can leave empty directories behind.
-    let mut marked = Vec::new();
-    for batch in level.chunks(crate::ledger::BATCH_LEDGERS) {
-        let ids: Vec<i64> = batch.iter().map(|(_, id)| id.cast_signed()).collect();
-        marked.extend(among(store, &ids).await?);
-    }
-    Ok(marked)
+    Ok(level.iter().map(|(_, id)| id.cast_signed()).collect())
 }
 
 /// The locks of one task. They only prevent duplicate work: a lock can expire unnoticed, so every

@@ -1,5 +1,6 @@
 //! What is wrong with a cluster's storage, for `hulse cluster status` and the brokers' health check.
 
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +16,9 @@ use crate::{Error, Settings, Store, marks, restore};
 
 /// How long a bookie gets to give its identity.
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a sample of the bookies gets before all are asked.
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A condition that an operator should know of.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +105,18 @@ pub async fn of_connections(
     needed: usize,
 ) -> Result<Option<Problem>, Error> {
     let writable = bookies.iter().filter(|(_, it)| it.state == State::Writable);
-    let (mut probes, mut found, mut failures) = (probe(store, settings, writable)?, 0, Vec::new());
+    // Every broker asks for each scrape of its metrics, so a sample comes first.
+    let (mut writable, random) = (Vec::from_iter(writable), RandomState::new());
+    if writable.len() > needed {
+        writable.sort_by_cached_key(|(id, _)| random.hash_one(id));
+        let sample = probe(store, settings, writable[..needed].iter().copied())?;
+        let answers = tokio::time::timeout(SAMPLE_TIMEOUT, sample.join_all()).await;
+        if answers.is_ok_and(|all| all == vec![None; needed]) {
+            return Ok(None);
+        }
+    }
+    let (mut probes, mut found, mut failures) =
+        (probe(store, settings, writable.into_iter())?, 0, Vec::new());
     while found < needed {
         match probes.join_next().await {
             Some(Ok(None)) => found += 1,

@@ -111,7 +111,7 @@ async fn restore(store: &Store, repairer: &mut Repairer, own: &str, id: i64) -> 
             Some(_) => repairer.close(id).await?,
         }
     };
-    let bookies = repairer.bookies().await?;
+    let bookies = repairer.bookies().get().await?;
     let copier = &mut repairer.copier;
     let tolerated = Some(Status::UNKNOWN_LEDGER_STATE);
     let mut result = copier.fence(&bookies, own, &ledger, tolerated).await;

@@ -5,18 +5,15 @@
 //! The last fragment of an open ledger belongs to its writer, so such a ledger must be closed first.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use hulse_model::paths::ledgers::writable_bookies;
-use tokio::time::Instant;
 
-use crate::bookies::Bookies;
-use crate::closer::{Closer, lock};
+use crate::closer::Closer;
 use crate::copy::{Copier, CopyError, Extent};
 use crate::ledger::{Ledger, Replica};
-use crate::{Counters, Error, Settings, Store};
+use crate::{Counters, Error, KnownBookies, Settings, Store};
 
 /// The ledgers that one worker repairs at a time. Their requests share the bookies' syncs and the
 /// metadata store's batches.
@@ -30,15 +27,11 @@ pub(crate) enum Outcome {
     MustClose,
 }
 
-/// The bookies, and when their reading began.
-type Reading = (Instant, Arc<Bookies>);
-
 pub(crate) struct Repairer {
     store: Store,
     pub(crate) copier: Copier,
     closer: Arc<Closer>,
-    bookies: Arc<Mutex<Option<Reading>>>,
-    bookies_age_max: Duration,
+    bookies: Arc<KnownBookies>,
 }
 
 impl Repairer {
@@ -51,8 +44,7 @@ impl Repairer {
             store: store.clone(),
             copier: Copier::new(store, settings, counters)?,
             closer: Arc::new(Closer::start(store, settings).await?),
-            bookies: Arc::default(),
-            bookies_age_max: settings.retry_delay,
+            bookies: Arc::new(KnownBookies::watch(store)?),
         })
     }
 
@@ -63,28 +55,12 @@ impl Repairer {
             copier,
             closer: Arc::clone(&self.closer),
             bookies: Arc::clone(&self.bookies),
-            bookies_age_max: self.bookies_age_max,
         };
         self.copier.split(LANES).map(with).collect()
     }
 
-    /// The bookies as read a moment ago.
-    pub(crate) async fn bookies(&self) -> Result<Arc<Bookies>, Error> {
-        let known = lock(&self.bookies).clone();
-        match known.filter(|(read_at, _)| read_at.elapsed() < self.bookies_age_max) {
-            Some((_, bookies)) => Ok(bookies),
-            None => self.read_bookies().await,
-        }
-    }
-
-    pub(crate) async fn read_bookies(&self) -> Result<Arc<Bookies>, Error> {
-        let started = Instant::now();
-        let bookies = Arc::new(Bookies::read(&self.store).await?);
-        let mut known = lock(&self.bookies);
-        if known.as_ref().is_none_or(|(other, _)| *other <= started) {
-            *known = Some((started, Arc::clone(&bookies)));
-        }
-        Ok(bookies)
+    pub(crate) fn bookies(&self) -> &KnownBookies {
+        &self.bookies
     }
 
     /// Repairs what it can. Every entry is verified on `suspects`, and only the ends on others.
@@ -112,7 +88,7 @@ impl Repairer {
         replica: Replica,
         is_suspect: bool,
     ) -> Result<Outcome, Error> {
-        let bookies = self.bookies().await?;
+        let bookies = self.bookies.get().await?;
         let (bookies, copier) = (&*bookies, &mut self.copier);
         let old = ledger.bookie(replica).to_owned();
         let end = ledger.last_entry(replica.fragment);

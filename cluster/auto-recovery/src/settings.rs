@@ -31,8 +31,12 @@ pub struct Settings {
     pub frame_bytes_max: usize,
     /// How long a bookie may take to answer a batch of requests.
     pub request_timeout: Duration,
-    /// The first wait after a failure, and the longest time until a locked ledger is tried again.
+    /// The first wait after a failure, and the pause between the rounds of a worker for each team.
     pub retry_delay: Duration,
+    /// The least number of workers that share a part of the marked ledgers.
+    pub team_size: usize,
+    /// How long a worker leaves a marked ledger to another team.
+    pub help_delay: Duration,
     /// With these, only bookies that accept TLS are used.
     pub tls: Option<ClientSettings>,
     /// Only for `hulse cluster accept-restore`: ledgers are closed even if entries may be lost.
@@ -54,6 +58,8 @@ impl Default for Settings {
             frame_bytes_max: 5 * 1024 * 1024 + 10 * 1024,
             request_timeout: Duration::from_secs(30),
             retry_delay: Duration::from_secs(1),
+            team_size: 4,
+            help_delay: Duration::from_secs(120),
             tls: None,
             accepts_restore: false,
         }

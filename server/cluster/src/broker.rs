@@ -3,7 +3,7 @@
 mod storage_health;
 
 use crate::startup;
-use hulse_auto_recovery::{Store, restore};
+use hulse_auto_recovery::{KnownBookies, Store, restore};
 use hulse_bookkeeper_wire::recovery_keys::{RESTORE_PENDING, restore_path};
 use hulse_broker::handle::{BrokerHandle, Port};
 use hulse_broker::{
@@ -82,6 +82,7 @@ pub async fn start<F: Future<Output = ()>>(
         evidence.is_some(),
     ));
     let health = storage_health::Health {
+        bookies: KnownBookies::watch(&store)?,
         stores: [store, Store::new(Arc::clone(&metadata), ROOT)],
         settings: hulse_auto_recovery::Settings {
             tls,

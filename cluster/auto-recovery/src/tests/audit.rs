@@ -85,16 +85,17 @@ async fn one_candidate_wins_and_another_follows_it() {
     for election in [Election::Votes, Election::LeaderKey] {
         let cluster = Cluster::start(0).await;
         let [(first, session), (second, _)] = [(); 2].map(|()| cluster.keys.connect());
+        let (a, b) = (&mut Vec::new(), &mut Vec::new());
         let mut writes = Vec::new();
         for _ in 0..2 {
-            assert_eq!(election.take_part(&first, "a:1").await, Ok(true));
-            assert_eq!(election.take_part(&second, "b:1").await, Ok(false));
+            assert_eq!(election.take_part(&first, "a:1", a).await, Ok(true));
+            assert_eq!(election.take_part(&second, "b:1", b).await, Ok(false));
             writes.push(cluster.keys.writes("/"));
         }
         assert_eq!(writes[0], writes[1], "the second round has written");
         cluster.keys.expire(session);
-        assert_eq!(election.take_part(&second, "b:1").await, Ok(true));
-        assert_eq!(election.take_part(&first, "a:1").await, Ok(false));
+        assert_eq!(election.take_part(&second, "b:1", b).await, Ok(true));
+        assert_eq!(election.take_part(&first, "a:1", a).await, Ok(false));
         assert_eq!(Election::auditor(&first).await, Ok(Some("b:1".to_owned())));
     }
 }

@@ -31,6 +31,7 @@ type Hook = Box<dyn FnMut(&Request) -> Option<Status> + Send>;
 pub struct TestBookie {
     pub model: ModelBookie,
     pub hook: Option<Hook>,
+    pub connections: usize,
 }
 
 /// The bookies are named `b0`, `b1` and so on.
@@ -76,6 +77,7 @@ impl Cluster {
             cluster.bookies.push((address.unwrap(), bookie.clone()));
             tokio::spawn(async move {
                 while let Ok((socket, _)) = listener.accept().await {
+                    bookie.lock().unwrap().connections += 1;
                     tokio::spawn(serve(socket, bookie.clone()));
                 }
             });

@@ -3,7 +3,7 @@
 use super::MetadataSessions;
 use hulse_auto_recovery::bookies::Bookies;
 use hulse_auto_recovery::problems::{self, Problem};
-use hulse_auto_recovery::{Changes, Error, Settings, Store, restore};
+use hulse_auto_recovery::{Changes, Error, KnownBookies, Settings, Store, restore};
 use hulse_broker::StorageHealth;
 use hulse_model::ledger::Quorum;
 use serde_json::Value;
@@ -20,6 +20,8 @@ const RESTORE_PERIODS: [Duration; 2] = [Duration::from_secs(60), Duration::from_
 pub struct Health {
     /// BookKeeper's store and Pulsar's.
     pub stores: [Store; 2],
+    /// The bookies, for the checks that are not thorough.
+    pub bookies: KnownBookies,
     /// How to reach the bookies.
     pub settings: Settings,
     /// That of a topic without a policy.
@@ -29,7 +31,10 @@ pub struct Health {
 impl Health {
     async fn read(&self, is_thorough: bool) -> Result<Vec<Problem>, Error> {
         let [store, pulsar] = &self.stores;
-        let bookies = Bookies::read(store).await?;
+        let bookies = match is_thorough {
+            true => Arc::new(Bookies::read(store).await?),
+            false => self.bookies.get().await?,
+        };
         let Quorum {
             ensemble,
             write,
