@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a decision corrects the reports. Clients reconnect and rates settle within it.
-const PENDING_TIME: Duration = Duration::from_secs(60);
+pub(crate) const PENDING_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Broker {

@@ -13,8 +13,10 @@ pub struct Settings {
     pub report_interval: Duration,
     /// `loadBalancerReportUpdateMaxIntervalMinutes`: how often an unchanged report is written.
     pub report_interval_max: Duration,
-    /// `loadBalancerReportUpdateThresholdPercentage`: a change that is reported at once.
+    /// `loadBalancerReportUpdateThresholdPercentage`: a change that is reported early.
     pub report_threshold_percent: f64,
+    /// Hulse only: about how many brokers of a cluster report a changed load in one `report_interval`.
+    pub reports_per_interval: usize,
     /// `loadBalancerHistoryResourcePercentage`: the weight, from 0 to 1, that a smoothed rate keeps
     /// after one minute.
     pub history_weight: f64,
@@ -83,6 +85,7 @@ impl Default for Settings {
             report_interval: Duration::from_secs(5),
             report_interval_max: 15 * MINUTE,
             report_threshold_percent: 10.0,
+            reports_per_interval: 5,
             history_weight: 0.9,
             distribute_bundles_evenly: true,
             broker_topics_max: 50_000,

@@ -1,5 +1,6 @@
 //! A broker's own load: smoothed rates for its report, and the bundles that have grown too large.
 
+use crate::broker::PENDING_TIME;
 use crate::{BundleStats, LoadReport, Settings};
 use hulse_model::{Bundle, Instant, NamespaceName};
 use std::collections::BTreeMap;
@@ -40,6 +41,8 @@ pub struct LoadTracker {
     bundles: BTreeMap<Bundle, Tracked>,
     sampled_at: Instant,
     has_new_bundles: bool,
+    /// Until then, the rates of a new bundle are settling.
+    settled_at: Instant,
     published: Option<Published>,
 }
 
@@ -71,6 +74,7 @@ impl LoadTracker {
             bundles: BTreeMap::new(),
             sampled_at: Instant::default(),
             has_new_bundles: false,
+            settled_at: Instant::default(),
             published: None,
         }
     }
@@ -94,7 +98,7 @@ impl LoadTracker {
             let mut tracked = previous.remove(&bundle);
             match &mut tracked {
                 Some(tracked) => tracked.update_rates(&counters, seconds, weight),
-                None => self.has_new_bundles = true,
+                None => (self.has_new_bundles, self.settled_at) = (true, now.after(PENDING_TIME)),
             }
             let mut tracked = tracked.unwrap_or_default();
             tracked.counters = counters;
@@ -139,7 +143,8 @@ impl LoadTracker {
     }
 
     /// Whether a filled report differs enough from the last one for which this returned `true`.
-    pub fn should_publish(&mut self, now: Instant, report: &LoadReport) -> bool {
+    /// `brokers` is the size of the cluster.
+    pub fn should_publish(&mut self, now: Instant, report: &LoadReport, brokers: usize) -> bool {
         let next = Published {
             at: now,
             cost: report.load().cost,
@@ -148,7 +153,7 @@ impl LoadTracker {
             cpu_percent: report.cpu.percent(),
             draining: report.draining,
         };
-        let is_due = |last: &Published| self.has_new_bundles || self.differs(last, &next);
+        let is_due = |last: &Published| self.has_new_bundles || self.differs(last, &next, brokers);
         let is_due = self.published.as_ref().is_none_or(is_due);
         if is_due {
             self.published = Some(next);
@@ -157,7 +162,7 @@ impl LoadTracker {
         is_due
     }
 
-    fn differs(&self, last: &Published, next: &Published) -> bool {
+    fn differs(&self, last: &Published, next: &Published, brokers: usize) -> bool {
         let age: Duration = next.at.since(last.at);
         let percent = self.settings.report_threshold_percent;
         // Shedding compares brokers more finely than the threshold.
@@ -167,11 +172,28 @@ impl LoadTracker {
             percent / 100.0
         };
         let changed = |last: f64, next: f64| (next - last).abs() > limit * last;
+        let has_drifted = (next.cpu_percent - last.cpu_percent).abs() > percent
+            || changed(last.cost, next.cost)
+            || changed(last.topics as f64, next.topics as f64);
         age >= self.settings.report_interval_max
             || (last.draining, last.bundles) != (next.draining, next.bundles)
-            || (next.cpu_percent - last.cpu_percent).abs() > percent
-            || changed(last.cost, next.cost)
-            || changed(last.topics as f64, next.topics as f64)
+            || (has_drifted && age >= self.pause(last, next, brokers))
+    }
+
+    /// The least time between two reports of the same bundles. Every broker receives every report, so it
+    /// grows with the cluster.
+    fn pause(&self, last: &Published, next: &Published, brokers: usize) -> Duration {
+        let intervals = brokers.saturating_sub(1) / self.settings.reports_per_interval;
+        let pause = self.settings.report_interval * intervals as u32;
+        let is_overloaded = |it: &Published| it.cpu_percent > self.settings.overloaded_percent;
+        if is_overloaded(next) && !is_overloaded(last) {
+            Duration::ZERO
+        } else if next.at < self.settled_at {
+            // The leader is about to stop estimating the new bundle's load.
+            pause.min(PENDING_TIME / 3)
+        } else {
+            pause
+        }
     }
 
     /// Checks the split limits, once per `split_interval`. `bundle_count` gives the number of

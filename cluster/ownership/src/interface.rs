@@ -3,7 +3,7 @@
 use crate::records::BrokerAddress;
 use hulse_load_manager::{BundleCounters, ResourceUsage};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
-use hulse_model::{Bundle, Bundles, NamespaceName, TopicName};
+use hulse_model::{Bundle, Bundles, NamespaceName, OpId, TopicName};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,10 @@ impl Default for Settings {
         }
     }
 }
+
+/// The id of a `Got` that answers no request, but reports a change together with its result. That must
+/// not be older than any earlier `Got` of the key.
+pub const WATCH_OP_ID: OpId = 0;
 
 /// An input to the state machine.
 #[derive(Clone, Debug)]

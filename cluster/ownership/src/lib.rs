@@ -21,7 +21,7 @@ mod view;
 
 pub use interface::{
     Assign, ClusterCounters, ClusterError, Effect, Input, Request, Response, Route, Settings,
-    Target,
+    Target, WATCH_OP_ID,
 };
 pub use key::watched_paths;
 pub use ownership::Ownership;

@@ -97,7 +97,9 @@ impl Ownership {
         if let Some(cpu) = cpu {
             self.report.cpu = cpu;
         }
-        self.is_report_due |= self.load_tracker.should_publish(now.instant, &self.report);
+        let brokers = self.view.brokers.len();
+        self.is_report_due |=
+            (self.load_tracker).should_publish(now.instant, &self.report, brokers);
     }
 
     pub(crate) fn advance_membership(&mut self, ctx: &mut Context<'_>) {

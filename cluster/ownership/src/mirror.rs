@@ -3,12 +3,15 @@
 //! A path is *settled* while no read or write of it is due or in flight. Only a settled path is
 //! written, and each write is followed by a read. The store applies requests on one path in order,
 //! so that read shows the outcome even of a write that timed out.
+//!
+//! Every broker hears of every move and load report. If the store sends the value along, they need not
+//! all read it.
 
-use crate::interface::Effect;
+use crate::interface::{Effect, WATCH_OP_ID};
 use crate::key::{Key, ROOTS};
 use bytes::Bytes;
 use hulse_model::metadata::{
-    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest,
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
 };
 use hulse_model::{Instant, OpId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,20 +137,20 @@ impl Mirror {
     }
 
     pub fn on_reply(&mut self, now: Instant, reply: MetadataReply) -> Option<Update> {
+        if let MetadataReply::Got {
+            op_id: WATCH_OP_ID,
+            path,
+            result: Ok(found),
+        } = reply
+        {
+            return self.on_watched(path, found);
+        }
         let operation = self.in_flight.remove(&reply.op_id()?)?;
         match (operation, reply) {
             (Operation::Read, MetadataReply::Got { path, result, .. }) => {
                 self.busy.remove(&path);
                 match result {
-                    Ok(found) => {
-                        self.unread.remove(&path);
-                        match found {
-                            Some(_) => self.known.insert(path.clone()),
-                            None => self.known.remove(&path),
-                        };
-                        let found = found.map(|(value, stat)| (value, stat.version));
-                        return Some(Update::Value(path, found));
-                    }
+                    Ok(found) => return Some(self.update(path, found)),
                     Err(error) => self.fail_key(now, path, error),
                 }
             }
@@ -200,6 +203,24 @@ impl Mirror {
             self.outbox.push(MetadataRequest::Get { op_id, path });
         }
         effects.extend(self.outbox.drain(..).map(Effect::Metadata));
+    }
+
+    fn on_watched(&mut self, path: String, found: Option<(Bytes, Stat)>) -> Option<Update> {
+        // The boundaries of a split must not overtake the reads of its assignments.
+        if self.is_settled(&path) && !matches!(Key::parse(&path)?, Key::LocalPolicies(_)) {
+            return Some(self.update(path, found));
+        }
+        self.refresh(path);
+        None
+    }
+
+    fn update(&mut self, path: String, found: Option<(Bytes, Stat)>) -> Update {
+        self.unread.remove(&path);
+        match found {
+            Some(_) => self.known.insert(path.clone()),
+            None => self.known.remove(&path),
+        };
+        Update::Value(path, found.map(|(value, stat)| (value, stat.version)))
     }
 
     fn visit(&mut self, path: String, depth: usize) {

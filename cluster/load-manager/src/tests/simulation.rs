@@ -67,7 +67,7 @@ impl Cluster {
                 let sample = broker.bundles.iter().map(|it| (it.0.clone(), it.1.1));
                 broker.tracker.sample(now, sample);
                 let report = filled(&broker.tracker);
-                if broker.tracker.should_publish(now, &report) {
+                if broker.tracker.should_publish(now, &report, BROKERS) {
                     self.manager.update_broker(now, id, &report);
                 }
             }

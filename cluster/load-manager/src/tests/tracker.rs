@@ -57,7 +57,7 @@ fn a_report_is_published_when_it_changes_or_is_old() {
     let mut is_due = |second: u64, rate: u64, draining: bool| {
         let mut report = report(&[(bundle("n", 0), rate)]);
         report.draining = draining;
-        tracker.should_publish(at(second), &report)
+        tracker.should_publish(at(second), &report, 5)
     };
     assert!(is_due(0, 100, false));
     assert!(!is_due(5, 109, false));
@@ -67,6 +67,33 @@ fn a_report_is_published_when_it_changes_or_is_old() {
     assert!(!is_due(965, 115, false));
     assert!(is_due(970, 115, false));
     assert!(is_due(975, 115, true));
+}
+
+#[test]
+fn a_cluster_of_any_size_reports_a_changing_load_about_once_a_second() {
+    for brokers in [5, 50, 200] {
+        let mut tracker = LoadTracker::new(Settings::default());
+        let reports = (0..200).filter(|step| {
+            let report = report(&[(bundle("n", 0), 100 + step % 2 * 100)]);
+            tracker.should_publish(at(5 * step), &report, brokers)
+        });
+        let total = brokers * reports.count();
+        assert!((1000..=1200).contains(&total), "{total} of {brokers}");
+    }
+}
+
+#[test]
+fn a_large_cluster_hears_early_of_a_new_bundle_and_of_overload() {
+    let mut tracker = LoadTracker::new(Settings::default());
+    let mut is_due = |second: u64, usage: f64| {
+        tracker.sample(at(second), published(1000 * second * second));
+        let mut report = filled(&tracker);
+        (report.cpu.usage, report.cpu.limit) = (usage, 100.0);
+        tracker.should_publish(at(second), &report, 200)
+    };
+    let due = (0..100).step_by(5).filter(|second| is_due(*second, 0.0));
+    assert_eq!(Vec::from_iter(due), [0, 20, 40]);
+    assert!(is_due(100, 90.0));
 }
 
 /// The bundles chosen in each of four checks, of `count` bundles that add `per_minute`.

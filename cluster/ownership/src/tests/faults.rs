@@ -45,9 +45,10 @@ fn recover(cluster: &mut Cluster, broker: usize) {
 }
 
 /// The fixture checks exclusion throughout.
-fn run(seed: u64) {
+fn run(seed: u64, sends_values: bool) {
     let mut cluster = Cluster::new(BROKERS);
     let (mut rng, mut expiring) = (SimRng::new(seed), Vec::new());
+    cluster.sends_values = sends_values;
     cluster.rng = SimRng::new(!seed);
     (cluster.delays, cluster.timeouts) = (rng.below(500), rng.below(100));
     for _ in 0..120 {
@@ -92,6 +93,7 @@ fn no_topic_has_two_owners_and_every_request_ends_once_the_faults_stop() {
     let seeds = std::env::var("HULSE_OWNERSHIP_SEEDS").map_or(15, |it| it.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
-        run(seed);
+        run(seed, false);
+        run(seed, true);
     }
 }

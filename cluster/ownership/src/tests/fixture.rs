@@ -42,6 +42,8 @@ pub struct Cluster {
     /// Out of 1000: the chance that a message is delayed, and that a request times out.
     pub delays: u64,
     pub timeouts: u64,
+    /// Whether a notification has the new value, as on etcd.
+    pub sends_values: bool,
     /// Bytes per millisecond that each served bundle receives.
     pub traffic: u64,
     pub millis: u64,
@@ -104,6 +106,7 @@ impl Cluster {
             rng: SimRng::new(1),
             delays: 0,
             timeouts: 0,
+            sends_values: false,
             traffic: 0,
             millis: 0,
             requests_applied: 0,
@@ -302,7 +305,14 @@ impl Cluster {
     fn notify(&mut self, path: &str) {
         for node in self.nodes.iter_mut().filter(|node| !node.is_cut_off) {
             let path = path.to_owned();
-            let changed = vec![MetadataReply::Changed { path }];
+            let changed = vec![match self.sends_values {
+                true => MetadataReply::Got {
+                    op_id: WATCH_OP_ID,
+                    result: self.tree.get(&path),
+                    path,
+                },
+                false => MetadataReply::Changed { path },
+            }];
             node.inputs.push_back(Input::Metadata(changed));
         }
     }

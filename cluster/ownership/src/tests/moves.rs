@@ -191,3 +191,23 @@ fn an_owner_asks_to_split_a_bundle_that_stays_too_busy() {
     (0..120).for_each(|_| cluster.skip(5000));
     assert_eq!(cluster.nodes[0].splits_due.first(), Some(&whole));
 }
+
+#[test]
+fn a_move_needs_no_request_of_the_other_brokers_if_changes_come_with_their_values() {
+    let requests = [3, 12].map(|brokers| {
+        let mut cluster = Cluster::new(brokers);
+        cluster.sends_values = true;
+        // The first release gives all bundles an owner.
+        cluster.give(1, &bundle(0));
+        cluster.ask(0, unload(&bundle(0), Some(2))).unwrap();
+        cluster.run(100);
+        let before = cluster.requests_applied;
+        cluster.ask(0, unload(&bundle(0), Some(1))).unwrap();
+        cluster.run(100);
+        for node in &cluster.nodes {
+            assert_eq!(node.machine.owners()[&bundle(0)], id(1));
+        }
+        cluster.requests_applied - before
+    });
+    assert_eq!(requests[0], requests[1]);
+}
