@@ -241,6 +241,7 @@ impl ResourcesClient {
         if let (Some(watcher_id), Ok(watched)) = (request.watcher_id, &pattern) {
             let watched = watched.clone().unwrap_or_else(TopicPattern::any);
             let (request_id, namespace) = (request.request_id, &request.namespace);
+            self.watchers.follow(namespace);
             let is_registered = self.watchers.update(|watchers| {
                 watchers.begin(session, watcher_id, request_id, namespace, watched)
             });

@@ -4,12 +4,14 @@ mod brokers;
 mod health;
 mod storage;
 mod takeover;
+mod topic_list;
 mod topics;
 
 pub use brokers::watch_brokers;
 pub use health::check_health;
 pub use storage::{check_leaks, check_trimming};
 pub use takeover::{Inherited, check_hold, see_takeover, used_ledgers};
+pub use topic_list::check_topic_list;
 pub use topics::{check_drain, check_statistics, check_topics};
 
 use crate::client::{Transaction, admin, coordinator_topic};

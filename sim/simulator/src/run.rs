@@ -65,6 +65,7 @@ async fn phases(world: &'static World) {
     world.set_phase(Phase::Closed);
     audit::check_trimming(world).await;
     audit::check_health(world).await;
+    audit::check_topic_list(world).await;
     audit::check_leaks(world).await;
     outcome::current().counts.insert(
         "simulated seconds".to_owned(),

@@ -1,18 +1,27 @@
 //! Connects topic list watchers to topic creations and deletions in the metadata store.
+//!
+//! A watch in the store reports every write of a ledger list or a cursor, by any broker. So a namespace
+//! is watched only once a client has asked for it.
 
 use super::MetadataClient;
 use super::change_feed::{ChangeFeed, Changes};
 use crate::registry::SessionRegistry;
 use hulse_events::{BrokerError, SessionEvent, ToSession};
-use hulse_metadata_store::{MetadataError, SessionState, Watcher};
+use hulse_metadata_store::{SessionState, Watcher};
 use hulse_model::{NamespaceName, SessionId, paths};
 use hulse_resources::Watchers;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// The store's watches never end. After this many, one more covers all namespaces.
+const NAMESPACE_WATCHES_MAX: usize = 100;
+
 /// All topic list watchers of this broker.
-#[derive(Default)]
 pub struct TopicWatchManager {
+    metadata: MetadataClient,
+    /// The namespaces for which a watch was set in the store.
+    followed: Mutex<BTreeSet<NamespaceName>>,
     watchers: Mutex<Watchers>,
     /// Lets the store's thread drop notifications without taking the lock.
     has_watchers: AtomicBool,
@@ -39,11 +48,32 @@ impl TopicWatchManager {
     pub fn start(
         metadata: &MetadataClient,
         registry: Arc<SessionRegistry>,
-    ) -> Result<Arc<TopicWatchManager>, MetadataError> {
-        let manager = Arc::new(TopicWatchManager::default());
-        metadata.watch(paths::MANAGED_LEDGERS, manager.clone())?;
-        tokio::spawn(Arc::clone(&manager).run(metadata.clone(), registry));
-        Ok(manager)
+    ) -> Arc<TopicWatchManager> {
+        let manager = Arc::new(TopicWatchManager {
+            metadata: metadata.clone(),
+            followed: Mutex::default(),
+            watchers: Mutex::default(),
+            has_watchers: AtomicBool::new(false),
+            feed: ChangeFeed::default(),
+        });
+        tokio::spawn(Arc::clone(&manager).run(registry));
+        manager
+    }
+
+    /// Follows the changes of a namespace from now on. Call before its topics are listed for a watcher.
+    pub fn follow(self: &Arc<Self>, namespace: &NamespaceName) {
+        let mut followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        if followed.len() > NAMESPACE_WATCHES_MAX || followed.contains(namespace) {
+            return;
+        }
+        let prefix = match followed.len() {
+            NAMESPACE_WATCHES_MAX => paths::MANAGED_LEDGERS.to_owned(),
+            _ => paths::logs_of(namespace),
+        };
+        // Only an invalid path is refused, and its listing fails too.
+        if self.metadata.watch(&prefix, self.clone()).is_ok() {
+            followed.insert(namespace.clone());
+        }
     }
 
     /// Waits until the watched lists contain all confirmed creations and deletions.
@@ -97,19 +127,19 @@ impl TopicWatchManager {
         registry.dispatch(events.into_iter());
     }
 
-    async fn run(self: Arc<Self>, metadata: MetadataClient, registry: Arc<SessionRegistry>) {
+    async fn run(self: Arc<Self>, registry: Arc<SessionRegistry>) {
         let mut failed = Changes::default();
         loop {
             let (changes, count) = self.feed.next(failed).await;
-            failed = self.read_changes(&metadata, changes).await;
+            failed = self.read_changes(changes).await;
             self.update(|watchers| registry.dispatch(watchers.take_updates().into_iter()));
             self.feed.mark_handled(count);
         }
     }
 
     /// Applies the changes to the watched lists. Returns those that could not be read.
-    async fn read_changes(&self, metadata: &MetadataClient, mut changes: Changes) -> Changes {
-        let mut failed = Changes::default();
+    async fn read_changes(&self, mut changes: Changes) -> Changes {
+        let (metadata, mut failed) = (&self.metadata, Changes::default());
         if changes.reload {
             let namespaces = self.lock().namespaces();
             for namespace in namespaces {

@@ -124,7 +124,7 @@ impl Client {
         Err(Failure::NoAnswer)
     }
 
-    fn any_broker(&self, site: usize) -> Rc<Connection> {
+    pub fn any_broker(&self, site: usize) -> Rc<Connection> {
         self.connect(dice::pick(&self.world.sites[site].all(Role::Broker)).host())
     }
 
@@ -282,6 +282,8 @@ impl Connection {
             Some(Cmd::AddPartitionToTxnResponse(it)) => it.request_id,
             Some(Cmd::AddSubscriptionToTxnResponse(it)) => it.request_id,
             Some(Cmd::EndTxnResponse(it)) => it.request_id,
+            Some(Cmd::WatchTopicListSuccess(it)) => it.request_id,
+            Some(Cmd::WatchTopicUpdate(it)) => it.watcher_id,
             _ => None,
         };
         if let Some(route) = id.and_then(|id| self.routes.borrow().get(&id).cloned()) {

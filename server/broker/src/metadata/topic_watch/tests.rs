@@ -1,5 +1,5 @@
 use crate::metadata::test_store::TestStore;
-use crate::metadata::topic_watch::TopicWatchManager;
+use crate::metadata::topic_watch::{NAMESPACE_WATCHES_MAX, TopicWatchManager};
 use crate::registry::{Mailbox, SessionRegistry};
 use hulse_events::SessionEvent;
 use hulse_metadata_store::MetadataReply;
@@ -16,8 +16,9 @@ async fn watch() -> (Arc<TestStore>, Mailbox) {
     store.write(OLD, Some(""));
     let registry = Arc::new(SessionRegistry::default());
     let (session, mut mailbox) = registry.register_internal();
-    let manager = TopicWatchManager::start(&metadata, Arc::clone(&registry)).unwrap();
+    let manager = TopicWatchManager::start(&metadata, Arc::clone(&registry));
     let namespace = NamespaceName::parse("t/n").unwrap();
+    manager.follow(&namespace);
     manager.update(|watchers| {
         watchers.begin(session, 1, 1, &namespace, TopicPattern::any());
         watchers.on_listed(session, 1, 1, ["persistent://t/n/old".to_owned()]);
@@ -69,4 +70,22 @@ async fn failed_reads_are_repeated() {
     assert!(mailbox.is_empty());
     store.set_unreadable(&[]);
     assert_old_was_replaced_by_new(&mut mailbox).await;
+}
+
+#[tokio::test]
+async fn the_store_reports_only_followed_namespaces_until_those_are_too_many() {
+    let (store, metadata) = TestStore::start();
+    let manager = TopicWatchManager::start(&metadata, Arc::default());
+    manager
+        .has_watchers
+        .store(true, std::sync::atomic::Ordering::Release);
+    for index in 0..=NAMESPACE_WATCHES_MAX {
+        store.write(NEW, Some(""));
+        assert!(manager.feed.is_settled(), "after {index} namespaces");
+        let namespace = NamespaceName::parse(&format!("t/other-{index}")).unwrap();
+        manager.follow(&namespace);
+        manager.follow(&namespace);
+    }
+    store.write(NEW, Some(""));
+    assert!(!manager.feed.is_settled());
 }
