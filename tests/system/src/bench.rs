@@ -7,6 +7,7 @@ mod cluster;
 mod compaction;
 mod console;
 mod ephemeral;
+mod kafka;
 mod lens;
 mod monitor;
 mod nats;
@@ -14,6 +15,7 @@ mod offload;
 mod pulsar;
 mod replication;
 mod runner;
+mod scale;
 mod suspend;
 mod syncs;
 mod takeover;
@@ -35,11 +37,13 @@ pub enum Benchmark {
     Compaction(compaction::Options),
     Console(console::Options),
     Ephemeral(ephemeral::Options),
+    Kafka(kafka::Options),
     Lens(lens::Options),
     Nats(nats::Options),
     Offload(offload::Options),
     Pulsar(pulsar::Options),
     Replication(replication::Options),
+    Scale(scale::Options),
     Takeover(takeover::Options),
     Topics(topics::Options),
     Transactions(transactions::Options),
@@ -55,11 +59,13 @@ pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) ->
         Benchmark::Compaction(options) => compaction::measure(workspace, options, report),
         Benchmark::Console(options) => console::measure(workspace, options),
         Benchmark::Ephemeral(options) => ephemeral::measure(workspace, options),
+        Benchmark::Kafka(options) => kafka::measure(workspace, options),
         Benchmark::Lens(options) => lens::measure(workspace, options),
         Benchmark::Nats(options) => nats::measure(workspace, options),
         Benchmark::Offload(options) => offload::measure(workspace, options),
         Benchmark::Pulsar(options) => pulsar::measure(workspace, options, report),
         Benchmark::Replication(options) => replication::measure(workspace, options, report),
+        Benchmark::Scale(options) => scale::measure(workspace, options),
         Benchmark::Takeover(options) => takeover::measure(workspace, options),
         Benchmark::Topics(options) => topics::measure(workspace, options, report),
         Benchmark::Transactions(options) => transactions::measure(workspace, options, report),

@@ -65,8 +65,9 @@ pub const LONG_ONLY: [&str; 7] = [
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 15] = [
+pub const BENCHMARKS: [(&str, &str); 17] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
+    ("kafka", "Apache Kafka, with and without syncs, and Hulse, each under its own load tool"),
     ("ephemeral", "The start of a throwaway broker beside Apache Pulsar's, and fifty at once"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
     ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
@@ -75,6 +76,7 @@ pub const BENCHMARKS: [(&str, &str); 15] = [
     ("client", "CPU time per message of hulse-client and three other clients"),
     ("cluster", "Apache's and Hulse's brokers on the same bookies, or whole clusters"),
     ("topics", "Thousands of topics: creation, fail-over, repair of their ledgers, and metrics"),
+    ("scale", "Metadata traffic, connections and memory per process with 5 and 50 brokers and bookies"),
     ("takeover", "The stop and the memory of a takeover of thousands of topics"),
     ("bookie", "Apache's bookie and Hulse's under the same adds"),
     ("offload", "Memory while offloading, and reading beside a plain download"),
