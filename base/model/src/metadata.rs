@@ -43,6 +43,9 @@ pub enum KeyKind {
     Sequential,
     /// Ephemeral and sequential.
     EphemeralSequential,
+    /// The same, for a caller that wants only the number. A store may give it without creating the
+    /// key. The reply's [`Stat::ephemeral`] says whether there is one to delete.
+    SequenceNumber,
 }
 
 /// A key's version, timestamps and kind.

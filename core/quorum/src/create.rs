@@ -136,7 +136,7 @@ impl Create {
             }
             (Step::Writing(update), reply) => {
                 return Some(match update.on_reply(ctx, reply)? {
-                    Ok(ledger) if ledger.metadata.c_token == Some(self.token) => {
+                    Ok(ledger) if ledger.metadata().c_token == Some(self.token) => {
                         Created::Ledger(ledger)
                     }
                     Ok(ledger) => Created::Failed(LedgerError::Io(format!(
@@ -168,7 +168,7 @@ impl Create {
             (
                 &Step::TakingId(high),
                 MetadataReply::Put {
-                    result: Ok((path, _)),
+                    result: Ok((path, stat)),
                     ..
                 },
             ) => {
@@ -179,7 +179,9 @@ impl Create {
                     let text = format!("{path} is not a ledger id");
                     return Some(Created::Failed(LedgerError::Io(text)));
                 };
-                ctx.delete(Caller::Ignored, path);
+                if stat.ephemeral {
+                    ctx.delete(Caller::Ignored, path);
+                }
                 match (0..i64::from(i32::MAX)).contains(&low) {
                     true => return self.check(ctx, connections, ids, high << 32 | low),
                     false => self.create_generator(ctx, high + 1),
@@ -233,7 +235,7 @@ impl Create {
 
     fn take_id(&mut self, ctx: &mut Context, high: i64) {
         let path = generator_path(&ctx.settings.ledgers_root, high) + ID_PREFIX;
-        let (caller, kind) = (Caller::Create(self.op_id), KeyKind::EphemeralSequential);
+        let (caller, kind) = (Caller::Create(self.op_id), KeyKind::SequenceNumber);
         ctx.put(caller, path, Bytes::new(), Expect::Absent, kind);
         self.step = Step::TakingId(high);
     }

@@ -39,12 +39,15 @@ impl Fragment {
 pub(crate) struct Ledger {
     pub(crate) id: i64,
     pub(crate) version: i64,
-    pub(crate) metadata: LedgerMetadataFormat,
+    /// A broker has two open ledgers for each topic, and the decoded form is four times as large.
+    encoded: Box<[u8]>,
+    is_open: bool,
+    end: Option<(i64, u64)>,
     pub(crate) quorum: Quorum,
     pub(crate) digester: Digester,
     pub(crate) master_key: MasterKey,
     /// Sorted. The first starts at entry 0.
-    fragments: Vec<Fragment>,
+    fragments: Box<[Fragment]>,
 }
 
 impl Ledger {
@@ -52,14 +55,15 @@ impl Ledger {
         ctx: &mut Context,
         id: i64,
         version: i64,
-        metadata: LedgerMetadataFormat,
+        encoded: &[u8],
     ) -> Result<Arc<Ledger>, LedgerError> {
+        let metadata = metadata::decode(encoded).map_err(|text| invalid(id, &text))?;
         let quorum = metadata::quorum(&metadata);
         check_quorum(quorum).map_err(|text| invalid(id, &text))?;
         let digest_type = metadata::digest_type(&metadata);
         let digest_type = digest_type.ok_or_else(|| invalid(id, "unknown digest type"))?;
         State::try_from(metadata.state).map_err(|_| invalid(id, "unknown state"))?;
-        let mut fragments: Vec<Fragment> = Vec::new();
+        let mut fragments: Vec<Fragment> = Vec::with_capacity(metadata.segment.len());
         for segment in &metadata.segment {
             let members = segment.ensemble_member.iter();
             let ensemble: Vec<_> = members.map(|member| ctx.bookies.intern(member)).collect();
@@ -83,18 +87,24 @@ impl Ledger {
             quorum,
             digester: Digester::new(digest_type, password),
             master_key: MasterKey::new(password),
-            fragments,
-            metadata,
+            fragments: fragments.into(),
+            encoded: encoded.into(),
+            is_open: metadata.state() == State::Open,
+            end: metadata::sealed_end(&metadata),
         }))
     }
 
+    pub(crate) fn metadata(&self) -> LedgerMetadataFormat {
+        metadata::decode(&self.encoded).expect("Invariant: it was decoded before")
+    }
+
     pub(crate) fn is_open(&self) -> bool {
-        self.metadata.state() == State::Open
+        self.is_open
     }
 
     /// The last entry and the length, if the ledger is closed.
     pub(crate) fn end(&self) -> Option<(i64, u64)> {
-        metadata::sealed_end(&self.metadata)
+        self.end
     }
 
     pub(crate) fn fragment_of(&self, entry: i64) -> &Fragment {
@@ -136,8 +146,7 @@ pub(crate) fn on_loaded(ctx: &mut Context, id: i64, reply: MetadataReply) -> Loa
     };
     let found = result.map_err(|error| ledger_error(&error))?;
     let (value, stat) = found.ok_or(LedgerError::NoSuchLedger(id))?;
-    let metadata = metadata::decode(&value).map_err(|text| invalid(id, &text))?;
-    Ledger::new(ctx, id, stat.version, metadata)
+    Ledger::new(ctx, id, stat.version, &value)
 }
 
 /// A compare-and-set of a ledger's metadata. After a conflict it reads the metadata, so it always
@@ -146,7 +155,7 @@ pub(crate) fn on_loaded(ctx: &mut Context, id: i64, reply: MetadataReply) -> Loa
 pub(crate) struct Update {
     caller: Caller,
     ledger: i64,
-    metadata: Box<LedgerMetadataFormat>,
+    value: Bytes,
 }
 
 impl Update {
@@ -158,12 +167,11 @@ impl Update {
         metadata: LedgerMetadataFormat,
     ) -> Update {
         let (path, value) = (ctx.ledger_path(ledger), metadata::encode(&metadata));
-        ctx.put(caller, path, value, expect, KeyKind::Persistent);
-        let metadata = Box::new(metadata);
+        ctx.put(caller, path, value.clone(), expect, KeyKind::Persistent);
         Update {
             caller,
             ledger,
-            metadata,
+            value,
         }
     }
 
@@ -173,10 +181,7 @@ impl Update {
             return Some(on_loaded(ctx, self.ledger, reply));
         };
         match result {
-            Ok((_, stat)) => {
-                let written = (*self.metadata).clone();
-                Some(Ledger::new(ctx, self.ledger, stat.version, written))
-            }
+            Ok((_, stat)) => Some(Ledger::new(ctx, self.ledger, stat.version, &self.value)),
             Err(MetadataError::BadVersion(..)) => {
                 load(ctx, self.caller, self.ledger);
                 None

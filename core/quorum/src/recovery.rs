@@ -79,7 +79,7 @@ impl Recovery {
         }
         self.phase = match std::mem::replace(&mut self.phase, Phase::Loading) {
             _ if ledger.is_open() => {
-                let mut marked = ledger.metadata.clone();
+                let mut marked = ledger.metadata();
                 marked.set_state(State::InRecovery);
                 let (caller, expect) =
                     (Caller::Recovery(ledger.id), Expect::Version(ledger.version));
@@ -348,7 +348,7 @@ impl Tail {
 
     fn close(self: Box<Self>, ctx: &mut Context) -> Phase {
         let (id, (last_entry, length)) = (self.ledger.id, self.end());
-        let mut closed = metadata::closed(self.ledger.metadata.clone(), last_entry, length);
+        let mut closed = metadata::closed(self.ledger.metadata(), last_entry, length);
         for fragment in &self.fragments {
             fragment.apply(&ctx.bookies, &mut closed);
         }

@@ -63,7 +63,7 @@ impl Replication {
         Replication {
             ledger: ledger.id,
             quorum: ledger.quorum,
-            affinity: Affinity::of_ledger(&ledger.metadata),
+            affinity: Affinity::of_ledger(&ledger.metadata()),
             master_key: ledger.master_key,
             channel,
             fragment: ledger.last_fragment().clone(),
@@ -165,7 +165,12 @@ impl Replication {
             return None;
         }
         self.confirmed += 1;
-        self.pending.pop_front()
+        let confirmed = self.pending.pop_front();
+        if self.pending.is_empty() {
+            // Most ledgers are idle most of the time.
+            self.pending = VecDeque::new();
+        }
+        confirmed
     }
 
     /// Gives up the unconfirmed entries.

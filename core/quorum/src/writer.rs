@@ -47,7 +47,7 @@ pub(crate) struct Writer {
     stored: Arc<Ledger>,
     replication: Replication,
     state: State,
-    update: Option<Update>,
+    update: Option<Box<Update>>,
     /// After a metadata error, the next attempt waits for the timer.
     is_update_delayed: bool,
     length: u64,
@@ -250,7 +250,7 @@ impl Writer {
         if !is_needed || self.update.is_some() || self.is_update_delayed {
             return;
         }
-        let (ledger, mut wanted) = (self.stored.id, self.stored.metadata.clone());
+        let (ledger, mut wanted) = (self.stored.id, self.stored.metadata());
         if let Some(fragment) = self.replication.uncommitted_fragment() {
             fragment.apply(&ctx.bookies, &mut wanted);
         }
@@ -261,13 +261,13 @@ impl Writer {
             return self.fail(ctx, LedgerError::Io(text));
         }
         let expect = Expect::Version(self.stored.version);
-        self.update = Some(Update::start(
+        self.update = Some(Box::new(Update::start(
             ctx,
             Caller::Writer(ledger),
             ledger,
             expect,
             wanted,
-        ));
+        )));
     }
 
     pub(crate) fn on_metadata(

@@ -18,7 +18,8 @@ const IDLE_TIME: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Writers {
-    writers: BTreeMap<i64, Writer>,
+    /// Boxed, because rising ids leave the nodes of the tree half empty.
+    writers: BTreeMap<i64, Box<Writer>>,
     fenced: BTreeSet<i64>,
     /// The writers that need the timer.
     timed: BTreeSet<i64>,
@@ -27,11 +28,12 @@ pub(crate) struct Writers {
 
 impl Writers {
     pub(crate) fn insert(&mut self, ledger: Arc<Ledger>, now: Instant) {
-        self.writers.insert(ledger.id, Writer::new(ledger, now));
+        self.writers
+            .insert(ledger.id, Box::new(Writer::new(ledger, now)));
     }
 
     pub(crate) fn get(&self, ledger: i64) -> Option<&Writer> {
-        self.writers.get(&ledger)
+        self.writers.get(&ledger).map(Box::as_ref)
     }
 
     /// Runs `action` on a ledger's writer, and removes the writer if it has ended. Returns whether

@@ -70,8 +70,13 @@ impl Site {
         Site {
             number,
             machines: brokers.chain(bookies).collect(),
-            metadata: is_cluster
-                .then(|| MetadataServer::new(host(first + 19), plan.session_timeout())),
+            metadata: is_cluster.then(|| {
+                MetadataServer::new(
+                    host(first + 19),
+                    plan.session_timeout(),
+                    plan.choose("watch values", &[false, true]),
+                )
+            }),
             repairs: Default::default(),
             maintenance: Default::default(),
         }

@@ -1,5 +1,6 @@
 //! The interface between the broker and a metadata store.
 
+use bytes::Bytes;
 pub use hulse_model::OpId;
 pub use hulse_model::metadata::*;
 use std::sync::Arc;
@@ -27,6 +28,12 @@ pub trait MetadataStore: Send + Sync {
 pub trait Watcher: Send + Sync {
     /// A key was created, changed or deleted. May be reported twice; read the key for its state.
     fn on_change(&self, path: &str);
+
+    /// Called instead of `on_change` by a store that knows the state of the key after the change. That
+    /// is never older than a state of the key which the store has reported, or read, before this call.
+    fn on_value(&self, path: &str, _found: Option<&(Bytes, Stat)>) {
+        self.on_change(path);
+    }
 
     /// The state of the store's session changed.
     fn on_session(&self, state: SessionState);

@@ -77,6 +77,13 @@ pub fn parent(path: &str) -> &str {
     }
 }
 
+/// Whether `path` is `root` or lies below it.
+#[must_use]
+pub fn is_within(path: &str, root: &str) -> bool {
+    let rest = path.strip_prefix(root);
+    rest.is_some_and(|rest| root == "/" || rest.is_empty() || rest.starts_with('/'))
+}
+
 /// The common prefix of all keys under `path`.
 #[must_use]
 pub fn subtree_prefix(path: &str) -> String {

@@ -62,6 +62,10 @@ const CHECKS: &[Check] = &[
     ("many", children::many_children_are_listed),
     ("not-empty", children::key_with_children_cannot_be_deleted),
     ("sequential", sequential::numbers_are_unique_and_grow),
+    (
+        "sequence-number",
+        sequential::bare_numbers_share_the_counter,
+    ),
     ("sequential-deleted", sequential::numbers_are_not_reused),
     ("sequential-session", sequential::numbers_grow_over_sessions),
     (

@@ -143,6 +143,10 @@ impl Tree {
             // A sequential key is always new.
             check_expect(path, expect, None)?;
             let path = self.next_sequential_path(path);
+            // Stores differ in this, so the model does both in turn.
+            if kind == KeyKind::SequenceNumber && path.ends_with(['0', '2', '4', '6', '8']) {
+                return Ok((path, Stat::created(now, false)));
+            }
             let stat = Stat::created(now, owner.is_some());
             self.keys.insert(path.clone(), Key { value, stat, owner });
             return Ok((path, stat));

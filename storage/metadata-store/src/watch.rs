@@ -1,7 +1,8 @@
 //! Prefix watches.
 
-use crate::api::{MetadataError, MetadataReply, SessionState, Watcher};
+use crate::api::{MetadataError, MetadataReply, SessionState, Stat, Watcher};
 use crate::path;
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -28,37 +29,40 @@ impl Watches {
     /// Whether a key is under a watched prefix.
     #[must_use]
     pub fn covers(&self, key: &str) -> bool {
-        let mut at = key;
-        loop {
-            if self.prefixes.contains(at) {
-                return true;
-            }
-            if at == "/" {
-                return false;
-            }
-            at = path::parent(at);
-        }
+        self.prefixes.iter().any(|it| path::is_within(key, it))
     }
 }
 
 /// The watchers of a [`MetadataStore`](crate::MetadataStore), each with its prefix.
 #[derive(Default)]
-pub struct WatcherList(Vec<(Watches, Arc<dyn Watcher>)>);
+pub struct WatcherList(Vec<(String, Arc<dyn Watcher>)>);
 
 impl WatcherList {
     /// Adds a watcher.
     pub fn add(&mut self, prefix: &str, watcher: Arc<dyn Watcher>) -> Result<(), MetadataError> {
-        let mut watches = Watches::default();
-        watches.watch(prefix)?;
-        self.0.push((watches, watcher));
+        path::check_parent(prefix)?;
+        self.0.push((prefix.to_owned(), watcher));
         Ok(())
+    }
+
+    /// Passes a change with its result to the watchers of the key. See [`Watcher::on_value`].
+    pub fn notify_value(&self, path: &str, found: Option<&(Bytes, Stat)>) {
+        for (_, watcher) in self
+            .0
+            .iter()
+            .filter(|(prefix, _)| path::is_within(path, prefix))
+        {
+            watcher.on_value(path, found);
+        }
     }
 
     /// Passes a notification to the watchers that it concerns. Replies to requests are ignored.
     pub fn notify(&self, notification: &MetadataReply) {
-        for (watches, watcher) in &self.0 {
+        for (prefix, watcher) in &self.0 {
             match notification {
-                MetadataReply::Changed { path } if watches.covers(path) => watcher.on_change(path),
+                MetadataReply::Changed { path } if path::is_within(path, prefix) => {
+                    watcher.on_change(path)
+                }
                 MetadataReply::SessionLost => watcher.on_session(SessionState::Lost),
                 MetadataReply::SessionEstablished => watcher.on_session(SessionState::Established),
                 _ => {}

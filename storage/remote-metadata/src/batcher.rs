@@ -22,13 +22,15 @@ const MAX_BATCHED_ATTEMPTS: usize = 3;
 pub(crate) trait Sender: 'static {
     type Request;
     type Response;
+    /// What the requests of a batch touch, as far as that can exclude others.
+    type Footprint: Default;
 
     /// The request's operations and bytes.
     fn size(request: &Self::Request) -> (usize, usize);
 
-    /// Whether the two cannot be in one batch.
-    fn conflict(_: &Self::Request, _: &Self::Request) -> bool {
-        false
+    /// Adds a request to a batch's footprint. Returns false if it conflicts with an earlier one.
+    fn admit(_: &mut Self::Footprint, _: &Self::Request) -> bool {
+        true
     }
 
     /// Returns a response for each request, or `None` if it had no effect because of another one.
@@ -57,6 +59,7 @@ struct Parts<S: Sender> {
     requests: Vec<Weak<S::Request>>,
     responses: Vec<Option<S::Response>>,
     size: (usize, usize),
+    footprint: S::Footprint,
     is_closed: bool,
 }
 
@@ -96,11 +99,14 @@ impl<S: Sender> Batcher<S> {
                 None => batch.full.notify_one(),
             }
         }
+        let mut footprint = S::Footprint::default();
+        S::admit(&mut footprint, request);
         let batch = Rc::new(Batch {
             parts: RefCell::new(Parts {
                 requests: vec![Rc::downgrade(request)],
                 responses: vec![None],
                 size: S::size(request),
+                footprint,
                 is_closed: false,
             }),
             full: Notify::new(),
@@ -139,11 +145,10 @@ impl<S: Sender> Parts<S> {
     fn add(&mut self, request: &Rc<S::Request>, operations_max: usize) -> Option<usize> {
         let (operations, bytes) = S::size(request);
         let size = (self.size.0 + operations, self.size.1 + bytes);
-        let mut others = self.requests.iter().filter_map(Weak::upgrade);
         if self.is_closed
             || size.0 > operations_max
             || size.1 > MAX_BYTES
-            || others.any(|other| S::conflict(request, &other))
+            || !S::admit(&mut self.footprint, request)
         {
             return None;
         }

@@ -129,7 +129,7 @@ impl Client {
 pub(crate) fn to_server_path(root: &str, path: &str) -> String {
     match path == "/" && !root.is_empty() {
         true => root.to_owned(),
-        false => format!("{root}{path}"),
+        false => [root, path].concat(),
     }
 }
 

@@ -33,8 +33,15 @@ pub(crate) struct Server<'a> {
     pub batch_operations_max: usize,
 }
 
+/// What a watch tells about a key that has changed.
+pub(crate) enum KeyState {
+    Unknown,
+    /// Not older than what the connection has read or reported of the key so far.
+    Known(Option<(Bytes, Stat)>),
+}
+
 /// Changed paths. After an error, changes may be missed and the stream must not be polled.
-pub(crate) type Changes = LocalBoxStream<'static, Result<String, Failure>>;
+pub(crate) type Changes = LocalBoxStream<'static, Result<(String, KeyState), Failure>>;
 
 /// What is needed to resume or end a session.
 #[derive(Clone)]

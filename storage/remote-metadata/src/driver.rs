@@ -33,7 +33,7 @@ pub(crate) enum Command {
     Close,
 }
 
-/// A change or a session event, by the store that reported it.
+/// A change or a session event, by the store that reported it. A change with a known result is a `Got`.
 pub(crate) enum Notification {
     Local(MetadataReply),
     Configuration(MetadataReply),
@@ -115,7 +115,13 @@ impl Driver {
                 // A lost session is handled before any request can reach the next one.
                 biased;
                 Some(notification) = notifications.recv() => self.notify(notification),
-                Some((id, replies)) = self.running.next() => self.finish(id, replies),
+                Some((id, replies)) = self.running.next() => {
+                    // A read must not overtake an older value from a watch.
+                    while let Ok(notification) = notifications.try_recv() {
+                        self.notify(notification);
+                    }
+                    self.finish(id, replies);
+                }
                 command = commands.recv() => match command {
                     Some(Command::Submit(requests, on_replies)) => self.submit(requests, on_replies),
                     Some(Command::Watch(prefix, watcher)) => self.watch(prefix, watcher),
@@ -134,6 +140,16 @@ impl Driver {
 
     fn notify(&mut self, notification: Notification) {
         match notification {
+            Notification::Local(MetadataReply::Got {
+                path,
+                result: Ok(found),
+                ..
+            }) if self.router.is_local(&path) => self.watchers.notify_value(&path, found.as_ref()),
+            // Both stores have every watch, and may have another cluster's key at the same path.
+            Notification::Local(MetadataReply::Got { path, .. })
+            | Notification::Configuration(MetadataReply::Got { path, .. }) => {
+                self.watchers.notify(&MetadataReply::Changed { path });
+            }
             Notification::Local(MetadataReply::SessionLost) => {
                 self.is_session_lost = true;
                 self.watchers.notify(&MetadataReply::SessionLost);

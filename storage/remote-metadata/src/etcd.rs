@@ -6,6 +6,7 @@
 mod batches;
 mod channel;
 mod lease;
+mod revisions;
 mod transaction;
 mod version;
 
@@ -17,17 +18,18 @@ pub use channel::FULL;
 pub(crate) use lease::Lease;
 
 use crate::batcher::Batcher;
-use crate::connection::{Changes, Failure, Server};
+use crate::connection::{Changes, Failure, KeyState, Server};
 use batches::Transactions;
 use bytes::Bytes;
 use channel::{Channel, failure, next};
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_metadata_store::{Stat, path};
 use proto::request_op::Request;
 use proto::{
     KeyValue, RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
+use revisions::Revisions;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,6 +41,7 @@ const PAGE_KEYS: i64 = 2000;
 pub(crate) struct Connection {
     channel: Rc<Channel>,
     lease: Rc<Lease>,
+    revisions: Rc<Revisions>,
     /// Apart from the others, because reads need no consensus.
     reads: Batcher<Transactions>,
     writes: Batcher<Transactions>,
@@ -54,6 +57,7 @@ impl Connection {
             reads: batcher(),
             writes: batcher(),
             deletions: batcher(),
+            revisions: Rc::new(Revisions::new()),
             channel,
             lease,
         }
@@ -101,12 +105,20 @@ impl Connection {
         let responses = self.channel.with_token(prefix, create).await?;
         let batches = stream::unfold(responses, async |mut responses| {
             let changes = match next_changes(&mut responses).await {
-                Ok(paths) => paths.into_iter().map(Ok).collect(),
+                Ok(events) => events.into_iter().map(Ok).collect(),
                 Err(status) => vec![Err(failure("/", &status))],
             };
             Some((stream::iter(changes), responses))
         });
-        Ok(batches.flatten().boxed_local())
+        let revisions = Rc::clone(&self.revisions);
+        let with_state = move |(path, kv): (String, KeyValue)| {
+            let state = match revisions.advance(&path, kv.mod_revision) {
+                true => KeyState::Known((kv.version > 0).then(|| (kv.value.clone(), stat(&kv)))),
+                false => KeyState::Unknown,
+            };
+            (path, state)
+        };
+        Ok(batches.flatten().map_ok(with_state).boxed_local())
     }
 
     pub async fn get(&self, path: &str) -> Result<Option<(Bytes, Stat)>, Failure> {
@@ -115,6 +127,8 @@ impl Connection {
             ..RangeRequest::default()
         };
         let mut response = self.read(path, request).await?;
+        let revision = response.header.map_or(i64::MAX, |header| header.revision);
+        self.revisions.advance(path, revision);
         Ok(response.kvs.pop().map(|kv| (kv.value.clone(), stat(&kv))))
     }
 
@@ -180,15 +194,17 @@ fn operation(request: Request) -> RequestOp {
     }
 }
 
-async fn next_changes(responses: &mut Streaming<WatchResponse>) -> Result<Vec<String>, Status> {
+async fn next_changes(
+    responses: &mut Streaming<WatchResponse>,
+) -> Result<Vec<(String, KeyValue)>, Status> {
     let response = next(responses).await?;
     if response.canceled {
         let reason = response.cancel_reason;
         return Err(Status::aborted(format!("a watch was cancelled: {reason}")));
     }
     let keys = response.events.into_iter().filter_map(|event| event.kv);
-    let paths = keys.filter_map(|kv| String::from_utf8(kv.key.into()).ok());
-    Ok(paths.collect())
+    let with_path = |kv: KeyValue| Some((String::from_utf8(kv.key.to_vec()).ok()?, kv));
+    Ok(keys.filter_map(with_path).collect())
 }
 
 fn key(path: &str) -> Bytes {

@@ -1,6 +1,7 @@
 //! Keeps work that shares a path in the order of submission.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
 
 /// How an item uses a path. Items with shared access do not wait for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +19,7 @@ struct Users {
 }
 
 struct Item {
-    paths: Vec<String>,
+    paths: Vec<Rc<str>>,
     predecessors: usize,
     successors: Vec<u64>,
 }
@@ -26,21 +27,18 @@ struct Item {
 /// The dependencies among unfinished items.
 #[derive(Default)]
 pub(crate) struct Order {
-    paths: HashMap<String, Users>,
+    paths: HashMap<Rc<str>, Users>,
     items: HashMap<u64, Item>,
 }
 
 impl Order {
     /// Adds an item after all earlier ones.
     pub fn push<'a>(&mut self, id: u64, uses: impl IntoIterator<Item = (&'a str, Access)>) {
-        let mut strongest = BTreeMap::new();
+        let (mut paths, mut predecessors) = (Vec::new(), Vec::new());
         for (path, access) in uses {
-            let known = strongest.entry(path.to_owned()).or_insert(access);
-            *known = access.max(*known);
-        }
-        let mut predecessors = BTreeSet::new();
-        for (path, access) in &strongest {
-            let users = self.paths.entry(path.clone()).or_default();
+            let entry = self.paths.entry(path.into());
+            paths.push(Rc::clone(entry.key()));
+            let users = entry.or_default();
             predecessors.extend(users.exclusive);
             match access {
                 Access::Shared => {
@@ -52,13 +50,17 @@ impl Order {
                 }
             }
         }
+        // An item may use a path more than once.
+        predecessors.retain(|it| *it != id);
+        predecessors.sort_unstable();
+        predecessors.dedup();
         for predecessor in &predecessors {
             if let Some(item) = self.items.get_mut(predecessor) {
                 item.successors.push(id);
             }
         }
         let item = Item {
-            paths: strongest.into_keys().collect(),
+            paths,
             predecessors: predecessors.len(),
             successors: Vec::new(),
         };

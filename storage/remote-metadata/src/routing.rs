@@ -45,6 +45,11 @@ impl Router {
         }
     }
 
+    /// Whether a key is in the local store.
+    pub fn is_local(&self, path: &str) -> bool {
+        std::ptr::eq(self.client(path), &self.local)
+    }
+
     pub async fn execute(&self, request: &MetadataRequest) -> MetadataReply {
         let result = self.try_execute(request).await;
         result.unwrap_or_else(|error| request.failed(error))
@@ -71,7 +76,8 @@ impl Router {
                     result,
                 }
             }
-            _ => match self.apply(Change::from_request(request)?).await? {
+            // Boxed, because most requests are reads, whose future is much smaller.
+            _ => match Box::pin(self.apply(Change::from_request(request)?)).await? {
                 Some(written) => MetadataReply::Put {
                     op_id,
                     result: Ok(written),
@@ -86,10 +92,7 @@ impl Router {
     }
 
     fn client(&self, path: &str) -> &Client {
-        let contains_path = |prefix: &&str| {
-            path.strip_prefix(prefix)
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        let contains_path = |prefix: &&str| path::is_within(path, prefix);
         match &self.configuration {
             Some(configuration) if self.configuration_paths.iter().any(contains_path) => {
                 configuration

@@ -2,7 +2,7 @@
 
 use crate::address::Address;
 use crate::client::{Client, Link, from_server_path, to_server_path};
-use crate::connection::{Changes, Connection, Failure, Server, SessionId};
+use crate::connection::{Changes, Connection, Failure, KeyState, Server, SessionId};
 use crate::identity::Identity;
 use crate::servers::{Servers, Target};
 use crate::tls::Tls;
@@ -406,14 +406,26 @@ impl Session {
                 tokio::select! {
                     Ok(()) = prefixes.changed() => break,
                     Some(change) = changes.next() => {
-                        if let Some(path) = from_server_path(root, &change?) {
-                            notify(MetadataReply::Changed { path });
+                        let (path, state) = change?;
+                        if let Some(path) = from_server_path(root, &path) {
+                            notify(notification(path, state));
                         }
                     }
                     else => std::future::pending().await,
                 }
             }
         }
+    }
+}
+
+fn notification(path: String, state: KeyState) -> MetadataReply {
+    match state {
+        KeyState::Unknown => MetadataReply::Changed { path },
+        KeyState::Known(found) => MetadataReply::Got {
+            op_id: 0,
+            path,
+            result: Ok(found),
+        },
     }
 }
 

@@ -13,7 +13,7 @@ mod names;
 mod transaction;
 
 use crate::batcher::Batcher;
-use crate::connection::{Changes, Failure, Server};
+use crate::connection::{Changes, Failure, KeyState, Server};
 use crate::store::spawn_thread;
 use crate::tls::Tls;
 use batches::{Read, Reads, Writes};
@@ -179,7 +179,7 @@ impl Connection {
                     "the client's state is {}",
                     event.session_state
                 ))),
-                _ => Ok(names::decode(&event.path)),
+                _ => Ok((names::decode(&event.path), KeyState::Unknown)),
             };
             Some((change, watcher))
         });
@@ -196,7 +196,7 @@ impl Connection {
         let prefix = &path::subtree_prefix(path);
         let examine = async |name: String| {
             let child = format!("{prefix}{name}");
-            let has_key = is_ledger(&child) || self.find_key(vec![child], &mut Vec::new()).await?;
+            let has_key = is_leaf(&child) || self.find_key(vec![child], &mut Vec::new()).await?;
             Ok::<_, Failure>(has_key.then_some(name))
         };
         let names: Vec<Option<String>> = stream::iter(self.child_names(path).await?)
@@ -239,6 +239,12 @@ impl Connection {
         Ok(self.read(path).await?.map(|(_, node)| node))
     }
 
+    /// Unlike [`Connection::node`], this needs no second request for a placeholder.
+    async fn has_node(&self, path: &str) -> Result<bool, Failure> {
+        let read = self.reads.run(Read::Data(names::encode(path))).await;
+        Ok(found_or_none(path, read)?.is_some())
+    }
+
     async fn child_names(&self, path: &str) -> Result<Vec<String>, Failure> {
         let read = Read::Children(names::encode(path));
         Ok(match found_or_none(path, self.reads.run(read).await)? {
@@ -277,10 +283,14 @@ impl Connection {
     }
 }
 
-/// A ledger's node is never a placeholder, so a listing of thousands need not read them.
-fn is_ledger(path: &str) -> bool {
+/// The node of a ledger or of its id is never a placeholder, so no read need find that out.
+fn is_leaf(path: &str) -> bool {
     let below_chroot = path.rfind("/ledgers/").map(|at| &path[at..]);
-    below_chroot.is_some_and(|path| matches!(path_kind(path), PathKind::Ledger(_)))
+    below_chroot.is_some_and(|path| {
+        let id = path.strip_prefix("/ledgers/idgen/ID-");
+        id.is_some_and(|it| it.parse::<u32>().is_ok())
+            || matches!(path_kind(path), PathKind::Ledger(_))
+    })
 }
 
 fn may_be_placeholder(node: &zk::Stat) -> bool {

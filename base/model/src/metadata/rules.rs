@@ -18,13 +18,13 @@ impl KeyKind {
     /// Whether the key is bound to a session.
     #[must_use]
     pub fn is_ephemeral(self) -> bool {
-        matches!(self, KeyKind::Ephemeral | KeyKind::EphemeralSequential)
+        !matches!(self, KeyKind::Persistent | KeyKind::Sequential)
     }
 
     /// Whether a sequence number is appended to the path.
     #[must_use]
     pub fn is_sequential(self) -> bool {
-        matches!(self, KeyKind::Sequential | KeyKind::EphemeralSequential)
+        !matches!(self, KeyKind::Persistent | KeyKind::Ephemeral)
     }
 }
 

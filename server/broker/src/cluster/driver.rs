@@ -8,11 +8,14 @@ use crate::context::{Services, read_clock, to_std_instant};
 use crate::shard_client::ShardClient;
 use crate::start_error::StartError;
 use crate::threads::shard_inbox::ShardInbox;
+use bytes::Bytes;
 use hulse_io::Rng;
-use hulse_metadata_store::{MetadataReply, MetadataStore, SessionState, Watcher};
+use hulse_metadata_store::{MetadataReply, MetadataStore, SessionState, Stat, Watcher};
 use hulse_model::Bundle;
 use hulse_os_io::OsRng;
-use hulse_ownership::{BrokerAddress, ClusterError, Effect, Input, Ownership, Request, Response};
+use hulse_ownership::{
+    BrokerAddress, ClusterError, Effect, Input, Ownership, Request, Response, WATCH_OP_ID,
+};
 use hulse_shard::{ShardInput, ShardRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,6 +55,14 @@ impl Watcher for Notifications {
     fn on_change(&self, path: &str) {
         let path = path.to_owned();
         self.send(MetadataReply::Changed { path });
+    }
+
+    fn on_value(&self, path: &str, found: Option<&(Bytes, Stat)>) {
+        self.send(MetadataReply::Got {
+            op_id: WATCH_OP_ID,
+            path: path.to_owned(),
+            result: Ok(found.cloned()),
+        });
     }
 
     fn on_session(&self, state: SessionState) {

@@ -112,13 +112,22 @@ impl MetadataClient {
             paths.extend(std::iter::from_fn(|| changes.try_recv().ok()));
             let is_connected = lock(&self.connection).is_connected;
             let changed = paths.drain(..).filter(|it| !it.is_empty() && is_connected);
-            let changed = changed.map(|path| MetadataReply::Changed { path });
-            for notification in answers.session.into_iter().chain(changed) {
+            if let Some(notification) = answers.session {
                 lock(&self.watchers).notify(&notification);
             }
+            changed.for_each(|path| self.report_change(path));
             for (on_replies, replies) in answers.replies {
                 on_replies(replies);
             }
+        }
+    }
+
+    fn report_change(&self, path: String) {
+        if self.server.sends_values && self.server.state().rng.chance(9, 10) {
+            let found = self.server.state().get(&path);
+            lock(&self.watchers).notify_value(&path, found.as_ref());
+        } else {
+            lock(&self.watchers).notify(&MetadataReply::Changed { path });
         }
     }
 

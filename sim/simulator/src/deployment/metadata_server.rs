@@ -5,7 +5,7 @@
 
 use crate::dice;
 use bytes::Bytes;
-use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest, Tree};
+use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest, Stat, Tree};
 use hulse_model::WallTime;
 use hulse_sim_io::SimRng;
 use hulse_sim_os::{Process, elapsed};
@@ -19,6 +19,8 @@ use tokio::sync::mpsc::UnboundedSender;
 pub struct MetadataServer {
     pub host: Ipv4Addr,
     pub session_timeout: Duration,
+    /// Whether most notifications have the new value, as on etcd.
+    pub sends_values: bool,
     state: Arc<Mutex<State>>,
 }
 
@@ -57,7 +59,11 @@ pub(super) struct State {
 }
 
 impl MetadataServer {
-    pub(super) fn new(host: Ipv4Addr, session_timeout: Duration) -> MetadataServer {
+    pub(super) fn new(
+        host: Ipv4Addr,
+        session_timeout: Duration,
+        sends_values: bool,
+    ) -> MetadataServer {
         let state = State {
             data: Data::default(),
             backup: None,
@@ -70,6 +76,7 @@ impl MetadataServer {
         MetadataServer {
             host,
             session_timeout,
+            sends_values,
             state: Arc::new(Mutex::new(state)),
         }
     }
@@ -148,6 +155,13 @@ impl State {
     pub fn touch(&mut self, session: u64) -> bool {
         let found = self.data.sessions.get_mut(&session);
         found.map(|it| it.1 = elapsed()).is_some()
+    }
+
+    pub fn get(&self, path: &str) -> Option<(Bytes, Stat)> {
+        self.data
+            .tree
+            .get(path)
+            .expect("the path of a change is valid")
     }
 
     pub fn end_session(&mut self, session: u64) {

@@ -41,6 +41,20 @@ pub(super) fn numbers_are_unique_and_grow(fixture: &mut Fixture<'_>) {
     in_one_call(fixture, &path, last);
 }
 
+pub(super) fn bare_numbers_share_the_counter(fixture: &mut Fixture<'_>) {
+    let (path, mut numbers) = (fixture.path("ids/ID-"), Vec::new());
+    for _ in 0..3 {
+        for _ in 0..2 {
+            let put = fixture.try_put(&path, "", Expect::Absent, KeyKind::SequenceNumber);
+            let (written, stat) = put.expect("a number is taken");
+            assert_eq!(fixture.read(&written).is_some(), stat.ephemeral);
+            numbers.push(number(&path, &written));
+        }
+        numbers.push(next(fixture, &path).1);
+    }
+    assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+}
+
 /// Requests in one batch get distinct numbers.
 fn in_one_call(fixture: &mut Fixture<'_>, path: &str, last: Option<u64>) {
     let requests = (0..8).map(|_| MetadataRequest::Put {

@@ -2,6 +2,7 @@ use super::{Batcher, Sender};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// Doubles numbers. A 0 fails the others in its batch, and equal numbers conflict.
@@ -11,13 +12,14 @@ struct Doubler(RefCell<Vec<Vec<u32>>>);
 impl Sender for Doubler {
     type Request = u32;
     type Response = u32;
+    type Footprint = BTreeSet<u32>;
 
     fn size(_: &u32) -> (usize, usize) {
         (32, 0)
     }
 
-    fn conflict(a: &u32, b: &u32) -> bool {
-        a == b
+    fn admit(numbers: &mut BTreeSet<u32>, number: &u32) -> bool {
+        numbers.insert(*number)
     }
 
     async fn send(&self, batch: &[Rc<u32>]) -> Vec<Option<u32>> {

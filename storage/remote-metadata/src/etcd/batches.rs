@@ -6,12 +6,15 @@
 
 use super::channel::{Channel, FULL};
 use super::proto::request_op::Request;
-use super::proto::{RangeRequest, RequestOp, TxnRequest, TxnResponse};
+use super::proto::{RangeRequest, TxnRequest, TxnResponse};
 use super::transaction::holds;
 use crate::batcher::Sender;
 use crate::connection::Failure;
+use bytes::Bytes;
 use hulse_metadata_store::MetadataError;
 use prost::Message;
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// A transaction whose `failure` list reads everything that it compares or writes, and the path
@@ -23,6 +26,7 @@ pub(super) struct Transactions(pub Rc<Channel>);
 impl Sender for Transactions {
     type Request = Transaction;
     type Response = Result<TxnResponse, Failure>;
+    type Footprint = Footprint;
 
     fn size((request, _): &Transaction) -> (usize, usize) {
         let lists = [
@@ -34,8 +38,27 @@ impl Sender for Transactions {
     }
 
     /// All comparisons are made before the first write.
-    fn conflict((a, _): &Transaction, (b, _): &Transaction) -> bool {
-        affects(a, b) || affects(b, a)
+    fn admit(batch: &mut Footprint, (part, _): &Transaction) -> bool {
+        let written = part.success.iter().filter_map(|it| match &it.request {
+            Some(Request::Put(put)) => Some(&put.key),
+            Some(Request::DeleteRange(delete)) => Some(&delete.key),
+            _ => None,
+        });
+        let read = part.failure.iter().filter_map(|it| match &it.request {
+            Some(Request::Range(range)) => Some(range),
+            _ => None,
+        });
+        if written.clone().any(|it| batch.reads(it)) || read.clone().any(|it| batch.writes(it)) {
+            return false;
+        }
+        batch.written.extend(written.cloned());
+        for RangeRequest { key, range_end, .. } in read {
+            match range_end.is_empty() {
+                true => _ = batch.read_keys.insert(key.clone()),
+                false => batch.read_ranges.push(key.clone()..range_end.clone()),
+            }
+        }
+        true
     }
 
     async fn send(&self, batch: &[Rc<Transaction>]) -> Vec<Option<Self::Response>> {
@@ -45,6 +68,9 @@ impl Sender for Transactions {
             joined.success.extend_from_slice(&part.success);
             joined.failure.extend_from_slice(&part.failure);
         }
+        // Many parts have the same conditions, such as a bundle's lease.
+        joined.compare.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        joined.compare.dedup();
         let is_alone = batch.len() == 1;
         let response: TxnResponse = match self.0.call("KV/Txn", "/", joined).await {
             Ok(response) => response,
@@ -83,22 +109,21 @@ impl Sender for Transactions {
     }
 }
 
-/// Whether `writer` writes a key that `reader` depends on.
-fn affects(writer: &TxnRequest, reader: &TxnRequest) -> bool {
-    let mut written = writer.success.iter().filter_map(|it| match &it.request {
-        Some(Request::Put(put)) => Some(&put.key),
-        Some(Request::DeleteRange(delete)) => Some(&delete.key),
-        _ => None,
-    });
-    written.any(|key| {
-        let reads = |operation: &RequestOp| match &operation.request {
-            Some(Request::Range(RangeRequest {
-                key: first,
-                range_end,
-                ..
-            })) => key == first || (key < range_end && first < key),
-            _ => false,
-        };
-        reader.failure.iter().any(reads)
-    })
+/// The keys that the transactions of a batch write and depend on.
+#[derive(Default)]
+pub(super) struct Footprint {
+    written: BTreeSet<Bytes>,
+    read_keys: BTreeSet<Bytes>,
+    read_ranges: Vec<Range<Bytes>>,
+}
+
+impl Footprint {
+    fn reads(&self, key: &Bytes) -> bool {
+        self.read_keys.contains(key) || self.read_ranges.iter().any(|it| it.contains(key))
+    }
+
+    fn writes(&self, range: &RangeRequest) -> bool {
+        let next = self.written.range::<Bytes, _>(&range.key..).next();
+        next.is_some_and(|key| *key == range.key || *key < range.range_end)
+    }
 }

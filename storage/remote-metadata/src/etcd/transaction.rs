@@ -3,15 +3,16 @@
 use super::proto::compare::{Relation, Target};
 use super::proto::request_op::Request;
 use super::proto::{
-    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, ResponseOp, TxnRequest,
-    TxnResponse,
+    Compare, DeleteRangeRequest, KeyValue, PutRequest, PutResponse, RangeRequest, ResponseOp,
+    TxnRequest, TxnResponse,
 };
 use super::{Connection, first_key_below, key, operation, stat};
 use crate::change::{Change, Written};
 use crate::connection::Failure;
 use bytes::Bytes;
 use hulse_metadata_store::api::check_expect;
-use hulse_metadata_store::{Condition, Expect, MetadataError, Stat, path};
+use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataError, Stat, path};
+use hulse_model::WallTime;
 
 impl Connection {
     pub async fn apply(&self, change: &Change) -> Result<Written, Failure> {
@@ -34,6 +35,10 @@ impl Connection {
             check(&conditions, &response)?;
             return Ok(None);
         };
+        if *kind == KeyKind::SequenceNumber && conditions.is_empty() {
+            let path = self.next_sequential(path).await?;
+            return Ok(Some((path, Stat::created(WallTime(0), false))));
+        }
         let lease = match kind.is_ephemeral() {
             true => self.lease.id(&self.channel, path).await?,
             false => 0,
@@ -44,16 +49,36 @@ impl Connection {
             return Ok(Some((path.clone(), stat)));
         }
         loop {
-            // As in Pulsar, the counter is the version of the parent key.
-            let parent = path::parent(path);
-            let counter = self.put(parent, Expect::Anything, &[], None, 0).await?;
-            let path = path::sequential(path, counter.version.unsigned_abs());
+            let path = self.next_sequential(path).await?;
             let put = self.put(&path, Expect::Absent, conditions, value, lease);
             match put.await {
                 Err(Failure::Rejected(MetadataError::BadVersion(taken, _))) if taken == path => {}
                 result => return Ok(Some((path, result?))),
             }
         }
+    }
+
+    /// As in Pulsar, the counter is the version of the parent key. A transaction can raise that only
+    /// once, so this request stays out of the batches, each of which it would end.
+    async fn next_sequential(&self, path: &str) -> Result<String, Failure> {
+        let parent = path::parent(path);
+        let raise = PutRequest {
+            key: key(parent),
+            prev_kv: true,
+            ignore_value: true,
+            ignore_lease: true,
+            ..PutRequest::default()
+        };
+        let number = match self.channel.call("KV/Put", parent, raise).await {
+            Ok(PutResponse { prev_kv: Some(kv) }) => stat(&kv).version + 1,
+            // The key does not exist yet, or this fails in the same way.
+            Ok(_) | Err(Failure::Rejected(_)) => {
+                let counter = self.put(parent, Expect::Anything, &[], None, 0);
+                counter.await?.version
+            }
+            Err(failure) => return Err(failure),
+        };
+        Ok(path::sequential(path, number.unsigned_abs()))
     }
 
     /// An existing key keeps its lease, and also its value if `value` is `None`.
@@ -76,6 +101,7 @@ impl Connection {
                 lease: if exists { 0 } else { lease },
                 ignore_value: exists && value.is_none(),
                 ignore_lease: exists,
+                prev_kv: false,
             };
             let mut transaction = guarded_by(&conditions);
             let relation = match exists {

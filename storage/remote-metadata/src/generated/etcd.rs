@@ -10,7 +10,9 @@ pub struct KeyValue {
     pub key: ::prost::bytes::Bytes,
     #[prost(int64, tag = "2")]
     pub create_revision: i64,
-    /// 1 when the key is created.
+    #[prost(int64, tag = "3")]
+    pub mod_revision: i64,
+    /// 1 when the key is created; 0 in the event of its deletion.
     #[prost(int64, tag = "4")]
     pub version: i64,
     #[prost(bytes = "bytes", tag = "5")]
@@ -48,10 +50,17 @@ pub struct PutRequest {
     pub value: ::prost::bytes::Bytes,
     #[prost(int64, tag = "3")]
     pub lease: i64,
+    #[prost(bool, tag = "4")]
+    pub prev_kv: bool,
     #[prost(bool, tag = "5")]
     pub ignore_value: bool,
     #[prost(bool, tag = "6")]
     pub ignore_lease: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutResponse {
+    #[prost(message, optional, tag = "2")]
+    pub prev_kv: ::core::option::Option<KeyValue>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRangeRequest {

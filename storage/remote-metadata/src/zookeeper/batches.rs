@@ -24,6 +24,7 @@ pub(super) struct Reads(pub Client);
 impl Sender for Reads {
     type Request = Read;
     type Response = Result<MultiReadResult, Error>;
+    type Footprint = ();
 
     /// A value can have a megabyte, and the server builds the whole response on its heap.
     fn size((Read::Data(path) | Read::Children(path)): &Read) -> (usize, usize) {
@@ -72,6 +73,7 @@ pub(super) struct Writes(pub Client);
 impl Sender for Writes {
     type Request = Vec<Step>;
     type Response = Committed;
+    type Footprint = ();
 
     fn size(steps: &Vec<Step>) -> (usize, usize) {
         let bytes = |(path, action): &Step| {

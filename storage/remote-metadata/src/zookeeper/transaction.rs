@@ -5,7 +5,7 @@
 //! fails if they are outdated; then it is planned again.
 
 use super::batches::{Action, Step, Writes};
-use super::{Connection, Node, failure, names, stat};
+use super::{Connection, Node, failure, is_leaf, names, stat};
 use crate::batcher::Sender;
 use crate::change::{Change, Written};
 use crate::connection::Failure;
@@ -18,6 +18,8 @@ use zookeeper_client::{CreateMode, Error, MultiWriteResult};
 
 /// Just below the default `jute.maxbuffer`. The server drops the connection on a larger request.
 const MAX_REQUEST_BYTES: usize = 0xf_ff00;
+
+const ANY_VERSION: i32 = -1;
 
 impl Connection {
     pub async fn apply(&self, change: &Change) -> Result<Written, Failure> {
@@ -64,7 +66,10 @@ impl Connection {
             _ => return Err(Failure::Unavailable("unexpected multi response".to_owned())),
         };
         // Most server versions return no stat for a creation in a multi request.
-        let node = self.node(&path).await.ok().flatten();
+        let node = match kind {
+            KeyKind::SequenceNumber => None,
+            _ => self.node(&path).await.ok().flatten(),
+        };
         let created_ms = node.map_or(0, |node| stat(&node.stat).created_ms);
         let created = Stat::created(WallTime(created_ms), kind.is_ephemeral());
         Ok(Some((path, created)))
@@ -84,8 +89,12 @@ fn plan_without_reads(change: &Change) -> Option<Vec<Step>> {
         };
         steps.push((path.clone(), Action::Check(version(*expect)?)));
     }
-    // At version 0 the node could be a placeholder.
-    let updated = version(change.expect).filter(|version| *version > 0);
+    let updated = match (is_leaf(&change.path), change.expect) {
+        (true, Expect::Anything) if change.put.is_none() => Some(ANY_VERSION),
+        (true, expect) => version(expect),
+        // At version 0 the node could be a placeholder.
+        (false, expect) => version(expect).filter(|version| *version > 0),
+    };
     let action = match &change.put {
         Some((value, kind)) if change.expect == Expect::Absent || kind.is_sequential() => {
             Action::Create(value.clone(), create_mode(*kind))
@@ -102,7 +111,7 @@ fn create_mode(kind: KeyKind) -> CreateMode {
         KeyKind::Persistent => CreateMode::Persistent,
         KeyKind::Ephemeral => CreateMode::Ephemeral,
         KeyKind::Sequential => CreateMode::PersistentSequential,
-        KeyKind::EphemeralSequential => CreateMode::EphemeralSequential,
+        KeyKind::EphemeralSequential | KeyKind::SequenceNumber => CreateMode::EphemeralSequential,
     }
 }
 
@@ -161,7 +170,9 @@ impl Plan<'_> {
     async fn missing_parents<'p>(&self, path: &'p str) -> Result<Vec<&'p str>, Failure> {
         let mut missing = Vec::new();
         let mut parent = path::parent(path);
-        while parent != "/" && self.node(parent).await?.is_none() {
+        while parent != "/"
+            && (self.deleted.contains(parent) || !self.connection.has_node(parent).await?)
+        {
             missing.push(parent);
             parent = path::parent(parent);
         }

@@ -5,6 +5,7 @@ mod batches;
 mod ephemerals;
 mod etcd_passwords;
 mod etcd_quota;
+mod etcd_values;
 mod identity;
 mod requests;
 mod routing;

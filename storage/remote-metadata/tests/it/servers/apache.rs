@@ -33,7 +33,7 @@ pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
 
     // Apache's client takes its ledger ids from the same counter.
     let next_id = || {
-        let kind = KeyKind::EphemeralSequential;
+        let kind = KeyKind::SequenceNumber;
         let reply = client.execute(write("/ledgers/idgen/ID-", "", Expect::Absent, kind));
         let MetadataReply::Put { result, .. } = reply else {
             panic!("Put returned {reply:?}");

@@ -129,3 +129,17 @@ fn etcd_with_a_low_limit_of_operations_gets_single_requests() {
     assert_eq!(results(replies), vec![Ok(()); 50]);
     assert_eq!(client.children("/keys").len(), 50);
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_number_costs_etcd_one_request_and_no_key() {
+    let etcd = Metadata::start(MetadataKind::Etcd, 1).unwrap();
+    let client = Client::connect(etcd.url(), "", &Options::default());
+    let take = || write("/ids/ID-", "", Expect::Absent, KeyKind::SequenceNumber);
+    client.change(take()).unwrap();
+    let before = etcd.requests().unwrap();
+    (0..50).for_each(|_| client.change(take()).unwrap());
+    assert!((50..60).contains(&(etcd.requests().unwrap() - before)));
+    assert_eq!(client.children("/ids"), [""; 0]);
+    assert_eq!(client.get("/ids").unwrap().1.version, 50);
+}
