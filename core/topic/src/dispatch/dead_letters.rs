@@ -48,10 +48,9 @@ struct ChunkedCopy {
 impl DeadLetters {
     /// Returns `None` if the subscription properties define no policy, which is the usual case.
     pub fn of(cursor: &Cursor) -> Option<Box<DeadLetters>> {
-        let policy = RetryPolicy::from_cursor(cursor);
-        (policy != RetryPolicy::default()).then(|| {
+        (!cursor.string_properties().is_empty()).then(|| {
             Box::new(DeadLetters {
-                policy,
+                policy: RetryPolicy::from_cursor(cursor),
                 ..DeadLetters::default()
             })
         })

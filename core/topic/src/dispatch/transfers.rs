@@ -48,9 +48,6 @@ impl Dispatcher {
     /// Applies changed subscription properties. All backoffs end, and dead letters are judged again.
     pub fn reload_retry_policy(&mut self, settings: &TopicSettings) {
         let policy = RetryPolicy::from_cursor(self.cursor.get());
-        if self.dead_letters.is_none() && policy.is_empty() {
-            return;
-        }
         let dead_letters = self.dead_letters.get_or_insert_default();
         if dead_letters.set_policy(policy)
             && let Some((first, _)) = dead_letters.copy()
@@ -102,7 +99,7 @@ impl Dispatcher {
         match (&self.mode, self.policy()) {
             (Mode::Redrive(redrive), _) => Ok(redrive.topic.clone()),
             (_, Some(policy)) => policy.target(topic, &self.name),
-            (_, None) => Err("no dead-letter policy is set".to_owned()),
+            (_, None) => RetryPolicy::default().target(topic, &self.name),
         }
     }
 

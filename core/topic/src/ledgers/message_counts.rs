@@ -169,6 +169,14 @@ impl Span {
 }
 
 impl MessageCounts {
+    fn push(&mut self, span: Span) {
+        // A topic with little traffic has one or two, and `VecDeque` would allocate for four.
+        if self.spans.len() < 2 {
+            self.spans.reserve_exact(1);
+        }
+        self.spans.push_back(span);
+    }
+
     /// Prefetches the span that the next stored entry will update.
     pub fn prefetch(&self) {
         self.spans
@@ -219,7 +227,7 @@ impl MessageCounts {
                 && last.batch_sizes_len() < SPAN_BATCH_SIZES_MAX
         });
         let Some(last) = last else {
-            self.spans.push_back(Span {
+            self.push(Span {
                 ledger: position.ledger,
                 first: position.entry,
                 last: position.entry,
@@ -272,7 +280,7 @@ impl MessageCounts {
                 self.batch_sizes_len -= span.batch_sizes_len() + next.batch_sizes_len();
                 span.merge(&next);
             }
-            self.spans.push_back(span);
+            self.push(span);
         }
         self.spans.extend(newer);
     }

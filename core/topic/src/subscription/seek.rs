@@ -106,7 +106,7 @@ impl Subscriptions {
     ) -> bool {
         if !self
             .get(name)
-            .is_some_and(|found| found.seek.as_ref().is_some_and(Seek::is_found))
+            .is_some_and(|found| found.seek.as_deref().is_some_and(Seek::is_found))
         {
             return false;
         }
@@ -181,11 +181,11 @@ impl Subscription {
                 Stage::Searching(TimeSearch::new(time_ms, view.entry_ranges))
             }
         };
-        self.seek = Some(Seek {
+        self.seek = Some(Box::new(Seek {
             caller,
             time_ms,
             stage,
-        });
+        }));
         self.continue_search(view, ctx);
     }
 
@@ -231,12 +231,10 @@ impl Subscription {
     }
 
     fn on_consumers_disconnected(&mut self) {
-        if let Some(seek) = self.seek.take() {
-            let stage = match seek.stage {
-                Stage::Found(target, remaining) => Stage::Resetting(target, remaining),
-                other => other,
-            };
-            self.seek = Some(Seek { stage, ..seek });
+        if let Some(seek) = &mut self.seek
+            && let Stage::Found(target, remaining) = &mut seek.stage
+        {
+            seek.stage = Stage::Resetting(*target, remaining.take());
         }
     }
 
@@ -310,7 +308,7 @@ impl Subscription {
         let Some(Seek {
             stage: Stage::Saving(before),
             ..
-        }) = &mut self.seek
+        }) = self.seek.as_deref_mut()
         else {
             return;
         };

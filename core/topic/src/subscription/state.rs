@@ -26,7 +26,7 @@ pub(crate) struct Subscription {
     pub(super) dispatcher: Dispatcher,
     pub(super) persistence: CursorPersistence,
     /// The seek in progress.
-    pub(super) seek: Option<Seek>,
+    pub(super) seek: Option<Box<Seek>>,
     /// The deletion in progress.
     pub(super) deletion: Option<SubscriptionDeletion>,
     /// A non-durable subscription whose reader was disconnected by a seek is kept until then.
