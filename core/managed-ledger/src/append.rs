@@ -46,6 +46,7 @@ impl ManagedLedger {
 
     /// Writes an entry to the current ledger.
     pub(crate) fn add_to_current(&mut self, now: Now, add: PendingAdd, effects: &mut Vec<Effect>) {
+        self.note_write(now);
         let Some(current) = &mut self.current else {
             return;
         };

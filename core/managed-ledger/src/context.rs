@@ -74,7 +74,7 @@ pub(crate) enum Caller {
 pub(crate) struct PendingCalls {
     next: CallId,
     callers: SmallMap<CallId, Caller>,
-    /// The component that appends to each ledger.
+    /// The component that appends to each ledger, except the current one.
     writers: SmallMap<i64, Caller>,
 }
 
@@ -133,7 +133,7 @@ impl Context<'_> {
         length: u64,
         body: Bytes,
     ) {
-        if entry == 0 {
+        if entry == 0 && *caller != Caller::Log {
             self.calls.writers.insert(ledger, caller.clone());
         }
         self.effects.push(Effect::Ledger(LedgerRequest::Append {

@@ -1,7 +1,7 @@
 //! An open cursor ledger and its pending records.
 
 use crate::context::{Caller, Context};
-use crate::record::{self, Kind};
+use crate::record::{self, Kind, State};
 use crate::settings::Settings;
 use bytes::Bytes;
 use hulse_collections::SmallQueue;
@@ -19,6 +19,8 @@ pub(crate) struct CursorLedger {
     /// The last entry id of each record in flight, and the operation to reply to.
     pending: SmallQueue<(i64, Option<OpId>)>,
     failed: bool,
+    /// The records from the last snapshot on, if the ledger may be sealed for inactivity.
+    state: Option<Box<State>>,
 }
 
 impl CursorLedger {
@@ -31,6 +33,7 @@ impl CursorLedger {
             base: 0,
             pending: SmallQueue::default(),
             failed: false,
+            state: None,
         }
     }
 
@@ -46,6 +49,13 @@ impl CursorLedger {
     ) {
         if kind == Kind::Snapshot {
             self.base = self.next_entry;
+            let is_small = body.len() <= settings.node_snapshot_bytes_max;
+            self.state = (is_small && settings.inactive_timeout.is_some()).then(|| {
+                let (snapshot, deltas) = (body.clone(), Vec::new());
+                Box::new(State { snapshot, deltas })
+            });
+        } else if let Some(state) = &mut self.state {
+            state.deltas.push(body.clone());
         }
         for entry in record::split(kind, self.base, body, settings.cursor_part_bytes_max) {
             self.bytes += entry.len() as u64;
@@ -97,6 +107,11 @@ impl CursorLedger {
                 Err((failed, error))
             }
         }
+    }
+
+    /// What a successor must start with, if that was kept.
+    pub(crate) fn take_state(&mut self) -> Option<State> {
+        self.state.take().map(|state| *state)
     }
 
     /// The operations of the records in flight.

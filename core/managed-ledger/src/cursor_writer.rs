@@ -102,7 +102,7 @@ enum Step {
     Idle,
     /// Writing a snapshot into the node.
     WritingInline {
-        write: NodeWrite,
+        write: Box<NodeWrite>,
         op_id: OpId,
         state: State,
     },
@@ -120,13 +120,13 @@ enum Step {
     },
     /// Pointing the node at the new ledger.
     SwitchingLedger {
-        write: NodeWrite,
+        write: Box<NodeWrite>,
         ledger: CursorLedger,
         op_id: OpId,
     },
     /// Marking the cursor as deleted in its node.
     WritingTombstone {
-        write: NodeWrite,
+        write: Box<NodeWrite>,
         op_id: OpId,
     },
     /// Deleting the last of a deleted cursor's `stale_ledgers`.
@@ -142,6 +142,7 @@ enum Step {
     },
     Sealing {
         pending_call: CallId,
+        is_closing: bool,
     },
     Finished,
 }
@@ -337,7 +338,7 @@ impl CursorWriter {
             }
             CursorOp::Save { op_id, record } => self.save(ctx, op_id, record),
             CursorOp::Delete { op_id } => self.remove(ctx, op_id),
-            CursorOp::Close => self.close(ctx),
+            CursorOp::Close => self.seal(ctx, true),
         }
     }
 
@@ -412,7 +413,7 @@ impl CursorWriter {
         }
     }
 
-    fn write_node(&mut self, ctx: &mut Context, node: &CursorNode) -> NodeWrite {
+    fn write_node(&mut self, ctx: &mut Context, node: &CursorNode) -> Box<NodeWrite> {
         let value = node.encode(ctx.now.wall);
         let unconfirmed_writes = std::mem::take(&mut self.unconfirmed_writes);
         let (caller, path) = (self.caller.clone(), self.path.clone());
@@ -421,12 +422,27 @@ impl CursorWriter {
             .begin(ctx)
     }
 
-    fn close(&mut self, ctx: &mut Context) {
-        self.step = match &self.open {
+    /// Whether an operation is queued or in progress.
+    pub(crate) fn is_busy(&self) -> bool {
+        !matches!(self.step, Step::Idle) || self.open.as_ref().is_some_and(CursorLedger::is_busy)
+    }
+
+    /// Leaves a writer that is not busy as if it had just been restored. A large cursor stays open,
+    /// because its state is not kept here.
+    pub(crate) fn seal_inactive(&mut self, ctx: &mut Context) {
+        if let Some(state) = self.open.as_mut().and_then(CursorLedger::take_state) {
+            self.base_state = Some(state);
+            self.seal(ctx, false);
+        }
+    }
+
+    fn seal(&mut self, ctx: &mut Context, is_closing: bool) {
+        self.step = match self.open.take() {
             Some(open) => {
                 let (last_entry, length) = open.end();
                 Step::Sealing {
                     pending_call: ctx.seal(&self.caller, open.ledger, last_entry, length),
+                    is_closing,
                 }
             }
             None => Step::Finished,

@@ -17,6 +17,7 @@ impl ManagedLedger {
         op: CursorOp,
         effects: &mut Vec<Effect>,
     ) {
+        self.note_write(now);
         let birth = self.birth();
         let mut ctx = Context {
             now,

@@ -20,6 +20,7 @@ mod details;
 mod dropped_ledgers;
 mod entry_metadata;
 mod fencing;
+mod inactivity;
 mod list_update;
 mod next_ledger;
 pub mod offload;

@@ -41,7 +41,7 @@ pub(crate) enum Step {
     },
     /// The list is being written.
     Writing {
-        write: NodeWrite,
+        write: Box<NodeWrite>,
         next: Option<i64>,
         trimmed: bool,
     },
@@ -119,6 +119,7 @@ impl ManagedLedger {
             {
                 self.add_to_current(now, add, effects);
             }
+            self.queued_appends.shrink_to_fit();
         } else if let Some(ledger) = self.take_next_ledger(now, effects) {
             return self.add_ledger(now, ledger, effects);
         } else if !self.queued_appends.is_empty() {
@@ -229,10 +230,6 @@ impl ManagedLedger {
 
     /// Lists a new ledger, which becomes the current one once the list is stored.
     fn add_ledger(&mut self, now: Now, ledger: i64, effects: &mut Vec<Effect>) {
-        if self.list.ledgers.is_empty() {
-            // Most topics have one ledger, and `Vec` would allocate for four.
-            self.list.ledgers.reserve_exact(1);
-        }
         self.list.ledgers.push(ListedLedger::open(ledger));
         if self.settings.entry_metadata.is_enabled() {
             self.list.next_index.get_or_insert(0);
@@ -249,6 +246,9 @@ impl ManagedLedger {
     ) {
         self.record_compaction();
         self.dropped.record_in(&mut self.list);
+        // Most topics have one of each, and `Vec` allocates for four.
+        self.list.ledgers.shrink_to_fit();
+        self.list.properties.shrink_to_fit();
         let (path, value) = (self.path.clone(), self.list.encode());
         let mut ctx = Context {
             now,

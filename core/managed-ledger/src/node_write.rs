@@ -72,9 +72,10 @@ impl NodeWrite {
         NodeWrite { only_if, ..self }
     }
 
-    pub(crate) fn begin(mut self, ctx: &mut Context) -> NodeWrite {
+    /// Boxed, because logs and cursors are rarely writing.
+    pub(crate) fn begin(mut self, ctx: &mut Context) -> Box<NodeWrite> {
         self.put(ctx);
-        self
+        Box::new(self)
     }
 
     /// Resumes after [`Progress::Stalled`].

@@ -61,7 +61,7 @@ enum OpeningStep {
     Copies(Procedure<Result<(Location, Vec<FoundCopy>), OffloadError>>),
     /// Recovering open ledgers and deleting dropped ones.
     Ledgers(BTreeMap<CallId, i64>),
-    Claim(NodeWrite),
+    Claim(Box<NodeWrite>),
     CursorNames(CallId),
     Cursors(BTreeMap<Arc<str>, CursorRecovery>),
     /// Reading the last block of each bucket.
@@ -80,8 +80,8 @@ impl OpeningStep {
 }
 
 impl Opening {
-    pub(crate) fn begin(ctx: &mut Context, topic: &TopicName, create: bool) -> Opening {
-        Opening {
+    pub(crate) fn begin(ctx: &mut Context, topic: &TopicName, create: bool) -> Box<Opening> {
+        Box::new(Opening {
             create,
             step: OpeningStep::find(ctx, topic, create),
             tries: 0,
@@ -90,7 +90,7 @@ impl Opening {
             preconditions: Vec::new(),
             cursors: Vec::new(),
             buckets: Vec::new(),
-        }
+        })
     }
 }
 
@@ -180,6 +180,13 @@ impl ManagedLedger {
         };
         let opening = Opening::begin(&mut ctx, &self.topic, create);
         self.phase = Phase::Opening(opening);
+    }
+
+    fn opening_step(&mut self) -> Option<&mut OpeningStep> {
+        match &mut self.phase {
+            Phase::Opening(opening) => Some(&mut opening.step),
+            _ => None,
+        }
     }
 
     fn set_opening_step(&mut self, step: OpeningStep) {

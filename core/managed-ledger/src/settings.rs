@@ -22,6 +22,9 @@ pub struct Settings {
     /// `managedLedgerMinLedgerRolloverTimeMinutes`: a younger ledger rolls over only at
     /// `ledger_bytes_max_at_any_age`.
     pub rollover_age_min: Duration,
+    /// `managedLedgerInactiveLedgerRolloverTimeSeconds`: the time without entries and cursor records
+    /// after which the open ledgers are sealed.
+    pub inactive_timeout: Option<Duration>,
     /// `defaultRetentionTimeInMinutes`: how long consumed ledgers are kept after sealing; `None`
     /// (-1) is unlimited.
     pub retention_age: Option<Duration>,
@@ -70,6 +73,7 @@ impl Default for Settings {
             ledger_bytes_max_at_any_age: 256 * 1024 * 1024,
             rollover_age_max: Duration::from_secs(240 * 60),
             rollover_age_min: Duration::from_secs(10 * 60),
+            inactive_timeout: None,
             retention_age: Some(Duration::ZERO),
             retention_bytes: Some(0),
             cursor_ledger_entries_max: 50_000,

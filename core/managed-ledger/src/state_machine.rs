@@ -11,6 +11,7 @@ use crate::cursor_writer::{CursorOp, CursorWriter};
 use crate::deletion::Deletion;
 use crate::dropped_ledgers::DroppedLedgers;
 use crate::formats::ledger_list::LedgerList;
+use crate::inactivity::InactivityTimer;
 use crate::list_update::Step;
 use crate::next_ledger::NextLedger;
 use crate::offload::Offloading;
@@ -50,6 +51,7 @@ pub struct ManagedLedger {
     pub(crate) list_dirty: bool,
     pub(crate) current: Option<CurrentLedger>,
     pub(crate) next_ledger: NextLedger,
+    pub(crate) inactivity: InactivityTimer,
     pub(crate) step: Step,
     pub(crate) outage: Outage,
     /// When to retry the current step after repeated storage failures.
@@ -89,9 +91,8 @@ pub struct ManagedLedger {
 
 /// The lifecycle of a log.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a log has only one")]
 pub(crate) enum Phase {
-    Opening(Opening),
+    Opening(Box<Opening>),
     Open,
     Closing,
     Deleting(Deletion),
@@ -161,6 +162,7 @@ impl ManagedLedger {
             list_dirty: false,
             current: None,
             next_ledger: NextLedger::NotNeeded,
+            inactivity: InactivityTimer::default(),
             step: Step::Idle,
             outage: Outage::default(),
             paused_until: None,
@@ -420,6 +422,7 @@ impl ManagedLedger {
         let roll = self.rollover_deadline();
         Instant::earliest(&[
             roll,
+            self.inactivity.deadline(),
             self.paused_until,
             self.trim_again_at,
             self.offload_deadline(),
@@ -429,6 +432,7 @@ impl ManagedLedger {
     /// Runs the work due at [`next_deadline`](ManagedLedger::next_deadline). May be called at any
     /// time.
     pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.seal_if_inactive(now, effects);
         if self.rollover_deadline().is_some_and(|at| now.instant >= at) {
             self.roll_over(now, effects);
         }

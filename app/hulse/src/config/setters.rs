@@ -393,6 +393,10 @@ const SETTERS: &[(&str, Setter)] = &[
     ("managedLedgerMaxEntriesPerLedger", |s, v| {
         set(&mut s.ledgers.ledger_entries_max, number(v))
     }),
+    ("managedLedgerInactiveLedgerRolloverTimeSeconds", |s, v| {
+        let timeout = seconds(v).map(|it| (!it.is_zero()).then_some(it));
+        set(&mut s.ledgers.inactive_timeout, timeout)
+    }),
     ("managedLedgerMinLedgerRolloverTimeMinutes", |s, v| {
         set(&mut s.ledgers.rollover_age_min, minutes(v))
     }),

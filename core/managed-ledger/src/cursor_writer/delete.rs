@@ -56,7 +56,7 @@ impl CursorWriter {
         &mut self,
         ctx: &mut Context,
         reply: StoreReply,
-        mut write: NodeWrite,
+        mut write: Box<NodeWrite>,
         op_id: OpId,
     ) -> Result<(), Fenced> {
         match write.handle_reply(ctx, reply) {

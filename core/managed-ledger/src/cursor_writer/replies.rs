@@ -105,8 +105,14 @@ impl CursorWriter {
             } if call_id == Some(pending_call) => {
                 self.on_ledger_deleted(ctx, &reply, tries);
             }
-            Step::Sealing { pending_call } if call_id == Some(pending_call) => {
-                self.step = Step::Finished
+            // A ledger that could not be sealed is recovered by the next owner.
+            Step::Sealing {
+                pending_call,
+                is_closing,
+            } if call_id == Some(pending_call) => {
+                if is_closing {
+                    self.step = Step::Finished;
+                }
             }
             other => self.step = other,
         }

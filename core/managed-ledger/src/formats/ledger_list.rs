@@ -53,8 +53,8 @@ pub struct ListedLedger {
     pub delayed_until_ms: Option<u64>,
     /// The copy in an object store, complete or not.
     pub copy: Option<Box<OffloadedCopy>>,
-    /// The other stored fields, preserved unchanged.
-    rest: LedgerInfo,
+    /// The other stored fields, preserved unchanged, if there are any.
+    rest: Option<Box<LedgerInfo>>,
 }
 
 /// The ledger list and the other contents of its node.
@@ -96,7 +96,7 @@ impl ListedLedger {
             messages: None,
             delayed_until_ms: None,
             copy: None,
-            rest: LedgerInfo::default(),
+            rest: None,
         }
     }
 
@@ -120,7 +120,11 @@ impl ListedLedger {
 
     /// Whether a Java broker has completed a copy in an object store.
     pub(super) fn is_offloaded_by_pulsar(&self) -> bool {
-        (self.rest.offload_context.as_ref()).is_some_and(|context| context.complete())
+        let context = self
+            .rest
+            .as_ref()
+            .and_then(|it| it.offload_context.as_ref());
+        context.is_some_and(|it| it.complete())
     }
 
     /// Whether the ledger is in the ledger store.
@@ -152,7 +156,9 @@ impl LedgerList {
         let mut ledgers: Vec<ListedLedger> = Vec::with_capacity(info.ledger_info.len());
         for listed in info.ledger_info {
             let mut ledger = read_ledger(listed)?;
-            if let Some(context) = ledger.rest.offload_context.take_if(|_| has_copies) {
+            if let Some(rest) = &mut ledger.rest
+                && let Some(context) = rest.offload_context.take_if(|_| has_copies)
+            {
                 ledger.copy = Some(Box::new(OffloadedCopy::decode(context)?));
             }
             if ledgers
@@ -293,7 +299,8 @@ fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
         messages,
         delayed_until_ms,
         copy: None,
-        rest: info,
+        rest: (!info.properties.is_empty() || info.offload_context.is_some())
+            .then(|| Box::new(info)),
     })
 }
 
@@ -320,7 +327,8 @@ fn take_number(properties: &mut Vec<KeyValue>, name: &str) -> Option<u64> {
 
 /// An open ledger is written with its id and a zero time of closing only, as Pulsar does.
 fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
-    let mut properties = listed.rest.properties.clone();
+    let rest = listed.rest.as_deref().cloned().unwrap_or_default();
+    let mut properties = rest.properties;
     let own = [
         (MESSAGES, listed.messages),
         (DELAYED_UNTIL, listed.delayed_until_ms),
@@ -337,7 +345,7 @@ fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
         timestamp: Some(listed.closed_at_ms),
         offload_context: match &listed.copy {
             Some(copy) => Some(copy.encode()),
-            None => listed.rest.offload_context.clone(),
+            None => rest.offload_context,
         },
     }
 }

@@ -1,6 +1,6 @@
 //! The last step of an open: recovers the buckets written by `crate::buckets`.
 
-use super::{Opening, OpeningStep};
+use super::OpeningStep;
 use crate::context::{Caller, Effect};
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::{StoreError, is_data_lost};
@@ -32,11 +32,7 @@ impl ManagedLedger {
             last,
             bytes_max: 1,
         });
-        if let Phase::Opening(Opening {
-            step: OpeningStep::Buckets(pending),
-            ..
-        }) = &mut self.phase
-        {
+        if let Some(OpeningStep::Buckets(pending)) = self.opening_step() {
             pending.insert(call_id, bucket);
         }
     }

@@ -1,10 +1,10 @@
 //! Ledger recovery during open: fences and seals the previous owner's open ledgers, and deletes
 //! dropped ones. See `crate::fencing`.
 
-use super::{Opening, OpeningStep};
+use super::OpeningStep;
 use crate::context::{Caller, Context, Effect};
 use crate::dropped_ledgers;
-use crate::state_machine::{ManagedLedger, Phase};
+use crate::state_machine::ManagedLedger;
 use crate::store::StoreError;
 use hulse_events::LogError;
 use hulse_model::Now;
@@ -104,11 +104,7 @@ impl ManagedLedger {
                     op_id,
                     ledger,
                 });
-                if let Phase::Opening(Opening {
-                    step: OpeningStep::Ledgers(pending),
-                    ..
-                }) = &mut self.phase
-                {
+                if let Some(OpeningStep::Ledgers(pending)) = self.opening_step() {
                     pending.insert(call_id, ledger);
                 }
                 return;
@@ -122,7 +118,7 @@ impl ManagedLedger {
 
     /// Claims the log once all recoveries and deletes have finished.
     pub(super) fn claim_if_recovered(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let done = matches!(&self.phase, Phase::Opening(Opening { step: OpeningStep::Ledgers(pending), .. }) if pending.is_empty());
+        let done = matches!(self.opening_step(), Some(OpeningStep::Ledgers(pending)) if pending.is_empty());
         if done {
             self.claim(now, Some(self.version), effects);
         }

@@ -1,8 +1,8 @@
 //! Continues the message index after a ledger that its writer did not seal. See `crate::entry_metadata`.
 
-use super::{Opening, OpeningStep};
+use super::OpeningStep;
 use crate::context::{Caller, Effect};
-use crate::state_machine::{ManagedLedger, Phase};
+use crate::state_machine::ManagedLedger;
 use crate::store::{StoreError, is_data_lost};
 use bytes::Bytes;
 use hulse_model::Now;
@@ -26,11 +26,7 @@ impl ManagedLedger {
             last,
             bytes_max: 1,
         });
-        if let Phase::Opening(Opening {
-            step: OpeningStep::Ledgers(pending),
-            ..
-        }) = &mut self.phase
-        {
+        if let Some(OpeningStep::Ledgers(pending)) = self.opening_step() {
             pending.insert(call_id, ledger);
         }
     }

@@ -431,3 +431,72 @@ fn a_failed_cursor_creation_can_be_retried() {
         assert_eq!(restored(&mut fixture, owner).1, "last");
     }
 }
+
+fn open_ledgers(fixture: &Fixture) -> usize {
+    let ledgers = fixture.storage.ledgers.values();
+    ledgers.filter(|it| !it.sealed).count()
+}
+
+fn with_inactive_timeout() -> (Fixture, OwnerId) {
+    with_cursor(Settings {
+        inactive_timeout: Some(Duration::from_secs(1)),
+        node_snapshot_bytes_max: 8,
+        ..Settings::default()
+    })
+}
+
+/// Lets time pass, and runs the timer only if the log has asked for that.
+fn idle(fixture: &mut Fixture, owner: OwnerId, millis: u64) {
+    fixture.settle();
+    fixture.now_ms += millis;
+    let deadline = fixture.owners[&owner].next_deadline();
+    if deadline.is_some_and(|at| at <= fixture.now().instant) {
+        fixture.advance_time(0);
+    }
+    fixture.settle();
+}
+
+#[test]
+fn an_inactive_log_seals_its_ledgers_and_goes_on_in_new_ones() {
+    let (mut fixture, owner) = with_inactive_timeout();
+    for (op_id, text) in [(2, "a"), (3, "b")] {
+        let append = LogRequest::Append {
+            op_id,
+            messages: 1,
+            deliver_at_ms: None,
+            body: text.into(),
+        };
+        fixture.send(owner, append);
+        idle(&mut fixture, owner, 600);
+        save(&mut fixture, owner, op_id, delta(text));
+        idle(&mut fixture, owner, 999);
+        assert_eq!(open_ledgers(&fixture), 2);
+        idle(&mut fixture, owner, 1);
+        assert_eq!(open_ledgers(&fixture), 0);
+        assert_eq!(fixture.owners[&owner].next_deadline(), None);
+    }
+    let listed = fixture.stored_list().unwrap().ledgers;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.entries)), [1, 1]);
+    assert_eq!(restored(&mut fixture, owner).1, "zero+a+b");
+}
+
+#[test]
+fn a_cursor_ledger_is_not_sealed_under_a_slow_record_or_with_a_large_state() {
+    let (mut fixture, owner) = with_inactive_timeout();
+    save(&mut fixture, owner, 2, delta("a"));
+    fixture.settle();
+    fixture.take_replies();
+    save(&mut fixture, owner, 3, delta("b"));
+    fixture.advance_time(1000);
+    fixture.settle();
+    assert_eq!(
+        (fixture.take_replies().len(), open_ledgers(&fixture)),
+        (1, 1)
+    );
+    save(&mut fixture, owner, 4, snapshot("a large one"));
+    idle(&mut fixture, owner, 1000);
+    assert_eq!(open_ledgers(&fixture), 1);
+    save(&mut fixture, owner, 5, delta("c"));
+    fixture.settle();
+    assert_eq!(restored(&mut fixture, owner).1, "a large one+c");
+}

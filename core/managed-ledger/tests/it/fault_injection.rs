@@ -54,6 +54,7 @@ impl Scenario {
             cursor_ledger_entries_max: 6,
             cursor_part_bytes_max: 3,
             node_snapshot_bytes_max: 8,
+            inactive_timeout: seed.is_multiple_of(2).then_some(Duration::from_millis(1)),
             ..Settings::default()
         };
         let mut fixture = Fixture::new(seed, settings);

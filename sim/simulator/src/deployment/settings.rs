@@ -62,6 +62,7 @@ pub fn broker(plan: &Plan, sites: &[Site], machine: &Machine) -> BrokerSettings 
         allows_forced_namespace_deletion: true,
         ..BrokerSettings::default()
     };
+    all.cluster_settings.ownership.load.reports_per_interval = plan.choose("load reports", &[1, 5]);
     all.backlog_quota.check_interval = SECOND;
     all.replication.window_bytes = plan.limit("replication window", 2 * KIB, 8192 * KIB).into();
     if plan.has(Switch::EntryMetadata) {
@@ -118,6 +119,7 @@ fn set_ledgers(plan: &Plan, all: &mut BrokerSettings) {
     ledgers.ledger_entries_max = plan.choose("ledger entries", &[10, 40, 1000]);
     ledgers.rollover_age_min = Duration::ZERO;
     ledgers.rollover_age_max = plan.choose("ledger age", &[3, 8]) * SECOND;
+    ledgers.inactive_timeout = plan.choose("inactivity", &[None, Some(SECOND / 10), Some(SECOND)]);
     ledgers.cursor_ledger_entries_max = plan.choose("cursor entries", &[10, 100, 10_000]);
     ledgers.node_snapshot_bytes_max = plan.limit("node snapshot", 40, 16 * 1024);
     ledgers.retention_age = plan.retention();
@@ -182,6 +184,10 @@ pub fn bookie(plan: &Plan, machine: &Machine) -> NodeSettings {
         scrub_interval: 5 * SECOND * u32::from(plan.has(Switch::BitFlips)),
         scrub_bytes_per_second: 1 << 30,
         runs_auto_recovery: true,
-        recovery: recovery(),
+        recovery: hulse_auto_recovery::Settings {
+            team_size: plan.choose("repair team", &[2, 4]),
+            help_delay: 3 * SECOND,
+            ..recovery()
+        },
     }
 }

@@ -42,6 +42,10 @@ pub struct Options {
     /// The number of topics, instead of each part's own.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     topics: Option<u64>,
+    /// Let both brokers close the ledgers of topics that are idle for this long, and wait for that
+    /// before the kill.
+    #[arg(long, default_value_t = 0)]
+    inactive_seconds: u64,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -68,15 +72,15 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         report.step(&format!("many topics: {part:?}"), || match part {
             Part::Zookeeper => runner::compare(PULSAR_AND_HULSE, |runner| {
                 runner.alternate(1..=1, |round| {
-                    let storage = Storage::start(hulse, Store::Zookeeper)?;
+                    let storage = Storage::start(hulse, Store::Zookeeper, options)?;
                     storage.fail_over(round.side == 0, topics(4000), round)
                 })
             }),
             Part::Etcd => runner::once(|round| {
-                Storage::start(hulse, Store::Etcd)?.fail_over(false, topics(4000), round)
+                Storage::start(hulse, Store::Etcd, options)?.fail_over(false, topics(4000), round)
             }),
             Part::Repair => runner::once(|round| {
-                Storage::start(hulse, Store::Etcd)?.repair(topics(15_000), round)
+                Storage::start(hulse, Store::Etcd, options)?.repair(topics(15_000), round)
             }),
             Part::Metrics => metrics(workspace, hulse, topics(10_000)),
         });
@@ -87,6 +91,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
 struct Storage<'a> {
     hulse: &'a Path,
     store: Store,
+    inactive_seconds: u64,
     bookies: Vec<Server>,
     /// The bookies' HTTP addresses.
     web: Vec<String>,
@@ -94,7 +99,7 @@ struct Storage<'a> {
 }
 
 impl<'a> Storage<'a> {
-    fn start(hulse: &'a Path, store: Store) -> Result<Storage<'a>> {
+    fn start(hulse: &'a Path, store: Store, given: &Options) -> Result<Storage<'a>> {
         let options = hulse_test_servers::Options {
             proxied: false,
             for_benchmark: true,
@@ -105,6 +110,7 @@ impl<'a> Storage<'a> {
         let mut storage = Storage {
             hulse,
             store,
+            inactive_seconds: given.inactive_seconds,
             bookies: Vec::new(),
             web: Vec::new(),
             metadata,
@@ -123,9 +129,12 @@ impl<'a> Storage<'a> {
     }
 
     fn start_broker(&self, is_apache: bool) -> Result<Broker> {
+        let seconds = self.inactive_seconds;
+        let inactivity = format!("managedLedgerInactiveLedgerRolloverTimeSeconds={seconds}");
+        let settings = [&BROKER_SETTINGS[..], &[&inactivity]].concat();
         match is_apache {
-            true => self.metadata.start_apache_broker(&BROKER_SETTINGS),
-            false => (self.metadata).start_hulse_broker(self.hulse, &BROKER_SETTINGS),
+            true => self.metadata.start_apache_broker(&settings),
+            false => (self.metadata).start_hulse_broker(self.hulse, &settings),
         }
     }
 
@@ -139,6 +148,8 @@ impl<'a> Storage<'a> {
             &["--url", url],
         )?;
         let _connection = self.use_topics("creation", &brokers[0], topics, round)?;
+        // This is the idle period of the workload.
+        std::thread::sleep(Duration::from_secs(2 * self.inactive_seconds));
         brokers.push(self.start_broker(is_apache)?);
         admin::wait_until_joined(&brokers)?;
         brokers.remove(0).server.kill()?;
