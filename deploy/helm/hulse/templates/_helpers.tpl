@@ -28,6 +28,17 @@ etcd:{{ join "," $urls }}
 {{- end -}}
 {{- end }}
 
+{{/* Environment variables for the chart's own settings and the user's, which must not contradict them. */}}
+{{- define "hulse.mergedSettings" -}}
+{{- $own := first . -}}
+{{- range $key, $value := last . -}}
+{{- if and (hasKey $own $key) (ne (toString $value) (toString (get $own $key))) -}}
+{{- fail (printf "settings cannot change %s, which the chart sets to %v" $key (get $own $key)) -}}
+{{- end -}}
+{{- end -}}
+{{- include "hulse.settings" (merge $own (last . | default dict)) -}}
+{{- end }}
+
 {{/* Environment variables for a map of settings. */}}
 {{- define "hulse.settings" -}}
 - name: POD_NAME

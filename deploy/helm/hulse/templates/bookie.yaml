@@ -9,6 +9,9 @@
 {{- if lt (int .Values.bookie.replicas) $ensemble }}
 {{- fail (printf "bookie.replicas must be at least the ensemble size, %d" $ensemble) }}
 {{- end }}
+{{- if gt (int .Values.broker.settings.managedLedgerDefaultAckQuorum | max (int .Values.broker.settings.managedLedgerDefaultWriteQuorum) | int) $ensemble }}
+{{- fail (printf "the write and ack quorums must not exceed the ensemble size, %d" $ensemble) }}
+{{- end }}
 {{- with include "hulse.storeFile" . }}{{ $_ := set $settings "hulse.metadataStoreConfigPath" . }}{{ end }}
 {{ include "hulse.serviceAndBudget" $bookie }}
 ---
@@ -18,7 +21,7 @@
           image: {{ .Values.image | quote }}
           command: [hulse, bookie, --data-dir, /pulsar/data]
           env:
-            {{- include "hulse.settings" (merge $settings .Values.bookie.settings) | nindent 12 }}
+            {{- include "hulse.mergedSettings" (list $settings .Values.bookie.settings) | nindent 12 }}
             {{- with .Values.bookie.env }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: bookie, containerPort: 3181}

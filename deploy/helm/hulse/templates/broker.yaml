@@ -34,7 +34,7 @@ spec:
           image: {{ .Values.image | quote }}
           command: [hulse, broker]
           env:
-            {{- include "hulse.settings" (merge $settings .Values.broker.settings) | nindent 12 }}
+            {{- include "hulse.mergedSettings" (list $settings .Values.broker.settings) | nindent 12 }}
             {{- with .Values.broker.env }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: pulsar, containerPort: 6650}

@@ -101,6 +101,10 @@ fn lint_chart(workspace: &Workspace, tools: &Tools) -> Result<()> {
         ("bookie.replicas=2", "at least the ensemble size"),
         ("bookie.nodeselector.a=b", "nodeselector"),
         ("etcd.quotaBytes=4Gi", "quotaBytes"),
+        ("broker.settings.managedLedgerDefaultAckQuorum=5", "quorums"),
+        ("broker.settings.webServicePort=1", "webServicePort"),
+        ("bookie.settings.bookiePort=1", "bookiePort"),
+        ("bookie.storage=100", "storage"),
         ("bookie.storage=100GB", "storage"),
         ("broker.resources.limit.cpu=1", "limit"),
     ] {
