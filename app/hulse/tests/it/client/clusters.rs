@@ -323,7 +323,8 @@ fn a_pattern_finds_a_topic_without_polling_also_after_a_reconnect() {
 fn every_kind_of_lookup_names_the_listener() {
     run_with_other(async |it, other| {
         let connect = async |url: &str| {
-            let client = builder(url).operation_timeout(Duration::from_secs(2));
+            // The refusal is retried until then, and a busy Apache Pulsar takes seconds for the first.
+            let client = builder(url).operation_timeout(Duration::from_secs(10));
             client.listener_name("no where").connect().await.unwrap()
         };
         let create = async |url: &str| {
