@@ -257,6 +257,9 @@ impl ManagedLedger {
         for writer in self.cursors.values_mut() {
             writer.change_settings(Arc::clone(&settings));
         }
+        if settings.inactive_timeout != self.settings.inactive_timeout {
+            self.inactivity = InactivityTimer::default();
+        }
         self.settings = settings;
         if self.is_open() {
             self.handle_timeout(now, effects);

@@ -177,12 +177,16 @@ fn distribute(broker: &BrokerContext, settings: BrokerSettings) {
     if let Some(cluster) = &broker.cluster {
         cluster.change_settings(&settings.cluster_settings.ownership);
     }
-    if topics != topic_settings(&before) || settings.tail_cache_bytes != before.tail_cache_bytes {
+    if topics != topic_settings(&before)
+        || settings.tail_cache_bytes != before.tail_cache_bytes
+        || settings.ledgers != before.ledgers
+    {
         for inbox in &broker.inboxes {
             let topics = Box::new(topics.clone());
             inbox.push([ShardInput::SettingsChanged {
                 topics,
                 cache_bytes,
+                inactive_ledger_timeout: settings.ledgers.inactive_timeout,
             }]);
         }
     }

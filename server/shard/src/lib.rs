@@ -92,6 +92,8 @@ pub enum ShardInput {
         topics: Box<TopicSettings>,
         /// The size of this shard's entry cache.
         cache_bytes: usize,
+        /// See [`hulse_managed_ledger::Settings::inactive_timeout`].
+        inactive_ledger_timeout: Option<std::time::Duration>,
     },
     /// This broker now owns a bundle. Sent to every shard.
     BundleAcquired {
@@ -305,7 +307,10 @@ impl Shard {
                 ShardInput::SettingsChanged {
                     topics,
                     cache_bytes,
-                } => self.change_settings(now, topics, cache_bytes, outputs),
+                    inactive_ledger_timeout,
+                } => {
+                    self.change_settings(now, topics, cache_bytes, inactive_ledger_timeout, outputs)
+                }
                 ShardInput::ReclaimSpace => self
                     .work
                     .push_back(Work::Manager(ManagerInput::ReclaimSpace)),

@@ -71,6 +71,7 @@ impl Shard {
         now: Now,
         mut topics: Box<TopicSettings>,
         cache_bytes: usize,
+        inactive_ledger_timeout: Option<std::time::Duration>,
         outputs: &mut ShardOutputs,
     ) {
         topics.compaction.memory_bytes /= self.shard_index.1;
@@ -83,8 +84,11 @@ impl Shard {
                 (self.scan).rescan(now, &bundle.namespace, None, &[bundle.range]);
             }
         }
-        let skips = topics.skip_unreadable_entries;
-        (self.logs).change_settings(now, cache_bytes, skips, &mut self.log_effects);
+        let change = |log: &mut hulse_managed_ledger::Settings| {
+            log.skip_missing_entries = topics.skip_unreadable_entries;
+            log.inactive_timeout = inactive_ledger_timeout;
+        };
+        (self.logs).change_settings(now, cache_bytes, change, &mut self.log_effects);
         self.route_log_effects(outputs);
         (self.work).push_back(Work::Manager(ManagerInput::SettingsChanged(topics)));
     }

@@ -155,17 +155,16 @@ impl TopicLogs {
         }
     }
 
-    /// Changes the size of the cache, and `autoSkipNonRecoverableData`.
+    /// Changes the size of the cache, and settings of all logs that no policy overrides.
     pub fn change_settings(
         &mut self,
         now: Now,
         cache_bytes: usize,
-        skip_missing_entries: bool,
+        change: impl Fn(&mut hulse_managed_ledger::Settings),
         effects: &mut Vec<Effect>,
     ) {
         self.cache.resize(cache_bytes);
-        self.retentions
-            .set_skip_missing_entries(skip_missing_entries);
+        self.retentions.change_all(change);
         self.apply_settings(now, |_| true, effects);
     }
 

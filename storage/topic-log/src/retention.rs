@@ -83,9 +83,9 @@ impl RetentionPolicies {
         }
     }
 
-    pub fn set_skip_missing_entries(&mut self, skips: bool) {
+    pub fn change_all(&mut self, change: impl Fn(&mut Settings)) {
         for settings in self.namespaces.values_mut().chain([&mut self.broker]) {
-            Arc::make_mut(settings).skip_missing_entries = skips;
+            change(Arc::make_mut(settings));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Keys that change while the broker runs.
 
 use crate::peer::Peer;
-use crate::process::regions::{TOPICS, admin, get, status};
+use crate::process::regions::{TOPICS, admin, get, status, wait_for};
 use crate::support::Broker;
 use hulse_admin_compare::http::call;
 
@@ -48,6 +48,19 @@ fn values_act_at_once_and_after_a_restart_until_they_are_deleted() {
         (),
     );
     Peer::connected(&broker).expect(subscribe, "SUCCESS");
+}
+
+#[test]
+fn the_inactive_rollover_time_reaches_a_loaded_topic() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    for seconds in [1000, 1] {
+        let path = format!("{PATH}/managedLedgerInactiveLedgerRolloverTimeSeconds/{seconds}");
+        admin(&broker, "POST", &path, ());
+        broker.produce("t", &["m"]);
+    }
+    let stats = format!("/admin/v2/{TOPICS}/t/internalStats");
+    wait_for(|| get(&broker, &stats)["state"].clone(), "ClosedLedger");
 }
 
 #[test]
