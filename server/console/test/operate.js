@@ -174,10 +174,20 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     hulse(["produce", "log", "-m", "last", "--property", "needle=1"]);
     await tab.go("topic", { topic: "log" });
     await tab.field("Text to search for").fill("needle");
+    // A step also ends after ten seconds, so the page's clock stands still.
+    await tab.page.evaluate(() => Object.assign(performance, { now: () => 0 }));
     await tab.press("Search");
     await tab.shows(tab.region("Messages"), /1 match in 10,000 messages, and more are stored\. .*partition 0last/);
     await tab.screenshot("search");
     await tab.press("Search further");
     await tab.shows(tab.region("Messages"), /1 match in the next 102 messages, which is all\. .* k partition 1the first Needle$/);
+  });
+
+  it("ends a step of a search after ten seconds", async () => {
+    await tab.go("topic", { topic: "log" });
+    await tab.field("Text to search for").fill("needle");
+    await tab.page.evaluate((time) => Object.assign(performance, { now: () => (time += 6000) }), 0);
+    await tab.press("Search");
+    await tab.shows(tab.region("Messages"), "1 match in 100 messages, and more are stored.");
   });
 });
