@@ -65,6 +65,8 @@ pub struct Bookie {
     pub identity: Option<String>,
     /// Why it is read-only, if it says so.
     pub read_only_reason: Option<String>,
+    /// Whether its registration says that it runs a worker.
+    pub runs_auto_recovery: bool,
     /// The rack from `pulsar-admin bookies set-bookie-rack`.
     pub rack: Option<String>,
     /// The groups from that command.
@@ -122,6 +124,7 @@ impl Bookies {
                 (bookie.state, bookie.address) = (*state, address);
                 (bookie.identity, bookie.read_only_reason) =
                     (found.identity, found.read_only_reason);
+                bookie.runs_auto_recovery = found.runs_auto_recovery;
             }
         }
         let decommissioning = store.recovery_path(DECOMMISSIONING);

@@ -1,9 +1,9 @@
 //! Divides the marked ledgers among teams of workers, so that only a few compete for each lock.
 //!
-//! The workers need not agree. A ledger that its team leaves marked, for example because those bookies
-//! run no worker, is tried by all after a delay.
+//! The workers need not agree. A ledger that its team leaves marked, for example because it cannot
+//! reach a bookie, is tried by all after a delay.
 
-use crate::bookies::{Bookies, State};
+use crate::bookies::Bookies;
 
 /// A worker's team.
 pub(crate) struct Team {
@@ -12,11 +12,11 @@ pub(crate) struct Team {
 }
 
 impl Team {
-    /// The registered bookies join the teams in turn.
+    /// The bookies with a worker join the teams in turn.
     pub(crate) fn of(id: &str, bookies: &Bookies, size: usize) -> Team {
-        let registered = || bookies.iter().filter(|(_, it)| it.state != State::Down);
-        let count = (registered().count() / size).max(1);
-        let index = registered().take_while(|(other, _)| *other < id).count() % count;
+        let workers = || bookies.iter().filter(|(_, it)| it.runs_auto_recovery);
+        let count = (workers().count() / size).max(1);
+        let index = workers().take_while(|(other, _)| *other < id).count() % count;
         Team { index, count }
     }
 

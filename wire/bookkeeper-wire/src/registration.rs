@@ -9,6 +9,7 @@ use crate::proto::bookie_service_info_format::{Endpoint, Property};
 const PROTOCOL: &str = "bookie-rpc";
 const IDENTITY: &str = "hulse.identity";
 const READ_ONLY_REASON: &str = "hulse.readOnlyReason";
+const AUTO_RECOVERY: &str = "hulse.autoRecovery";
 
 /// What a bookie says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Registration {
     pub identity: Option<String>,
     /// Why one of Hulse's bookies is read-only.
     pub read_only_reason: Option<String>,
+    /// Whether it is one of Hulse's bookies and says that it runs a replication worker.
+    pub runs_auto_recovery: bool,
 }
 
 impl Registration {
@@ -35,6 +38,7 @@ impl Registration {
             address: endpoint.and_then(|it| Some(Address::new(&it.host, it.port.try_into().ok()?))),
             identity: property(IDENTITY),
             read_only_reason: property(READ_ONLY_REASON),
+            runs_auto_recovery: property(AUTO_RECOVERY).is_some_and(|it| it == "true"),
         }
     }
 
@@ -56,6 +60,10 @@ impl Registration {
         let properties = [
             (IDENTITY, &self.identity),
             (READ_ONLY_REASON, &self.read_only_reason),
+            (
+                AUTO_RECOVERY,
+                &self.runs_auto_recovery.then(|| "true".to_owned()),
+            ),
         ];
         let info = BookieServiceInfoFormat {
             endpoints: self.address.iter().map(endpoint).collect(),

@@ -103,12 +103,22 @@ impl Cluster {
         let registration = Registration {
             address: Some(self.bookies[place].0.clone()),
             identity: identity.map(str::to_owned),
-            read_only_reason: None,
+            ..Registration::default()
         };
         (self.keys).set(
             &format!("/ledgers/available/b{index}"),
             Some(registration.encode()),
         );
+    }
+
+    pub fn register_with_worker(&self, index: usize) {
+        let registration = Registration {
+            address: Some(self.bookies[index].0.clone()),
+            runs_auto_recovery: true,
+            ..Registration::default()
+        };
+        let path = format!("/ledgers/available/b{index}");
+        self.keys.set(&path, Some(registration.encode()));
     }
 
     pub fn deregister(&self, index: usize) {

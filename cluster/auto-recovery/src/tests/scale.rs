@@ -91,6 +91,7 @@ async fn a_loser_of_the_election_reads_only_its_vote_and_the_one_before() {
 #[tokio::test]
 async fn one_team_of_workers_tries_a_marked_ledger() {
     let mut cluster = Cluster::start(13).await;
+    (0..13).for_each(|index| cluster.register_with_worker(index));
     cluster.settings.open_ledger_grace_period = Duration::from_secs(3600);
     cluster.write_open(1, &[(&[0, 1], 1)]);
     cluster.destroy(0);
@@ -104,8 +105,22 @@ async fn one_team_of_workers_tries_a_marked_ledger() {
 }
 
 #[tokio::test]
+async fn bookies_without_a_worker_are_in_no_team() {
+    let cluster = Cluster::start(13).await;
+    cluster.register_with_worker(1);
+    (1..=9).for_each(|ledger| cluster.write_closed(ledger, &[(&[0, 1], 1)]));
+    cluster.destroy(0);
+    for ledger in 1..=9 {
+        cluster.mark(ledger, &[0]).await;
+    }
+    cluster.worker().await.round().await.unwrap();
+    assert_eq!(cluster.marked().await, [0; 0]);
+}
+
+#[tokio::test]
 async fn a_single_worker_finds_and_repairs_the_ledgers_of_all_teams_without_watching_marks() {
     let mut cluster = Cluster::start(13).await;
+    (0..13).for_each(|index| cluster.register_with_worker(index));
     cluster.settings.help_delay = Duration::from_millis(50);
     (1..=9).for_each(|ledger| cluster.write_closed(ledger, &[(&[0, 1], 1)]));
     cluster.destroy(0);

@@ -154,7 +154,7 @@ impl Cluster {
         let registration = place.map(|place| Registration {
             address: Address::from_bookie_id(&bookie_id(place)),
             identity: (!self.is_anonymous).then(|| bookie_id(bookie)),
-            read_only_reason: None,
+            ..Registration::default()
         });
         self.write_key(&path, registration.map(|it| it.encode()));
     }

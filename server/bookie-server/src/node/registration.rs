@@ -27,6 +27,7 @@ pub(super) struct Registration {
     changes: Arc<Changes>,
     address: Address,
     identity: String,
+    runs_auto_recovery: bool,
     /// The key of a writable bookie, and that of a read-only one.
     paths: [String; 2],
     decommissioning_path: String,
@@ -54,6 +55,7 @@ impl Registration {
             changes: store.watch(&[&paths[..], &others].concat())?,
             address: settings.address.clone(),
             identity: identity.to_owned(),
+            runs_auto_recovery: settings.runs_auto_recovery,
             paths,
             decommissioning_path,
             is_decommissioning: AtomicBool::new(false),
@@ -120,6 +122,7 @@ impl Registration {
             address: Some(self.address.clone()),
             identity: Some(self.identity.clone()),
             read_only_reason: reason.clone(),
+            runs_auto_recovery: self.runs_auto_recovery,
         };
         let (value, kind) = (value.encode(), KeyKind::Ephemeral);
         let mut found = self

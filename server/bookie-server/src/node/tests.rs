@@ -112,7 +112,7 @@ impl Cluster {
             over_replicated_wait: self.over_replicated_wait,
             scrub_interval: self.scrub_interval,
             scrub_bytes_per_second: u64::MAX,
-            runs_auto_recovery: false,
+            runs_auto_recovery: id == "worker",
             recovery: self.recovery.clone(),
         };
         let (store, session) = self.keys.connect();
@@ -328,6 +328,19 @@ async fn the_registration_is_written_only_when_it_differs() {
     wait_until(async || cluster.has("available/a")).await;
     assert_eq!(cluster.keys.writes("/ledgers/available"), before + 1);
     bookie.node.stop().await;
+}
+
+#[tokio::test]
+async fn the_registration_says_whether_the_bookie_runs_a_worker() {
+    let cluster = Cluster::new();
+    for (id, expected) in [("a", false), ("worker", true)] {
+        let bookie = cluster.start(id, id).await.unwrap();
+        let all = hulse_auto_recovery::bookies::Bookies::read(&cluster.store)
+            .await
+            .unwrap();
+        assert_eq!(all.iter().any(|(_, it)| it.runs_auto_recovery), expected);
+        bookie.node.stop().await;
+    }
 }
 
 #[tokio::test]
