@@ -55,6 +55,8 @@ pub(crate) enum Caller {
     NextLedger { after: i64 },
     /// The creation of a trial ledger for the `CheckWrites` with this id.
     WriteCheck(hulse_events::log::OpId),
+    /// The creation of a trial ledger before an inactive log is sealed.
+    InactivityCheck,
     /// An upload to an object store, or the cleanup after one.
     Offload,
     /// The writer or recovery of this cursor.

@@ -64,6 +64,11 @@ impl CursorWriter {
     pub(crate) fn stored_ledger(&self) -> Option<i64> {
         self.stored_ledger
     }
+
+    /// That ledger, unless this writer has it open.
+    pub(crate) fn closed_ledger(&self) -> Option<i64> {
+        self.stored_ledger.filter(|_| self.open.is_none())
+    }
 }
 
 /// A cursor operation requested by the topic.

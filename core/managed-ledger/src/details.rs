@@ -13,6 +13,8 @@ pub struct LogDetails {
     pub ledgers: Vec<LedgerDetails>,
     /// Name and ledger id of each cursor that has a cursor ledger.
     pub cursor_ledgers: Vec<(String, i64)>,
+    /// Those cursor ledgers that take no more records.
+    pub closed_cursor_ledgers: Vec<i64>,
     /// The version of the ledger list's node.
     pub version: i64,
     /// The last position, if the log is terminated.
@@ -74,6 +76,11 @@ impl ManagedLedger {
             ledgers: ledgers.collect(),
             cursor_ledgers: cursors
                 .filter_map(|(name, writer)| Some((name.to_string(), writer.stored_ledger()?)))
+                .collect(),
+            closed_cursor_ledgers: self
+                .cursors
+                .values()
+                .filter_map(|it| it.closed_ledger())
                 .collect(),
             version: self.version,
             terminated: self.list.terminated,

@@ -1,8 +1,11 @@
 //! Seals the ledgers of a log that nobody writes to, so that its next owner has none to recover.
-//! The next entry or cursor record starts a new ledger.
+//! The next entry or cursor record starts a new ledger. In a cluster, a trial ledger first shows that
+//! this is possible, because an open ledger still takes writes when too few bookies are left for a new one.
 
-use crate::context::{Context, Effect};
+use crate::context::{Caller, Context, Effect};
 use crate::state_machine::{ManagedLedger, Phase};
+use crate::store::StoreReply::{self, Ledger};
+use hulse_model::ledger::LedgerReply;
 use hulse_model::{Instant, Now};
 use std::time::Duration;
 
@@ -45,6 +48,33 @@ impl ManagedLedger {
         if !self.inactivity.take_expiry(now.instant) || !matches!(self.phase, Phase::Open) {
             return;
         }
+        if self.settings.is_clustered {
+            self.request_ledger(now, &Caller::InactivityCheck, effects);
+        } else {
+            self.seal_inactive(now, effects);
+        }
+    }
+
+    pub(crate) fn on_inactivity_checked(
+        &mut self,
+        now: Now,
+        reply: &StoreReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.delete_orphan(now, reply, effects);
+        let was_written = self.inactivity.deadline().is_some();
+        if was_written || !matches!(self.phase, Phase::Open) {
+            return;
+        }
+        if let Ledger(LedgerReply::Created { result: Ok(_), .. }) = reply {
+            self.seal_inactive(now, effects);
+            self.advance(now, effects);
+        } else {
+            self.note_write(now);
+        }
+    }
+
+    fn seal_inactive(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let is_writing = self.current.as_ref().is_some_and(|it| !it.is_drained())
             || self.cursors.values().any(|it| it.is_busy());
         if is_writing {

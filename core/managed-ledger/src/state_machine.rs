@@ -388,6 +388,7 @@ impl ManagedLedger {
                 self.on_next_ledger_created(now, after, &reply, effects)
             }
             Some(Caller::WriteCheck(op_id)) => self.on_write_checked(now, op_id, &reply, effects),
+            Some(Caller::InactivityCheck) => self.on_inactivity_checked(now, &reply, effects),
             Some(Caller::Offload) => {
                 if let StoreReply::Offload(reply) = reply {
                     self.handle_offload_reply(now, reply, effects);

@@ -222,7 +222,9 @@ fn cursor_json(
             mark_delete_position: stats.mark_delete.to_string(),
             read_position: details.read_position.to_string(),
             individually_deleted_messages: format!("[{}]", runs.join(",")),
-            state: cursor_ledger.map_or("NoLedger", |_| "Open"),
+            state: cursor_ledger
+                .filter(|(_, it)| !log.closed_cursor_ledgers.contains(it))
+                .map_or("NoLedger", |_| "Open"),
             properties: replicated.into_iter().chain(compacted).collect(),
         }),
     }

@@ -148,14 +148,30 @@ impl<'a> Storage<'a> {
             &["--url", url],
         )?;
         let _connection = self.use_topics("creation", &brokers[0], topics, round)?;
-        // This is the idle period of the workload.
-        std::thread::sleep(Duration::from_secs(2 * self.inactive_seconds));
+        if self.inactive_seconds > 0 {
+            self.wait_for_closed_ledgers(&brokers[0], topics)?;
+        }
         brokers.push(self.start_broker(is_apache)?);
         admin::wait_until_joined(&brokers)?;
         brokers.remove(0).server.kill()?;
         admin::wait_until_joined(&brokers)?;
         let name = "fail-over after the session's end";
         self.use_topics(name, &brokers[0], topics, round).map(drop)
+    }
+
+    /// Waits until no topic writes to the ledger that has its message.
+    fn wait_for_closed_ledgers(&self, broker: &Broker, topics: u64) -> Result<()> {
+        let timeout = Duration::from_secs(self.inactive_seconds + 300);
+        (0..topics).try_for_each(|topic| {
+            let path = format!("/admin/v2/persistent/public/default/topic-{topic}/internalStats");
+            wait_until_every(Duration::from_millis(200), timeout, || {
+                let stats = admin::call(broker, "GET", &path, "")?;
+                let is_closed =
+                    stats["state"] == "ClosedLedger" || stats["currentLedgerEntries"] == 0;
+                ensure!(is_closed, "the ledger of topic-{topic} is open");
+                Ok(())
+            })
+        })
     }
 
     fn use_topics(
