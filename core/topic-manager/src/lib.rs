@@ -8,6 +8,7 @@
 //! Start with [`TopicManager::handle`].
 
 mod maintenance;
+mod packed_map;
 mod policy_hierarchy;
 mod publish_latency;
 mod release;

@@ -1,7 +1,7 @@
 //! Gives up topics whose bundle moves to another broker.
 
 use crate::{ManagerEffect, TopicManager};
-use hulse_model::{Now, TopicName};
+use hulse_model::{Bundle, Now, TopicName};
 
 impl TopicManager {
     /// Disconnects the clients of the matching topics, saves their state and unloads them. Returns
@@ -22,11 +22,12 @@ impl TopicManager {
         names
     }
 
-    /// Drops the statistics and timers of the matching unloaded topics, which another broker is
-    /// about to change.
-    pub fn forget(&mut self, predicate: impl Fn(&TopicName) -> bool) {
-        self.maintenance.cancel_all(&predicate);
+    /// Drops the statistics and timers of a bundle's matching unloaded topics, which another broker
+    /// is about to change.
+    pub fn forget(&mut self, bundle: &Bundle, predicate: impl Fn(&TopicName) -> bool) {
+        let predicate = |topic: &TopicName| bundle.contains(topic) && predicate(topic);
+        self.maintenance.cancel_all(predicate);
         self.unloadable.retain(|name, _| !predicate(name));
-        self.registry.forget_unloaded(predicate);
+        self.registry.forget_unloaded(bundle.range, predicate);
     }
 }

@@ -1,12 +1,12 @@
 //! The topics that have statistics, in name order: loaded topics, and unloaded ones with retained
-//! statistics. There can be 100,000 unloaded topics, so their mostly small numbers are kept
-//! serialized.
+//! statistics. There can be 100,000 unloaded topics, so their names and mostly small numbers
+//! are kept serialized.
 
 use crate::TopicManager;
-use hulse_model::{Now, TopicName};
+use crate::packed_map::PackedMap;
+use hulse_model::bundle::topic_hash;
+use hulse_model::{BundleRange, Now, TopicName};
 use hulse_topic::{TopicStats, UnloadedStats};
-use std::collections::BTreeMap;
-use std::ops::Bound;
 
 /// The statistics of one topic.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,22 +22,18 @@ pub struct TopicStatsEntry {
 
 #[derive(Default)]
 pub(crate) struct StatsRegistry {
-    topics: BTreeMap<TopicName, Entry>,
+    /// By full name: [`LOADED`], or `UnloadedStats` encoded with postcard.
+    topics: PackedMap,
 }
 
-enum Entry {
-    Loaded,
-    /// `UnloadedStats`, encoded with postcard.
-    Unloaded(Box<[u8]>),
-}
+const LOADED: &[u8] = &[];
 
 impl StatsRegistry {
     /// Returns the statistics retained while the topic was unloaded.
     pub(crate) fn mark_loaded(&mut self, topic: &TopicName) -> Option<UnloadedStats> {
-        match self.put(topic, Entry::Loaded)? {
-            Entry::Loaded => None,
-            Entry::Unloaded(bytes) => decode(&bytes),
-        }
+        let unloaded_stats = self.get(topic).and_then(decode);
+        self.topics.set(key(topic), Some(LOADED));
+        unloaded_stats
     }
 
     /// Removes the topic if it has no statistics to retain.
@@ -46,51 +42,35 @@ impl StatsRegistry {
         topic: &TopicName,
         unloaded_stats: Option<UnloadedStats>,
     ) {
-        match unloaded_stats.and_then(|unloaded_stats| postcard::to_stdvec(&unloaded_stats).ok()) {
-            Some(bytes) => {
-                self.put(topic, Entry::Unloaded(bytes.into()));
-            }
-            None => {
-                self.topics.remove(topic);
-            }
-        }
+        let bytes = unloaded_stats.and_then(|it| postcard::to_stdvec(&it).ok());
+        self.topics.set(key(topic), bytes.as_deref());
     }
 
-    pub(crate) fn forget_unloaded(&mut self, predicate: impl Fn(&TopicName) -> bool) {
+    /// Only the names in `range` are parsed.
+    pub(crate) fn forget_unloaded(
+        &mut self,
+        range: BundleRange,
+        predicate: impl Fn(&TopicName) -> bool,
+    ) {
+        let matches = |key: &[u8]| {
+            str::from_utf8(key).is_ok_and(|it| range.contains(topic_hash(it)))
+                && name_of(key).is_some_and(|it| predicate(&it))
+        };
         self.topics
-            .retain(|topic, entry| matches!(entry, Entry::Loaded) || !predicate(topic));
+            .retain(|&(key, value)| value == LOADED || !matches(key));
     }
 
-    /// Also replaces the key, so that it shares its allocation with the name's current users.
-    fn put(&mut self, topic: &TopicName, entry: Entry) -> Option<Entry> {
-        let before = self.topics.remove(topic);
-        self.topics.insert(topic.clone(), entry);
-        before
+    pub(crate) fn get(&self, topic: &TopicName) -> Option<&[u8]> {
+        self.topics.get(key(topic))
     }
 
-    /// The topics after `last`, with their retained statistics (`None` if loaded).
-    pub(crate) fn after(
-        &self,
-        last: Option<&TopicName>,
-    ) -> impl Iterator<Item = (&TopicName, Option<UnloadedStats>)> {
-        self.range(last).map(decode_entry)
-    }
-
-    fn range(&self, last: Option<&TopicName>) -> impl Iterator<Item = (&TopicName, &Entry)> {
-        let from = last.map_or(Bound::Unbounded, Bound::Excluded);
-        self.topics.range::<TopicName, _>((from, Bound::Unbounded))
-    }
-
-    fn entry(&self, topic: &TopicName) -> Option<(&TopicName, Option<UnloadedStats>)> {
-        self.topics.get_key_value(topic).map(decode_entry)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn bytes_of(&self, topic: &TopicName) -> usize {
-        match self.topics.get(topic) {
-            Some(Entry::Unloaded(bytes)) => bytes.len(),
-            _ => 0,
-        }
+    fn after(&self, last: Option<&TopicName>) -> impl Iterator<Item = (TopicName, &[u8])> {
+        let last = last.map(key).unwrap_or_default();
+        let later = self
+            .topics
+            .range_from(last)
+            .skip_while(move |it| it.0 == last);
+        later.filter_map(|(key, value)| Some((name_of(key)?, value)))
     }
 }
 
@@ -103,19 +83,24 @@ impl TopicManager {
         last: Option<&TopicName>,
     ) -> impl Iterator<Item = TopicStatsEntry> {
         let all = self.registry.after(last);
-        all.filter_map(move |(name, unloaded_stats)| self.build_stats(now, name, unloaded_stats))
+        all.filter_map(move |(name, value)| self.build_stats(now, &name, decode(value)))
     }
 
     /// The statistics of one topic.
     #[must_use]
     pub fn stats_of(&self, now: Now, topic: &TopicName) -> Option<TopicStatsEntry> {
-        let (name, unloaded_stats) = self.registry.entry(topic)?;
-        self.build_stats(now, name, unloaded_stats)
+        let unloaded_stats = match self.topic(topic) {
+            Some(_) => None,
+            None => decode(self.registry.get(topic)?),
+        };
+        self.build_stats(now, topic, unloaded_stats)
     }
 
     /// The names of the topics after `last` that have statistics.
-    pub fn known_topics(&self, last: Option<&TopicName>) -> impl Iterator<Item = &TopicName> {
-        self.registry.range(last).map(|(name, _)| name)
+    pub fn known_topics(&self, last: Option<&TopicName>) -> impl Iterator<Item = TopicName> {
+        // A loaded topic's name shares its allocation.
+        let all = self.registry.after(last);
+        all.map(|(name, _)| self.topic(&name).map_or(name, |it| it.name().clone()))
     }
 
     fn build_stats(
@@ -137,17 +122,16 @@ impl TopicManager {
     }
 }
 
-fn decode_entry<'a>(
-    (topic, entry): (&'a TopicName, &Entry),
-) -> (&'a TopicName, Option<UnloadedStats>) {
-    match entry {
-        Entry::Loaded => (topic, None),
-        Entry::Unloaded(bytes) => (topic, decode(bytes)),
-    }
+fn key(topic: &TopicName) -> &[u8] {
+    topic.as_str().as_bytes()
 }
 
-/// This process encoded the bytes, so decoding should not fail; a failure would only lose
-/// statistics.
+fn name_of(key: &[u8]) -> Option<TopicName> {
+    TopicName::parse(str::from_utf8(key).ok()?).ok()
+}
+
+/// `None` for [`LOADED`]. This process encoded the other values, so decoding should not fail; a
+/// failure would only lose statistics.
 fn decode(bytes: &[u8]) -> Option<UnloadedStats> {
     postcard::from_bytes(bytes).ok()
 }

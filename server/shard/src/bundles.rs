@@ -108,7 +108,7 @@ impl Shard {
         self.drain_work(now, outputs);
         let leases = &self.leases;
         self.manager
-            .forget(|topic| bundle.contains(topic) && leases.of(topic).is_none());
+            .forget(bundle, |topic| leases.of(topic).is_none());
         self.count_unloaded_traffic();
         if let Some(release) = self.releases.remove(bundle) {
             let requests = release.requests.into_iter();

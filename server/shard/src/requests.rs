@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 const STATS_PAGE_SIZE: usize = 400;
 
 /// Topic names per page.
-const NAMES_PAGE_SIZE: usize = 4000;
+const NAMES_PAGE_SIZE: usize = 500;
 
 /// A request to a shard. `id` is echoed in the response.
 #[derive(Clone, Debug, PartialEq)]
@@ -157,7 +157,7 @@ impl Shard {
                     .manager
                     .known_topics(last.as_ref())
                     .take(NAMES_PAGE_SIZE);
-                let topics = page.cloned().collect();
+                let topics = page.collect();
                 outputs
                     .responses
                     .push(ShardResponse::KnownTopics { id, topics });

@@ -207,7 +207,7 @@ fn deleting_unloaded_topic_removes_its_stats() {
 #[test]
 fn unloaded_stats_are_small() {
     let fixture = Fixture::with_unloaded_topic();
-    let bytes = fixture.manager.registry.bytes_of(&name("a"));
+    let bytes = fixture.manager.registry.get(&name("a")).unwrap().len();
     assert!((1..=80).contains(&bytes), "{bytes} bytes");
 }
 

@@ -56,7 +56,7 @@ fn stats_are_paginated_without_duplicates() {
     let known = |last| ShardRequest::KnownTopics { id: 2, last };
     let last = names.get(99).cloned();
     match query(known(last)) {
-        Some(ShardResponse::KnownTopics { topics, .. }) => assert_eq!(topics, names[100..]),
+        Some(ShardResponse::KnownTopics { topics, .. }) => assert_eq!(topics, names[100..600]),
         other => panic!("{other:?}"),
     }
     let mut topics = names[..450].to_vec();
