@@ -1,5 +1,8 @@
 //! Chooses bookies: writable ones of the ledger's groups, healthy before quarantined, spread over
 //! racks, otherwise at random.
+//!
+//! More racks than the minimum are used where they exist: a rack with an ack quorum of a ledger's
+//! copies takes confirmed entries with it, and keeps the ledger from being recovered.
 
 use std::collections::BTreeSet;
 
@@ -122,17 +125,23 @@ fn choose(
         .iter()
         .filter(|bookie| !slots.contains(&Some(**bookie)))
     {
-        let mut racks_missing = 0;
+        let (mut racks_missing, mut sharing) = (0, 0);
         for set in write_sets(quorum).filter(|set| needed > 1 && set.contains(position)) {
             let others = || set.iter().filter(|at| *at != position).map(|at| slots[at]);
             let racks = count_racks(&ctx.bookies, others().flatten().chain([candidate]));
             let unfilled = others().filter(Option::is_none).count();
             racks_missing += needed.saturating_sub(racks + unfilled);
+            let rack = ctx.bookies[candidate].rack();
+            sharing += others()
+                .flatten()
+                .filter(|it| ctx.bookies[*it].rack() == rack)
+                .count();
         }
         if racks_missing == 0 || !is_enforced {
             let health = ctx.bookies[candidate].health(ctx.now.instant);
             let rank = affinity.rank(ctx.bookies[candidate].groups());
-            ranked.push((rank, health, racks_missing, ctx.rng.next_u64(), candidate));
+            let spread = (racks_missing, sharing);
+            ranked.push((rank, health, spread, ctx.rng.next_u64(), candidate));
         }
     }
     ranked.into_iter().min().map(|(.., candidate)| candidate)

@@ -195,6 +195,26 @@ fn every_write_quorum_spans_racks_and_replacements_keep_that() {
 }
 
 #[test]
+fn no_two_copies_share_a_rack_while_another_is_free() {
+    let racks = ["a", "a", "a", "b", "b", "b", "c", "c", "c"];
+    let mut cluster = Cluster::new(racks.len());
+    set_racks(&mut cluster, &racks);
+    for _ in 0..20 {
+        let ledger = cluster.filled(quorum(3, 3, 3), 1);
+        let failed = cluster.ensemble(ledger)[1];
+        cluster.conditions[failed] = Condition::Down;
+        cluster.append_all(ledger, 1..2);
+        assert_eq!(cluster.fragments(ledger).len(), 2);
+        for (_, ensemble) in cluster.fragments(ledger) {
+            let used = BTreeSet::from_iter(ensemble.iter().map(|it| racks[*it]));
+            assert_eq!(used.len(), 3, "{ensemble:?}");
+        }
+        cluster.conditions[failed] = Condition::Up;
+        cluster.tick(100 * SECOND);
+    }
+}
+
+#[test]
 fn the_minimum_of_racks_is_a_preference_unless_enforced() {
     for enforce_min_racks in [false, true] {
         let mut cluster = Cluster::with(

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 const BROKERS_PER_NAMESPACE: usize = 5;
 const BUNDLES_PER_NAMESPACE: u32 = 10;
-const TOPICS_PER_NAMESPACE: usize = 20;
+const TOPICS_PER_NAMESPACE: usize = 50;
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until it is dropped.
