@@ -5,7 +5,7 @@
 use crate::context::{Caller, Context, Effect};
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger};
-use hulse_model::ledger::LedgerReply;
+use hulse_model::ledger::{LedgerReply, Quorum};
 use hulse_model::{Instant, Now};
 use std::time::Duration;
 
@@ -49,7 +49,16 @@ impl ManagedLedger {
             return;
         }
         if self.settings.is_clustered {
-            self.request_ledger(now, &Caller::InactivityCheck, effects);
+            // A creation needs answers from its ack quorum. Here all must answer, because a dead
+            // bookie stays registered until its session ends.
+            let default = self.settings.default_ensemble_size;
+            let ensemble = self.settings.quorum.map_or(default, |it| it.ensemble);
+            let all = Quorum {
+                ensemble,
+                write: ensemble,
+                ack: ensemble,
+            };
+            self.request_ledger(now, &Caller::InactivityCheck, Some(all), effects);
         } else {
             self.seal_inactive(now, effects);
         }

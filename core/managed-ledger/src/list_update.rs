@@ -16,7 +16,7 @@ use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger};
 use crate::store::{CallId, StoreError, is_data_lost};
 use hulse_events::{LogError, LogReply};
-use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest, Quorum};
 use hulse_model::{Instant, Now, Position};
 
 /// The step in progress.
@@ -196,7 +196,7 @@ impl ManagedLedger {
     }
 
     fn create(&mut self, now: Now, tries: u32, effects: &mut Vec<Effect>) {
-        let pending_call = self.request_ledger(now, &Caller::Log, effects);
+        let pending_call = self.request_ledger(now, &Caller::Log, self.settings.quorum, effects);
         self.step = Step::Creating {
             pending_call,
             tries,
@@ -217,10 +217,10 @@ impl ManagedLedger {
         &mut self,
         now: Now,
         caller: &Caller,
+        quorum: Option<Quorum>,
         effects: &mut Vec<Effect>,
     ) -> CallId {
         let custom = custom_metadata(&self.topic, Contents::Entries, self.birth());
-        let quorum = self.settings.quorum;
         self.call(now, caller, effects, |op_id| LedgerRequest::Create {
             op_id,
             quorum,

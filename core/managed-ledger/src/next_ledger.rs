@@ -46,7 +46,7 @@ impl ManagedLedger {
             _ if self.check_list_size(0).is_err() => self.postpone_rollover(now),
             _ => {
                 self.next_ledger = NextLedger::Creating;
-                self.request_ledger(now, &caller, effects);
+                self.request_ledger(now, &caller, self.settings.quorum, effects);
             }
         }
     }

@@ -16,7 +16,12 @@ impl ManagedLedger {
         let takes_appends = matches!(self.phase, Phase::Open) && !self.is_terminated();
         let result = self.check_list_size(0);
         if self.settings.is_clustered && takes_appends && result.is_ok() {
-            self.request_ledger(now, &Caller::WriteCheck(op_id), effects);
+            self.request_ledger(
+                now,
+                &Caller::WriteCheck(op_id),
+                self.settings.quorum,
+                effects,
+            );
         } else {
             effects.push(Effect::Reply(LogReply::WritesChecked { op_id, result }));
         }

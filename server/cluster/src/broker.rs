@@ -60,6 +60,7 @@ pub async fn start<F: Future<Output = ()>>(
         );
     }
     fit_messages(&mut client, &settings);
+    settings.ledgers.default_ensemble_size = client.default_quorum.ensemble;
     let cluster = &mut settings.cluster_settings;
     cluster.session_timeout = connected.session_timeout();
     cluster.ensemble_size = client.default_quorum.ensemble.into();
