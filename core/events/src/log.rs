@@ -310,7 +310,9 @@ pub enum LogError {
     #[error("Topic {0} is being deleted; try again")]
     BeingDeleted(String),
     /// Another owner fenced the log.
-    #[error("the log of {0} is fenced: this broker no longer owns the topic")]
+    #[error(
+        "the log of {0} is fenced: this broker no longer owns the topic, or auto-recovery has closed its ledger"
+    )]
     Fenced(String),
     /// The log is terminated and accepts no appends.
     #[error("Topic {0} is terminated")]
