@@ -111,6 +111,11 @@ async fn start_servers(world: &'static World) {
     // A power cut that has missed the first start must not hit the set-up.
     (world.machines()).for_each(|it| it.disk().cut_when(Box::new(|_| false)));
     // These act on everything that follows.
-    let settings = [Switch::Cluster, Switch::Shards, Switch::SmallLimits];
+    let settings = [
+        Switch::Cluster,
+        Switch::Shards,
+        Switch::SmallLimits,
+        Switch::InactiveRollover,
+    ];
     (settings.into_iter().filter(|it| world.has(*it))).for_each(outcome::exercised);
 }

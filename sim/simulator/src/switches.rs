@@ -40,11 +40,11 @@ macro_rules! switches {
 
 switches! {
     Feature {
-        Cluster, ApacheBookies: Cluster, Regions, ReplicatedSubscriptions: Regions, EdgeLink, Shards,
+        Cluster, ApacheBookies: Cluster, Racks: Cluster, Regions, ReplicatedSubscriptions: Regions, EdgeLink, Shards,
         SmallLimits, Partitions, PartitionGrowth: Partitions, AutoCreation, Exclusive, Failover, Shared,
         KeyShared, Readers, ExclusiveProducers, Batches, Chunks, Deduplication, Delays, Filters,
         DeadLetters, Backoff, Schemas, Ttl, Retention, Quotas, RateLimits, Compaction, Offload,
-        Transactions, EntryMetadata, IdleTopics, Seek, Skip, Pause, Release, Redrive: DeadLetters, Termination, SubscriptionDeletion,
+        Transactions, EntryMetadata, IdleTopics, InactiveRollover, Seek, Skip, Pause, Release, Redrive: DeadLetters, Termination, SubscriptionDeletion,
         TopicDeletion, NamespaceDeletion, Force,
     }
     Habit {

@@ -119,7 +119,9 @@ fn set_ledgers(plan: &Plan, all: &mut BrokerSettings) {
     ledgers.ledger_entries_max = plan.choose("ledger entries", &[10, 40, 1000]);
     ledgers.rollover_age_min = Duration::ZERO;
     ledgers.rollover_age_max = plan.choose("ledger age", &[3, 8]) * SECOND;
-    ledgers.inactive_timeout = plan.choose("inactivity", &[None, Some(SECOND / 10), Some(SECOND)]);
+    ledgers.inactive_timeout = plan
+        .has(Switch::InactiveRollover)
+        .then(|| plan.choose("inactivity", &[SECOND / 10, SECOND]));
     ledgers.cursor_ledger_entries_max = plan.choose("cursor entries", &[10, 100, 10_000]);
     ledgers.node_snapshot_bytes_max = plan.limit("node snapshot", 40, 16 * 1024);
     ledgers.retention_age = plan.retention();

@@ -2,6 +2,7 @@
 
 use crate::client::admin::{self, call};
 use crate::client::{self, Client, DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC};
+use crate::deployment::Role;
 use crate::exceptions::Known;
 use crate::model::{Log, Scope, Subscription, SubscriptionKind, TOPICS, topic_name};
 use crate::switches::Switch;
@@ -23,6 +24,9 @@ pub async fn set_up(world: &'static World) {
     let sites = 0..world.sites.len();
     let all = async || {
         for site in sites.clone() {
+            if world.has(Switch::Racks) {
+                set_racks(world, site).await?;
+            }
             create_namespace(world, site).await?;
         }
         for (site, topic) in sites
@@ -56,6 +60,17 @@ pub async fn set_up(world: &'static World) {
     for (site, topic) in sites.flat_map(|site| (0..TOPICS).map(move |it| (site, it))) {
         tokio::task::spawn_local(keep(world, site, topic));
     }
+}
+
+async fn set_racks(world: &World, site: usize) -> Result<(), String> {
+    let racks = world.plan.choose("racks", &[2, 3]);
+    for (index, bookie) in world.sites[site].all(Role::Bookie).iter().enumerate() {
+        let request = format!("POST bookies/racks-info/{}?group=default", bookie.name);
+        let rack = json!({"rack": format!("r{}", index % racks)});
+        call(world, site, &request, rack).await.accept(&[])?;
+        outcome::exercised(Switch::Racks);
+    }
+    Ok(())
 }
 
 async fn keep(world: &'static World, site: usize, topic: usize) {
