@@ -21,10 +21,17 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - name: Update the package lists, from which the training gets etcd
+        if: runner.os == 'Linux'
+        run: sudo apt-get update
       - name: Build
+        env:
+          # etcd before 3.5 does not start on ARM without it.
+          ETCD_UNSUPPORTED_ARCH: arm64
         run: |
           rustup default stable
           rustup update stable
+          rustup component add llvm-tools
           cargo xtask dist
       - name: Run the wheel's example
         run: |

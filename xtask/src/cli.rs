@@ -73,9 +73,9 @@ pub enum Task {
         /// A Rust target for this operating system and another processor.
         #[arg(long)]
         target: Option<String>,
-        /// Builds twice, with profile-guided optimization. Only on Linux, for its own processor.
+        /// Builds once, without profile-guided optimization.
         #[arg(long)]
-        pgo: bool,
+        plain: bool,
     },
     /// Runs the loads whose profile guides the optimization of the packages.
     Train,

@@ -46,9 +46,16 @@ impl Distribution {
         Ok(Distribution::of(workspace, platform, stripped))
     }
 
-    /// Builds the program with the `dist` profile.
+    /// Builds the program with the `dist` profile, and with profile-guided optimization if it can be trained here.
     pub fn build(workspace: &Workspace, platform: &'static Platform) -> Result<Distribution> {
-        let hulse = platform.build(workspace, &[])?;
+        let hulse = if platform.is_host() && platform.os == "linux" {
+            pgo::build(workspace, platform)?
+        } else {
+            println!(
+                "a plain build: profile-guided optimization is only for Linux, on its own processor"
+            );
+            platform.build(workspace, &[])?
+        };
         Ok(Distribution::of(workspace, platform, hulse))
     }
 
@@ -80,10 +87,10 @@ impl Distribution {
 }
 
 /// Writes all packages for a Rust target, or else for this machine.
-pub fn build_all(workspace: &Workspace, target: Option<&str>, uses_pgo: bool) -> Result<()> {
+pub fn build_all(workspace: &Workspace, target: Option<&str>, is_plain: bool) -> Result<()> {
     let platform = Platform::find(target)?;
     let distribution = &match &workspace.given_hulse {
-        _ if uses_pgo => Distribution::of(workspace, platform, pgo::build(workspace, platform)?),
+        None if is_plain => Distribution::of(workspace, platform, platform.build(workspace, &[])?),
         _ if platform.is_host() => Distribution::new(workspace, "dist")?,
         Some(given) => Distribution::of(workspace, platform, given.clone()),
         None => Distribution::build(workspace, platform)?,

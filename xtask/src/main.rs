@@ -27,7 +27,7 @@ fn run(arguments: &Arguments, report: &mut Report) -> Result<()> {
         Task::Test { words } => stages::run(workspace, &Selection::new(words, arguments)?, report)?,
         Task::Sim(options) => simulator::run(workspace, options, report),
         Task::Generate { what: None } => generate::write(workspace, report),
-        Task::Dist { target, pgo } => dist::build_all(workspace, target.as_deref(), *pgo)?,
+        Task::Dist { target, plain } => dist::build_all(workspace, target.as_deref(), *plain)?,
         Task::Bench { .. }
         | Task::Train
         | Task::Cluster { .. }

@@ -13,26 +13,25 @@ use anyhow::{Context, Result, ensure};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
-/// Returns the path of the optimized program.
+/// Returns the path of the optimized program. Several stages of a run share one build.
 pub fn build(workspace: &Workspace, platform: &Platform) -> Result<PathBuf> {
-    ensure!(
-        platform.is_host() && platform.os == "linux",
-        "--pgo works only on Linux, for its own processor"
-    );
-    ensure!(
-        workspace.given_hulse.is_none(),
-        "--pgo builds the program, so it excludes --hulse"
-    );
+    static PROGRAM: Mutex<Option<PathBuf>> = Mutex::new(None);
+    let mut program = PROGRAM.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(path) = &*program {
+        return Ok(path.clone());
+    }
     let profile = record_profile(workspace, platform)?;
     println!("\n== the optimized build");
-    build_with(workspace, platform, "profile-use", &profile)
+    let path = build_with(workspace, platform, "profile-use", &profile)?;
+    Ok(program.insert(path).clone())
 }
 
 fn record_profile(workspace: &Workspace, platform: &Platform) -> Result<PathBuf> {
-    let tool = prepare::etcd()
-        .and_then(|()| prepare::llvm_profdata())
-        .context("--pgo lacks a program")?;
+    let tool = prepare::etcd().and_then(|()| prepare::llvm_profdata()).context(
+        "profile-guided optimization lacks a program; `cargo xtask dist --plain` builds without it",
+    )?;
     let directory = workspace.scratch("pgo")?;
     let (counts, profile) = (directory.join("counts"), directory.join("hulse.profdata"));
     println!("\n== the instrumented build");
