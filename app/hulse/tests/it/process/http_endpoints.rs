@@ -1,5 +1,6 @@
 //! HTTP lookup, health and metrics endpoints.
 
+use super::regions::wait_for;
 use crate::support::Broker;
 
 #[test]
@@ -185,11 +186,10 @@ fn backlog_metrics_survive_topic_unload() {
     };
     let out = of_topic("pulsar_out_messages_total");
     let expected = [Some(3.0), out, Some(2.0), Some(2.0), Some(0.0), Some(2.0)];
-    assert_eq!(metrics(), expected);
-    assert_eq!(
-        of_topic("pulsar_producers_count"),
-        None,
-        "the topic is unloaded"
+    // An unloaded topic has no count of producers. The scan after the start may load it briefly.
+    wait_for(
+        || (metrics(), of_topic("pulsar_producers_count")),
+        (expected, None),
     );
     assert_eq!(call("GET", &format!("{topic}/stats")).status, 200);
     assert_eq!(metrics(), expected, "after reloading");
