@@ -1,6 +1,6 @@
 //! HTTP lookup, health and metrics endpoints.
 
-use super::regions::wait_for;
+use super::regions::{self, wait_for};
 use crate::support::Broker;
 
 #[test]
@@ -196,6 +196,24 @@ fn backlog_metrics_survive_topic_unload() {
     assert!(out > Some(0.0));
     assert_eq!(call("DELETE", topic).status, 204);
     assert_eq!(of_topic("pulsar_in_messages_total"), None);
+}
+
+#[test]
+fn a_cursor_whose_ledger_was_closed_has_the_state_no_ledger() {
+    let folder = tempfile::tempdir().unwrap();
+    let setting = "managedLedgerInactiveLedgerRolloverTimeSeconds=1";
+    let broker = Broker::start(folder.path(), &[setting]);
+    broker.produce("t", &["a", "b"]);
+    broker.consume("t", 1, &["-s", "s"]);
+    let cursor = || {
+        let stats = regions::get(
+            &broker,
+            "/admin/v2/persistent/public/default/t/internalStats",
+        );
+        let cursor = &stats["cursors"]["s"];
+        (cursor["cursorLedger"] != -1, cursor["state"].clone())
+    };
+    wait_for(cursor, (true, "NoLedger".into()));
 }
 
 #[test]
