@@ -1,14 +1,16 @@
-//! The policy table as the command line and the console see it: names, routes, units, and what
-//! means that a policy is unset.
+//! The policy table as the command line and the console see it: names, routes, units, what a
+//! policy does, and what means that it is unset.
 
 mod fields;
+mod meanings;
 
 pub use fields::{Unit, short_name};
 
 pub use hulse_resources::policy_table::Encoding;
 
 use axum::http::Method;
-use hulse_resources::policy_table::{POLICIES, Policy, Source, Unset};
+use hulse_resources::policy_table::{POLICIES, Policy, Shape, Source, Unset};
+use meanings::{GROUPS, Meaning};
 use serde_json::{Value, json};
 
 const QUOTA_ACTIONS: &str = "producer_request_hold|producer_exception|consumer_backlog_eviction";
@@ -70,6 +72,26 @@ impl Entry {
             is_in_word = letter.is_lowercase();
         }
         name
+    }
+
+    /// The heading under which it is listed.
+    pub fn group(self) -> &'static str {
+        self.meaning().1
+    }
+
+    /// What it does, in whole sentences.
+    pub fn description(self) -> &'static str {
+        self.meaning().2.description
+    }
+
+    /// Its place in the list, its group and its meaning.
+    fn meaning(self) -> (usize, &'static str, Meaning) {
+        let name = self.name();
+        (GROUPS.iter())
+            .flat_map(|(group, all)| all.iter().map(move |it| (*group, *it)))
+            .enumerate()
+            .find_map(|(order, (group, it))| (it.name == name).then_some((order, group, it)))
+            .unwrap_or((0, "", meanings::policy("", "")))
     }
 
     /// The name that tells the unit of a single value.
@@ -190,14 +212,7 @@ impl Entry {
 
     /// The value that the broker's settings give.
     pub fn broker_default(self, settings: &Value) -> Value {
-        let setting = |key: &str| {
-            settings[key].as_str().map(str::to_owned).or_else(|| {
-                settings
-                    .get(key)
-                    .filter(|it| !it.is_null())
-                    .map(Value::to_string)
-            })
-        };
+        let setting = |key: &str| setting_text(settings, key);
         let stores = ["metadataStoreUrl", "zookeeperServers"].map(setting);
         let is_clustered = stores.iter().flatten().any(|it| !it.is_empty());
         let Some([.., limit, key]) = self.quota else {
@@ -209,11 +224,46 @@ impl Entry {
             };
         };
         let read = |key| Source::Key(key).resolve(is_clustered, &setting);
-        json!({*limit: read(key), "policy": read("backlogQuotaDefaultRetentionPolicy")})
+        let value = match read("backlogQuotaDefaultLimitGB").as_f64() {
+            Some(gigabytes) if gigabytes > 0.0 && *limit == "limitSize" => {
+                Value::from((gigabytes * f64::from(1_u32 << 30)) as i64)
+            }
+            _ => read(key),
+        };
+        json!({*limit: value, "policy": read("backlogQuotaDefaultRetentionPolicy")})
+    }
+
+    /// The same, with the settings that Pulsar's `?applied=true` leaves out.
+    fn configured(self, settings: &Value) -> Value {
+        let setting = |key: &str| setting_text(settings, key);
+        let read = |key: &'static str| Source::Key(key).resolve(false, &setting);
+        match (self.meaning().2.keys, self.policy.shape) {
+            ([], _) => self.broker_default(settings),
+            (keys, Shape::Fields(fields)) => (fields.iter().zip(keys))
+                .map(|(field, key)| (field.name, read(key)))
+                .collect(),
+            ([key, ..], _) => read(key),
+        }
+    }
+
+    /// The settings that give the broker's value.
+    fn keys(self) -> Vec<&'static str> {
+        let mut sources = vec![self.policy.broker, self.quota.map(|it| Source::Key(it[3]))];
+        if let Shape::Fields(fields) = self.policy.shape {
+            sources.extend(fields.iter().map(|it| it.broker));
+        }
+        let keys = sources.into_iter().filter_map(|source| match source? {
+            Source::Key(keys) | Source::OneOf(keys) | Source::InCluster(keys, _) => Some(keys),
+            Source::Number(_) => None,
+        });
+        (keys.flat_map(|it| it.split('|')))
+            .chain(self.meaning().2.keys.iter().copied())
+            .collect()
     }
 
     /// Everything above, for the console.
     pub(crate) fn to_json(self, settings: Option<&Value>) -> Value {
+        let (order, group, meaning) = self.meaning();
         let level = |is_topic| {
             let removal = self.removal(is_topic).ok();
             Some(json!({
@@ -227,12 +277,17 @@ impl Entry {
         };
         let field = |name: Option<&str>, template: &Value| {
             let default = name.and_then(|it| self.field_default(it));
+            let label = name.map_or("", short_name);
+            let special = meaning.special.iter().find(|it| it[0] == label);
+            let word = |index: usize| special.map(|it| it[index]).filter(|it| !it.is_empty());
             json!({
                 "name": name,
                 "label": name.map(short_name),
                 "template": template,
                 "unit": Unit::of(name.unwrap_or(self.field())),
                 "default": default,
+                "zero": word(1),
+                "negative": word(2),
             })
         };
         let fields = match self.template() {
@@ -249,6 +304,12 @@ impl Entry {
             "namespace": level(false),
             "topic": level(true),
             "broker": settings.map(|it| self.broker_default(it)),
+            "configured": settings.map(|it| self.configured(it)),
+            "settings": self.keys(),
+            "order": order,
+            "group": group,
+            "description": meaning.description,
+            "absent": meaning.absent,
         })
     }
 
@@ -261,3 +322,14 @@ impl Entry {
         self.policy.route(is_topic).map_or(&[], |it| it.writes)
     }
 }
+
+fn setting_text(settings: &Value, key: &str) -> Option<String> {
+    match &settings[key] {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests;
