@@ -30,7 +30,6 @@ it("manages a topic of another broker, and shows brokers, bundles and bookies", 
   await tab.shows(tab.region("Why"), "no-consumer");
   await tab.shows(tab.region("Lag in messages"), "Deliverable 1");
   await tab.shows(tab.region("Ack holes"), "There are no holes");
-  await tab.press("Peek");
   await tab.shows(".preview", /^-42$/);
   await tab.press("Skip…");
   await tab.press("Review");
@@ -55,7 +54,7 @@ it("manages a topic of another broker, and shows brokers, bundles and bookies", 
   await tab.field("Value").fill("1h");
   await tab.press("Review");
   await tab.press("Set");
-  await tab.shows("tbody tr:first-child", "message-ttl topic 1h");
+  await tab.shows('tr:has-text("message-ttl")', "1h topic");
   await tab.go("topic", { topic });
   await tab.press("Delete…");
   await tab.press("Delete");

@@ -139,8 +139,22 @@ export async function openTab(browser, web) {
       const text = (await (typeof locator === "string" ? page.locator(locator) : locator).allInnerTexts()).join(" ").replace(/\s+/g, " ");
       assert.ok(typeof expected === "string" ? text.includes(expected) : expected.test(text), `${expected} is not in: ${text}`);
     }),
+    /** Reviews and confirms the change in the dialog. */
+    async confirm(verb, notice) {
+      await tab.press("Review");
+      await tab.press(verb);
+      await tab.shows("#notice", notice);
+    },
+    /** Takes four: narrow and wide, dark and light. */
     async screenshot(name) {
-      if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`), fullPage: true });
+      if (!process.env.SCREENSHOTS) return;
+      for (const width of [390, 1280]) {
+        await page.setViewportSize({ width, height: 860 });
+        for (const colorScheme of ["dark", "light"]) {
+          await page.emulateMedia({ colorScheme });
+          await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${width}-${colorScheme}.png`), fullPage: !(await page.$("dialog")) });
+        }
+      }
     },
     /** Fails if a script failed, or the page called another origin. */
     check() {

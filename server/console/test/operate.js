@@ -1,4 +1,4 @@
-// The console's overview, changes, policies and search on a standalone broker. `HULSE` names the binary.
+// The console's overview, charts, changes, policies, permissions and search on a standalone broker. `HULSE` names the binary.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -12,14 +12,16 @@ describe("operating a broker", { timeout: 500_000 }, () => {
   let browser, broker, admin, tab;
 
   const hulse = (args, input) => execFileSync(process.env.HULSE, [...args, "--url", broker.web], { input, encoding: "utf8" });
-  const confirm = async (verb, notice) => {
-    await tab.press("Review");
+  const row = (name) => tab.page.locator("tbody tr", { has: tab.page.getByText(name, { exact: true }) });
+  /** Confirms a change that has no form. */
+  const remove = async (verb, subject, expected) => {
+    await tab.press(`${verb} ${subject}`);
     await tab.press(verb);
-    await tab.shows("#notice", notice);
+    await tab.shows("#notice, dialog [role=alert]", expected);
   };
 
   before(async () => {
-    [browser, broker] = await Promise.all([launch(), startBroker(["hulse.diskSpaceMb=1000"])]);
+    [browser, broker] = await Promise.all([launch(), startBroker(["hulse.diskSpaceMb=1000", "maxTopicsPerNamespace=900", "dispatchThrottlingRatePerTopicInMsg=50000"])]);
     admin = rest(broker.web);
     tab = await openTab(browser, broker.web);
     // Waiting messages count as stalled at once, instead of after a minute.
@@ -63,7 +65,6 @@ describe("operating a broker", { timeout: 500_000 }, () => {
         assert.ok(x + width <= 390, page);
       });
       assert.equal(await tab.page.evaluate(() => document.documentElement.scrollWidth), 390, page);
-      await tab.screenshot(`narrow-${page}`);
     }
     await tab.page.setViewportSize({ width: 1280, height: 860 });
   });
@@ -74,14 +75,14 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     await tab.press("Create topic…");
     await tab.field("Name").fill(MARKUP);
     await tab.field("Partitions (0 is not partitioned)").fill("2");
-    await confirm("Create", `Created persistent://public/default/${MARKUP}.`);
+    await tab.confirm("Create", `Created persistent://public/default/${MARKUP}.`);
     await tab.shows("h1", MARKUP);
     await admin("PUT", `${path}/subscription/a%20b`);
     await admin("POST", `/hulse/publish/${path}`, { payload: "" });
     await tab.press("Create subscription…");
     await tab.field("Name").fill("a+b");
     await tab.field("Start").selectOption("earliest");
-    await confirm("Create", "Created subscription a+b.");
+    await tab.confirm("Create", "Created subscription a+b.");
     await tab.page.getByRole("link", { name: "a+b" }).click();
     await tab.shows(".tiles", "Lag (messages) 1");
     await tab.press("Delete…");
@@ -100,23 +101,35 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     assert.equal((await admin("GET", `${path}/partitions`)).partitions, 2);
     await tab.press("Back");
     await tab.field("Connected clients (1)").selectOption("true");
-    await confirm("Delete", "Deleted persistent://");
+    await tab.confirm("Delete", "Deleted persistent://");
     await tab.shows("h1", "Topics");
     assert.deepEqual(await admin("GET", `${TOPICS}/partitioned`), ["persistent://public/default/wide"]);
     assert.equal(await tab.page.locator("main img").count(), 0);
     app.close();
   });
 
-  it("shows policies as the command line does, and sets and removes them", async () => {
+  it("groups and explains policies, with their levels, and sets and removes them", async () => {
     const set = async (policy, values) => {
       await tab.press(`Set ${policy}`);
       for (const [label, text] of Object.entries(values)) {
-        await (/^(true|false|\w+_\w+)$/.test(text) ? tab.field(label).selectOption(text) : tab.field(label).fill(text));
+        await (await tab.field(label).evaluate((input) => input.matches("select")) ? tab.field(label).selectOption(text) : tab.field(label).fill(text));
       }
-      await confirm("Set", `Set ${policy} of `);
+      await tab.confirm("Set", `Set ${policy} of `);
     };
-    const row = (policy) => tab.page.locator("tbody tr", { has: tab.page.getByText(policy, { exact: true }) });
     await tab.go("policies");
+    await tab.shows(tab.region("Retention and backlog"),
+      /retention How long .* size: keep nothing time: keep nothing broker .*message-ttl .* off broker .*backlog-quota .* size: unlimited/);
+    await row("max-topics-per-namespace").locator("summary").click();
+    await tab.shows(row("max-topics-per-namespace"), "900 broker maxTopicsPerNamespace");
+    await set("max-topics-per-namespace", { Value: "unlimited" });
+    await tab.shows(row("max-topics-per-namespace"), "unlimited namespace");
+    await set("backlog-quota", { size: "0" });
+    await tab.shows(row("backlog-quota"), "size: 0B");
+    await set("backlog-quota", { size: "unlimited" });
+    assert.equal((await admin("GET", "namespaces/public/default/backlogQuotaMap")).destination_storage.limitSize, -1);
+    await set("dispatch-rate", { messages: "unlimited" });
+    await tab.shows(row("dispatch-rate"), /messages: 50000 .* The namespace's value is ignored\. .* broker/);
+    await remove("Remove", "dispatch-rate", "Removed");
     await tab.press("Set retention");
     await tab.field("time").fill("7");
     await tab.press("Review");
@@ -127,30 +140,193 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     assert.deepEqual(await admin("GET", "namespaces/public/default/retention"), { retentionTimeInMinutes: 10_080, retentionSizeInMB: 20_480 });
     await set("anti-affinity", { Value: MARKUP });
     await set("backlog-quota-age", { age: "30m", policy: "producer_exception" });
-    await set("auto-topic-creation", { allow: "true" });
-    await set("encryption-required", { Value: "true" });
+    await set("auto-topic-creation", { allow: "on" });
+    await set("encryption-required", { Value: "on" });
     await tab.press("Remove encryption-required");
     await tab.press("Remove");
-    await tab.shows(row("encryption-required"), "broker false");
+    await tab.shows(row("encryption-required"), "off default");
 
     await tab.go("topic", { topic: "wide" });
     await tab.page.locator("main").getByRole("link", { name: "Policies" }).click();
-    await tab.shows(row("retention"), "namespace size=20GiB time=7d");
+    await tab.shows(row("retention"), "size: 20GiB time: 7d namespace");
     await set("retention", { time: "1h" });
     await set("message-ttl", { Value: "30d" });
     await set("subscription-types-enabled", { Value: "Shared, Failover" });
-    await set("dispatcher-pause-on-ack-state-persistent", { Value: "true" });
-    await tab.shows(row("retention"), "topic size=20GiB time=1h");
+    await set("dispatcher-pause-on-ack-state-persistent", { Value: "on" });
+    await tab.shows(row("retention"), "size: 20GiB time: 1h topic");
     await tab.screenshot("policies");
+    const shown = new Map(await tab.page.locator("tbody tr").evaluateAll((rows) =>
+      rows.map((one) => [one.querySelector("b").innerText, [...one.cells].map((cell) => cell.innerText.trim())])));
     for (const line of hulse(["policies", "get", "wide"]).trimEnd().split("\n").slice(1)) {
-      const [policy, level, value] = line.split(/ {2,}/);
-      const cells = await row(policy).locator("td").allInnerTexts();
-      const fields = (text) => text.replace(/^–$|=$/, (found) => (found === "=" ? "=-" : "-")).split(" ").filter((one) => !one.endsWith("=-")).map((one) => one.replace(/\.0$/, "")).sort().join(" ") || "-";
-      assert.deepEqual([cells[1], fields(cells[2])], [level, fields(value)], policy);
+      const [policy, level] = line.split(/ {2,}/);
+      assert.equal(shown.get(policy)[2].replace("default", "broker"), policy === "max-topics-per-namespace" ? "namespace" : level, policy);
+      assert.doesNotMatch(shown.get(policy)[1], /(^|: )(0|-1|–|)$|superusers/m, policy);
     }
     await tab.press("Remove retention");
     await tab.press("Remove");
-    await tab.shows(row("retention"), "namespace size=20GiB time=7d");
+    await tab.shows(row("retention"), "size: 20GiB time: 7d namespace");
+  });
+
+  it("shows the version on every page, and fits each into 390 px", async () => {
+    const { version } = await admin("GET", "/hulse/identity");
+    await tab.page.setViewportSize({ width: 390, height: 844 });
+    for (const page of ["Overview", "Topics", "Clients", "Tenants", "Namespaces", "Policies", "Permissions", "Recording"]) {
+      await tab.go(page.toLowerCase());
+      await tab.shows("h1", page);
+      await tab.shows("header", version);
+      assert.equal(await tab.page.evaluate(() => document.documentElement.scrollWidth), 390, page);
+    }
+    await tab.page.setViewportSize({ width: 1280, height: 860 });
+  });
+
+  it("creates, edits and deletes tenants and namespaces", async () => {
+    await admin("PUT", "clusters/west", { serviceUrl: broker.web, brokerServiceUrl: `pulsar://127.0.0.1:${broker.port}` });
+    await tab.go("tenants");
+    await tab.press("Create tenant…");
+    await tab.field("Name").fill("__proto__");
+    await tab.field("Admin roles").fill(`CN=a,O=b\n${MARKUP}`);
+    await tab.screenshot("tenant");
+    await tab.confirm("Create", "Created tenant __proto__.");
+    await tab.shows(row("__proto__"), MARKUP);
+    await tab.screenshot("tenants");
+    await tab.press("Edit __proto__");
+    await tab.field("Admin roles").fill("CN=a,O=b");
+    await tab.page.getByLabel("west").check();
+    await tab.confirm("Save", "Saved tenant");
+    assert.deepEqual(await admin("GET", "tenants/__proto__"), { adminRoles: ["CN=a,O=b"], allowedClusters: ["standalone", "west"] });
+
+    await tab.page.getByRole("link", { name: "__proto__" }).click();
+    for (const name of ["a", "b"]) {
+      await tab.press("Create namespace…");
+      await tab.field("Name").fill(name);
+      await tab.confirm("Create", `Created namespace __proto__/${name}.`);
+    }
+    await tab.shows(row("__proto__/b"), /standalone \d+ TopicsPoliciesPermissions/);
+    await tab.screenshot("namespaces");
+    await tab.press("Create namespace…");
+    await tab.field("Name").fill("a/unload");
+    await tab.press("Review");
+    await tab.press("Create");
+    await tab.shows("dialog [role=alert]", "not valid");
+    await tab.go("tenants");
+    await remove("Delete", "__proto__", /active namespaces/);
+    await tab.go("namespaces", { tenant: "__proto__" });
+    // The second row takes the place of the first, whose button must then delete the second.
+    await tab.field("Filter").fill("/b");
+    await tab.shows("tbody", /^__proto__\/b/);
+    await remove("Delete", "__proto__/b", "Deleted namespace __proto__/b.");
+    await remove("Delete", "__proto__/a", "Deleted namespace __proto__/a.");
+    await tab.go("tenants");
+    await remove("Delete", "__proto__", "Deleted tenant");
+    assert.ok(!(await admin("GET", "tenants")).includes("__proto__"));
+  });
+
+  it("grants and revokes on namespaces, topics and subscriptions, whatever the names", async () => {
+    const [odd, name] = [`../${MARKUP}`, "a/b+%41"];
+    const stored = async () => (await admin("GET", "namespaces/public/default")).auth_policies;
+    const grants = [["Namespace", "public/default", odd], ["Namespace", "public/default", "__proto__"], ["Topic", "wide", ".."], ["Subscription", name, odd], ["Subscription", name, "b"]];
+    await tab.go("permissions");
+    for (const [kind, target, role] of grants) {
+      await tab.press(`Grant on ${kind.toLowerCase()}…`);
+      await tab.field("Role").fill(role);
+      if (kind !== "Namespace") await tab.field(kind).fill(target);
+      if (kind !== "Subscription") await tab.page.getByLabel("consume").check();
+      await tab.confirm("Grant", `to ${role}. The broker warns: stored, but not enforced`);
+      await tab.shows(tab.region(`${kind} grants`), `${role} ${target}`);
+    }
+    assert.deepEqual(await stored(), {
+      namespace_auth: { [odd]: ["consume"], ["__proto__"]: ["consume"] },
+      destination_auth: { "persistent://public/default/wide": { "..": ["consume"] } },
+      subscription_auth_roles: { [name]: [odd, "b"] },
+    });
+    await tab.screenshot("permissions");
+    for (const [, target, role] of grants) await remove("Revoke", `${role} on ${target}`, `Revoked the grant of ${role}.`);
+    assert.deepEqual(Object.values(await stored()), [{}, {}, {}]);
+    await tab.press("Grant on namespace…");
+    await tab.field("Role").fill("..");
+    await tab.page.getByLabel("consume").check();
+    await tab.press("Review");
+    await tab.shows("dialog [role=alert]", "cannot put the name '..' in a URL");
+  });
+
+  it("shows the latest messages of all partitions at once, and reads at most 64 together", async () => {
+    await admin("PUT", `${TOPICS}/merged/partitions`, 66);
+    for (const [key, partition] of [1, 2, 2, 63, 1, 2, 2, 2, 1, 63, 2, 1, 65].entries()) {
+      await admin("POST", `/hulse/publish/${TOPICS}/merged-partition-${partition}`, { payload: "", key: String(key) });
+      const published = Date.now();
+      await eventually(() => assert.ok(Date.now() > published));
+    }
+    await tab.go("topic", { topic: "merged" });
+    await tab.shows(".message .key", /^11 10 9 8 7 6 5 4 3 2$/);
+    assert.ok((await tab.page.locator(".message").first().boundingBox()).y < 500);
+    await tab.shows(tab.region("Messages"), "These are partitions 0–63 of 66.");
+    await tab.press("More messages");
+    await tab.shows(".message .key", /^11 .* 2 1 0$/);
+    await tab.field("Partition").selectOption("Partitions 64–65");
+    await tab.shows(".message .key", /^12$/);
+    await tab.field("Partition").selectOption("Partition 1");
+    await tab.field("Order").selectOption("Oldest first");
+    await tab.shows(".message .key", /^0 4 8 11$/);
+  });
+
+  it("groups a partitioned subscription's rows by consumer and by reason", async () => {
+    await admin("PUT", `${TOPICS}/grouped/partitions`, 5);
+    await admin("PUT", `${TOPICS}/grouped/subscription/s`);
+    const app = await client(broker);
+    for (const [id, [name, partition]] of [["w1", 0], ["w1", 1], ["w2", 2], ["w1", 3], ["twin", 4], ["twin", 4]].entries()) {
+      const topic = `grouped-partition-${partition}`;
+      await app.call(`SUBSCRIBE topic="${topic}" subscription="s" subType=Shared consumer_id=${id} request_id=${id} consumer_name="${name}"`, "SUCCESS");
+      if (partition < 4) await admin("POST", `/hulse/publish/${TOPICS}/${topic}`, { payload: "" });
+    }
+    // The explanation of this partition has other figures.
+    await admin("POST", `/hulse/publish/${TOPICS}/grouped-partition-0`, { payload: "" });
+    const ledger = (await app.call("FLOW consumer_id=0 messagePermits=1", "MESSAGE")).get("message_id").get("ledgerId");
+    await app.call(`ACK consumer_id=0 ack_type=Individual message_id=[{ledgerId=${ledger} entryId=0}] request_id=9`, "ACK_RESPONSE");
+    await tab.go("subscription", { topic: "grouped", subscription: "s" });
+    await tab.shows(tab.region("Consumers"), /Last ack w1no permits 0–1, 3 \S+ console-test 0 0 1 .* w2no permits 2 .* twin.* twin/);
+    await tab.shows(tab.region("Why"), /Explanation 0–1, 3 no-permits [^']*'w1'[^']* 2 no-permits [^']*'w2'[^']* 4 caught-up/);
+    await tab.region("Why").locator("summary").first().click();
+    await admin("POST", `/hulse/publish/${TOPICS}/grouped-partition-4`, { payload: "" });
+    await tab.shows(tab.region("Why"), new RegExp(`Partition 0 message ${ledger}:1: .* Partition 3 .* 4 no-permits`));
+    await tab.screenshot("grouped");
+    app.close();
+  });
+
+  it("starts its charts from the broker's history", async (test) => {
+    await eventually(async () => assert.equal((await admin("GET", `/hulse/history/${TOPICS}/wide`)).subscriptions["on-wide"].at(-2).lag, 1200));
+    const other = await openTab(browser, broker.web);
+    test.after(() => other.page.close());
+    // Without live figures, a line can only come from the history.
+    await other.page.route(/\/hulse\/(overview|lag)|stats\?/, (route) => route.abort());
+    for (const [page, query] of [["overview"], ["overview", { namespace: "public/default" }], ["topic", { topic: "wide" }], ["subscription", { topic: "wide", subscription: "on-wide" }]]) {
+      await other.go(page, query);
+      for (const chart of ["Messages per second", "Lag in messages"]) await other.region(chart).locator('.series-0[d*="L"]').waitFor({ state: "attached" });
+    }
+    await other.shows(other.region("Lag in messages").locator(".axis"), "2,000 1,000 0");
+    other.check();
+  });
+
+  it("draws history by the browser's clock, with its gaps, and fills in after a pause", async (test) => {
+    const other = await openTab(browser, broker.web);
+    test.after(() => other.page.close());
+    await other.page.clock.setFixedTime(new Date(2030, 0, 1, 12, 0));
+    let ages = [600, 590, 570, 560, 10];
+    await other.page.route("**/hulse/history/**", (route) =>
+      route.fulfill({ json: { intervalSeconds: 10, now: 1e6, missingBrokers: 1, points: [], subscriptions: { "on-wide": ages.map((age) => ({ time: 1e6 - age * 1000, lag: 1000 })) } } }));
+    await other.go("topic", { topic: "wide" });
+    const chart = other.region("Lag in messages");
+    const draws = (pattern) => eventually(async () => assert.match(await chart.locator(".line").first().getAttribute("d"), pattern));
+    await draws(/^M0.0 75.0h0L10.0 75.0M30.0 75.0h0L40.0 75.0M590.0 75.0h0(L600.0 60.0)+$/);
+    assert.deepEqual(await chart.locator("text").allTextContents(), ["11:50", "11:55", "12:00"]);
+    await other.shows("main", "The history lacks the topics of 1 broker");
+    await chart.getByRole("img").hover();
+    await other.shows(chart, /11:5\d:\d\d on-wide –$/);
+    await chart.getByLabel("Time range").selectOption("2 min");
+    await draws(/^M550.0 /);
+    ages = [30, 20, 10];
+    await other.page.clock.setFixedTime(new Date(2030, 0, 1, 12, 0, 40));
+    await draws(/^M350.0 [^M]*L450.0 75.0[^M]*L600.0 60.0$/);
+    other.check();
   });
 
   it("lists connections and producers", async () => {

@@ -110,7 +110,6 @@ describe("without authentication", { timeout: 500_000 }, () => {
     }
     for (const topic of ["avro", "protobuf-native", "kv-separated"]) {
       await tab.go("topic", { topic });
-      await tab.press("Peek");
       await tab.shows(".preview", DECODABLE[topic].slice(0, 150));
     }
     for (const codec of ["none", "lz4", "zlib", "zstd", "snappy"]) {
@@ -120,8 +119,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
         [["日0", base64("v".repeat(codec === "none" ? 1 : 5000)), "0"], ["日1", base64("v"), "1"], ["日2", null, "2"]]);
     }
     await tab.go("topic", { topic: "batch-zstd" });
-    await tab.press("Peek");
-    await tab.shows(".message", /:0 \[0\] \S+ 日0 v{200} .* \[1\] \S+ 日1 v .* \[2\] \S+ 日2 null/);
+    await tab.shows(".message", /:0 \[2\] \S+ 日2 null .* \[1\] \S+ 日1 v .* \[0\] \S+ 日0 v{200}/);
   });
 
   it("stops decoding payloads that would never end", () => {
@@ -154,12 +152,14 @@ describe("without authentication", { timeout: 500_000 }, () => {
     assert.equal((await stored()).length, 1);
     await tab.press("Publish");
     await tab.shows("#notice", /Published as \d+:1/);
+    await tab.shows(".message .key", "key");
     const [java, ours] = await stored();
     assert.equal(ours.schemaVersion, 0);
     assert.deepEqual(ours.messages, [{ ...java.messages[0], key: "key", properties: { a: "b=c" } }]);
 
     await admin("POST", `/hulse/publish/${TOPICS}/avro`, { payload: base64("\x7f"), schemaVersion: 0 });
-    await tab.press("Peek");
+    await tab.press("Refresh");
+    await tab.shows(".message", "not decoded");
     await tab.page.locator(".message summary").first().click();
     await tab.shows(".message", "The payload cannot be decoded as AVRO, version 0");
     await tab.page.locator(".message summary").nth(1).click();
@@ -186,7 +186,6 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.page.keyboard.press("Enter");
     await tab.shows(tab.region("Why"), `${ledger}:8 no-permits`);
     await tab.shows(tab.region("Lag in messages"), "Deliverable 4 In flight 4");
-    await tab.press("Peek");
     await tab.shows(".message .key", "k1 k2 k4 k7 k8 k9 k10 k11");
     await tab.screenshot("subscription");
 
@@ -198,7 +197,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
       assert.doesNotMatch(await tab.region("Messages per second").innerText(), /Published\s+[0–]\s/);
     });
     await tab.shows(tab.region("Lag in messages"), /Deliverable (?!4 )\d+/);
-    assert.match(await tab.region("Lag in messages").locator(".line").first().getAttribute("d"), /^M[^L]+(L[^L]+){2,}$/);
+    assert.match(await tab.region("Lag in messages").locator(".line").first().getAttribute("d"), /^M.+[LM]/);
     assert.ok(await link.evaluate((element) => element === document.activeElement));
     consumer.close();
   });
@@ -263,10 +262,9 @@ describe("without authentication", { timeout: 500_000 }, () => {
     assert.equal(await backlog("cursor"), 12);
 
     await tab.go("topic", { topic: "cursor" });
-    await tab.press("Peek");
     await tab.shows(".message .key", /^k11 .* k2$/);
-    await tab.press("Next entries");
-    await tab.shows(".message .key", /^k1 k0$/);
+    await tab.press("More messages");
+    await tab.shows(".message .key", /^k11 .* k2 k1 k0$/);
 
     await admin("PUT", `${TOPICS}/wide/partitions`, 3);
     await fillTopic("wide", "s", 6);
@@ -297,7 +295,6 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.go("topics", { namespace: "public/names" });
     await tab.page.getByRole("link", { name: markup }).click();
     await tab.shows(tab.region("Subscriptions"), markup);
-    await tab.press("Peek");
     await tab.page.locator(".message summary").click();
     await tab.shows(".detail", `${markup}\\u202e Key ${markup} Properties ${markup}=${markup}`);
     assert.equal(await tab.page.locator("h1").innerText(), markup);
@@ -382,7 +379,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.field("Command").selectOption("SEND");
     const frame = tab.region("Frame");
     await tab.shows(frame, /^SEND Line \d+, connection 2, .* from the client .* num_messages 50 .* 08 06 32 08 08 00 10 00 18 32 30 31 .*CRC32C valid/);
-    await tab.shows(frame, /producer_name "standalone-1-0".*a batch of 50.*"payload": "m49"/);
+    await tab.shows(frame, /producer_name "standalone-\d+-0".*a batch of 50.*"payload": "m49"/);
     await tab.field("Go to line").fill(String(lines.length + 1));
     await tab.page.keyboard.press("Enter");
     await tab.shows(frame, "CRC32C invalid");
@@ -399,6 +396,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
     assert.equal(tab.requests.length, sent);
     await tab.press("Theme");
     assert.equal(await tab.page.locator("body").evaluate((body) => getComputedStyle(body).backgroundColor), "rgb(15, 19, 26)");
+    await tab.press("Theme");
     await tab.screenshot("recording");
   });
 
@@ -418,7 +416,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
     await tab.go("topic", { topic: "held" });
     for (const [id, marks] of [[ids[0], /held-back.*open.*open/], [ids[1], /held-back.*open.*aborted/]]) {
       await tab.shows(tab.region("Held back by a transaction"), `(0,${id})`);
-      await tab.press("Peek");
+      await tab.press("Refresh");
       await tab.shows(tab.region("Messages"), marks);
       await tab.press("Abort…");
       await tab.shows("dialog", `Abort transaction (0,${id})?`);
@@ -475,7 +473,7 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await signIn(tokenOf("ours-admin"));
     await tab.shows(tab.field("Tenant"), /^ours$/);
     await tab.shows(tab.field("Namespace"), /^ours\/a ours\/b$/);
-    await tab.shows("header nav", /^Overview Topics Clients Policies Recording$/);
+    await tab.shows("header nav", /^Overview Topics Clients Tenants Namespaces Policies Permissions Recording$/);
     const identity = await rest(broker.web, tokenOf("ours-admin"))("GET", "/hulse/identity");
     assert.deepEqual([identity.tenants, identity.namespaces], [["ours"], ["ours/a", "ours/b"]]);
     await assert.rejects(rest(broker.web, tokenOf("ours-admin"))("GET", "/hulse/cluster"), /401/);
@@ -483,8 +481,12 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await tab.go("overview", { namespace: "ours/b" });
     await tab.shows(tab.region("Subscriptions"), /Consumers s ours\/b\/t 0 – 0 0$/);
     assert.equal(await tab.region("Brokers").count(), 0);
+    await tab.go("tenants");
+    await tab.shows("main", /^Tenants Tenant Admin roles Clusters ours ours-admin standalone ?$/);
+    await tab.go("policies");
+    await tab.shows('tr:has-text("message-ttl")', "shown only to superusers broker");
     for (const [page, query] of [["topics", { namespace: "theirs/b" }], ["topic", { topic: "theirs/b/t" }],
-      ...["overview", "clients", "policies"].map((name) => [name, { namespace: "theirs/b" }])]) {
+      ...["overview", "clients", "policies", "permissions"].map((name) => [name, { namespace: "theirs/b" }])]) {
       await tab.go(page, query);
       await tab.shows("[role=alert]", 'Not authorized as role "ours-admin"');
     }
@@ -492,6 +494,23 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await tab.press("Sign out");
     await tab.page.reload();
     await tab.shows("h1", "Sign in");
+  });
+
+  it("lets a tenant's admin grant produce, with which a topic's page has no error", async () => {
+    await tab.go("permissions", { topic: "ours/b/t" });
+    await signIn(tokenOf("ours-admin"));
+    await tab.press("Grant on topic…");
+    await tab.field("Role").fill("writer");
+    await tab.page.getByLabel("produce").check();
+    await tab.confirm("Grant", "Granted produce to writer.");
+    await tab.press("Sign out");
+    await tab.go("topic", { topic: "ours/b/t" });
+    await signIn(tokenOf("writer"));
+    await tab.shows(tab.region("Messages"), "Your role may not read these messages.");
+    await tab.shows(tab.region("Lag in messages"), "s 0");
+    assert.deepEqual(await tab.page.getByRole("alert").allInnerTexts(), []);
+    await tab.screenshot("producer");
+    await tab.press("Sign out");
   });
 
   it("lets a consumer with a password peek but not publish", async () => {
@@ -506,7 +525,6 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await tab.press("Publish");
     await tab.shows("dialog [role=alert]", "this needs the permission to produce");
     await tab.page.keyboard.press("Escape");
-    await tab.press("Peek");
     await tab.shows(tab.region("Messages"), "There are no messages here.");
     assert.equal(await tab.page.evaluate(() => JSON.stringify([{ ...sessionStorage }, { ...localStorage }, document.cookie])), '[{},{},""]');
 

@@ -18,6 +18,8 @@ import { pathOf } from "./names.js";
 /** @typedef {{problems: {kind: string, blocksWrites: boolean, message: string}[], total: Figures, brokers: Resources[], stalled: Rows, topics: Rows, subscriptions: Rows, connections: Rows, producers: Rows}} Overview */
 
 const ROOT = new URL("..", import.meta.url);
+/** A browser opens six connections to a server. The others stay free for the user's next step. */
+const CONCURRENT_REQUESTS = 4;
 const TOKEN_KEY = `hulse.token:${ROOT.pathname}`;
 
 /** Dispatches `unauthenticated` when the broker stops accepting the credentials, and `warning` with that of a change. */
@@ -208,4 +210,28 @@ export function stats(topic, isPartitioned, signal, perPartition = true) {
  */
 export function own(object, name) {
   return Object.hasOwn(object, name) ? object[name] : undefined;
+}
+
+/**
+ * @param {Identity} identity
+ * @param {string} name A tenant, or one of its namespaces.
+ */
+export function administers({ superuser, tenants }, name) {
+  return superuser || tenants.includes(name.split("/")[0]);
+}
+
+/**
+ * Makes a request for each item, a few at a time.
+ * @template T, R
+ * @param {T[]} items
+ * @param {(item: T) => Promise<R>} request
+ */
+export async function mapConcurrently(items, request) {
+  /** @type {R[]} */
+  const results = [];
+  const waiting = items.entries();
+  await Promise.all(Array.from({ length: CONCURRENT_REQUESTS }, async () => {
+    for (const [index, item] of waiting) results[index] = await request(item);
+  }));
+  return results;
 }

@@ -35,7 +35,7 @@ export function openChange(title, verb, fields, prepare) {
     h("div", { class: "controls end" }, button("Cancel", () => dialog.close()), h("button", { class: "primary" }, "Review")));
   const edit = () => {
     fill(body, form);
-    /** @type {HTMLElement | null} */ (form.querySelector("select, input, textarea"))?.focus();
+    /** @type {HTMLElement | null} */ (form.querySelector(":is(select, input, textarea):enabled"))?.focus();
   };
   const confirm = (/** @type {Change} */ change) => {
     const back = fields.length > 0 ? button("Back", edit) : button("Cancel", () => dialog.close());
@@ -46,7 +46,7 @@ export function openChange(title, verb, fields, prepare) {
         const done = await change.run();
         dialog.close();
         if (change.next) {
-          history.pushState(null, "", change.next);
+          if (change.next !== location.hash) history.pushState(null, "", change.next);
           dispatchEvent(new HashChangeEvent("hashchange"));
         }
         fill(notice, done + warning);

@@ -61,8 +61,8 @@ export function fill(parent, ...children) {
 }
 
 /**
- * Like `fill`, but changes the existing nodes, which keeps focus, selection and scrolling. A node
- * that stays keeps its first listeners.
+ * Like `fill`, but changes the existing nodes, which keeps focus, selection, scrolling and what is
+ * unfolded. A node that stays keeps its first listeners.
  * @param {Node} parent
  * @param {Child[]} children
  */
@@ -73,8 +73,9 @@ export function patch(parent, ...children) {
     if (!old) parent.appendChild(node);
     else if (old.nodeName !== node.nodeName) old.replaceWith(node);
     else if (old instanceof Element && node instanceof Element) {
-      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+      for (const name of old.getAttributeNames()) if (name !== "open" && !node.hasAttribute(name)) old.removeAttribute(name);
       for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+      if (old instanceof HTMLElement && node instanceof HTMLElement) old.onclick = node.onclick;
       patch(old, [...node.childNodes]);
     } else if (old.nodeValue !== node.nodeValue) old.nodeValue = node.nodeValue;
   });
@@ -103,7 +104,7 @@ export function heading(trail, title, ...actions) {
 
 /**
  * @param {string} kind `tiles` or `facts`.
- * @param {[string, Child][]} pairs Those without a value are left out.
+ * @param {[Item, Child][]} pairs Those without a value are left out.
  */
 export function definitions(kind, pairs) {
   const present = pairs.filter(([, value]) => value !== undefined && value !== null && value !== false);
@@ -113,10 +114,11 @@ export function definitions(kind, pairs) {
 /**
  * @param {string} label
  * @param {HTMLElement} control
+ * @param {string} [hint]
  */
-export function field(label, control) {
+export function field(label, control, hint) {
   control.setAttribute("aria-label", label);
-  return h("label", {}, h("span", {}, label), control);
+  return h("label", {}, h("span", {}, label), control, hint && h("span", {}, hint));
 }
 
 /**
@@ -135,6 +137,32 @@ export function select(choices, attributes = {}) {
  */
 export function button(label, click, kind) {
   return h("button", { type: "button", class: kind, click }, label);
+}
+
+/**
+ * A button in a table. Unlike other listeners, its action follows the row when `patch` moves that.
+ * @param {string} verb
+ * @param {string} subject
+ * @param {() => unknown} onclick
+ */
+export function rowButton(verb, subject, onclick) {
+  return Object.assign(h("button", { type: "button", "aria-label": `${verb} ${subject}` }, `${verb}…`), { onclick });
+}
+
+/**
+ * A choice of at least one name.
+ * @param {string} label
+ * @param {string[]} names
+ * @param {string[]} chosen
+ */
+export function checkboxes(label, names, chosen) {
+  const boxes = [...new Set([...names, ...chosen])].map((value) => h("input", { type: "checkbox", value, checked: chosen.includes(value) }));
+  const read = () => {
+    const values = boxes.filter((box) => box.checked).map((box) => box.value);
+    if (values.length === 0) throw new Error(`Choose at least one of the ${label.toLowerCase()}.`);
+    return values;
+  };
+  return { element: h("fieldset", {}, h("legend", {}, label), boxes.map((box) => h("label", {}, box, box.value))), read };
 }
 
 /**

@@ -62,3 +62,13 @@ export function time(millis) {
 export function sum(items, valueOf) {
   return items.reduce((total, item) => total + valueOf(item), 0);
 }
+
+/**
+ * The items with the same key, in the order of their first.
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => string} keyOf
+ */
+export function groups(items, keyOf) {
+  return [...Map.groupBy(items, keyOf).values()];
+}

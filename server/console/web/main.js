@@ -5,12 +5,15 @@ import { clientsPage } from "./clients.js";
 import { clusterPage } from "./cluster.js";
 import { button, failure, fill, h, heading, note } from "./dom.js";
 import { address } from "./names.js";
+import { namespacesPage } from "./namespaces.js";
 import { overviewPage } from "./overview.js";
+import { permissionsPage } from "./permissions.js";
 import { policiesPage } from "./policies.js";
 import { togglePause } from "./poll.js";
 import { recordingPage } from "./recording.js";
 import { signInPage } from "./sign-in.js";
 import { subscriptionPage } from "./subscription.js";
+import { tenantsPage } from "./tenants.js";
 import { topicPage } from "./topic.js";
 import { topicsPage } from "./topics.js";
 
@@ -23,7 +26,10 @@ const PAGES = new Map([
   ["topic", topicPage],
   ["subscription", subscriptionPage],
   ["clients", clientsPage],
+  ["tenants", tenantsPage],
+  ["namespaces", namespacesPage],
   ["policies", policiesPage],
+  ["permissions", permissionsPage],
   ["cluster", clusterPage],
 ]);
 
@@ -59,13 +65,15 @@ function showHeader(page) {
   const link = (/** @type {string} */ name, /** @type {string} */ label) =>
     h("a", { href: address(name), "aria-current": name === current && "page" }, label);
   fill(header,
-    h("span", { class: "brand" }, h("img", { src: new URL("icon.svg", import.meta.url).href, alt: "" }), "Hulse"),
+    h("span", { class: "brand" }, h("img", { src: new URL("icon.svg", import.meta.url).href, alt: "" }),
+      h("span", {}, "Hulse", identity && h("small", { title: "The broker's version" }, identity.version))),
     h("nav", { "aria-label": "Pages" },
       link("overview", "Overview"), link("topics", "Topics"), link("clients", "Clients"),
-      (identity?.superuser || Boolean(identity?.tenants.length)) && link("policies", "Policies"),
+      (identity?.superuser || Boolean(identity?.tenants.length))
+        && [link("tenants", "Tenants"), link("namespaces", "Namespaces"), link("policies", "Policies"), link("permissions", "Permissions")],
       identity?.superuser && !identity.standalone && link("cluster", "Cluster"),
       link("recording", "Recording")),
-    identity && h("span", { class: "who" }, [identity.cluster, identity.version, identity.role].filter(Boolean).join(" · ")),
+    identity && h("span", { class: "who" }, [identity.cluster, identity.role].filter(Boolean).join(" · ")),
     identity && pause,
     button("Theme", toggleTheme),
     identity?.role ? button(isSignedIn() ? "Sign out" : "Sign in", () => forget()) : null);

@@ -1,11 +1,13 @@
 // Peeks at the messages of a topic or subscription, and decodes them by their schema versions.
 
-import { get } from "./api.js";
+import { ApiError, get } from "./api.js";
 import { fromBase64, hexDump, textOrBytes } from "./bytes.js";
 import { badge, button, definitions, failure, fill, h, note, reasonOf, section, select, submitting } from "./dom.js";
 import { counted, number, size, time } from "./format.js";
 import { Raw, prettyOrPlain, stringify } from "./json.js";
-import { localName, parseTopic, partitionNames, subscriptionPath } from "./names.js";
+import { parseTopic, partitionNames, subscriptionPath } from "./names.js";
+import { merge } from "./peek.js";
+import { refreshes } from "./poll.js";
 import { codecOf } from "./schema.js";
 import { search } from "./search.js";
 
@@ -31,9 +33,9 @@ import { search } from "./search.js";
  */
 /** @typedef {{label: string, codec: import("./schema.js").Codec}} Decoder */
 
-const PAGE_ENTRIES = 10;
-/** A batch shows this many messages at a time. */
-const BATCH_ROWS = 20;
+const [FIRST_ROWS, MORE_ROWS] = [10, 50];
+/** The most partitions that are read as one list. */
+const MERGED_MAX = 64;
 const PREVIEW_CHARACTERS = 200;
 /** A page of large batches can have thousands. */
 const MATCHES_SHOWN = 200;
@@ -80,9 +82,10 @@ function contentOf(entry, index, decoder) {
  * @param {Entry} entry
  * @param {number} index
  * @param {Decoder | undefined} decoder
- * @param {string} [partition]
+ * @param {string} partition
  */
 function messageRow(entry, index, decoder, partition) {
+  if (index < 0) return h("p", { class: "warning" }, `Entry ${entry.id}${partition && ` of ${partition}`}: ${entry.error}`);
   const { message, payload, problem, text } = contentOf(entry, index, decoder);
   const properties = Object.entries(message.properties);
   const body = () => h("div", { class: "detail" },
@@ -91,6 +94,7 @@ function messageRow(entry, index, decoder, partition) {
     definitions("facts", [
       ["Key", message.key === null ? null : `${message.key}${message.keyIsBase64 ? " (Base64)" : ""}`],
       ["Properties", properties.length > 0 && h("pre", {}, properties.map(([name, one]) => `${name}=${one}`).join("\n"))],
+      ["Published", time(entry.publishTime)],
       ["Producer", entry.producer],
       ["Transaction", entry.txnId],
       ["Event time", message.eventTime === null ? null : time(message.eventTime)],
@@ -117,21 +121,19 @@ function messageRow(entry, index, decoder, partition) {
 }
 
 /**
- * @param {Entry} entry
- * @param {Decoder | undefined} decoder
+ * The partitions to choose from, as `FIRST-LAST`: those that are read together, and then each.
+ * @param {number} count
+ * @returns {[string, string][]}
  */
-function entryRows(entry, decoder) {
-  const rows = h("div");
-  const showMore = () => {
-    const first = rows.children.length;
-    const end = Math.min(entry.messages.length, first + BATCH_ROWS);
-    for (let index = first; index < end; index++) rows.append(messageRow(entry, index, decoder));
-    fill(more, `${number(entry.messages.length - end)} more in batch ${entry.id}`);
-    more.hidden = end === entry.messages.length;
-  };
-  const more = button("", showMore);
-  showMore();
-  return [rows, more, entry.error ? h("p", { class: "warning" }, `Entry ${entry.id}: ${entry.error}`) : null];
+function partitionChoices(count) {
+  const spans = (/** @type {number} */ width) => Array.from({ length: Math.ceil(count / width) }, (_, at) => [at * width, Math.min(count, (at + 1) * width) - 1]);
+  return [...spans(MERGED_MAX).filter(([first, last]) => first < last), ...spans(1)].map(([first, last]) =>
+    [`${first}-${last}`, first === last ? `Partition ${first}` : count <= MERGED_MAX ? "All partitions" : `Partitions ${first}–${last}`]);
+}
+
+/** @param {unknown} error */
+function isDenial(error) {
+  return error instanceof ApiError && [401, 403].includes(error.status);
 }
 
 /**
@@ -154,21 +156,21 @@ function decoderOf(topic, version, signal) {
  * @param {AbortSignal} signal
  */
 export function messagesSection(topic, partitions, subscription, signal) {
-  const partition = select(partitionNames(topic, partitions).map((name) => [name, localName(name)]), { "aria-label": "Partition" });
-  const order = select([["true", "Newest first"], ["false", "Oldest first"]], { "aria-label": "Order" });
-  const from = h("input", { "aria-label": "Start at", pattern: "\\d+:\\d+", placeholder: "Start at LEDGER:ENTRY" });
-  const [rows, footer] = [h("div", {}, note("Peeking acknowledges nothing.")), h("div", { class: "controls" })];
-  const text = h("input", { type: "search", required: true, "aria-label": "Text to search for", placeholder: "Text in a key, property or value" });
+  const partition = select(partitionChoices(Math.max(1, partitions)), { "aria-label": "Partition", change: () => peek() });
+  const order = select([["true", "Newest first"], ["false", "Oldest first"]], { "aria-label": "Order", change: () => peek() });
+  const from = h("input", { "aria-label": "Start at", pattern: "\\d+:\\d+", size: 17, placeholder: "From LEDGER:ENTRY" });
+  const [rows, footer] = [h("div", {}, note("Reading…")), h("div", { class: "controls" })];
+  const text = h("input", { type: "search", required: true, "aria-label": "Text to search for", placeholder: "Key, property or value" });
   /** @type {Map<unknown, Decoder>} */
   const decoders = new Map();
-  let current = new AbortController();
+  let [current, isSearch] = [new AbortController(), false];
 
   /** @type {(path: string, query: Record<string, string>) => Promise<{entries: Entry[], next: string | null}>} */
   const page = async (path, query) => {
     const both = AbortSignal.any([signal, current.signal]);
     const found = await get(`hulse/peek/${path}`, both, query);
     for (const { schemaVersion: version } of found.entries) {
-      if (typeof version === "number" && !decoders.has(version)) decoders.set(version, await decoderOf(topic, version, both));
+      if (typeof version === "number" && !decoders.has(version)) decoders.set(version, await decoderOf(topic, version, signal));
     }
     both.throwIfAborted();
     return found;
@@ -177,22 +179,41 @@ export function messagesSection(topic, partitions, subscription, signal) {
   const show = async (work) => {
     current.abort();
     const own = (current = new AbortController());
-    decoders.clear();
-    const [content, controls] = await work().catch((error) => [failure(error), null]);
+    const [content, controls] = await work().catch((error) => [isDenial(error) ? note(`Your role may not read these messages. ${error.message}`) : failure(error), null]);
     if (own.signal.aborted) return;
     const hadFocus = footer.contains(document.activeElement);
     fill(rows, content);
     fill(footer, controls);
-    if (hadFocus) rows.querySelector("summary")?.focus();
+    if (hadFocus) ((isSearch ? null : footer.querySelector("button")) ?? rows.querySelector("summary"))?.focus({ preventScroll: !isSearch });
   };
-  /** @type {(path: string, query: Record<string, string>) => Promise<void>} */
-  const load = (path, query) => show(async () => {
-    const { entries, next } = await page(path, { ...query, count: String(PAGE_ENTRIES) });
-    return [
-      entries.length === 0 ? note("There are no messages here.") : entries.flatMap((entry) => entryRows(entry, decoders.get(entry.schemaVersion))),
-      next !== null && button("Next entries", () => load(path, { ...query, start: next })),
-    ];
-  });
+  const rowOf = (/** @type {import("./search.js").Match} */ { cursor, entry, index }) => messageRow(entry, index, decoders.get(entry.schemaVersion), cursor.label);
+  const peek = () => {
+    const [first, last] = partition.value.split("-").map(Number);
+    // An id names a message of one partition.
+    from.hidden = from.disabled = first < last;
+    const start = !from.disabled && from.value;
+    /** @type {import("./dom.js").Item[]} */
+    const shown = [first < last && partitions > MERGED_MAX && note(`These are partitions ${first}–${last} of ${number(partitions)}. Choose others above.`)];
+    const messages = merge(restart(false, start ? { start } : {}).slice(first, last + 1), ({ path, query, label }) => page(path, query).catch((error) => {
+      if (first === last || !(error instanceof ApiError) || isDenial(error)) throw error;
+      // A partition that was never used may not exist.
+      if (error.status !== 404) shown.push(h("p", { class: "warning" }, `Messages of ${label} are missing: ${error.message}`));
+      return { entries: [], next: null };
+    }));
+    /** @type {(count: number, ahead?: import("./search.js").Match) => Promise<void>} */
+    const more = (count, ahead) => show(async () => {
+      let next = ahead ?? (await messages.next()).value;
+      if (!next) shown.push(note("There are no messages here."));
+      for (; next && count-- > 0; next = (await messages.next()).value) shown.push(rowOf(next));
+      const further = button("More messages", () => {
+        if (further.ariaDisabled) return;
+        further.ariaDisabled = "true";
+        more(MORE_ROWS, next);
+      });
+      return [shown, next && further];
+    });
+    more(FIRST_ROWS);
+  };
   /** @type {(cursors: import("./search.js").Cursor[], wanted: string, before: number) => Promise<void>} */
   const find = (cursors, wanted, before) => show(async () => {
     fill(rows, note("Searching…"));
@@ -202,18 +223,25 @@ export function messagesSection(topic, partitions, subscription, signal) {
       cursors.length > 0 ? ", and more are stored." : ", which is all.",
       matches.length > MATCHES_SHOWN && ` The first ${MATCHES_SHOWN} are shown.`,
       partial > 0 && ` ${counted(partial, "entry was", "entries were")} encrypted, chunked or too large, and not searched whole.`);
-    const found = matches.slice(0, MATCHES_SHOWN).map(({ cursor, entry, index }) => messageRow(entry, index, decoders.get(entry.schemaVersion), cursor.label));
+    const found = matches.slice(0, MATCHES_SHOWN).map(rowOf);
     return [[result, ...found], cursors.length > 0 && button("Search further", () => find(cursors, wanted, before + messages))];
   });
 
   const pathOf = (/** @type {string} */ name) => (subscription === undefined ? parseTopic(name).fullPath : subscriptionPath(parseTopic(name), subscription));
-  const direction = () => /** @type {Record<string, string>} */ (subscription === undefined ? { backward: order.value } : {});
-  const peek = () => load(pathOf(partition.value), { ...direction(), ...(from.value ? { start: from.value } : {}) });
-  const begin = () => find(partitionNames(topic, partitions).map((name, index) =>
-    ({ path: pathOf(name), label: partitions > 0 ? `partition ${index}` : "", query: direction() })), text.value, 0);
+  /** @type {(searches: boolean, query: Record<string, string>) => import("./search.js").Cursor[]} */
+  const restart = (searches, query) => {
+    isSearch = searches;
+    decoders.clear();
+    fill(footer);
+    return partitionNames(topic, partitions).map((name, index) =>
+      ({ path: pathOf(name), label: partitions > 0 ? `partition ${index}` : "", query: subscription === undefined ? { ...query, backward: order.value } : query }));
+  };
+  const begin = () => find(restart(true, {}), text.value, 0);
+  refreshes.addEventListener("refresh", () => isSearch || peek(), { signal });
+  peek();
   return section(subscription === undefined ? "Messages" : "Unacknowledged messages",
     h("div", { class: "controls" },
-      h("form", { class: "controls", submit: submitting(peek) }, partitions > 0 && partition, subscription === undefined && [order, from], h("button", {}, "Peek")),
+      h("form", { class: "controls", submit: submitting(peek) }, partitions > 0 && partition, subscription === undefined && [order, from], h("button", {}, "Refresh")),
       h("span", { class: "spacer" }),
       h("form", { class: "controls", submit: submitting(begin) }, text, h("button", {}, "Search"))),
     rows, footer);

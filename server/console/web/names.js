@@ -22,6 +22,12 @@ export function pathOf(...parts) {
   return parts.map(encodeURIComponent).join("/");
 }
 
+/** @param {string} namespace `tenant/namespace`. Another slash must not lead to a route below it. */
+export function namespacePath(namespace) {
+  const [tenant, ...rest] = namespace.split("/");
+  return `admin/v2/namespaces/${pathOf(tenant, rest.join("/"))}`;
+}
+
 /**
  * Parses a full name, or a short one as clients do.
  * @param {string} text
@@ -63,6 +69,15 @@ export function parentName(name) {
  */
 export function partitionNames(topic, count) {
   return count === 0 ? [topic.name] : Array.from({ length: count }, (_, index) => `${topic.name}-partition-${index}`);
+}
+
+/**
+ * The numbers of partitions, such as `0–3, 7`.
+ * @param {string[]} names
+ */
+export function partitionRanges(names) {
+  const all = [...new Set(names.map((name) => Number(name.slice(name.lastIndexOf("-") + 1))))].sort((a, b) => a - b);
+  return all.map((one, at) => (all[at - 1] !== one - 1 ? `, ${one}` : all[at + 1] !== one + 1 ? `–${one}` : "")).join("").slice(2);
 }
 
 /**

@@ -4,7 +4,8 @@ import { overviewOf } from "./api.js";
 import { Chart } from "./chart.js";
 import { badge, definitions, h, heading, note, patch, section } from "./dom.js";
 import { counted, duration, number, size, sum } from "./format.js";
-import { shortName, subscriptionLink, topicLink } from "./names.js";
+import { followHistory } from "./history.js";
+import { pathOf, shortName, subscriptionLink, topicLink } from "./names.js";
 import { poll, refresh } from "./poll.js";
 import { scopeOf } from "./scope.js";
 import { RankedTable, table } from "./table.js";
@@ -95,6 +96,10 @@ export async function overviewPage(visit) {
   const [rateChart, lagChart] = [new Chart("Messages per second"), new Chart("Lag in messages")];
   const topics = new RankedTable([["Topic", "name"], ["#Lag", "lag"], ["#In/s", "rateIn"], ["#Out/s", "rateOut"], ["#Storage", "storageBytes"]], "rateIn", refresh);
   const subscriptions = new RankedTable([["Subscription", "name"], ["#Lag", "lag"], ["#Oldest", "oldestAgeMillis"], ["#Acks/s", "ackRate"], ["#Consumers", "consumers"]], "lag", refresh);
+  rateChart.element.append(followHistory(namespace && pathOf(...namespace.split("/")), visit.signal, (past) => {
+    rateChart.backfill([["Published", past("rateIn")], ["Delivered", past("rateOut")], ["Acknowledged", past("ackRate")]]);
+    lagChart.backfill([["All subscriptions", past("lag")]]);
+  }));
   poll(visit.signal, errors, async () => {
     const found = await overviewOf(namespace, visit.signal, { topics: topics.sort, subscriptions: subscriptions.sort, limit: String(ROWS) });
     patch(problems, problemsOf(found));
@@ -111,8 +116,8 @@ export async function overviewPage(visit) {
     errors,
     section("Problems", problems),
     tiles,
-    h("div", { class: "columns top" }, section("Subscriptions", subscriptionRows), section("Topics", topicRows)),
     h("div", { class: "columns" }, rateChart.element, lagChart.element),
+    h("div", { class: "columns top" }, section("Subscriptions", subscriptionRows), section("Topics", topicRows)),
     brokers,
   ];
 }

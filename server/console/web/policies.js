@@ -2,19 +2,50 @@
 
 import { ApiError, change, get, partitionCount } from "./api.js";
 import { openChange } from "./dialog.js";
-import { badge, definitions, failure, field, h, heading, note, patch, section, select } from "./dom.js";
-import { address, parentName, parseTopic, pathOf, topicLink, trailOf } from "./names.js";
-import { choicesOf, formatField, formatPolicy, hintOf, parseField } from "./policy-values.js";
+import { badge, definitions, failure, field, h, heading, note, patch, rowButton, section, select } from "./dom.js";
+import { groups } from "./format.js";
+import { address, namespacePath, parentName, parseTopic, pathOf, topicLink, trailOf } from "./names.js";
+import { choicesOf, formatField, formatPolicy, hintOf, parseField, withoutUnused } from "./policy-values.js";
 import { scopeOf } from "./scope.js";
-import { table } from "./table.js";
+import { plainTable } from "./table.js";
 
 /** @typedef {{read: string, write: string, method: string, encoding: string, removal: {route: string, value: unknown} | null, unset: unknown[]}} Routes */
-/** @typedef {{name: string, quota: string | null, fields: import("./policy-values.js").Field[], namespace: Routes | null, topic: Routes | null, broker: unknown}} Policy */
+/** @typedef {{name: string, quota: string | null, fields: import("./policy-values.js").Field[], namespace: Routes | null, topic: Routes | null, configured: unknown, settings: string[], order: number, group: string, description: string, absent: string}} Policy */
 /** @typedef {{name: string, level: "namespace" | "topic", path: string, namespacePath: string}} Owner */
-/** @typedef {{policy: Policy, level: string, value: any}} Applied */
+/** @typedef {{policy: Policy, level: string, value: any, ignored?: string}} Applied `ignored` is a level whose value has no effect. */
 
 /** The policies with which the broker deletes messages or topics. */
 const DELETING = /^(retention|message-ttl|backlog-quota.*|inactive-topic-policies|subscription-expiration-time|replication)$/;
+
+/**
+ * Whether a namespace has set a policy, where the policy's route answers the same either way.
+ * @type {Record<string, (stored: any, value: unknown, policy: Policy) => boolean>}
+ */
+const IS_SET = {
+  "max-topics-per-namespace": (stored) => Number.isInteger(stored.max_topics_per_namespace),
+  "is-allow-auto-update-schema": (stored, value, { configured }) => (value ? configured === false : !stored.is_allow_auto_update_schema),
+  "offload-threshold": (stored, value, { configured }) => Number(value ?? -1) >= 0 || (configured !== -1 && stored.offload_policies?.managedLedgerOffloadThresholdInBytes < 0),
+  "offload-threshold-in-seconds": (stored, value, { configured }) => Number(value ?? -1) >= 0 || (configured !== -1 && stored.offload_policies?.managedLedgerOffloadThresholdInSeconds < 0),
+};
+
+const IGNORED = "A rate that is relative or has no limit has no effect, and the next level applies.";
+
+/**
+ * @param {Policy} policy
+ * @param {any} value
+ */
+function isIgnored({ fields }, value) {
+  const limits = fields.flatMap(({ name }) => (name?.includes("Throttling") ? [value[name]] : []));
+  return limits.length > 0 && (value.relativeToPublishRate === true || !limits.some((limit) => limit > 0));
+}
+
+/**
+ * @param {Policy} policy
+ * @param {unknown} value
+ */
+function valueOf({ fields, settings, absent }, value) {
+  return h("span", { class: "lines" }, formatPolicy(fields, value) || (value === null && settings.length > 0 ? "shown only to superusers" : absent));
+}
 
 /**
  * Asks each level in turn.
@@ -32,15 +63,22 @@ async function appliedOf(owner, policy, signal) {
     ["namespace", policy.namespace, owner.namespacePath, {}],
     ["broker", ofTopic, owner.path, { applied: "true" }],
   ];
+  const hasSettings = policy.settings.length > 0;
+  let ignored;
+  let initial = null;
   for (const [level, routes, path, query] of levels) {
-    if (!routes) continue;
+    if (!routes || (level === "broker" && (ignored || !hasSettings))) continue;
     // A broker without topic policies has only the other levels.
     const found = await get(`${path}/${routes.read}`, signal, query).catch((error) => (error instanceof ApiError && error.status === 405 ? null : Promise.reject(error)));
     const value = (policy.quota ? found?.[policy.quota] : found) ?? null;
     const unset = level === "broker" ? [null] : routes.unset;
-    if (!unset.some((one) => JSON.stringify(one) === JSON.stringify(value))) return { policy, level, value };
+    const isSet = IS_SET[policy.name]?.(await get(path, signal), value, policy) ?? !unset.some((one) => JSON.stringify(one) === JSON.stringify(value));
+    if (isSet && level !== "broker" && isIgnored(policy, value)) ignored ??= level;
+    else if (isSet) return { policy, level, value, ignored };
+    // These answers tell the default to a role that may not read the settings.
+    else if (level === "namespace" && value !== null && (!hasSettings || (!policy.topic && typeof value === "boolean"))) initial = value;
   }
-  return { policy, level: "broker", value: policy.broker };
+  return { policy, level: hasSettings ? "broker" : "default", value: policy.configured ?? initial, ignored };
 }
 
 /**
@@ -66,15 +104,15 @@ function formOf({ policy: { fields }, value }) {
   }
   const parts = fields.map((one) => {
     const [choices, text] = [choicesOf(one), formatField(one, (one.name ? value?.[one.name] : value) ?? one.default)];
-    const input = choices ? select(choices, { required: true }) : h("input", { placeholder: hintOf(one) });
+    const input = choices ? select(choices, { required: true }) : h("input");
     input.value = text;
     return { one, input };
   });
   const read = () => {
     const values = parts.map(({ one, input }) => [one.name, parseField(one, input.value.trim())]);
-    return fields[0].name ? Object.fromEntries(values) : values[0][1];
+    return fields[0].name ? withoutUnused(Object.fromEntries(values)) : values[0][1];
   };
-  return { inputs: parts.map(({ one, input }) => field(one.label ?? "Value", input)), read };
+  return { inputs: parts.map(({ one, input }) => field(one.label ?? "Value", input, hintOf(one))), read };
 }
 
 /**
@@ -90,15 +128,16 @@ function openPolicy(owner, applied, isRemoval, reload) {
     const { route, value } = routes.removal ?? {};
     return value === null ? change("DELETE", `${owner.path}${route}`) : store(owner.path, routes, value);
   };
-  openChange(`${isRemoval ? "Remove" : "Set"} ${policy.name}`, isRemoval ? "Remove" : "Set", isRemoval ? [] : form.inputs, () => {
+  openChange(`${isRemoval ? "Remove" : "Set"} ${policy.name}`, isRemoval ? "Remove" : "Set", isRemoval ? [] : [note(policy.description), ...form.inputs], () => {
     const value = isRemoval ? null : form.read();
     return {
       summary: [
         definitions("facts", [
           [owner.level === "topic" ? "Topic" : "Namespace", owner.name],
-          ["Now", `${formatPolicy(policy.fields, applied.value)}, from the ${applied.level}`],
-          ["Then", isRemoval ? "The value of the next level" : formatPolicy(policy.fields, value)],
+          [`Now, from the ${applied.level}`, valueOf(policy, applied.value)],
+          ["Then", isRemoval ? "The value of the next level" : valueOf(policy, value)],
         ]),
+        !isRemoval && isIgnored(policy, value) && h("p", { class: "warning" }, IGNORED),
         DELETING.test(policy.name) && h("p", { class: "warning" }, "This policy decides what the broker deletes. A change can delete messages for good."),
       ],
       run: async () => {
@@ -118,49 +157,52 @@ async function policiesSection(owner, signal) {
   /** @type {Policy[]} */
   const policies = (await get("hulse/policies", signal)).filter((/** @type {Policy} */ one) => owner.level === "topic" || one.namespace);
   const [rows, errors] = [h("div"), h("div")];
-  let all = await Promise.all(policies.map((policy) => appliedOf(owner, policy, signal)));
-  // Updates keep a button and its listener, so the policy and the action are read from the button.
-  const open = (/** @type {Event} */ event) => {
-    const { name, value } = /** @type {HTMLButtonElement} */ (event.currentTarget);
-    const applied = all.find(({ policy }) => policy.name === value);
-    const reload = (/** @type {Applied} */ { policy }) => appliedOf(owner, policy, signal).then((fresh) => {
-      all = all.map((one) => (one.policy === policy ? fresh : one));
+  let all = await Promise.all(policies.sort((a, b) => a.order - b.order).map((policy) => appliedOf(owner, policy, signal)));
+  const reload = (/** @type {Policy} */ { group }) =>
+    // The offload policies are views of one another.
+    Promise.all(all.map((one) => (one.policy.group === group ? appliedOf(owner, one.policy, signal) : one))).then((fresh) => {
+      all = fresh;
       patch(errors);
       draw();
     }, (error) => patch(errors, failure(error)));
-    if (applied) openPolicy(owner, applied, name === "Remove", () => reload(applied));
+  const isInherited = (/** @type {Applied} */ { level }) => level === "broker" || level === "default";
+  const cellsOf = (/** @type {Applied} */ applied) => {
+    const { policy, level, value, ignored } = applied;
+    const action = (/** @type {string} */ verb) => rowButton(verb, policy.name, () => openPolicy(owner, applied, verb === "Remove", () => reload(policy)));
+    const source = badge(level, isInherited(applied) ? "plain" : "good");
+    return [
+      [h("b", {}, policy.name), h("div", { class: "aside" }, policy.description)],
+      [valueOf(policy, value), ignored && h("div", { class: "problem" }, `The ${ignored}'s value is ignored. ${IGNORED}`)],
+      level === "broker" ? h("details", {}, h("summary", {}, source), h("div", { class: "aside lines" }, policy.settings.join("\n"))) : source,
+      [(ignored ?? level) === owner.level && policy[owner.level]?.removal && action("Remove"), policy[owner.level] && action("Set")],
+    ];
   };
-  /** @type {(name: string, policy: Policy) => HTMLElement} */
-  const action = (name, policy) => h("button", { type: "button", name, value: policy.name, "aria-label": `${name} ${policy.name}`, click: open }, `${name}…`);
   const draw = () => {
-    const matching = all.filter(({ policy }) => policy.name.includes(filter.value.trim().toLowerCase()));
-    matching.sort((a, b) => Number(a.level === "broker") - Number(b.level === "broker") || (a.policy.name < b.policy.name ? -1 : 1));
-    patch(rows, table(["Policy", "From", "Value", "#"], matching, ({ policy, level, value }) => [
-      policy.name,
-      badge(level, level === "broker" ? "plain" : "good"),
-      h("code", {}, formatPolicy(policy.fields, value)),
-      [level === owner.level && policy[owner.level]?.removal && action("Remove", policy), policy[owner.level] && action("Set", policy)],
-    ], "No policy matches the filter."));
+    const matching = all.filter((one) => (which.value === "all" || one.ignored || !isInherited(one))
+      && `${one.policy.name} ${one.policy.group} ${one.policy.description}`.toLowerCase().includes(filter.value.trim().toLowerCase()));
+    patch(rows, groups(matching, ({ policy }) => policy.group).map((group) => section(group[0].policy.group, plainTable(["Policy", "Value", "From", "#"], group.map(cellsOf)))),
+      matching.length === 0 && note("No policy matches the filter."));
   };
-  const filter = h("input", { type: "search", "aria-label": "Filter", placeholder: "Filter by name", input: draw });
+  const filter = h("input", { type: "search", "aria-label": "Filter", placeholder: "Filter by name or description", input: draw });
+  const which = select([["all", "All policies"], ["set", "Only those that are set"]], { "aria-label": "Show", change: draw });
   draw();
-  return section("Values in effect", h("div", { class: "controls" }, filter), errors, rows);
+  return h("div", { class: "policies" },
+    h("div", { class: "controls" }, filter, which, h("span", { class: "note" }, "A topic's value overrides its namespace's, which overrides the broker's settings.")), errors, rows);
 }
 
 /** @param {import("./api.js").Visit} visit */
 export async function policiesPage(visit) {
-  const pathOfNamespace = (/** @type {string} */ name) => `admin/v2/namespaces/${pathOf(...name.split("/"))}`;
   const named = visit.query.get("topic");
   if (named !== null) {
     const topic = parseTopic(parentName(named) ?? named);
     await partitionCount(topic, visit.signal);
     /** @type {Owner} */
-    const owner = { name: topic.name, level: "topic", path: `admin/v2/${topic.fullPath}`, namespacePath: pathOfNamespace(topic.namespace) };
+    const owner = { name: topic.name, level: "topic", path: `admin/v2/${topic.fullPath}`, namespacePath: namespacePath(topic.namespace) };
     const link = h("a", { href: address("policies", { namespace: topic.namespace }) }, "The namespace's policies");
     return [heading([...trailOf(topic), topicLink(topic.name)], "Policies", link), await policiesSection(owner, visit.signal)];
   }
   const { namespace, whyNone, fields } = await scopeOf(visit, "policies");
-  const path = namespace ? pathOfNamespace(namespace) : "";
+  const path = namespace ? namespacePath(namespace) : "";
   const content = namespace ? await policiesSection({ name: namespace, level: "namespace", path, namespacePath: path }, visit.signal).catch(failure) : note(whyNone);
   return [heading([], "Policies", fields), content];
 }

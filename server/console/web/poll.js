@@ -4,7 +4,8 @@ import { failure, patch } from "./dom.js";
 
 const INTERVAL_MILLIS = 2000;
 
-const refreshes = new EventTarget();
+/** Dispatches `refresh`. */
+export const refreshes = new EventTarget();
 let isPaused = false;
 
 /** Repeats all requests now. */

@@ -32,8 +32,10 @@ export async function scopeOf({ query, signal, identity }, page, offersAll = fal
     return element;
   };
   return {
+    tenant,
+    namespaces,
     namespace,
-    whyNone: tenant ? "This tenant has no namespaces." : "Your role may not list any namespace. Open a topic by its name, under Topics.",
+    whyNone: tenant && administered.includes(tenant) ? "This tenant has no namespaces." : "Your role may not list any namespace here. Open a topic by its name, under Topics.",
     fields: [
       tenant === undefined ? null : field("Tenant", picker("tenant", hasAll ? [["", "All"], ...tenants] : tenants, tenant)),
       namespace ? field("Namespace", picker("namespace", namespaces, namespace)) : null,

@@ -4,71 +4,52 @@ import { ackHoles } from "./ack-holes.js";
 import { get, own, partitionCount, stats } from "./api.js";
 import { Chart } from "./chart.js";
 import { openPause, openRedrive, openRelease, openReset, openSkip } from "./cursor.js";
-import { badge, button, definitions, failure, h, heading, note, patch, section, submitting } from "./dom.js";
-import { duration, number } from "./format.js";
+import { badge, button, definitions, failure, h, heading, note, patch, section } from "./dom.js";
+import { duration, groups, number, sum } from "./format.js";
+import { followHistory } from "./history.js";
 import { lagOf } from "./lag.js";
 import { openDeleteSubscription } from "./manage.js";
 import { messagesSection } from "./messages.js";
-import { localName, parentName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
-import { Rates, poll, refresh } from "./poll.js";
+import { localName, parentName, parseTopic, partitionRanges, subscriptionLink, topicLink, trailOf } from "./names.js";
+import { Rates, poll } from "./poll.js";
 import { table } from "./table.js";
 import { transactionsSection } from "./transactions.js";
+import { whySection } from "./why.js";
 
 /** @typedef {{topic: string, subscription: import("./api.js").SubscriptionStats}} Part A partition's part of a subscription. */
-/** @typedef {{topic: string, message: string | null, reason: string, text: string}} Reason */
-
-/** The reasons of `hulse why` that need no attention. */
-const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered", "pending-ack", "aborted", "finishing", "copy-in-progress", "after-redrive"];
 
 /**
- * @param {import("./names.js").Topic} topic
- * @param {boolean} isPartitioned
- * @param {string} subscription
- * @param {AbortSignal} signal
- */
-function whySection(topic, isPartitioned, subscription, signal) {
-  const [errors, reasons] = [h("div"), h("div")];
-  const input = h("input", { type: "search", "aria-label": "Message to explain", placeholder: isPartitioned ? "LEDGER:ENTRY:PARTITION" : "LEDGER:ENTRY" });
-  let message = "";
-  poll(signal, errors, async () => {
-    /** @type {Reason[]} */
-    const all = await get(`hulse/why/${topic.fullPath}`, signal, message ? { subscription, message } : { subscription });
-    patch(reasons, table([isPartitioned ? "Partition and message" : "Message", "Reason", "Explanation"], all, (one) => [
-      [isPartitioned && `${localName(one.topic)} `, one.message ?? "–"],
-      badge(one.reason, HEALTHY.includes(one.reason) ? "good" : "warn"),
-      one.text,
-    ], "Nothing is waiting."));
-  });
-  const explain = submitting(() => {
-    message = input.value.trim();
-    patch(reasons);
-    refresh();
-  });
-  return section("Why", h("form", { class: "controls", submit: explain }, input, h("button", {}, "Explain")), errors, reasons);
-}
-
-/**
+ * One row for each consumer, whose connections to several brokers differ only in their ports. Namesakes on one partition stay apart.
  * @param {Part[]} parts
  * @param {boolean} isPartitioned
  */
 function consumersTable(parts, isPartitioned) {
-  const all = parts.flatMap((part) => part.subscription.consumers.map((one) => ({ one, ...part })));
-  const headings = ["Consumer", "Address", "Client", "#Permits", "#Unacknowledged", "#Delivered", "#Last ack"];
-  return table(headings, all, ({ one, topic, subscription }) => [
-    [
-      one.consumerName || "(unnamed)",
-      isPartitioned && badge(topic.slice(topic.lastIndexOf("partition-"))),
-      subscription.type === "Failover" && subscription.activeConsumerName === one.consumerName && badge("active", "good"),
-      one.availablePermits <= 0 && badge("no permits", "warn"),
-      one.blockedConsumerOnUnackedMsgs && badge("blocked", "bad"),
-    ],
-    one.address,
-    one.clientVersion,
-    number(one.availablePermits),
-    number(one.unackedMessages),
-    number(one.msgOutCounter),
-    one.lastAckedTimestamp > 0 ? `${duration(Math.max(0, Date.now() - one.lastAckedTimestamp))} ago` : "–",
-  ], "No consumer is connected.");
+  const keyOf = (/** @type {import("./api.js").ConsumerStats} */ one) => JSON.stringify([one.consumerName, one.address?.replace(/:\d+$/, ""), one.clientVersion]);
+  const all = parts.flatMap(({ topic, subscription: { consumers, type, activeConsumerName } }) => groups(consumers, keyOf).flatMap((namesakes) =>
+    namesakes.sort((a, b) => (a.address < b.address ? -1 : 1)).map((one, index) =>
+      ({ ...one, topic, key: keyOf(one) + index, isActive: type === "Failover" && activeConsumerName === one.consumerName }))));
+  const ranges = (/** @type {typeof all} */ some) => partitionRanges(some.map(({ topic }) => topic));
+  const headings = ["Consumer", ...(isPartitioned ? ["Partitions"] : []), "Address", "Client", "#Permits", "#Unacknowledged", "#Delivered", "#Last ack"];
+  return table(headings, groups(all, ({ key }) => key), (group) => {
+    /** @type {(text: string, kind: "good" | "warn" | "bad", some: typeof all) => import("./dom.js").Item} */
+    const mark = (text, kind, some) => some.length > 0 && badge(some.length < group.length ? `${text} on ${ranges(some)}` : text, kind);
+    const lastAck = Math.max(...group.map((one) => one.lastAckedTimestamp));
+    return [
+      [
+        group[0].consumerName || "(unnamed)",
+        mark("active", "good", group.filter((one) => one.isActive)),
+        mark("no permits", "warn", group.filter((one) => one.availablePermits <= 0)),
+        mark("blocked", "bad", group.filter((one) => one.blockedConsumerOnUnackedMsgs)),
+      ],
+      ...(isPartitioned ? [ranges(group)] : []),
+      [...new Set(group.map((one) => one.address))].join(", "),
+      group[0].clientVersion,
+      number(sum(group, (one) => one.availablePermits)),
+      number(sum(group, (one) => one.unackedMessages)),
+      number(sum(group, (one) => one.msgOutCounter)),
+      lastAck > 0 ? `${duration(Math.max(0, Date.now() - lastAck))} ago` : "–",
+    ];
+  }, "No consumer is connected.");
 }
 
 /**
@@ -138,7 +119,7 @@ export async function subscriptionPage({ query, signal, identity }) {
   if (topic.isPersistent) {
     poll(signal, lagErrors, async () => {
       lag = (await lagOf(topic, signal, name)).get(name);
-      lagChart.add([["Deliverable", lag?.deliverable], ["In flight", lag?.inFlight], ["Delayed", lag?.delayed], ["In backoff", lag?.resting]]);
+      lagChart.add([["Total", lag?.messages], ["Deliverable", lag?.deliverable], ["In flight", lag?.inFlight], ["Delayed", lag?.delayed], ["In backoff", lag?.resting]]);
       showTiles();
     });
   }
@@ -146,6 +127,10 @@ export async function subscriptionPage({ query, signal, identity }) {
     poll(signal, holeErrors, async () => patch(holes, ackHoles(await get(`admin/v2/${topic.fullPath}/internalStats`, signal), name)));
   }
   lagChart.element.append(lagErrors);
+  rateChart.element.append(followHistory(topic.fullPath, signal, (past) => {
+    rateChart.backfill([["Published", past("rateIn")], ["Delivered", past("rateOut", name)], ["Acknowledged", past("ackRate", name)]]);
+    lagChart.backfill([["Total", past("lag", name)]]);
+  }));
 
   return [
     heading([...trailOf(topic), topicLink(topic.name)], name,
@@ -160,10 +145,10 @@ export async function subscriptionPage({ query, signal, identity }) {
     errors,
     tiles,
     transactions,
-    whySection(topic, isPartitioned, name, signal),
-    h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
+    h("div", { class: "split" },
+      h("div", {}, whySection(topic, isPartitioned, name, signal), topic.isPersistent && messagesSection(topic, partitions, name, signal)),
+      h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
     section("Consumers", consumers),
     topic.isPersistent && section("Ack holes", holeErrors, holes),
-    topic.isPersistent && messagesSection(topic, partitions, name, signal),
   ];
 }

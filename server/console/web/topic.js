@@ -1,9 +1,10 @@
 // One topic: its rates, subscriptions, producers, partitions, messages and schema.
 
-import { get, orNull, partitionCount, stats } from "./api.js";
+import { administers, get, orNull, partitionCount, stats } from "./api.js";
 import { Chart, SERIES_MAX } from "./chart.js";
 import { badge, button, definitions, failure, fill, h, heading, patch, section } from "./dom.js";
 import { duration, number, size, sum } from "./format.js";
+import { followHistory } from "./history.js";
 import { prettyOrPlain } from "./json.js";
 import { lagOf } from "./lag.js";
 import { openCreateSubscription, openDeleteTopic } from "./manage.js";
@@ -99,6 +100,10 @@ export async function topicPage({ query, signal, identity }) {
     });
   }
   lagChart.element.append(lagErrors);
+  rateChart.element.append(followHistory(topic.fullPath, signal, (past, names) => {
+    rateChart.backfill([["Published", past("rateIn")], ["Delivered", past("rateOut")]]);
+    lagChart.backfill(names.map((name) => [name, past("lag", name)]));
+  }));
 
   /** @type {(work: (schema: import("./schema.js").Schema | null) => void) => Promise<void>} */
   const withSchema = (work) => get(`admin/v2/schemas/${topic.path}/schema`, signal).catch(orNull).then(work)
@@ -108,8 +113,9 @@ export async function topicPage({ query, signal, identity }) {
 
   return [
     heading([...trailOf(topic), ...(topic.isPersistent ? [] : ["non-persistent"])], topic.local,
-      (identity.superuser || identity.tenants.includes(topic.namespace.split("/")[0])) && !parentName(topic.name) && [
+      administers(identity, topic.namespace) && !parentName(topic.name) && [
         h("a", { class: "button", href: address("policies", { topic: topic.name }) }, "Policies"),
+        h("a", { class: "button", href: address("permissions", { topic: topic.name }) }, "Permissions"),
         button("Delete…", () => stats(topic, partitions > 0, signal)
           .then((latest) => openDeleteTopic(topic, partitions, latest), (error) => patch(errors, failure(error)))),
       ],
@@ -119,11 +125,11 @@ export async function topicPage({ query, signal, identity }) {
     schemaErrors,
     tiles,
     transactions,
-    section("Subscriptions", subscriptions),
-    h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element),
+    h("div", { class: "split" },
+      h("div", {}, topic.isPersistent && messagesSection(topic, partitions, undefined, signal), section("Subscriptions", subscriptions)),
+      h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
     partitions > 0 && section("Partitions", partitionRows),
     section("Producers", producers),
-    topic.isPersistent && messagesSection(topic, partitions, undefined, signal),
     schemaBox,
   ];
 }

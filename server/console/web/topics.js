@@ -1,7 +1,7 @@
 // The topics of a namespace. Their names are fetched once and filtered here; statistics are fetched
 // only for the rows that are shown. The overview tells the order by a number, and what is stalled.
 
-import { get, overviewOf, stats } from "./api.js";
+import { administers, get, mapConcurrently, overviewOf, stats } from "./api.js";
 import { badge, button, failure, field, fill, h, heading, note, patch, reasonOf, submitting } from "./dom.js";
 import { counted, number, size, sum } from "./format.js";
 import { openCreateTopic } from "./manage.js";
@@ -15,8 +15,6 @@ import { RankedTable } from "./table.js";
 /** @typedef {{name: string, search: string, isPartitioned: boolean, isStalled?: boolean, rank?: number}} Row */
 
 const PAGE_ROWS = 25;
-/** A browser opens six connections to a server. The others stay free for the user's next step. */
-const CONCURRENT_REQUESTS = 4;
 /** Statistics load a topic, so rows that pass by while the user types or pages get none. */
 const SETTLE_MILLIS = 250;
 /** The topics that the broker ranks. The others follow by name. */
@@ -86,13 +84,10 @@ function showRows(container, table, rows, whenEmpty, signal) {
     return [name, ...(Array.isArray(result) ? result : COLUMNS.slice(1).map(() => ""))];
   }), whenEmpty));
   const update = async () => {
-    const waiting = [...rows];
-    await Promise.all(Array.from({ length: CONCURRENT_REQUESTS }, async () => {
-      for (let row; !signal.aborted && (row = waiting.shift()); ) {
-        results.set(row, await cellsOf(row, rates, signal).catch(reasonOf));
-        if (!signal.aborted) draw();
-      }
-    }));
+    await mapConcurrently(rows, async (row) => {
+      results.set(row, await cellsOf(row, rates, signal).catch(reasonOf));
+      if (!signal.aborted) draw();
+    });
   };
   draw();
   setTimeout(() => poll(signal, h("div"), update), SETTLE_MILLIS);
@@ -148,7 +143,7 @@ async function list(namespace, { query, signal }) {
 /** @param {Visit} visit */
 export async function topicsPage(visit) {
   const { namespace, whyNone, fields } = await scopeOf(visit, "topics");
-  const mayCreate = namespace && (visit.identity.superuser || visit.identity.tenants.includes(namespace.split("/")[0]));
+  const mayCreate = namespace && administers(visit.identity, namespace);
   const name = h("input", { required: true, placeholder: "tenant/namespace/topic" });
   const open = submitting(() => (location.hash = address("topic", { topic: name.value })));
   const content = namespace ? await list(namespace, visit).catch(failure) : note(whyNone);
