@@ -81,6 +81,36 @@ pub(crate) fn replacement(
     choose(ctx, quorum, affinity, &slots, position, &candidates)
 }
 
+/// A position whose bookie shares its rack, and a bookie that would spread the copies better. That one
+/// must have worked for a while, because the ledger does not need it.
+pub(crate) fn improvement(
+    ctx: &mut Context,
+    quorum: Quorum,
+    affinity: &Affinity,
+    ensemble: &[BookieIndex],
+) -> Option<(usize, BookieIndex)> {
+    let (mut spare, now) = (candidates(ctx, affinity), ctx.now.instant);
+    spare.retain(|index| {
+        let bookie = &ctx.bookies[*index];
+        bookie.rack().is_some() && bookie.health(now) == Health::Good && !bookie.is_slow(now)
+    });
+    if spare.is_empty() {
+        return None;
+    }
+    let slots: Vec<_> = ensemble.iter().copied().map(Some).collect();
+    ensemble.iter().enumerate().find_map(|(position, member)| {
+        let spread_with = |bookie| spread(ctx, quorum, &slots, position, bookie);
+        let rank = |bookie| affinity.rank(ctx.bookies[bookie].groups());
+        let current = Some(spread_with(*member)).filter(|it| *it != (0, 0))?;
+        let is_better = |it: &BookieIndex| rank(*it) <= rank(*member) && spread_with(*it) < current;
+        let better = Vec::from_iter(spare.iter().copied().filter(is_better));
+        Some((
+            position,
+            choose(ctx, quorum, affinity, &slots, position, &better)?,
+        ))
+    })
+}
+
 fn candidates(ctx: &Context, affinity: &Affinity) -> Vec<BookieIndex> {
     let usable = ctx.bookies.iter().filter(|(_, bookie)| {
         bookie.mode() == Mode::Writable
@@ -110,6 +140,30 @@ fn count_racks(bookies: &Bookies, members: impl Iterator<Item = BookieIndex>) ->
     racks.len()
 }
 
+/// With `bookie` at `position`: how many racks its write quorums lack, and how many of their other
+/// copies are in its rack.
+fn spread(
+    ctx: &Context,
+    quorum: Quorum,
+    slots: &[Option<BookieIndex>],
+    position: usize,
+    bookie: BookieIndex,
+) -> (usize, usize) {
+    let (needed, rack) = (racks_needed(ctx, quorum), ctx.bookies[bookie].rack());
+    let (mut racks_missing, mut sharing) = (0, 0);
+    for set in write_sets(quorum).filter(|set| needed > 1 && set.contains(position)) {
+        let others = || set.iter().filter(|at| *at != position).map(|at| slots[at]);
+        let racks = count_racks(&ctx.bookies, others().flatten().chain([bookie]));
+        let unfilled = others().filter(Option::is_none).count();
+        racks_missing += needed.saturating_sub(racks + unfilled);
+        sharing += others()
+            .flatten()
+            .filter(|it| ctx.bookies[*it].rack() == rack)
+            .count();
+    }
+    (racks_missing, sharing)
+}
+
 /// The best candidate for `position` that is not in `slots` yet.
 fn choose(
     ctx: &mut Context,
@@ -119,28 +173,15 @@ fn choose(
     position: usize,
     candidates: &[BookieIndex],
 ) -> Option<BookieIndex> {
-    let (needed, is_enforced) = (racks_needed(ctx, quorum), enforces_racks(ctx));
     let mut ranked = Vec::new();
     for &candidate in candidates
         .iter()
         .filter(|bookie| !slots.contains(&Some(**bookie)))
     {
-        let (mut racks_missing, mut sharing) = (0, 0);
-        for set in write_sets(quorum).filter(|set| needed > 1 && set.contains(position)) {
-            let others = || set.iter().filter(|at| *at != position).map(|at| slots[at]);
-            let racks = count_racks(&ctx.bookies, others().flatten().chain([candidate]));
-            let unfilled = others().filter(Option::is_none).count();
-            racks_missing += needed.saturating_sub(racks + unfilled);
-            let rack = ctx.bookies[candidate].rack();
-            sharing += others()
-                .flatten()
-                .filter(|it| ctx.bookies[*it].rack() == rack)
-                .count();
-        }
-        if racks_missing == 0 || !is_enforced {
+        let spread @ (racks_missing, _) = spread(ctx, quorum, slots, position, candidate);
+        if racks_missing == 0 || !enforces_racks(ctx) {
             let health = ctx.bookies[candidate].health(ctx.now.instant);
             let rank = affinity.rank(ctx.bookies[candidate].groups());
-            let spread = (racks_missing, sharing);
             ranked.push((rank, health, spread, ctx.rng.next_u64(), candidate));
         }
     }

@@ -8,14 +8,17 @@
 //! if its disk was replaced meanwhile, its rebuild did not know of this ledger.
 //!
 //! A failed bookie without a replacement is skipped for as long as the ack quorum can be met.
+//!
+//! A working bookie is replaced in the same way if that puts the copies on more racks, such as after a
+//! rack has returned.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hulse_bookkeeper_wire::{EncodedEntry, MasterKey};
-use hulse_model::Instant;
 use hulse_model::ledger::{LedgerError, Quorum};
+use hulse_model::{Backoff, Instant};
 
 use crate::Affinity;
 use crate::bookies::{BookieIndex, Health, Mode};
@@ -27,6 +30,10 @@ use crate::schedule::{Positions, prevents_ack, write_set};
 
 /// The time between searches for a replacement.
 const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time between searches for a better rack. It grows with each move, because a bookie that is
+/// registered but unreachable would otherwise delay the ledger again and again.
+const SPREAD_BACKOFF: Backoff = Backoff::from_millis(5000, 600_000);
 
 /// An entry fails after this many request timeouts, which allows for two unresponsive bookies.
 const ENTRY_TIMEOUTS: u32 = 3;
@@ -55,6 +62,8 @@ pub(crate) struct Replication {
     /// The replaced positions of a fragment that is not in the metadata yet.
     uncommitted: Positions,
     repair_at: Instant,
+    spread_at: Instant,
+    spread_moves: u32,
 }
 
 impl Replication {
@@ -72,6 +81,8 @@ impl Replication {
             failed: Positions::default(),
             uncommitted: Positions::default(),
             repair_at: Instant::default(),
+            spread_at: Instant::default(),
+            spread_moves: 0,
         }
     }
 
@@ -220,6 +231,22 @@ impl Replication {
         Ok(())
     }
 
+    /// Moves one copy of the unconfirmed and later entries to a better rack, if there is one.
+    pub(crate) fn spread(&mut self, ctx: &mut Context, connections: &mut Connections) {
+        let now = ctx.now.instant;
+        if now < self.spread_at || !self.failed.is_empty() || !self.uncommitted.is_empty() {
+            return;
+        }
+        let found =
+            placement::improvement(ctx, self.quorum, &self.affinity, &self.fragment.ensemble);
+        if let Some((position, bookie)) = found {
+            self.spread_moves += 1;
+            self.replace(position, bookie);
+            self.resend(ctx, connections, position);
+        }
+        self.spread_at = now.after(SPREAD_BACKOFF.delay(self.spread_moves));
+    }
+
     /// Whether the next entry needs an ack from a failed bookie.
     fn is_stuck(&self) -> bool {
         self.pending.front().is_some_and(|next| {
@@ -238,20 +265,11 @@ impl Replication {
         connections: &mut Connections,
         position: usize,
     ) {
-        let ensemble = &mut self.fragment.ensemble;
+        let ensemble = &self.fragment.ensemble;
         if let Some(bookie) =
             placement::replacement(ctx, self.quorum, &self.affinity, ensemble, position)
         {
-            ensemble[position] = bookie;
-            self.fragment.first = self.confirmed + 1;
-            self.uncommitted.insert(position);
-            for pending in &mut self.pending {
-                pending.acks.remove(position);
-                // A recovery commits with its result, and confirms nothing new.
-                if self.channel == Channel::Write {
-                    pending.early.insert(position);
-                }
-            }
+            self.replace(position, bookie);
         } else {
             let bookie = &ctx.bookies[ensemble[position]];
             if bookie.mode() != Mode::Writable
@@ -261,7 +279,25 @@ impl Replication {
             }
         }
         self.failed.remove(position);
-        let bookie = ensemble[position];
+        self.resend(ctx, connections, position);
+    }
+
+    fn replace(&mut self, position: usize, bookie: BookieIndex) {
+        self.fragment.ensemble[position] = bookie;
+        self.fragment.first = self.confirmed + 1;
+        self.uncommitted.insert(position);
+        for pending in &mut self.pending {
+            pending.acks.remove(position);
+            // A recovery commits with its result, and confirms nothing new.
+            if self.channel == Channel::Write {
+                pending.early.insert(position);
+            }
+        }
+    }
+
+    /// Sends a bookie the unconfirmed entries that it has not acknowledged.
+    fn resend(&self, ctx: &mut Context, connections: &mut Connections, position: usize) {
+        let bookie = self.fragment.ensemble[position];
         for (entry, pending) in (self.confirmed + 1..).zip(&self.pending) {
             if write_set(self.quorum, entry)
                 .without(pending.acks)

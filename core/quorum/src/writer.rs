@@ -125,6 +125,7 @@ impl Writer {
             State::Open => {
                 self.used_at = ctx.now.instant;
                 ctx.unconfirmed_bytes += append_cost(encoded.tail().len());
+                self.replication.spread(ctx, connections);
                 self.replication.push(ctx, connections, encoded);
                 return self.advance(ctx, connections);
             }

@@ -215,6 +215,35 @@ fn no_two_copies_share_a_rack_while_another_is_free() {
 }
 
 #[test]
+fn an_open_ledger_returns_to_a_rack_and_then_survives_the_loss_of_another() {
+    let racks = ["a", "a", "b", "b", "c"];
+    for lost in ["a", "b"] {
+        let mut cluster = Cluster::new(racks.len());
+        set_racks(&mut cluster, &racks);
+        let ledger = cluster.filled(quorum(3, 3, 2), 1);
+        cluster.conditions[4] = Condition::Down;
+        for entry in 1..4 {
+            cluster.append_all(ledger, entry..entry + 1);
+        }
+        cluster.conditions[4] = Condition::Up;
+        // Not so soon after its failure.
+        cluster.tick(10 * SECOND);
+        cluster.append_all(ledger, 4..5);
+        assert_eq!(cluster.stored(4, ledger), [0]);
+        for entry in 5..8 {
+            cluster.tick(100 * SECOND);
+            cluster.append_all(ledger, entry..entry + 1);
+        }
+        assert_eq!(cluster.stored(4, ledger), [0, 5, 6, 7]);
+        assert_eq!(cluster.fragments(ledger).len(), 3);
+        for bookie in (0..4).filter(|it| racks[*it] == lost) {
+            cluster.conditions[bookie] = Condition::Down;
+        }
+        assert_eq!(cluster.recover(ledger), Ok(end(8)));
+    }
+}
+
+#[test]
 fn the_minimum_of_racks_is_a_preference_unless_enforced() {
     for enforce_min_racks in [false, true] {
         let mut cluster = Cluster::with(
