@@ -782,12 +782,40 @@ impl Dispatcher {
             // A compaction has passed the read, and the log may have trimmed entries from it.
             Some(ReadType::New { .. })
                 if self.cursor.is_before_horizon(self.reader.read_to(), view) => {}
-            Some(read_type) => {
-                self.buffer_entries(read_type, result, &damaged, view, ctx);
-                self.on_damaged(damaged, view, ctx);
-            }
+            Some(read_type) => match (self.first_blocking(&damaged, view), read_type, result) {
+                (None, read_type, result) => {
+                    self.buffer_entries(read_type, result, &damaged, view, ctx);
+                    self.on_damaged(damaged, view, ctx);
+                }
+                (Some(first), ReadType::New { until }, Ok(mut entries))
+                    if entries.first().is_some_and(|it| it.position < first) =>
+                {
+                    entries.retain(|it| it.position < first);
+                    self.buffer_entries(ReadType::New { until }, Ok(entries), &[], view, ctx);
+                }
+                (Some(first), read_type, _) => {
+                    self.totals.damaged_seen += 1;
+                    let text = format!(
+                        "entry {first} is damaged. Repair it, skip it, or set autoSkipNonRecoverableData=true"
+                    );
+                    self.buffer_entries(read_type, Err(LogError::Damaged(text)), &[], view, ctx);
+                }
+            },
             None => {}
         }
+    }
+
+    /// The damaged entry at which delivery must wait, because a cumulative ack of a later message
+    /// would take it along.
+    fn first_blocking(&self, damaged: &[Position], view: &TopicView<'_>) -> Option<Position> {
+        let unacked = damaged
+            .iter()
+            .filter(|it| !self.cursor.is_acked(**it, view));
+        unacked.min().copied().filter(|_| {
+            self.mode.is_single_active()
+                && self.cursor().is_durable()
+                && !view.settings.skip_unreadable_entries
+        })
     }
 
     fn buffer_entries(
@@ -837,6 +865,7 @@ impl Dispatcher {
     ) {
         let (topic, name) = (view.topic, self.name.clone());
         self.totals.damaged_seen += damaged.len() as u64;
+        damaged.retain(|position| !self.cursor().is_acked(*position));
         if !view.settings.skip_unreadable_entries {
             for position in damaged
                 .into_iter()
@@ -850,7 +879,6 @@ impl Dispatcher {
             }
             return;
         }
-        damaged.retain(|position| !self.cursor().is_acked(*position));
         damaged.sort_unstable();
         damaged.dedup();
         for run in damaged.chunk_by(|one, next| one.after() == *next) {

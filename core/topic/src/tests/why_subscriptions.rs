@@ -324,7 +324,7 @@ fn explains_entry_queued_after_others() {
 
 #[test]
 fn explains_trimmed_and_corrupt_entries() {
-    for kind in [Exclusive, Shared, KeyShared] {
+    for kind in [Shared, KeyShared] {
         let mut fixture = Fixture::new();
         fixture.log.entries_per_ledger = 3;
         fixture.log.damaged = [Position::new(2, 1)].into();
