@@ -50,9 +50,12 @@ use hulse_bench::{BenchArguments, BenchError};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+/// The version with the commit.
+const VERSION: &str = env!("HULSE_VERSION");
+
 /// A Pulsar-compatible message broker in one program.
 #[derive(Parser)]
-#[command(name = "hulse", version, about, max_term_width = 100)]
+#[command(name = "hulse", version = VERSION, about, max_term_width = 100)]
 struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,

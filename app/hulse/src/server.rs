@@ -25,6 +25,7 @@ const SIGXFSZ: i32 = 25;
 pub fn validate(config: Result<RawConfig, ConfigErrors>) -> Result<ValidConfig, ConfigErrors> {
     let config = config?;
     let mut checked = check(&config)?;
+    checked.settings.version = crate::VERSION;
     checked.settings.configuration = values(&config);
     checked.settings.dynamic = crate::config::dynamic_parser(config.deployment());
     for warning in &checked.warnings {

@@ -338,6 +338,7 @@ impl ClientBuilder {
         let is_tls = primary.url.is_tls;
         let settings = driver::Settings {
             protocol: ClientSettings {
+                client_version: concat!("Hulse-client-v", env!("CARGO_PKG_VERSION")).to_owned(),
                 operation_timeout: self.operation_timeout,
                 keepalive_interval: self.keepalive_interval,
                 open_retry_timeout: Some(self.operation_timeout),

@@ -92,13 +92,14 @@ impl Ownership {
         cluster: String,
         address: BrokerAddress,
         instance: u64,
+        version: &str,
         now: Now,
     ) -> Ownership {
         let url = |url: &Option<String>| url.clone().unwrap_or_default();
         let (web_url, binary_url) = (url(&address.web_url), url(&address.binary_url));
         let mut report = LoadReport::new(&address.id, &web_url, &binary_url);
         report.start_timestamp = now.wall.0;
-        report.broker_version_string = env!("CARGO_PKG_VERSION").to_owned();
+        report.broker_version_string = version.to_owned();
         let mut mirror = Mirror::default();
         mirror.reload();
         Ownership {

@@ -172,7 +172,7 @@ fn add_server_metrics(broker: &BrokerFacade, samples: &mut Samples) {
     let connections = broker.connections();
     samples.add("pulsar_active_connections", MetricType::Gauge, connections);
     // Dashboards discover clusters through this metric.
-    let version = Some(("version", env!("CARGO_PKG_VERSION")));
+    let version = Some(("version", broker.settings().version));
     samples.add_labeled("pulsar_version_info", version, MetricType::Gauge, 1_u64);
     if !broker.is_on_jetstream() {
         let free = get(&counters.disk_free_bytes);

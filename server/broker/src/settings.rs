@@ -158,6 +158,8 @@ pub struct BrokerSettings {
     pub message_permits: bool,
     /// `/status.html` answers 200 while this file exists (`statusFilePath`).
     pub status_file: PathBuf,
+    /// The program's version with its commit, for the admin API and the load report.
+    pub version: &'static str,
     /// All configuration keys and values with secrets hidden, for the admin API.
     pub configuration: Vec<(String, String)>,
     /// The keys that can change at runtime.
@@ -284,6 +286,7 @@ impl Default for BrokerSettings {
             segment_bytes: 64 * MIB,
             message_permits: true,
             status_file: PathBuf::new(),
+            version: env!("CARGO_PKG_VERSION"),
             configuration: Vec::new(),
             dynamic: Default::default(),
             shutdown_timeout: Duration::from_secs(60),

@@ -141,7 +141,14 @@ impl Cluster {
         };
         let (instance, now) = (self.next_id(), Now::at_millis(self.millis));
         let node = Node {
-            machine: Ownership::new(self.settings.clone(), "c".into(), address, instance, now),
+            machine: Ownership::new(
+                self.settings.clone(),
+                "c".into(),
+                address,
+                instance,
+                "1",
+                now,
+            ),
             session: instance,
             requests: VecDeque::new(),
             inputs: VecDeque::from([Input::Timeout]),

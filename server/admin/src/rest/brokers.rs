@@ -21,7 +21,7 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/health", Superuser, AnyBroker, health)
         .route(GET, "/healthcheck", Superuser, AnyBroker, health)
         .route(GET, "/ready", Authenticated, AnyBroker, ready)
-        .route(GET, "/version", Authenticated, AnyBroker, async || env!("CARGO_PKG_VERSION"))
+        .route(GET, "/version", Authenticated, AnyBroker, async |broker: BrokerFacade| broker.settings().version)
         .route(POST, "/shutdown", Superuser, AnyBroker, shut_down)
         .route(GET, "/backlog-quota-check", Superuser, AnyBroker, check_backlog_quotas)
         .route(GET, "/internal-configuration", Superuser, AnyBroker, internal_configuration);

@@ -68,7 +68,7 @@ async fn identity(broker: BrokerFacade, caller: Caller) -> Json<Value> {
         "namespaces": namespaces,
         "cluster": broker.settings().cluster,
         "standalone": broker.cluster().is_none(),
-        "version": env!("CARGO_PKG_VERSION"),
+        "version": broker.settings().version,
     }))
 }
 

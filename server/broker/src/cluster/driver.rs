@@ -124,7 +124,14 @@ pub(crate) fn start(
     let instance = OsRng::new().map_err(StartError::Rng)?.next_u64() >> 11;
     let (name, now) = (settings.cluster.clone(), read_clock(&services.clock));
     let driver = Driver {
-        ownership: Ownership::new(cluster.ownership.clone(), name, address, instance, now),
+        ownership: Ownership::new(
+            cluster.ownership.clone(),
+            name,
+            address,
+            instance,
+            settings.version,
+            now,
+        ),
         handle: handle.clone(),
         status,
         metadata,

@@ -40,8 +40,10 @@ pub fn run(workspace: &Workspace) -> Result<()> {
     let cargo_with = |features: &str, [dependency, statement]: [&str; 2]| -> Result<Command> {
         let features = Vec::from_iter(features.split_whitespace());
         let root = workspace.root.display();
-        let source =
-            format!("\"file://{root}\", default-features = false, features = {features:?}");
+        // Released programs have this requirement.
+        let source = format!(
+            "\"file://{root}\", version = \"0.1\", default-features = false, features = {features:?}"
+        );
         let dependencies = block(&readme, "toml")?.replace(PLACEHOLDER, &source) + dependency;
         let manifest =
             format!("[package]\nname = \"example\"\nedition = \"2024\"\n\n{dependencies}");
