@@ -21,6 +21,7 @@ pub(crate) use topic_requests::PostedMessage;
 pub(crate) use topics::Partitions;
 
 use crate::http::error::{ApiError, ApiResult};
+use crate::overview::history::History;
 use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
 use hulse_broker::authorization::AuthorizationService;
@@ -43,6 +44,7 @@ struct Inner {
     brokers: BrokerClient,
     /// Runs the steps of workflows one at a time per topic.
     leased_calls: KeyedLimiter,
+    history: History,
 }
 
 impl BrokerFacade {
@@ -59,9 +61,15 @@ impl BrokerFacade {
             bookies: handle.bookies,
             storage_health: handle.storage_health,
             leased_calls: KeyedLimiter::new(1),
+            history: History::default(),
         }));
         tokio::spawn(broker.clone().forward_calls(handle.remote_calls));
         broker
+    }
+
+    /// The history of this broker's own topics.
+    pub fn history(&self) -> &History {
+        &self.0.history
     }
 
     /// The headers of a response to `OPTIONS`.

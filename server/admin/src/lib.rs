@@ -9,7 +9,7 @@
 //! | `workflows` | topic deletion and partition expansion, which resume after a crash |
 //! | `policies`, `stats`, `metrics` | Pulsar's formats and rules |
 //! | `problems` | what the health check and `hulse cluster status` report |
-//! | [`overview`] | the tables of `hulse top` and the console |
+//! | [`overview`] | the tables of `hulse top` and the console, and the history of its charts |
 
 pub mod authorization;
 mod facade;
@@ -144,6 +144,7 @@ async fn start_api(
     }
     let workflows = Arc::clone(&api.workflows);
     tokio::spawn(async move { workflows.delete_inactive_continuously().await });
+    tokio::spawn(overview::history::record_continuously(api.broker.clone()));
     let served = api.clone();
     // The router takes a few milliseconds, for which clients of the binary protocol need not wait.
     tokio::spawn(async move {

@@ -1,6 +1,7 @@
 //! The overview of `hulse top` and the console: problems, resources, and the first rows of topics,
 //! subscriptions and clients. Each broker samples its own, and one of them merges all.
 
+pub(crate) mod history;
 mod sample;
 mod table;
 

@@ -15,6 +15,7 @@ mod dynamic_configuration;
 pub(crate) mod ephemeral;
 mod failure_domains;
 mod forwarded;
+mod history;
 mod isolation_policies;
 mod lag;
 mod lookup;
@@ -83,6 +84,7 @@ pub fn routes() -> Vec<Route> {
         namespaces::declare,
         offload::declare,
         overview::declare,
+        history::declare,
         partitions::declare,
         peek::declare,
         permissions::declare,

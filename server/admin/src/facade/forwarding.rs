@@ -7,6 +7,7 @@ use super::BrokerFacade;
 use super::broker_client::{Lane, SendError};
 use super::topic_requests::{TopicCall, TopicReply, not_ready};
 use crate::http::error::{ApiError, ApiResult};
+use crate::overview::history::{Scope, Series};
 use crate::overview::{self, Overview, Problem, Selection};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -28,7 +29,7 @@ pub const FORWARDED_PATH: &str = "/hulse/forwarded";
 /// a failed owner, and ends before the admin clients' 60 seconds.
 const TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How long an overview waits for each broker.
+/// How long an overview or a history waits for each broker.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 const BACKOFF: Backoff = Backoff::from_millis(10, 500);
@@ -53,6 +54,8 @@ pub enum Forwarded {
     Acquire(String),
     /// The broker's part of an overview.
     Overview(Selection),
+    /// The broker's part of a history.
+    History(Scope),
 }
 
 /// The response to a forwarded request.
@@ -61,6 +64,7 @@ pub enum Answer {
     Topic(TopicReply),
     Topics(Vec<String>),
     Overview(Box<Overview>),
+    History(Series),
     Done,
     /// The request was not executed; it is for the broker at this URL.
     Redirect {
@@ -183,6 +187,23 @@ impl BrokerFacade {
         Ok(all)
     }
 
+    /// Adds up the histories of all brokers, and counts those that do not answer.
+    pub async fn history_of_all(&self, scope: &Scope) -> ApiResult<(Series, usize)> {
+        let Some(cluster) = self.cluster() else {
+            return Ok((self.history().read(scope), 0));
+        };
+        let brokers = cluster.snapshot().await?.brokers;
+        let request = || Forwarded::History(scope.clone());
+        let ask = |broker| timeout(OVERVIEW_TIMEOUT, self.send_to(broker, request()));
+        let answers = join_all(brokers.iter().map(|it| ask(it.as_ref()))).await;
+        let parts = Vec::from_iter(answers.into_iter().filter_map(|it| match it {
+            Ok(Answer::History(part)) => Some(part),
+            _ => None,
+        }));
+        let missing = brokers.len() - parts.len();
+        Ok((Series::sum(parts), missing))
+    }
+
     /// Makes a broker the owner of a bundle that has none.
     pub(super) async fn assign(&self, bundle: &Bundle, broker: &BrokerAddress) -> ApiResult<()> {
         retry(true, || {
@@ -216,6 +237,7 @@ impl BrokerFacade {
                     |part| Answer::Overview(Box::new(part)),
                 )
             }
+            Forwarded::History(scope) => Answer::History(self.history().read(&scope)),
             Forwarded::Acquire(name) => match self.cluster().zip(Bundle::parse(&name)) {
                 Some((cluster, bundle)) => {
                     let acquired = cluster.lookup(Target::Bundle(bundle), Assign::Authoritative);

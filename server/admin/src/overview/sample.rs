@@ -42,11 +42,15 @@ pub fn is_stalled(subscription: &SubscriptionStats, now: WallTime, seconds: u64)
 }
 
 /// Whether an application is expected to acknowledge its messages.
-fn is_users(subscription: &SubscriptionStats) -> bool {
+pub(super) fn is_users(subscription: &SubscriptionStats) -> bool {
     subscription.is_durable
         && subscription.name != COMPACTION_SUBSCRIPTION
         && subscription.remote().is_none()
         && !subscription.is_redrive()
+}
+
+pub(super) fn is_users_topic(topic: &TopicName) -> bool {
+    !is_system_topic(topic.local()) && !is_coordinator(topic.as_str())
 }
 
 pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<Overview> {
@@ -56,8 +60,7 @@ pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<O
             .namespace
             .as_ref()
             .is_none_or(|it| it == namespace)
-            && !is_system_topic(topic.local())
-            && !is_coordinator(topic.as_str())
+            && is_users_topic(topic)
     };
     let mut loaded = broker.loaded_topics().await?;
     loaded.retain(is_selected);
@@ -94,7 +97,7 @@ pub async fn sample(broker: &BrokerFacade, selection: &Selection) -> ApiResult<O
         let disk = broker.disk_space();
         let resources = Resources {
             id: broker.id().to_owned(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: broker.settings().version.to_owned(),
             uptime_seconds: process.start_seconds.map(|it| (now - it).max(0.0)),
             cpu_percent: cpu.map(|(after, before)| (after - before) / seconds * 100.0),
             memory_bytes: process.resident_bytes.map(|it| it as u64),

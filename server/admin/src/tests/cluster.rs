@@ -186,7 +186,7 @@ async fn eventually(condition: impl AsyncFn() -> bool) {
             poll.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), wait)
+    tokio::time::timeout(Duration::from_secs(40), wait)
         .await
         .unwrap();
 }

@@ -8,7 +8,7 @@ use std::io;
 const STATS: &str = "GET /admin/v2/persistent/{tenant}/{namespace}/{topic}/stats";
 
 /// Hulse's own routes, and the route of Pulsar that needs the same permission.
-const COUNTERPARTS: [(&str, &str); 19] = [
+const COUNTERPARTS: [(&str, &str); 22] = [
     // Without a handshake. `server/admin/src/tests/cluster/authorization/gateway.rs` makes one.
     ("GET /ws/", "GET /admin/v2/brokers/version"),
     ("GET /ui", "GET /status.html"),
@@ -18,6 +18,12 @@ const COUNTERPARTS: [(&str, &str); 19] = [
         "GET /admin/v2/persistent/{tenant}/{namespace}",
     ),
     ("GET /hulse/overview", "GET /admin/v2/bookies/all"),
+    (
+        "GET /hulse/history/{tenant}",
+        "GET /admin/v2/persistent/{tenant}/{namespace}",
+    ),
+    ("GET /hulse/history/", STATS),
+    ("GET /hulse/history", "GET /admin/v2/bookies/all"),
     ("GET /hulse/policies", "GET /admin/v2/brokers/version"),
     ("GET /hulse/identity", "GET /admin/v2/brokers/version"),
     // Without a handshake. `app/hulse/tests/it/process/named_broker.rs` makes one.

@@ -123,6 +123,42 @@ async fn the_overview_adds_up_all_brokers_once_also_after_a_move() {
 }
 
 #[tokio::test]
+async fn the_history_adds_up_the_partitions_of_all_brokers() {
+    let cluster = Cluster::start().await;
+    let [node, other] = &cluster.nodes;
+    node.ok("PUT", &format!("{TOPICS}/p/partitions"), "8").await;
+    node.ok("PUT", &format!("{TOPICS}/p/subscription/s"), "")
+        .await;
+    node.ok("PUT", "/admin/v2/namespaces/public/empty", "")
+        .await;
+    for index in 0..8 {
+        let path = format!("/hulse/publish/persistent/public/default/p-partition-{index}");
+        node.ok("POST", &path, r#"{"payload":""}"#).await;
+    }
+    let points = async |scope: &str, field| {
+        let found = other.get(&format!("/hulse/history{scope}")).await;
+        found
+            .pointer(field)
+            .map_or(Vec::new(), |it| it.as_array().unwrap().clone())
+    };
+    for (scope, field) in [
+        ("", "/points"),
+        ("/public/default", "/points"),
+        ("/persistent/public/default/p", "/points"),
+        ("/persistent/public/default/p", "/subscriptions/s"),
+    ] {
+        let is_complete = |it: &Value| it["lag"] == 8 && it["rateIn"].as_f64() > Some(0.0);
+        eventually(async || points(scope, field).await.iter().any(is_complete)).await;
+    }
+    for scope in ["/public/empty", "/persistent/public/default/other"] {
+        for field in ["/points", "/subscriptions/s"] {
+            assert!(points(scope, field).await.is_empty());
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn publish_and_peek_create_nothing_and_obey_policies() {
     let cluster = Cluster::start().await;
     let (_, node) = cluster.owner_and_other("t");
