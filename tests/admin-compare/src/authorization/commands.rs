@@ -31,7 +31,7 @@ const SCRIPTS: &[(&str, &[&str])] = &[
     ("SEND", &[PRODUCER, "SEND producer_id=1 sequence_id=0 + 0e01624d0a43000000080a0170100018e8076d30"]),
     ("CLOSE_PRODUCER", &[PRODUCER, "CLOSE_PRODUCER producer_id=1 request_id=2"]),
     ("SUBSCRIBE", &[SUBSCRIBE]),
-    ("SUBSCRIBE as a reader", &[r#"SUBSCRIBE topic="persistent://$C/t" subscription="r" durable=false"#]),
+    ("SUBSCRIBE as a reader", &[r#"SUBSCRIBE topic="persistent://$C/t" subscription="r-$CALLER" durable=false"#]),
     ("SUBSCRIBE on a system topic", &[r#"SUBSCRIBE topic="persistent://$C/__change_events" subscription="s""#]),
     ("SUBSCRIBE to a reserved subscription", &[r#"SUBSCRIBE topic="persistent://$C/t" subscription="reserved""#]),
     ("SUBSCRIBE with the role as prefix", &[r#"SUBSCRIBE topic="persistent://$TENANT/prefix/t" subscription="consumer-1""#]),
