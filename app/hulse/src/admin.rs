@@ -12,6 +12,7 @@ mod peek;
 mod permissions;
 mod policies;
 mod pulsar_admin;
+mod racks;
 mod report;
 mod schemas;
 mod subscriptions;
@@ -61,8 +62,10 @@ pub enum AdminCommand {
     Permissions(Noun<permissions::Command>),
     /// List, register and delete the clusters that a broker knows
     Clusters(Noun<clusters::Command>),
-    /// List brokers and check their health
+    /// List brokers, check their health and change their settings
     Brokers(Noun<brokers::Command>),
+    /// Show and set the racks and groups of bookies
+    Racks(Noun<racks::Command>),
     /// List, describe and abort open transactions
     Transactions(Noun<transactions::Command>),
     /// Save a broker's URL, token and TLS settings under a name
@@ -108,6 +111,7 @@ pub fn run(command: AdminCommand) -> ExitCode {
         AdminCommand::Permissions(it) => it.run(permissions::run),
         AdminCommand::Clusters(it) => it.run(clusters::run),
         AdminCommand::Brokers(it) => it.run(brokers::run),
+        AdminCommand::Racks(it) => it.run(racks::run),
         AdminCommand::Transactions(it) => it.run(transactions::run),
         AdminCommand::Contexts(it) => {
             let report = contexts::run(&it.broker, it.verb);

@@ -108,8 +108,8 @@ Defaults are those of Pulsar 4.2. Those in parentheses are computed at startup b
 
 ## Dynamic configuration
 
-`pulsar-admin brokers update-dynamic-config --config KEY --value VALUE` sets a key on every broker, at once and across restarts,
-until `delete-dynamic-config`. `list-dynamic-config` names the keys, which are those of Pulsar 4.0. Secrets are masked in listings,
+`hulse brokers set KEY VALUE`, or `pulsar-admin brokers update-dynamic-config`, sets a key on every broker, at once and across restarts,
+until `hulse brokers unset KEY`. `hulse brokers settings` names the keys, which are those of Pulsar 4.0. Secrets are masked in listings,
 and stored as they are.
 
 | Keys | Exception |

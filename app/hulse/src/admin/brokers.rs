@@ -4,7 +4,10 @@ use super::Result;
 use super::api::{Api, segment};
 use super::report::{Report, cell, members};
 use clap::Subcommand;
+use reqwest::Method;
 use serde_json::json;
+
+const SETTINGS: &str = "brokers/configuration";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -19,6 +22,23 @@ pub enum Command {
     /// Run the health check of the broker at the URL
     #[command(alias = "healthcheck")]
     Health,
+    /// Show the version of the broker at the URL
+    Version,
+    /// List the keys that can change while brokers run, with the values that `set` has stored
+    Settings,
+    /// Set one of these keys on every broker, at once and across restarts
+    Set {
+        /// As `settings` prints it
+        key: String,
+        /// Its value
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+    },
+    /// Return a key to its value in each broker's configuration
+    Unset {
+        /// The key
+        key: String,
+    },
 }
 
 pub fn run(api: &Api, command: Command) -> Result<Report> {
@@ -39,6 +59,28 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             let report = Report::new(json!({"id": broker, "bundles": bundles}));
             Ok((report.rows([["Broker".to_owned(), broker]]))
                 .table(["BUNDLE"], bundles.into_iter().map(|it| [it])))
+        }
+        Command::Version => Ok(Report::done(cell(&api.get("brokers/version")?))),
+        Command::Settings => {
+            let (keys, set) = (
+                api.names(SETTINGS)?,
+                api.get(&format!("{SETTINGS}/values"))?,
+            );
+            let json = keys.iter().map(|key| (key, set[key].clone())).collect();
+            let rows = keys.iter().map(|key| [key.clone(), cell(&set[key])]);
+            Ok(Report::new(json).table(["KEY", "VALUE"], rows))
+        }
+        Command::Set { key, value } => {
+            api.call(
+                Method::POST,
+                &format!("{SETTINGS}/{}/{}", segment(&key)?, segment(&value)?),
+            )?;
+            // The value may be a secret.
+            Ok(Report::done(format!("set {key} on every broker")))
+        }
+        Command::Unset { key } => {
+            api.call(Method::DELETE, &format!("{SETTINGS}/{}", segment(&key)?))?;
+            Ok(Report::done(format!("unset {key} on every broker")))
         }
         Command::Health => Ok(Report::done(cell(&api.get("brokers/health")?))),
     }

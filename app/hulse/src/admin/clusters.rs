@@ -28,6 +28,13 @@ pub enum Command {
         /// Its URLs, at most one per scheme: http, https, pulsar and pulsar+ssl
         #[arg(value_name = "CLUSTER_URL", required = true)]
         urls: Vec<String>,
+        /// How this cluster's replicators authenticate there, by Pulsar's class name [default: the
+        /// broker's brokerClientAuthenticationPlugin]
+        #[arg(long, value_name = "CLASS", requires = "remote_auth_params")]
+        remote_auth_plugin: Option<String>,
+        /// That plugin's parameters, such as token:TOKEN
+        #[arg(long, value_name = "TEXT", requires = "remote_auth_plugin")]
+        remote_auth_params: Option<String>,
     },
     /// Show a cluster's URLs and settings, without its secrets
     Describe {
@@ -47,8 +54,17 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
     let path = |cluster: &str| segment(cluster).map(|it| format!("clusters/{it}"));
     match command {
         Command::List => Ok(Report::names(api.names("clusters")?)),
-        Command::Create { cluster, urls } => {
+        Command::Create {
+            cluster,
+            urls,
+            remote_auth_plugin,
+            remote_auth_params,
+        } => {
             let mut body = Map::new();
+            body.extend(remote_auth_plugin.map(|it| ("authenticationPlugin".into(), it.into())));
+            body.extend(
+                remote_auth_params.map(|it| ("authenticationParameters".into(), it.into())),
+            );
             for url in urls {
                 let field = URL_FIELDS
                     .iter()

@@ -1,9 +1,11 @@
 //! `hulse namespaces`.
 
 use super::api::{Api, Consent, segment};
+use super::error::unless;
 use super::report::{Report, cell};
 use super::target::namespace_path;
 use super::{Result, policies};
+use crate::exit;
 use clap::{Args, Subcommand};
 use hulse_model::NamespaceName;
 use reqwest::Method;
@@ -41,7 +43,30 @@ pub enum Command {
         consent: Consent,
     },
     /// Close a namespace's topics, so that their clients reconnect
-    Unload(Name),
+    Unload {
+        #[command(flatten)]
+        name: Name,
+        /// Only this bundle, such as 0x00000000_0x40000000; `hulse brokers describe` lists them
+        #[arg(short, long, value_name = "RANGE")]
+        bundle: Option<String>,
+        /// Move the bundle to this broker
+        #[arg(long, value_name = "BROKER", requires = "bundle")]
+        to: Option<String>,
+    },
+    /// Show or choose the groups of bookies that get a namespace's new ledgers
+    BookieGroups {
+        #[command(flatten)]
+        name: Name,
+        /// The groups to use, as `hulse racks list` prints them
+        #[arg(long, value_name = "GROUP,…")]
+        primary: Option<String>,
+        /// The groups to use when those have too few bookies
+        #[arg(long, value_name = "GROUP,…", requires = "primary")]
+        secondary: Option<String>,
+        /// Return to the broker's groups
+        #[arg(long, conflicts_with_all = ["primary", "secondary"])]
+        remove: bool,
+    },
 }
 
 #[derive(Args)]
@@ -101,7 +126,57 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             api.call(Method::DELETE, &format!("{path}?force={force}"))?;
             Ok(Report::done(format!("deleted namespace {namespace}")))
         }
-        Command::Unload(Name { namespace }) => {
+        Command::BookieGroups {
+            name: Name { namespace },
+            primary,
+            secondary,
+            remove,
+        } => {
+            let fields = [
+                "bookkeeperAffinityGroupPrimary",
+                "bookkeeperAffinityGroupSecondary",
+            ];
+            let base = namespace_path(&namespace)?;
+            let path = format!("{base}/persistence/bookieAffinity");
+            // Apache Pulsar also answers 404 for a namespace that has never had groups.
+            api.get(&format!("{base}/bundles"))?;
+            if remove {
+                api.call(Method::DELETE, &path)?;
+            } else if primary.is_some() {
+                api.send(
+                    Method::POST,
+                    &path,
+                    &json!({fields[0]: primary, fields[1]: secondary}),
+                )?;
+            }
+            let found = unless(exit::NOT_FOUND, api.get(&path))?.unwrap_or_default();
+            let row = fields.map(|it| cell(&found[it]));
+            Ok(Report::new(found).table(["PRIMARY", "SECONDARY"], [row]))
+        }
+        Command::Unload {
+            name: Name { namespace },
+            bundle: Some(bundle),
+            to,
+        } => {
+            let range = bundle.trim_start_matches(&format!("{namespace}/"));
+            let to = to.as_deref().map(segment).transpose()?;
+            let query = to
+                .map(|it| format!("?destinationBroker={it}"))
+                .unwrap_or_default();
+            api.call(
+                Method::PUT,
+                &format!(
+                    "{}/{}/unload{query}",
+                    namespace_path(&namespace)?,
+                    segment(range)?
+                ),
+            )?;
+            Ok(Report::done(format!("unloaded bundle {namespace}/{range}")))
+        }
+        Command::Unload {
+            name: Name { namespace },
+            ..
+        } => {
             api.call(
                 Method::PUT,
                 &format!("{}/unload", namespace_path(&namespace)?),

@@ -1,11 +1,12 @@
 //! `hulse permissions`.
 
 use super::api::{Api, segment};
-use super::report::{Report, cell, members};
-use super::target::Target;
+use super::report::{Report, cell, items, members};
+use super::target::{Target, namespace_path};
 use super::{AdminError, Result};
 use crate::exit;
 use clap::{Args, Subcommand};
+use hulse_model::NamespaceName;
 use reqwest::Method;
 use serde_json::json;
 
@@ -40,6 +41,68 @@ pub enum Command {
         /// The role
         role: String,
     },
+    /// List the subscription names that are reserved for some roles
+    ListSubscriptions {
+        /// TENANT/NAMESPACE
+        #[arg(value_parser = NamespaceName::parse)]
+        namespace: NamespaceName,
+    },
+    /// Reserve a subscription name on all topics of a namespace for a role, beside its other roles
+    GrantSubscription(Reservation),
+    /// Remove a role from a subscription name. After the last, every consumer may use the name
+    RevokeSubscription(Reservation),
+}
+
+#[derive(Args)]
+pub struct Reservation {
+    /// TENANT/NAMESPACE
+    #[arg(value_parser = NamespaceName::parse)]
+    namespace: NamespaceName,
+    /// The subscription name
+    subscription: String,
+    /// The role, which also needs consume
+    role: String,
+}
+
+impl Reservation {
+    fn set(&self, api: &Api, is_granted: bool) -> Result<Report> {
+        let Reservation {
+            namespace,
+            subscription,
+            role,
+        } = self;
+        let (path, name) = (
+            format!("{}/permissions", namespace_path(namespace)?),
+            segment(subscription)?,
+        );
+        let subject = format!("subscription '{subscription}' in {namespace}");
+        let mut roles = items(&api.get(&format!("{path}/subscription"))?[subscription]).to_vec();
+        let (is_listed, encoded_role) = (roles.contains(&json!(role)), segment(role)?);
+        if is_granted {
+            roles.extend((!is_listed).then(|| json!(role)));
+            api.send(
+                Method::POST,
+                &format!("{path}/subscription/{name}"),
+                &roles.into(),
+            )?;
+            return Ok(Report::done(format!("granted {subject} to '{role}'")));
+        }
+        if !is_listed {
+            return Err(AdminError::new(
+                exit::NOT_FOUND,
+                format!("'{role}' has no grant on {subject}"),
+            ));
+        }
+        api.call(Method::DELETE, &format!("{path}/{name}/{encoded_role}"))?;
+        let effect = if roles.len() == 1 {
+            "; every role with consume may now use that name"
+        } else {
+            ""
+        };
+        Ok(Report::done(format!(
+            "revoked {subject} from '{role}'{effect}"
+        )))
+    }
 }
 
 #[derive(Args)]
@@ -56,6 +119,16 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             let rows = members(&all).map(|(role, actions)| [role.clone(), cell(actions)]);
             Ok(Report::new(all.clone()).table(["ROLE", "ACTIONS"], rows))
         }
+        Command::ListSubscriptions { namespace } => {
+            let all = api.get(&format!(
+                "{}/permissions/subscription",
+                namespace_path(&namespace)?
+            ))?;
+            let rows = members(&all).map(|(name, roles)| [name.clone(), cell(roles)]);
+            Ok(Report::new(all.clone()).table(["SUBSCRIPTION", "ROLES"], rows))
+        }
+        Command::GrantSubscription(it) => it.set(api, true),
+        Command::RevokeSubscription(it) => it.set(api, false),
         Command::Grant {
             subject: Subject { target },
             role,

@@ -1,6 +1,7 @@
 //! `hulse subscriptions`.
 
 mod control;
+mod update;
 
 use super::api::{Api, Consent, segment};
 use super::error::unless;
@@ -12,6 +13,7 @@ use crate::units::{Start, exact_duration, parse_duration, parse_start};
 use crate::{Position, exit};
 use clap::{Args, Subcommand, value_parser};
 use control::Control;
+use hulse_model::name::url_encode;
 use hulse_model::{MessageId, NamespaceName, TopicName};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -41,7 +43,14 @@ pub enum Command {
         #[arg(short, long, value_enum, ignore_case = true, default_value_t = Position::Latest)]
         position: Position,
     },
-    /// Show a subscription's backlog and consumers
+    /// Change a subscription's properties, or whether it is replicated
+    Update {
+        #[command(flatten)]
+        names: Names,
+        #[command(flatten)]
+        changes: update::Changes,
+    },
+    /// Show a subscription's backlog, properties and consumers
     Describe(Names),
     /// Delete a subscription and its backlog
     Delete {
@@ -210,6 +219,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
                 "created subscription '{name}' of {topic}"
             )))
         }
+        Command::Update { names, changes } => changes.run(api, names),
         Command::Describe(names) => describe(api, &names.topic.find(api)?, &names.subscription),
         Command::Delete { change, force } => {
             let (phrases, route) = (["delete", "deleted"], format!("?force={force}"));
@@ -317,10 +327,37 @@ fn describe(api: &Api, topic: &Topic, name: &str) -> Result<Report> {
         [name, address, permits, unacked, rate(&it["msgRateOut"])]
     });
     let report = add_table(Report::new(found.clone()), &json!({name: found}));
+    let properties =
+        members(&found["subscriptionProperties"]).map(|(key, it)| [key.clone(), cell(it)]);
+    let is_replicated = found["isReplicated"] == true || found["replicated"] == true;
+    let report = (report.rows(is_replicated.then(|| ["Replicated".to_owned()])))
+        .table(["PROPERTY", "VALUE"], properties);
+    let report = report.table(
+        ["TOPIC", "ACKNOWLEDGED UP TO"],
+        positions(api, topic, name)?,
+    );
     Ok(report.table(
         ["CONSUMER", "ADDRESS", "PERMITS", "UNACKED", "MSG/S"],
         consumers,
     ))
+}
+
+/// The mark-delete position on each partition that tells it.
+fn positions(api: &Api, topic: &Topic, name: &str) -> Result<Vec<[String; 2]>> {
+    let parts = if api.is_json() {
+        Vec::new()
+    } else {
+        topic.parts()
+    };
+    let paths: Vec<String> = parts.iter().map(topic_path).collect::<Result<_>>()?;
+    let all = api.get_all(paths.iter().map(|path| format!("{path}/internalStats")))?;
+    let row = |(part, stats): (&TopicName, Result<Value>)| {
+        Some([
+            part.to_string(),
+            cell(cursor(&stats.ok()?, name)?.get("markDeletePosition")?),
+        ])
+    };
+    Ok(parts.iter().zip(all).filter_map(row).collect())
 }
 
 fn list_namespace(api: &Api, namespace: &NamespaceName) -> Result<Report> {
@@ -391,16 +428,29 @@ fn row((name, it): (&String, &Value)) -> [String; 6] {
 fn parts_with(api: &Api, topic: &Topic, name: &str) -> Result<Vec<TopicName>> {
     let (all, mut found) = (topic.parts(), Vec::new());
     let paths: Vec<String> = all.iter().map(topic_path).collect::<Result<_>>()?;
-    let lists = api.get_all(paths.iter().map(|path| format!("{path}/subscriptions")))?;
+    // The list of subscriptions leaves out the cursors of replicators.
+    let route = if name.starts_with("pulsar.repl.") {
+        "internalStats"
+    } else {
+        "subscriptions"
+    };
+    let lists = api.get_all(paths.iter().map(|path| format!("{path}/{route}")))?;
     for (part, list) in all.into_iter().zip(lists) {
         // A partition may not have been created yet.
         let list = unless(exit::NOT_FOUND, list)?.unwrap_or_default();
-        found.extend(items(&list).iter().any(|it| it == name).then_some(part));
+        let is_listed = items(&list).iter().any(|it| it == name);
+        found.extend((is_listed || cursor(&list, name).is_some()).then_some(part));
     }
     match found.is_empty() {
         true => Err(missing(topic, name)),
         false => Ok(found),
     }
+}
+
+/// A subscription's part of a topic's internal statistics.
+fn cursor<'a>(stats: &'a Value, name: &str) -> Option<&'a Value> {
+    let all = &stats["cursors"];
+    all.get(url_encode(name)).or(all.get(name))
 }
 
 fn path(topic: &Topic, name: &str) -> Result<String> {

@@ -2,7 +2,7 @@
 
 use super::api::{Api, Consent};
 use super::error::unless;
-use super::report::{Report, cell, items, rate};
+use super::report::{Report, cell, items, members, rate};
 use super::target::{Topic, encoded, partition_count, topic_path};
 use super::{AdminError, Result, peek, subscriptions};
 use crate::exit;
@@ -300,6 +300,15 @@ fn describe(api: &Api, topic: &Topic) -> Result<Report> {
     let json = json!({"name": topic.name, "partitions": topic.partitions, "stats": stats});
     let report = Report::new(json).rows(summary.map(|(name, value)| [name.to_owned(), value]));
     let report = subscriptions::add_table(report, &stats["subscriptions"]);
+    let replicators = members(&stats["replication"]).map(|(remote, it)| {
+        let [connected, backlog] =
+            ["connected", "replicationBacklog"].map(|field| cell(&it[field]));
+        [remote.clone(), connected, backlog, rate(&it["msgRateOut"])]
+    });
+    let report = report.table(
+        ["REPLICATED TO", "CONNECTED", "BACKLOG", "MSG/S"],
+        replicators,
+    );
     Ok(report.table(["PRODUCER", "ADDRESS", "MSG/S"], producers))
 }
 

@@ -30,6 +30,11 @@ pub enum Command {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Raise the number of transaction coordinators. It cannot be lowered
+    Scale {
+        /// The new number
+        coordinators: u32,
+    },
 }
 
 #[derive(Args)]
@@ -66,6 +71,16 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             Ok(add_table(Report::new(found.clone()), [&found].into_iter())
                 .table(["PRODUCED TO"], produced)
                 .table(["ACKNOWLEDGED ON", "SUBSCRIPTION"], acked))
+        }
+        Command::Scale { coordinators } => {
+            api.send(
+                Method::POST,
+                &format!("{ROUTES}/transactionCoordinator/replicas"),
+                &coordinators.into(),
+            )?;
+            Ok(Report::done(format!(
+                "there are now {coordinators} transaction coordinators"
+            )))
         }
         Command::Abort { id, consent } => {
             let (most, least) = id.id;

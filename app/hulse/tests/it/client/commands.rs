@@ -73,10 +73,14 @@ fn tenants_namespaces_clusters_and_brokers_are_managed() {
         let own = |line: &str| line.replace("OWN", &name);
         ok(
             it,
-            &own("clusters create OWN http://127.0.0.1:1 pulsar://127.0.0.1:1"),
+            &own(
+                "clusters create OWN http://127.0.0.1:1 pulsar://127.0.0.1:1 --remote-auth-params token:t \
+                 --remote-auth-plugin org.apache.pulsar.client.impl.auth.AuthenticationToken",
+            ),
         );
         let cluster = json(it, &own("clusters describe OWN"));
         assert_eq!(cluster["brokerServiceUrl"], "pulsar://127.0.0.1:1");
+        assert_eq!(cluster["authenticationParameters"], "(hidden)");
         ok(it, &own("clusters delete OWN --yes"));
         assert_eq!(code(it, &own("clusters describe OWN")), Some(3));
         assert_eq!(code(it, "clusters delete standalone --yes"), Some(4));
@@ -154,6 +158,11 @@ fn a_subscription_is_skipped_reset_and_deleted() {
                 "{change}"
             );
         }
+        let text = ok(it, "subscriptions describe NS/t s");
+        assert!(
+            text.contains(&format!("  {}:{}", ids[4].ledger(), ids[4].entry())),
+            "{text}"
+        );
         // As a path, this name would be the topic.
         assert_eq!(code(it, "subscriptions delete NS/t .. --yes"), Some(2));
         ok(it, "subscriptions delete NS/t s --yes");
@@ -236,6 +245,81 @@ fn a_revocation_that_leaves_access_or_finds_no_grant_fails() {
         assert_eq!(json(it, "permissions list NS/t"), json!({"r": ["consume"]}));
         ok(it, "permissions revoke NS r");
         assert_eq!(json(it, "permissions list NS/t"), json!({}));
+    });
+}
+
+#[test]
+fn a_subscription_grant_keeps_the_other_roles() {
+    run(async |it| {
+        for role in ["a+b", "c"] {
+            ok(it, &format!("permissions grant-subscription NS s/1 {role}"));
+        }
+        assert_eq!(
+            code(it, "permissions revoke-subscription NS s/1 typo"),
+            Some(3)
+        );
+        ok(it, "permissions revoke-subscription NS s/1 c");
+        assert_eq!(
+            json(it, "permissions list-subscriptions NS"),
+            json!({"s/1": ["a+b"]})
+        );
+        assert!(ok(it, "permissions revoke-subscription NS s/1 a+b").contains("every role"));
+    });
+}
+
+#[test]
+fn an_update_of_a_subscription_keeps_its_other_properties() {
+    run(async |it| {
+        ok(it, "topics create NS/p -p 2");
+        ok(it, "subscriptions create NS/p s");
+        ok(
+            it,
+            "subscriptions update NS/p s --property a=1 --property b=2",
+        );
+        ok(
+            it,
+            "subscriptions update NS/p s --property c=x=y --remove-property a",
+        );
+        assert!(!ok(it, "subscriptions describe NS/p s").contains("Replicated"));
+        ok(it, "subscriptions update NS/p s --replicated true");
+        assert_eq!(
+            code(it, "subscriptions update NS/p s --remove-property a"),
+            Some(3)
+        );
+        assert_eq!(code(it, "subscriptions update NS/p s"), Some(2));
+        for partition in 0..2 {
+            let line = format!("subscriptions describe NS/p-partition-{partition} s");
+            assert_eq!(
+                json(it, &line)["subscriptionProperties"],
+                json!({"b": "2", "c": "x=y"})
+            );
+            let text = ok(it, &line);
+            assert!(
+                text.contains("Replicated") && text.contains("x=y"),
+                "{text}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_new_rack_keeps_the_group_that_a_namespace_has_chosen() {
+    run(async |it| {
+        ok(it, "racks set 127.0.0.1:1 a --group own");
+        ok(it, "racks set 127.0.0.1:1 b");
+        let row = json!({"bookie": "127.0.0.1:1", "rack": "b", "group": "own"});
+        let is_listed = || json(it, "racks list").as_array().unwrap().contains(&row);
+        eventually(is_listed).await;
+        ok(it, "racks remove 127.0.0.1:1");
+        eventually(|| !is_listed()).await;
+
+        let primary =
+            || json(it, "namespaces bookie-groups NS")["bookkeeperAffinityGroupPrimary"].take();
+        ok(it, "namespaces bookie-groups NS --primary own");
+        assert_eq!(primary(), "own");
+        ok(it, "namespaces bookie-groups NS --remove");
+        assert_eq!(primary(), Value::Null);
+        assert_eq!(code(it, "namespaces bookie-groups NS-typo"), Some(3));
     });
 }
 

@@ -301,3 +301,67 @@ fn the_id_of_why_and_an_ordering_key_are_taken_back() {
         assert!(broker.run("why t s").contains("everything is acknowledged"));
     });
 }
+
+#[test]
+fn the_program_and_its_broker_name_the_version_with_the_commit() {
+    let mut git = std::process::Command::new("git");
+    with_broker(|broker| {
+        let version = broker.run("brokers version");
+        assert_eq!(
+            text(run(&mut hulse(&["--version"]))),
+            format!("hulse {version}")
+        );
+        let identity = call(&broker.web, "GET", "/hulse/identity", "")
+            .unwrap()
+            .body;
+        assert_eq!(objects(&identity)[0]["version"], version.trim());
+        let (number, commit) = version.trim().split_once('+').unwrap();
+        assert_eq!(number, env!("CARGO_PKG_VERSION"));
+        assert_eq!(text(run(git.args(["cat-file", "-t", commit]))), "commit\n");
+    });
+}
+
+#[test]
+fn a_running_broker_takes_settings_coordinators_and_the_unload_of_a_bundle() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &["transactionCoordinatorEnabled=true"]);
+    let get = |path| objects(&call(&broker.web, "GET", path, "").unwrap().body).remove(0);
+    let key = "allowAutoTopicCreation";
+    broker.run(&format!("brokers set {key} false"));
+    assert_eq!(
+        objects(&broker.run("brokers settings --json"))[0][key],
+        "false"
+    );
+    broker.run(&format!("brokers unset {key}"));
+    assert_eq!(get("/admin/v2/brokers/configuration/values"), json!({}));
+
+    broker.run("transactions scale 17");
+    let path = "/admin/v2/persistent/pulsar/system/transaction_coordinator_assign/partitions";
+    assert_eq!(get(path)["partitions"], 17);
+
+    broker.run("namespaces create public/one --bundles 1");
+    let unload = "namespaces unload public/one --bundle";
+    broker.run(&format!("{unload} public/one/0x00000000_0xffffffff"));
+    let (_, error) = failure(run(
+        &mut broker.command(&format!("{unload} 0x00000000_0x00000001"))
+    ));
+    assert!(error.to_lowercase().contains("bundle"), "{error}");
+}
+
+#[test]
+fn the_backlog_of_a_replicator_is_shown_and_skipped() {
+    with_broker(|broker| {
+        broker.run("clusters create west http://127.0.0.1:1 pulsar://127.0.0.1:1");
+        broker.run("tenants create a --clusters standalone,west");
+        broker.run("namespaces create a/b --clusters standalone,west");
+        broker.run("topics create a/b/t");
+        (0..3).for_each(|_| drop(broker.run("produce a/b/t -m x")));
+        broker.run("subscriptions skip a/b/t pulsar.repl.west -n 1 -y");
+        let text = broker.run("topics describe a/b/t");
+        assert!(
+            text.lines()
+                .any(|it| it.split_whitespace().take(3).eq(["west", "false", "2"])),
+            "{text}"
+        );
+    });
+}

@@ -180,13 +180,14 @@ impl Region {
         let other = brokers.iter().find(|it| !owner.contains(&it.url)).unwrap();
         let bundle = self.call("GET", &format!("{lookup}/bundle"), "").1;
         let namespace = topic.replace("persistent://", "");
-        let path = format!(
-            "namespaces/{}/{}/unload?destinationBroker={}",
+        let (namespace, id) = (
             namespace.rsplit_once('/').unwrap().0,
-            bundle.trim_matches('"'),
-            other.http.replace("http://", "")
+            other.http.replace("http://", ""),
         );
-        self.admin("PUT", &path, &Value::Null);
+        let mut command =
+            crate::support::hulse(&["namespaces", "unload", namespace, "--url", &other.http]);
+        command.args(["--bundle", bundle.trim_matches('"'), "--to", &id]);
+        crate::support::text(crate::support::run(&mut command));
         assert!(self.call("GET", &lookup, "").1.contains(&other.url));
     }
 }

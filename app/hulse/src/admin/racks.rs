@@ -1,0 +1,82 @@
+//! `hulse racks`: where bookies are, for the placement of ledgers.
+
+use super::Result;
+use super::api::{Api, segment};
+use super::report::{Report, cell, items, members};
+use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
+use reqwest::Method;
+use serde_json::json;
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// List the bookies with their racks and groups
+    #[command(alias = "ls")]
+    List,
+    /// Put a bookie in a rack and a group, also before its first start
+    Set {
+        /// Its id, as `list` prints it
+        bookie: String,
+        /// A name for the bookies that can fail together
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        rack: String,
+        /// The group, which `hulse namespaces bookie-groups` can choose [default: the bookie's, or default]
+        #[arg(long)]
+        group: Option<String>,
+    },
+    /// Take a bookie out of its rack and its group
+    Remove {
+        /// Its id
+        bookie: String,
+    },
+}
+
+pub fn run(api: &Api, command: Command) -> Result<Report> {
+    let path = |bookie: &str| segment(bookie).map(|it| format!("bookies/racks-info/{it}"));
+    match command {
+        Command::List => list(api),
+        Command::Set {
+            bookie,
+            rack,
+            group,
+        } => {
+            let groups = api.get("bookies/racks-info")?;
+            let current = members(&groups).find(|(_, it)| it.get(&bookie).is_some());
+            let group = group
+                .as_ref()
+                .or(current.map(|it| it.0))
+                .map_or("default", String::as_str);
+            let body =
+                json!({"rack": rack, "hostname": current.map(|it| &it.1[&bookie]["hostname"])});
+            api.send(
+                Method::POST,
+                &format!("{}?group={}", path(&bookie)?, segment(group)?),
+                &body,
+            )?;
+            Ok(Report::done(format!(
+                "put bookie {bookie} in rack {rack} and group {group}"
+            )))
+        }
+        Command::Remove { bookie } => {
+            api.call(Method::DELETE, &path(&bookie)?)?;
+            Ok(Report::done(format!("removed the rack of bookie {bookie}")))
+        }
+    }
+}
+
+fn list(api: &Api) -> Result<Report> {
+    let (groups, known) = (api.get("bookies/racks-info")?, api.get("bookies/all")?);
+    let mut all = Vec::from_iter(members(&groups).flat_map(|(group, bookies)| {
+        members(bookies)
+            .map(move |(id, it)| json!({"bookie": id, "rack": it["rack"], "group": group}))
+    }));
+    for id in items(&known["bookies"]).iter().map(|it| &it["bookieId"]) {
+        if !all.iter().any(|it| it["bookie"] == *id) {
+            all.push(json!({"bookie": id, "rack": null, "group": null}));
+        }
+    }
+    let rows = all
+        .iter()
+        .map(|it| ["bookie", "rack", "group"].map(|field| cell(&it[field])));
+    Ok(Report::new(json!(all)).table(["BOOKIE", "RACK", "GROUP"], rows))
+}

@@ -1,0 +1,76 @@
+//! `hulse subscriptions update`.
+
+use super::{Names, encoded, parts_with};
+use crate::admin::api::Api;
+use crate::admin::report::{Report, members};
+use crate::admin::target::topic_path;
+use crate::admin::{AdminError, Result};
+use crate::exit;
+use crate::units::parse_property;
+use clap::Args;
+use reqwest::Method;
+use serde_json::Value;
+
+#[derive(Args)]
+#[group(required = true, multiple = true)]
+pub struct Changes {
+    /// Set a property, such as hulse.filter; the others stay
+    #[arg(long = "property", value_name = "KEY=VALUE", value_parser = parse_property)]
+    properties: Vec<(String, String)>,
+    /// Remove a property
+    #[arg(long = "remove-property", value_name = "KEY")]
+    removed: Vec<String>,
+    /// Whether its position is replicated to the topic's other clusters
+    #[arg(long)]
+    replicated: Option<bool>,
+}
+
+impl Changes {
+    pub fn run(self, api: &Api, names: Names) -> Result<Report> {
+        let (topic, name) = (names.topic.find(api)?, names.subscription);
+        let subject = format!("subscription '{name}' of {}", topic.name);
+        let mut parts = Vec::new();
+        for part in parts_with(api, &topic, &name)? {
+            let path = format!("{}/subscription/{}", topic_path(&part)?, encoded(&name)?);
+            parts.push((api.get(&format!("{path}/properties"))?, path));
+        }
+        let is_absent = |key: &&String| parts.iter().all(|(it, _)| it.get(key).is_none());
+        if let Some(key) = self.removed.iter().find(is_absent) {
+            return Err(AdminError::new(
+                exit::NOT_FOUND,
+                format!("{subject} has no property '{key}'"),
+            ));
+        }
+        for (changed, (properties, path)) in parts.iter().enumerate() {
+            self.apply(api, path, properties)
+                .map_err(|error| match changed {
+                    0 => error,
+                    _ => AdminError::new(
+                        error.exit_code(),
+                        format!("done for {changed} of {} partitions: {error}", parts.len()),
+                    ),
+                })?;
+        }
+        Ok(Report::done(format!("updated {subject}")))
+    }
+
+    fn apply(&self, api: &Api, path: &str, before: &Value) -> Result<()> {
+        if !self.properties.is_empty() || !self.removed.is_empty() {
+            // The route replaces all properties.
+            let kept = members(before).filter(|(key, _)| !self.removed.contains(key));
+            let mut all = Value::from_iter(kept.map(|(key, value)| (key, value.clone())));
+            for (key, value) in &self.properties {
+                all[key] = value.as_str().into();
+            }
+            api.send(Method::PUT, &format!("{path}/properties"), &all)?;
+        }
+        if let Some(is_replicated) = self.replicated {
+            api.send(
+                Method::POST,
+                &format!("{path}/replicatedSubscriptionStatus"),
+                &is_replicated.into(),
+            )?;
+        }
+        Ok(())
+    }
+}
