@@ -67,27 +67,27 @@ const OWN_VISITS: [&str; 1] = ["kill_with_resend"];
 const GAPS: [(&str, &str); 8] = [
     (
         "compaction",
-        "the Rust client does not skip the messages that compaction removed from a batch",
+        "the `pulsar` crate does not skip the messages that compaction removed from a batch",
     ),
     (
         "batches_and_partial_acks",
-        "the Rust client acknowledges a batch only as a whole",
+        "the `pulsar` crate acknowledges a batch only as a whole",
     ),
-    ("retry_topic", "the Rust client has no retry topics"),
-    ("table_view", "the Rust client has no table views"),
+    ("retry_topic", "the `pulsar` crate has no retry topics"),
+    ("table_view", "the `pulsar` crate has no table views"),
     (
         "zero_queue",
-        "the Rust client takes a receiver queue of 0 for one of 1000",
+        "the `pulsar` crate takes a receiver queue of 0 for one of 1000",
     ),
     (
         "chunks",
-        "the Rust client neither cuts messages into chunks nor puts them together",
+        "the `pulsar` crate neither cuts messages into chunks nor puts them together",
     ),
     (
         "seek_chunks",
-        "the Rust client neither cuts messages into chunks nor puts them together",
+        "the `pulsar` crate neither cuts messages into chunks nor puts them together",
     ),
-    ("encryption", "the Rust client does not encrypt"),
+    ("encryption", "the `pulsar` crate does not encrypt"),
 ];
 
 async fn play(name: &str, place: &mut Place) -> Outcome {

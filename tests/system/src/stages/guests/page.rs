@@ -57,7 +57,7 @@ const BETWEEN_LANGUAGES: &str = "
 ## Between languages
 
 Clients do not read everything that others compress, whatever broker is between them. LZ4 and ZSTD are safe among those above.
-The Rust client writes SNAPPY in frames, which the others throw away as damaged, and reads no ZLIB stream without an end, as the
+The `pulsar` crate writes SNAPPY in frames, which the others throw away as damaged, and reads no ZLIB stream without an end, as the
 Java client writes it. `hulse consume` reads all of them.
 ";
 
@@ -65,7 +65,7 @@ Java client writes it. `hulse consume` reads all of them.
 const TRANSACTIONS: &str = "
 ## Transactions
 
-Only the Java and Go clients have [transactions](../use/transactions.md). `cargo xtask test transactions` runs
+Of these clients, only Java and Go have [transactions](../use/transactions.md). `cargo xtask test transactions` runs
 [their scenarios](../../guests/transactions/README.md).
 
 | Client | What to know |
