@@ -107,8 +107,10 @@ impl Sample<'_> {
         for it in stats.client_subscriptions().filter(|it| is_users(it)) {
             let [_, acked] = lag::totals(stats, &it.lag);
             let counters = [acked, it.messages_out, it.bytes_out, 0];
+            // Without an earlier lag, what was delivered and is no longer in flight counts as acknowledged.
+            let initial = acked.saturating_sub(it.messages_out.saturating_sub(it.lag.in_flight));
             let [ack_rate, rate_out, throughput_out, _] =
-                self.rates((topic, &it.name), counters, [acked, 0, 0, 0]);
+                self.rates((topic, &it.name), counters, [initial, 0, 0, 0]);
             let lag = it.lag.messages();
             let (topic, name) = (topic.base().to_owned(), it.name.clone());
             let row = self

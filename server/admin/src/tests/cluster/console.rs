@@ -1,6 +1,6 @@
 //! The console's requests, sent to the broker that does not own the topic.
 
-use super::{Cluster, NAMESPACE, Node, TOPICS};
+use super::{Cluster, NAMESPACE, Node, TOPICS, eventually};
 use serde_json::{Value, json};
 
 const FORWARD: &str = "X-Hulse-Forward: true\r\n";
