@@ -18,7 +18,7 @@ pub enum Kind {
 
 macro_rules! switches {
     ($($kind:ident { $($switch:ident $(: $needs:ident)?),* $(,)? })*) => {
-        /// The names are those of `docs/internals/simulator.md`, in kebab case.
+        /// The command line has these names in kebab case.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
         #[serde(rename_all = "kebab-case")]
         pub enum Switch { $($($switch),*),* }
