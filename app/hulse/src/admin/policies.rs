@@ -149,15 +149,16 @@ fn list() -> Report {
         let levels = levels
             .into_iter()
             .filter_map(|(has, name)| has.then_some(name));
-        (it.name(), Vec::from_iter(levels), values::syntax(it))
+        (it, Vec::from_iter(levels), values::syntax(it))
     }));
-    let json = rows
-        .iter()
-        .map(|(name, levels, syntax)| json!({"policy": name, "levels": levels, "syntax": syntax}));
+    let json = rows.iter().map(|(it, levels, syntax)| {
+        json!({"policy": it.name(), "levels": levels, "syntax": syntax,
+            "group": it.group(), "description": it.description()})
+    });
     let report = Report::new(json.collect());
     let rows = rows
         .into_iter()
-        .map(|(name, levels, syntax)| [name, levels.join(","), syntax]);
+        .map(|(it, levels, syntax)| [it.name(), levels.join(","), syntax]);
     report.table(["POLICY", "LEVELS", "VALUE"], rows)
 }
 

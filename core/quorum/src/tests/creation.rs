@@ -8,7 +8,9 @@ use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{Expect, MetadataReply};
 use hulse_model::paths::ledgers::ledger_path;
 
-use super::cluster::{Cluster, Condition, Message, SECOND, assert_retryable, bookie_id, quorum};
+use super::cluster::{
+    Cluster, Condition, Message, SECOND, assert_retryable, bookie_id, end, quorum,
+};
 use crate::{Input, Settings};
 
 fn set_racks(cluster: &mut Cluster, racks: &[&str]) {
