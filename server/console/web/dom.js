@@ -122,6 +122,22 @@ export function field(label, control, hint) {
 }
 
 /**
+ * A role can contain commas, as a certificate's subject does. The user must confirm that a new one is no list.
+ * @param {string} label
+ * @param {HTMLInputElement | HTMLTextAreaElement} control
+ * @param {string} hint
+ * @param {string[]} known
+ */
+export function roleFields(label, control, hint, known = []) {
+  const question = h("fieldset", { hidden: true, disabled: true },
+    h("label", { class: "warn" }, h("input", { type: "checkbox", required: true }), "The comma is part of one role's name"));
+  control.addEventListener("input", () => {
+    question.hidden = question.disabled = control.value.split("\n").every((role) => !role.includes(",") || known.includes(role));
+  });
+  return [field(label, control, `${hint}. Commas do not separate roles.`), question];
+}
+
+/**
  * @param {(string | [string, string])[]} choices Values, or values with their labels.
  * @param {Attributes} attributes
  */

@@ -2,7 +2,7 @@
 
 import { change, get, own, post } from "./api.js";
 import { openChange } from "./dialog.js";
-import { badge, button, checkboxes, definitions, failure, field, fill, h, heading, note, rowButton, section } from "./dom.js";
+import { badge, button, checkboxes, definitions, failure, field, fill, h, heading, note, roleFields, rowButton, section } from "./dom.js";
 import { address, localName, namespacePath, parseTopic, pathOf, topicLink, trailOf } from "./names.js";
 import { scopeOf } from "./scope.js";
 import { table } from "./table.js";
@@ -27,7 +27,7 @@ function factsOf(namespace, { role, actions, topic, subscription }) {
 function openGrant({ namespace, topic: chosen, stored }, isOnTopic) {
   const [name, roleInput] = [h("input", { required: true, value: chosen, placeholder: `A topic of ${namespace}` }), h("input", { required: true })];
   const boxes = checkboxes("Actions", ["produce", "consume"], []);
-  openChange("Grant a permission", "Grant", [isOnTopic && field("Topic", name), field("Role", roleInput), boxes.element], () => {
+  openChange("Grant a permission", "Grant", [isOnTopic && field("Topic", name), roleFields("Role", roleInput, "One at a time"), boxes.element], () => {
     const topic = isOnTopic ? parseTopic(name.value.includes("/") ? name.value : `${namespace}/${name.value}`) : undefined;
     if (topic && topic.namespace !== namespace) throw new Error(`${topic.name} is not in ${namespace}.`);
     const grant = { role: roleInput.value, actions: boxes.read(), topic: topic?.name };
@@ -44,7 +44,7 @@ function openGrant({ namespace, topic: chosen, stored }, isOnTopic) {
 /** @param {Scope} scope */
 function openReserve({ namespace, read }) {
   const [name, roleInput] = [h("input", { required: true }), h("input", { required: true })];
-  openChange("Grant a subscription name", "Grant", [field("Subscription", name), field("Role", roleInput)], () => {
+  openChange("Grant a subscription name", "Grant", [field("Subscription", name), roleFields("Role", roleInput, "One at a time")], () => {
     const [subscription, role] = [name.value, roleInput.value];
     // The role is in the URL that revokes it, so it must fit in one too.
     const [segment] = pathOf(subscription, role).split("/");

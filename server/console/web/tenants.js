@@ -2,7 +2,7 @@
 
 import { change, get } from "./api.js";
 import { openChange } from "./dialog.js";
-import { badge, button, checkboxes, definitions, failure, field, fill, h, heading, rowButton } from "./dom.js";
+import { badge, button, checkboxes, definitions, failure, field, fill, h, heading, roleFields, rowButton } from "./dom.js";
 import { address, pathOf } from "./names.js";
 import { directory } from "./table.js";
 
@@ -30,11 +30,11 @@ async function openTenant({ signal, identity }, existing) {
   const before = existing ? await read(existing, signal) : { adminRoles: [], allowedClusters: [identity.cluster] };
   const clusters = checkboxes("Clusters", await get("admin/v2/clusters", signal), before.allowedClusters);
   const name = h("input", { required: true, value: existing, disabled: Boolean(existing) });
-  const roles = h("textarea", { rows: 4, spellcheck: "false", placeholder: "One per line" });
+  const roles = h("textarea", { rows: 4, spellcheck: "false" });
   // Editing must not turn a role with a line break or outer spaces into other roles.
   const kept = before.adminRoles.filter((role) => /[\r\n]/.test(role));
   roles.value = before.adminRoles.filter((role) => !kept.includes(role)).join("\n");
-  const fields = [field("Name", name), field("Admin roles", roles), clusters.element];
+  const fields = [field("Name", name), roleFields("Admin roles", roles, "One per line", before.adminRoles), clusters.element];
   openChange(existing ? "Edit a tenant" : "Create a tenant", existing ? "Save" : "Create", fields, () => {
     const lines = roles.value.split("\n").map((line) => (before.adminRoles.includes(line) ? line : line.trim())).filter(Boolean);
     const [path, adminRoles, allowedClusters] = [tenantPath(name.value), [...new Set([...lines, ...kept])], clusters.read()];
