@@ -1,7 +1,7 @@
 // A line chart of up to an hour.
 
 import { h, patch, section, select, svg } from "./dom.js";
-import { number } from "./format.js";
+import { number, time } from "./format.js";
 
 /** @typedef {{at: number, value: number, reach: number}} Point A line joins it to the previous point if that is at most `reach` older. */
 
@@ -34,7 +34,7 @@ function ticksOf(start, span) {
 
 /** @param {number} at */
 function clock(at) {
-  return new Date(at).toTimeString().slice(0, 8);
+  return time(at).slice(11, 19);
 }
 
 /**
@@ -74,7 +74,7 @@ export class Chart {
       },
       pointerleave: () => this.#draw(undefined),
     });
-    this.element = section(title, this.#range, h("div", { class: "chart" }, this.#axis, this.#plot, this.#times), this.#legend);
+    this.element = section(title, this.#range, h("div", { class: "chart" }, this.#axis, this.#plot, h("span", { class: "zone" }, "UTC"), this.#times), this.#legend);
     this.#draw(undefined);
   }
 
