@@ -2,6 +2,7 @@
 
 import { definitions, h, note, svg } from "./dom.js";
 import { counted, number } from "./format.js";
+import { messageId } from "./names.js";
 import { table } from "./table.js";
 
 /** @typedef {{markDeletePosition: string, readPosition: string, individuallyDeletedMessages: string, totalNonContiguousDeletedMessagesRange: number}} CursorStats */
@@ -43,21 +44,23 @@ class Numbering {
 
 /**
  * @param {InternalStats} stats
+ * @param {string} topic
  * @param {string} subscription
  */
-export function ackHoles(stats, subscription) {
+export function ackHoles(stats, topic, subscription) {
   // Cursors are listed under their URL-encoded names.
   const cursor = Object.entries(stats.cursors).find(([name]) => decodeURIComponent(name.replaceAll("+", " ")) === subscription)?.[1];
   if (!cursor) return [note("The subscription has no cursor.")];
   const numbering = new Numbering(stats);
+  const idAt = (/** @type {number} */ index) => messageId(topic, numbering.position(index));
   const start = numbering.through(cursor.markDeletePosition);
   const ranges = [...cursor.individuallyDeletedMessages.matchAll(/\(([-\d:]+)\.\.([-\d:]+)\]/g)]
     .map(([, after, last]) => ({ from: numbering.through(after), to: numbering.through(last) }));
   const holes = ranges.map(({ from }, index) => ({ from: ranges[index - 1]?.to ?? start, to: from })).filter(({ from, to }) => from < to);
   const facts = definitions("facts inline", [
-    ["Acknowledged up to", cursor.markDeletePosition === "-1:-1" ? "nothing" : cursor.markDeletePosition],
-    ["Next read", cursor.readPosition],
-    ["Last entry", stats.lastConfirmedEntry],
+    ["Acknowledged up to", cursor.markDeletePosition === "-1:-1" ? "nothing" : messageId(topic, cursor.markDeletePosition)],
+    ["Next read", messageId(topic, cursor.readPosition)],
+    ["Last entry", messageId(topic, stats.lastConfirmedEntry)],
   ]);
   const end = ranges.at(-1)?.to;
   if (end === undefined || holes.length === 0) return [facts, note("There are no holes: no entry is acknowledged out of order.")];
@@ -69,9 +72,9 @@ export function ackHoles(stats, subscription) {
   return [
     facts,
     strip,
-    h("div", { class: "times" }, h("span", {}, numbering.position(start)), h("span", {}, numbering.position(end - 1))),
+    h("div", { class: "times" }, h("span", {}, idAt(start)), h("span", {}, idAt(end - 1))),
     table(["Unacknowledged from", "To", "#Entries"], holes.slice(0, LISTED_HOLES_MAX),
-      ({ from, to }) => [numbering.position(from), numbering.position(to - 1), number(to - from)], ""),
+      ({ from, to }) => [idAt(from), idAt(to - 1), number(to - from)], ""),
     note(`${counted(holes.length, "hole")}${scope}.${holes.length > LISTED_HOLES_MAX ? ` The table has the first ${LISTED_HOLES_MAX}.` : ""}`),
   ];
 }

@@ -1,7 +1,8 @@
 // Requests to the broker that served the console, and the types of their responses.
 
 import { toBase64, utf8 } from "./bytes.js";
-import { pathOf } from "./names.js";
+import { groups } from "./format.js";
+import { pathOf, subscriptionPath } from "./names.js";
 
 /** @typedef {import("./names.js").Topic} Topic */
 /** @typedef {{role: string | null, superuser: boolean, tenants: string[], namespaces: string[], cluster: string, standalone: boolean, version: string}} Identity */
@@ -203,6 +204,45 @@ export function stats(topic, isPartitioned, signal, perPartition = true) {
 }
 
 /**
+ * The statistics of each partition in order, or of the topic if it has none.
+ * @param {string} topic
+ * @param {TopicStats} found
+ */
+export function partsOf(topic, found) {
+  return Object.entries(found.partitions ?? { [topic]: found }).sort(([a], [b]) => a.length - b.length || (a < b ? -1 : 1));
+}
+
+/**
+ * Each client with its part on every partition; Pulsar's totals merge different clients by their place in a list.
+ * A client's connections to several brokers differ only in their ports. Namesakes on one partition stay apart.
+ * @template {{consumerName?: string, producerName?: string, address: string, clientVersion: string}} C
+ * @param {TopicStats} found
+ * @param {(part: TopicStats) => C[]} listOf
+ */
+function clientsOf(found, listOf) {
+  const keyOf = (/** @type {C} */ one) => JSON.stringify([one.consumerName ?? one.producerName, one.address?.replace(/:\d+$/, ""), one.clientVersion]);
+  const all = partsOf("", found).flatMap(([partition, part]) => groups(listOf(part), keyOf).flatMap((namesakes) =>
+    namesakes.sort((a, b) => (a.address < b.address ? -1 : 1)).map((one, index) => ({ ...one, partition, key: keyOf(one) + index }))));
+  return groups(all, ({ key }) => key);
+}
+
+/** @param {TopicStats} found */
+export function producersOf(found) {
+  return clientsOf(found, (part) => part.publishers);
+}
+
+/**
+ * @param {TopicStats} found
+ * @param {string} subscription
+ */
+export function consumersOf(found, subscription) {
+  return clientsOf(found, (part) => {
+    const { consumers = [], type, activeConsumerName } = own(part.subscriptions, subscription) ?? {};
+    return consumers.map((one) => ({ ...one, isActive: type === "Failover" && activeConsumerName === one.consumerName }));
+  });
+}
+
+/**
  * Looks up a user's name in a JSON object, where `constructor` must not find the prototype's.
  * @template T
  * @param {Record<string, T>} object
@@ -218,6 +258,24 @@ export function own(object, name) {
  */
 export function administers({ superuser, tenants }, name) {
   return superuser || tenants.includes(name.split("/")[0]);
+}
+
+/** @param {unknown} error */
+export function isDenial(error) {
+  return error instanceof ApiError && [401, 403].includes(error.status);
+}
+
+/**
+ * The identity has no grants, so this reads something that needs the same permission.
+ * @param {Identity} identity
+ * @param {Topic} topic
+ * @param {AbortSignal} signal
+ * @param {string} [subscription] Its name may be reserved for other roles.
+ */
+export async function mayConsume(identity, topic, signal, subscription) {
+  if (administers(identity, topic.namespace)) return true;
+  const path = subscription === undefined ? `${topic.fullPath}/subscriptions` : `${subscriptionPath(topic, subscription)}/properties`;
+  return get(`admin/v2/${path}`, signal).then(() => true, (error) => !isDenial(error));
 }
 
 /**

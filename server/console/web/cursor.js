@@ -4,7 +4,7 @@ import { post } from "./api.js";
 import { openChange } from "./dialog.js";
 import { definitions, field, h, reasonOf, select } from "./dom.js";
 import { counted, time } from "./format.js";
-import { parseTopic, partitionNames, subscriptionPath } from "./names.js";
+import { idPattern, parseTopic, partitionNames, subscriptionPath } from "./names.js";
 
 /** @typedef {{topic: import("./names.js").Topic, partitions: number, subscription: string}} Cursor */
 
@@ -57,13 +57,13 @@ async function resetPartitions({ topic, partitions, subscription }, position) {
 /** @param {Cursor} cursor */
 export function openReset(cursor) {
   const when = h("input", { type: "datetime-local", step: 1, required: true });
-  const id = h("input", { required: true, pattern: "\\d+:\\d+", placeholder: "LEDGER:ENTRY" });
+  const id = h("input", { required: true, pattern: idPattern(cursor.topic.name), placeholder: "LEDGER:ENTRY" });
   /** @type {Parameters<typeof choice>[1]} */
   const choices = [["earliest", "The earliest message"], ["latest", "After the latest message"], ["time", "A publish time", when, "Time (UTC)"]];
   if (cursor.partitions === 0) choices.push(["id", "A message id", id, "Message id"]);
   const { chosen, fields } = choice("Reset to", choices);
   openChange("Reset subscription", "Reset", fields, () => {
-    const [ledgerId, entryId] = id.value.split(":");
+    const [ledgerId, entryId, , batchIndex] = id.value.split(":");
     const millis = Date.parse(`${when.value}Z`);
     const path = `admin/v2/${subscriptionPath(cursor.topic, cursor.subscription)}/resetcursor/${millis}`;
     /** @type {Record<string, [string, string, () => Promise<void>]>} */
@@ -71,7 +71,7 @@ export function openReset(cursor) {
       earliest: ["the earliest message", "All stored messages are delivered again.", () => resetPartitions(cursor, "earliest")],
       latest: ["the end of the topic", LOST, () => resetPartitions(cursor, "latest")],
       time: [time(millis), `${REPEATED} Earlier ones are skipped.`, () => post(path)],
-      id: [`message ${id.value}`, `${REPEATED} Earlier ones are skipped.`, () => resetPartitions(cursor, { ledgerId, entryId })],
+      id: [`message ${id.value}`, `${REPEATED} Earlier ones are skipped.`, () => resetPartitions(cursor, { ledgerId, entryId, batchIndex })],
     };
     const [target, warning, reset] = resets[chosen.value];
     return {
@@ -117,7 +117,7 @@ export function openRelease(cursor) {
     const message = chosen.value === "id" && id.value.trim();
     const what = message === false ? "all delayed and backed-off messages" : `message ${message}`;
     return {
-      summary: summary(cursor, `Release ${what}`, "Released messages are delivered now, before their time."),
+      summary: summary(cursor, `Release ${what}`, "Released messages are delivered now, before their time. A batch is released whole."),
       run: () => control(cursor, "release", message === false ? {} : { message }).then(() => `Released ${what} of ${cursor.subscription}.`),
     };
   });

@@ -1,6 +1,6 @@
 // Creates and deletes topics and subscriptions.
 
-import { change } from "./api.js";
+import { change, consumersOf, producersOf } from "./api.js";
 import { openChange } from "./dialog.js";
 import { definitions, field, h, select } from "./dom.js";
 import { counted, size, sum } from "./format.js";
@@ -68,7 +68,7 @@ export function openDeleteTopic(topic, partitions, stats) {
   openDelete("topic", {
     path: `admin/v2/${topic.fullPath}${partitions > 0 ? "/partitions" : ""}`,
     name: topic.name,
-    clients: stats.publishers.length + sum(subscriptions, (one) => one.consumers.length),
+    clients: producersOf(stats).length + sum(Object.keys(stats.subscriptions), (name) => consumersOf(stats, name).length),
     facts: [
       ["Topic", partitions > 0 ? `${topic.name} (${counted(partitions, "partition")})` : topic.name],
       ["Stored", size(stats.storageSize)],
@@ -82,14 +82,14 @@ export function openDeleteTopic(topic, partitions, stats) {
 /**
  * @param {Topic} topic
  * @param {string} name
- * @param {import("./api.js").SubscriptionStats} stats
+ * @param {import("./api.js").TopicStats} stats
  */
 export function openDeleteSubscription(topic, name, stats) {
   openDelete("subscription", {
     path: `admin/v2/${subscriptionPath(topic, name)}`,
     name: `subscription ${name}`,
-    clients: stats.consumers.length,
-    facts: [["Topic", topic.name], ["Subscription", name], ["Backlog", counted(stats.msgBacklog, "entry", "entries")]],
+    clients: consumersOf(stats, name).length,
+    facts: [["Topic", topic.name], ["Subscription", name], ["Backlog", counted(stats.subscriptions[name].msgBacklog, "entry", "entries")]],
     warning: "Its backlog is dropped, and the broker may delete those messages.",
     next: address("topic", { topic: topic.name }),
   });

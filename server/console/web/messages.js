@@ -1,12 +1,12 @@
 // Peeks at the messages of a topic or subscription, and decodes them by their schema versions.
 
-import { ApiError, get } from "./api.js";
+import { ApiError, get, isDenial } from "./api.js";
 import { fromBase64, hexDump, textOrBytes } from "./bytes.js";
 import { badge, button, definitions, failure, fill, h, note, reasonOf, section, select, submitting } from "./dom.js";
 import { counted, number, size, time } from "./format.js";
 import { Raw, prettyOrPlain, stringify } from "./json.js";
-import { parseTopic, partitionNames, subscriptionPath } from "./names.js";
-import { merge } from "./peek.js";
+import { idPattern, messageId, parseTopic, partitionNames, subscriptionPath } from "./names.js";
+import { merge, peekUnacknowledged } from "./peek.js";
 import { refreshes } from "./poll.js";
 import { codecOf } from "./schema.js";
 import { search } from "./search.js";
@@ -82,10 +82,11 @@ function contentOf(entry, index, decoder) {
  * @param {Entry} entry
  * @param {number} index
  * @param {Decoder | undefined} decoder
- * @param {string} partition
+ * @param {import("./search.js").Cursor} cursor
  */
-function messageRow(entry, index, decoder, partition) {
-  if (index < 0) return h("p", { class: "warning" }, `Entry ${entry.id}${partition && ` of ${partition}`}: ${entry.error}`);
+function messageRow(entry, index, decoder, { topic, label }) {
+  const id = messageId(topic, entry.id, entry.batchSize === null ? -1 : index);
+  if (index < 0) return h("p", { class: "warning" }, `Entry ${id}: ${entry.error}`);
   const { message, payload, problem, text } = contentOf(entry, index, decoder);
   const properties = Object.entries(message.properties);
   const body = () => h("div", { class: "detail" },
@@ -108,11 +109,11 @@ function messageRow(entry, index, decoder, partition) {
   /** @type {HTMLDetailsElement} */
   const row = h("details", { class: "message", toggle: () => row.children.length === 1 && row.append(body()) },
     h("summary", {},
-      h("code", {}, entry.id, entry.batchSize !== null && ` [${index}]`),
+      h("code", { class: "id" }, id),
       h("time", {}, time(entry.publishTime)),
       h("span", { class: "key" }, message.key?.slice(0, PREVIEW_CHARACTERS)),
       h("code", { class: "preview" },
-        partition ? badge(partition) : null,
+        label ? badge(label) : null,
         entry.txnState ? badge(entry.txnState, entry.txnState === "aborted" ? "bad" : "warn") : null,
         problem ? badge("not decoded", "warn") : null,
         entry.markerType !== null && badge("marker"),
@@ -129,11 +130,6 @@ function partitionChoices(count) {
   const spans = (/** @type {number} */ width) => Array.from({ length: Math.ceil(count / width) }, (_, at) => [at * width, Math.min(count, (at + 1) * width) - 1]);
   return [...spans(MERGED_MAX).filter(([first, last]) => first < last), ...spans(1)].map(([first, last]) =>
     [`${first}-${last}`, first === last ? `Partition ${first}` : count <= MERGED_MAX ? "All partitions" : `Partitions ${first}–${last}`]);
-}
-
-/** @param {unknown} error */
-function isDenial(error) {
-  return error instanceof ApiError && [401, 403].includes(error.status);
 }
 
 /**
@@ -153,12 +149,18 @@ function decoderOf(topic, version, signal) {
  * @param {import("./names.js").Topic} topic
  * @param {number} partitions
  * @param {string | undefined} subscription
+ * @param {boolean} mayRead
  * @param {AbortSignal} signal
  */
-export function messagesSection(topic, partitions, subscription, signal) {
-  const partition = select(partitionChoices(Math.max(1, partitions)), { "aria-label": "Partition", change: () => peek() });
+export function messagesSection(topic, partitions, subscription, mayRead, signal) {
+  const title = subscription === undefined ? "Messages" : "Unacknowledged messages";
+  if (!mayRead) return section(title, note("Your role may not read these messages."));
+  const partition = select(partitionChoices(Math.max(1, partitions)), { "aria-label": "Partition", change: () => {
+    from.value = "";
+    peek();
+  } });
   const order = select([["true", "Newest first"], ["false", "Oldest first"]], { "aria-label": "Order", change: () => peek() });
-  const from = h("input", { "aria-label": "Start at", pattern: "\\d+:\\d+", size: 17, placeholder: "From LEDGER:ENTRY" });
+  const from = h("input", { "aria-label": "Start at", size: 17, placeholder: "From message id" });
   const [rows, footer] = [h("div", {}, note("Reading…")), h("div", { class: "controls" })];
   const text = h("input", { type: "search", required: true, "aria-label": "Text to search for", placeholder: "Key, property or value" });
   /** @type {Map<unknown, Decoder>} */
@@ -168,7 +170,9 @@ export function messagesSection(topic, partitions, subscription, signal) {
   /** @type {(path: string, query: Record<string, string>) => Promise<{entries: Entry[], next: string | null}>} */
   const page = async (path, query) => {
     const both = AbortSignal.any([signal, current.signal]);
-    const found = await get(`hulse/peek/${path}`, both, query);
+    const read = (/** @type {typeof query} */ one) => get(`hulse/peek/${path}`, both, one);
+    // Only a topic is read in a direction.
+    const found = await ("backward" in query ? read(query) : peekUnacknowledged(query, read));
     for (const { schemaVersion: version } of found.entries) {
       if (typeof version === "number" && !decoders.has(version)) decoders.set(version, await decoderOf(topic, version, signal));
     }
@@ -179,27 +183,30 @@ export function messagesSection(topic, partitions, subscription, signal) {
   const show = async (work) => {
     current.abort();
     const own = (current = new AbortController());
-    const [content, controls] = await work().catch((error) => [isDenial(error) ? note(`Your role may not read these messages. ${error.message}`) : failure(error), null]);
+    const [content, controls] = await work().catch((error) => [failure(error), null]);
     if (own.signal.aborted) return;
     const hadFocus = footer.contains(document.activeElement);
     fill(rows, content);
     fill(footer, controls);
     if (hadFocus) ((isSearch ? null : footer.querySelector("button")) ?? rows.querySelector("summary"))?.focus({ preventScroll: !isSearch });
   };
-  const rowOf = (/** @type {import("./search.js").Match} */ { cursor, entry, index }) => messageRow(entry, index, decoders.get(entry.schemaVersion), cursor.label);
+  const rowOf = (/** @type {import("./search.js").Match} */ { cursor, entry, index }) => messageRow(entry, index, decoders.get(entry.schemaVersion), cursor);
   const peek = () => {
     const [first, last] = partition.value.split("-").map(Number);
     // An id names a message of one partition.
     from.hidden = from.disabled = first < last;
-    const start = !from.disabled && from.value;
+    from.pattern = idPattern(partitionNames(topic, partitions)[first]);
+    const start = from.value.split(":", 2).join(":");
     /** @type {import("./dom.js").Item[]} */
     const shown = [first < last && partitions > MERGED_MAX && note(`These are partitions ${first}–${last} of ${number(partitions)}. Choose others above.`)];
+    const failed = new Set();
     const messages = merge(restart(false, start ? { start } : {}).slice(first, last + 1), ({ path, query, label }) => page(path, query).catch((error) => {
       if (first === last || !(error instanceof ApiError) || isDenial(error)) throw error;
       // A partition that was never used may not exist.
-      if (error.status !== 404) shown.push(h("p", { class: "warning" }, `Messages of ${label} are missing: ${error.message}`));
+      if (error.status !== 404 && !failed.has(label)) shown.push(h("p", { class: "warning" }, `Messages of ${label} are missing: ${error.message}`));
+      failed.add(label);
       return { entries: [], next: null };
-    }));
+    }), ({ path }, at) => get(`admin/v2/${path}/messageid/${at}`, signal).then((id) => `${id.ledgerId}:${id.entryId}`));
     /** @type {(count: number, ahead?: import("./search.js").Match) => Promise<void>} */
     const more = (count, ahead) => show(async () => {
       let next = ahead ?? (await messages.next()).value;
@@ -234,12 +241,12 @@ export function messagesSection(topic, partitions, subscription, signal) {
     decoders.clear();
     fill(footer);
     return partitionNames(topic, partitions).map((name, index) =>
-      ({ path: pathOf(name), label: partitions > 0 ? `partition ${index}` : "", query: subscription === undefined ? { ...query, backward: order.value } : query }));
+      ({ topic: name, path: pathOf(name), label: partitions > 0 ? `partition ${index}` : "", query: subscription === undefined ? { ...query, backward: order.value } : query }));
   };
   const begin = () => find(restart(true, {}), text.value, 0);
   refreshes.addEventListener("refresh", () => isSearch || peek(), { signal });
   peek();
-  return section(subscription === undefined ? "Messages" : "Unacknowledged messages",
+  return section(title,
     h("div", { class: "controls" },
       h("form", { class: "controls", submit: submitting(peek) }, partitions > 0 && partition, subscription === undefined && [order, from], h("button", {}, "Refresh")),
       h("span", { class: "spacer" }),

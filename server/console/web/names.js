@@ -64,6 +64,33 @@ export function parentName(name) {
 }
 
 /**
+ * -1 if the name is not that of a partition.
+ * @param {string} name
+ */
+export function partitionIndex(name) {
+  return Number(/-partition-(0|[1-9]\d*)$/.exec(name)?.[1] ?? -1);
+}
+
+/**
+ * An id as the command line takes it: `LEDGER:ENTRY[:PARTITION[:INDEX]]`.
+ * @param {string} topic The topic or partition that stores it.
+ * @param {string} position
+ * @param {number} index Within a batch.
+ */
+export function messageId(topic, position, index = -1) {
+  const partition = partitionIndex(topic);
+  return index >= 0 ? `${position}:${partition}:${index}` : partition >= 0 ? `${position}:${partition}` : position;
+}
+
+/**
+ * An input's pattern for the ids of one topic or partition.
+ * @param {string} topic
+ */
+export function idPattern(topic) {
+  return `\\d+:\\d+(:(-1|${partitionIndex(topic)})(:\\d+)?)?`;
+}
+
+/**
  * @param {Topic} topic
  * @param {number} count
  */
@@ -76,7 +103,7 @@ export function partitionNames(topic, count) {
  * @param {string[]} names
  */
 export function partitionRanges(names) {
-  const all = [...new Set(names.map((name) => Number(name.slice(name.lastIndexOf("-") + 1))))].sort((a, b) => a - b);
+  const all = [...new Set(names.map(partitionIndex))].sort((a, b) => a - b);
   return all.map((one, at) => (all[at - 1] !== one - 1 ? `, ${one}` : all[at + 1] !== one + 1 ? `–${one}` : "")).join("").slice(2);
 }
 

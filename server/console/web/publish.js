@@ -65,8 +65,8 @@ export function openPublish(topic, schema) {
       ],
       run: async () => {
         const id = await post(`hulse/publish/${topic.fullPath}`, message);
-        const where = id.partitionIndex < 0 ? "" : ` in partition ${id.partitionIndex}`;
-        return topic.isPersistent ? `Published as ${id.ledgerId}:${id.entryId}${where}.` : `Published${where}.`;
+        if (!topic.isPersistent) return `Published${id.partitionIndex < 0 ? "" : ` in partition ${id.partitionIndex}`}.`;
+        return `Published as ${id.ledgerId}:${id.entryId}${id.partitionIndex < 0 ? "" : `:${id.partitionIndex}`}.`;
       },
     };
   });

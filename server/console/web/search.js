@@ -1,7 +1,7 @@
 // Searches stored messages by peeking at a bounded number of them.
 
 /** @typedef {import("./messages.js").Entry} Entry */
-/** @typedef {{path: string, label: string, query: Record<string, string>}} Cursor Where a partition's search goes on. */
+/** @typedef {{topic: string, path: string, label: string, query: Record<string, string>}} Cursor Where a partition's search goes on. */
 /** @typedef {{cursor: Cursor, entry: Entry, index: number}} Match */
 
 /** One step ends with the page that reaches one of these. */

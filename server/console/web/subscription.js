@@ -1,11 +1,11 @@
 // One subscription: why it waits, its lag, consumers, ack holes and unacknowledged messages.
 
 import { ackHoles } from "./ack-holes.js";
-import { get, own, partitionCount, stats } from "./api.js";
+import { consumersOf, get, mayConsume, own, partitionCount, partsOf, stats } from "./api.js";
 import { Chart } from "./chart.js";
 import { openPause, openRedrive, openRelease, openReset, openSkip } from "./cursor.js";
 import { badge, button, definitions, failure, h, heading, note, patch, section } from "./dom.js";
-import { duration, groups, number, sum } from "./format.js";
+import { duration, number, sum } from "./format.js";
 import { followHistory } from "./history.js";
 import { lagOf } from "./lag.js";
 import { openDeleteSubscription } from "./manage.js";
@@ -19,19 +19,14 @@ import { whySection } from "./why.js";
 /** @typedef {{topic: string, subscription: import("./api.js").SubscriptionStats}} Part A partition's part of a subscription. */
 
 /**
- * One row for each consumer, whose connections to several brokers differ only in their ports. Namesakes on one partition stay apart.
- * @param {Part[]} parts
+ * @param {ReturnType<typeof consumersOf>} consumers
  * @param {boolean} isPartitioned
  */
-function consumersTable(parts, isPartitioned) {
-  const keyOf = (/** @type {import("./api.js").ConsumerStats} */ one) => JSON.stringify([one.consumerName, one.address?.replace(/:\d+$/, ""), one.clientVersion]);
-  const all = parts.flatMap(({ topic, subscription: { consumers, type, activeConsumerName } }) => groups(consumers, keyOf).flatMap((namesakes) =>
-    namesakes.sort((a, b) => (a.address < b.address ? -1 : 1)).map((one, index) =>
-      ({ ...one, topic, key: keyOf(one) + index, isActive: type === "Failover" && activeConsumerName === one.consumerName }))));
-  const ranges = (/** @type {typeof all} */ some) => partitionRanges(some.map(({ topic }) => topic));
+function consumersTable(consumers, isPartitioned) {
+  const ranges = (/** @type {{partition: string}[]} */ some) => partitionRanges(some.map(({ partition }) => partition));
   const headings = ["Consumer", ...(isPartitioned ? ["Partitions"] : []), "Address", "Client", "#Permits", "#Unacknowledged", "#Delivered", "#Last ack"];
-  return table(headings, groups(all, ({ key }) => key), (group) => {
-    /** @type {(text: string, kind: "good" | "warn" | "bad", some: typeof all) => import("./dom.js").Item} */
+  return table(headings, consumers, (group) => {
+    /** @type {(text: string, kind: "good" | "warn" | "bad", some: typeof group) => import("./dom.js").Item} */
     const mark = (text, kind, some) => some.length > 0 && badge(some.length < group.length ? `${text} on ${ranges(some)}` : text, kind);
     const lastAck = Math.max(...group.map((one) => one.lastAckedTimestamp));
     return [
@@ -74,6 +69,7 @@ function timeToDrain({ messages, drainRate, publishRate }) {
 export async function subscriptionPage({ query, signal, identity }) {
   const [topic, name] = [parseTopic(query.get("topic") ?? ""), query.get("subscription") ?? ""];
   const partitions = await partitionCount(topic, signal);
+  const isConsumer = await mayConsume(identity, topic, signal, name);
   const isPartitioned = partitions > 0;
   const [errors, lagErrors, holeErrors, tiles, transactions, consumers, holes] = Array.from({ length: 7 }, () => h("div"));
   const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
@@ -106,14 +102,12 @@ export async function subscriptionPage({ query, signal, identity }) {
     pause.textContent = isPaused ? "Resume…" : "Pause…";
     showTiles();
     rateChart.add([["Published", rates.of("in", found.msgInCounter)], ["Delivered", rates.of("out", total.msgOutCounter)], ["Acknowledged", lag?.drainRate]]);
-    const parts = Object.entries(found.partitions ?? { [topic.name]: found })
-      .sort(([a], [b]) => a.length - b.length || (a < b ? -1 : 1))
-      .flatMap(([partition, { subscriptions }]) => {
-        const subscription = own(subscriptions, name);
-        return subscription ? [{ topic: partition, subscription }] : [];
-      });
+    const parts = partsOf(topic.name, found).flatMap(([partition, { subscriptions }]) => {
+      const subscription = own(subscriptions, name);
+      return subscription ? [{ topic: partition, subscription }] : [];
+    });
     patch(transactions, transactionsSection(topic.name, found, identity.superuser));
-    patch(consumers, consumersTable(parts, isPartitioned));
+    patch(consumers, consumersTable(consumersOf(found, name), isPartitioned));
     if (isPartitioned) patch(holes, partitionsTable(parts, name), note("Open a partition to see its holes."));
   });
   if (topic.isPersistent) {
@@ -124,7 +118,7 @@ export async function subscriptionPage({ query, signal, identity }) {
     });
   }
   if (topic.isPersistent && !isPartitioned) {
-    poll(signal, holeErrors, async () => patch(holes, ackHoles(await get(`admin/v2/${topic.fullPath}/internalStats`, signal), name)));
+    poll(signal, holeErrors, async () => patch(holes, ackHoles(await get(`admin/v2/${topic.fullPath}/internalStats`, signal), topic.name, name)));
   }
   lagChart.element.append(lagErrors);
   rateChart.element.append(followHistory(topic.fullPath, signal, (past) => {
@@ -134,19 +128,19 @@ export async function subscriptionPage({ query, signal, identity }) {
 
   return [
     heading([...trailOf(topic), topicLink(topic.name)], name,
-      topic.isPersistent && [
+      topic.isPersistent && isConsumer && [
         pause,
         button("Reset…", () => openReset(cursor)),
         button("Skip…", () => openSkip(cursor)),
         button("Release…", () => openRelease(cursor)),
         !parentName(topic.name) && button("Redrive…", () => openRedrive(cursor)),
       ],
-      button("Delete…", () => read().then(({ total }) => openDeleteSubscription(topic, name, total), (error) => patch(errors, failure(error))))),
+      isConsumer && button("Delete…", () => read().then(({ found }) => openDeleteSubscription(topic, name, found), (error) => patch(errors, failure(error))))),
     errors,
     tiles,
     transactions,
     h("div", { class: "split" },
-      h("div", {}, whySection(topic, isPartitioned, name, signal), topic.isPersistent && messagesSection(topic, partitions, name, signal)),
+      h("div", {}, whySection(topic, isPartitioned, name, signal), topic.isPersistent && messagesSection(topic, partitions, name, isConsumer, signal)),
       h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
     section("Consumers", consumers),
     topic.isPersistent && section("Ack holes", holeErrors, holes),

@@ -1,6 +1,6 @@
 // One topic: its rates, subscriptions, producers, partitions, messages and schema.
 
-import { administers, get, orNull, partitionCount, stats } from "./api.js";
+import { administers, consumersOf, get, mayConsume, orNull, partitionCount, partsOf, producersOf, stats } from "./api.js";
 import { Chart, SERIES_MAX } from "./chart.js";
 import { badge, button, definitions, failure, fill, h, heading, patch, section } from "./dom.js";
 import { duration, number, size, sum } from "./format.js";
@@ -9,7 +9,7 @@ import { prettyOrPlain } from "./json.js";
 import { lagOf } from "./lag.js";
 import { openCreateSubscription, openDeleteTopic } from "./manage.js";
 import { messagesSection } from "./messages.js";
-import { address, parentName, parseTopic, subscriptionLink, topicLink, trailOf } from "./names.js";
+import { address, parentName, parseTopic, partitionRanges, subscriptionLink, topicLink, trailOf } from "./names.js";
 import { Rates, poll } from "./poll.js";
 import { openPublish } from "./publish.js";
 import { table } from "./table.js";
@@ -28,7 +28,7 @@ function subscriptionsTable(topic, found, lags) {
   return table(headings, Object.entries(found.subscriptions), ([name, one]) => [
     [subscriptionLink(topic, name), lags.get(name)?.stalled && badge("stalled", "bad"), !one.isDurable && badge("non-durable"), one.consumers.length === 0 && badge("no consumer", "warn")],
     one.type === "None" ? "–" : one.type,
-    number(one.consumers.length),
+    number(consumersOf(found, name).length),
     number(lags.get(name)?.messages),
     number(lags.get(name)?.inFlight),
     duration(lags.get(name)?.oldestAgeMillis),
@@ -39,13 +39,14 @@ function subscriptionsTable(topic, found, lags) {
 
 /** @param {TopicStats} found */
 function producersTable(found) {
-  return table(["Producer", "Access mode", "Address", "Client", "Connected since"], found.publishers,
-    (one) => [one.producerName, one.accessMode, one.address, one.clientVersion, one.connectedSince], "No producer is connected.");
+  return table(["Producer", ...(found.partitions ? ["Partitions"] : []), "Access mode", "Address", "Client", "Connected since"], producersOf(found), (group) => {
+    const [[one], ranges] = [group, found.partitions ? [partitionRanges(group.map(({ partition }) => partition))] : []];
+    return [one.producerName, ...ranges, one.accessMode, one.address, one.clientVersion, one.connectedSince];
+  }, "No producer is connected.");
 }
 
-/** @param {TopicStats} found */
-function partitionsTable(found) {
-  const all = Object.entries(found.partitions ?? {}).sort(([a], [b]) => a.length - b.length || (a < b ? -1 : 1));
+/** @param {[string, TopicStats][]} all */
+function partitionsTable(all) {
   return table(["Partition", "Broker", "#Published", "#Backlog (entries)", "#Storage"], all, ([name, one]) => [
     topicLink(name),
     one.ownerBroker,
@@ -69,6 +70,7 @@ function largest(lags) {
 export async function topicPage({ query, signal, identity }) {
   const topic = parseTopic(query.get("topic") ?? "");
   const partitions = await partitionCount(topic, signal);
+  const isConsumer = await mayConsume(identity, topic, signal);
   const [errors, lagErrors, schemaErrors, tiles, transactions, subscriptions, producers, partitionRows, schemaBox] = Array.from({ length: 9 }, () => h("div"));
   const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
   /** @type {Map<string, Lag>} */
@@ -90,7 +92,7 @@ export async function topicPage({ query, signal, identity }) {
     patch(subscriptions, subscriptionsTable(topic.name, found, lags));
     patch(transactions, transactionsSection(topic.name, found, identity.superuser));
     patch(producers, producersTable(found));
-    patch(partitionRows, partitionsTable(found));
+    patch(partitionRows, partitionsTable(partsOf(topic.name, found)));
   });
   if (topic.isPersistent) {
     poll(signal, lagErrors, async () => {
@@ -119,14 +121,14 @@ export async function topicPage({ query, signal, identity }) {
         button("Delete…", () => stats(topic, partitions > 0, signal)
           .then((latest) => openDeleteTopic(topic, partitions, latest), (error) => patch(errors, failure(error)))),
       ],
-      topic.isPersistent && button("Create subscription…", () => openCreateSubscription(topic)),
+      topic.isPersistent && isConsumer && button("Create subscription…", () => openCreateSubscription(topic)),
       button("Publish…", () => withSchema((schema) => openPublish(topic, schema)), "primary")),
     errors,
     schemaErrors,
     tiles,
     transactions,
     h("div", { class: "split" },
-      h("div", {}, topic.isPersistent && messagesSection(topic, partitions, undefined, signal), section("Subscriptions", subscriptions)),
+      h("div", {}, topic.isPersistent && messagesSection(topic, partitions, undefined, isConsumer, signal), section("Subscriptions", subscriptions)),
       h("div", { class: "columns" }, rateChart.element, topic.isPersistent && lagChart.element)),
     partitions > 0 && section("Partitions", partitionRows),
     section("Producers", producers),

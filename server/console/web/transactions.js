@@ -1,10 +1,10 @@
 // The open transactions that hold back a topic or its partitions.
 
-import { post } from "./api.js";
+import { partsOf, post } from "./api.js";
 import { openChange } from "./dialog.js";
 import { h, section } from "./dom.js";
 import { duration } from "./format.js";
-import { localName } from "./names.js";
+import { messageId } from "./names.js";
 import { table } from "./table.js";
 
 /**
@@ -25,13 +25,12 @@ function openAbort(event) {
  * @param {boolean} mayAbort
  */
 export function transactionsSection(topic, found, mayAbort) {
-  const all = Object.entries(found.partitions ?? { [topic]: found })
-    .flatMap(([name, { oldestTransaction }]) => (oldestTransaction ? [{ name, ...oldestTransaction }] : []));
+  const all = partsOf(topic, found).flatMap(([name, { oldestTransaction }]) => (oldestTransaction ? [{ name, ...oldestTransaction }] : []));
   const headings = ["Transaction", "Owner", "Holds back from", "#Age", "#Timeout", "#Action"];
   return all.length > 0 && section("Held back by a transaction", table(headings, all, (one) => [
     one.id,
     one.owner ?? "–",
-    [one.name !== topic && `${localName(one.name)} `, one.firstMessage],
+    messageId(one.name, one.firstMessage),
     duration(one.ageMillis),
     duration(one.timeoutMillis),
     mayAbort ? h("button", { type: "button", value: one.id, click: openAbort }, "Abort…") : "A superuser can abort it",

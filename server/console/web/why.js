@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { badge, definitions, h, patch, section, submitting } from "./dom.js";
 import { groups } from "./format.js";
-import { partitionRanges, subscriptionLink } from "./names.js";
+import { messageId, partitionRanges, subscriptionLink } from "./names.js";
 import { poll, refresh } from "./poll.js";
 import { table } from "./table.js";
 
@@ -29,9 +29,9 @@ function reasonsTable(all, isPartitioned, subscription) {
   const isHealthy = (/** @type {Reason} */ { reason }) => HEALTHY.includes(reason);
   const rows = isPartitioned ? groups(all, causeOf).sort(([a], [b]) => Number(isHealthy(a)) - Number(isHealthy(b))) : all.map((one) => [one]);
   const each = (/** @type {Reason[]} */ group) => definitions("facts", group.map(({ topic, message, text }) =>
-    [subscriptionLink(topic, subscription, `Partition ${partitionRanges([topic])}`), message ? `message ${message}: ${text}` : text]));
+    [subscriptionLink(topic, subscription, `Partition ${partitionRanges([topic])}`), message ? `${text} (message ${messageId(topic, message)})` : text]));
   return table([isPartitioned ? "Partitions" : "Message", "Reason", "Explanation"], rows, (group) => [
-    isPartitioned ? partitionRanges(group.map(({ topic }) => topic)) : group[0].message ?? "–",
+    isPartitioned ? partitionRanges(group.map(({ topic }) => topic)) : group[0].message ? messageId(group[0].topic, group[0].message) : "–",
     badge(group[0].reason, isHealthy(group[0]) ? "good" : "warn"),
     isPartitioned ? h("details", {}, h("summary", {}, group[0].text), each(group)) : group[0].text,
   ], "Nothing is waiting.");
