@@ -114,7 +114,7 @@ export function launch() {
 
 /** A tab that records script errors, violations of the security policy, and requests. */
 export async function openTab(browser, web) {
-  const page = await (await browser.newContext({ viewport: { width: 1280, height: 860 } })).newPage();
+  const page = await (await browser.newContext({ viewport: { width: 1280, height: 860 }, timezoneId: "Asia/Kolkata" })).newPage();
   page.setDefaultTimeout(TIMEOUT_MILLIS);
   const [problems, requests] = [[], []];
   page.on("pageerror", (error) => problems.push(error.stack));

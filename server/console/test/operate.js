@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, afterEach, before, describe, it } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import { client, eventually, launch, openTab, rest, startBroker } from "./harness.js";
 
 const TOPICS = "persistent/public/default";
@@ -185,6 +186,7 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     await tab.press("Create tenant…");
     await tab.field("Name").fill("__proto__");
     await tab.field("Admin roles").fill(`CN=a,O=b\n${MARKUP}`);
+    await tab.page.getByLabel("The comma is part").check();
     await tab.screenshot("tenant");
     await tab.confirm("Create", "Created tenant __proto__.");
     await tab.shows(row("__proto__"), MARKUP);
@@ -219,6 +221,22 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     await tab.go("tenants");
     await remove("Delete", "__proto__", "Deleted tenant");
     assert.ok(!(await admin("GET", "tenants")).includes("__proto__"));
+  });
+
+  it("takes a role with a comma only if the user says that it is one role", async () => {
+    for (const [page, action, name, role] of [["tenants", "Create tenant…", "Name", "Admin roles"], ["permissions", "Grant on topic…", "Topic", "Role"], ["permissions", "Grant on subscription…", "Subscription", "Role"]]) {
+      await tab.go(page);
+      await tab.press(action);
+      await tab.field(name).fill("x");
+      if (name === "Topic") await tab.page.getByLabel("consume").check();
+      await tab.field(role).fill("a, b");
+      await tab.press("Review");
+      await tab.shows("dialog form", "Commas do not separate roles.");
+      await tab.screenshot(`comma-${name}`);
+      await tab.page.getByLabel("The comma is part").check();
+      await tab.press("Review");
+      await tab.shows("dialog .facts", "a, b");
+    }
   });
 
   it("grants and revokes on namespaces, topics and subscriptions, whatever the names", async () => {
@@ -269,7 +287,61 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     await tab.shows(".message .key", /^0 4 8 11$/);
   });
 
-  it("groups a partitioned subscription's rows by consumer and by reason", async () => {
+  it("merges partitions without holes while they grow", async () => {
+    await admin("PUT", `${TOPICS}/growing/partitions`, 2);
+    await admin("PUT", `${TOPICS}/growing/subscription/s`);
+    let count = 0;
+    const publish = async (partitions) => {
+      for (const partition of partitions) {
+        await admin("POST", `/hulse/publish/${TOPICS}/growing-partition-${partition}`, { payload: "", key: String(count++) });
+        await delay(2);
+      }
+    };
+    const keys = async () => (await tab.page.locator(".message .key").allInnerTexts()).map(Number);
+    // Partition 0 is read to its end at once, and partition 1 only after both have grown.
+    await publish(`0${"1".repeat(24)}`);
+    for (const page of ["topic", "subscription"]) {
+      await tab.go(page, { topic: "growing", subscription: "s" });
+      if (page === "topic") await tab.field("Order").selectOption("Oldest first");
+      await tab.shows(".message .key", /^0 .* 9$/);
+      const stored = [...Array(count).keys()];
+      await publish("01");
+      await tab.press("More messages");
+      await eventually(async () => assert.deepEqual(await keys(), stored));
+    }
+
+    // Both grow after every read, by more than a page.
+    let turn = Promise.resolve();
+    const [peeks, before] = ["**/hulse/peek/**", count];
+    await tab.page.route(peeks, (route) => (turn = turn.then(async () => {
+      const response = await route.fetch();
+      if (!route.request().url().includes("start=")) await publish("01".repeat(30));
+      await route.fulfill({ response });
+    })));
+    const sent = tab.requests.length;
+    await tab.go("topic", { topic: "growing" });
+    await tab.shows(tab.region("Messages"), "More messages");
+    assert.ok(tab.requests.slice(sent).filter((request) => request.url().includes("/hulse/peek/")).length <= 6);
+    await tab.press("More messages");
+    await tab.page.locator(".message").nth(59).waitFor();
+    await tab.page.unroute(peeks);
+    const shown = await keys();
+    assert.ok(shown[0] >= before - 1);
+    assert.deepEqual(shown, shown.map((_, index) => shown[0] - index));
+  });
+
+  it("continues a subscription's messages after the last one shown, despite acks", async () => {
+    await admin("PUT", `${TOPICS}/shifting/subscription/s`);
+    const keys = [...Array(30).keys()];
+    for (const key of keys) await admin("POST", `/hulse/publish/${TOPICS}/shifting`, { payload: "", key: String(key) });
+    await tab.go("subscription", { topic: "shifting", subscription: "s" });
+    await tab.shows(".message .key", /^0 .* 9$/);
+    await admin("POST", `${TOPICS}/shifting/subscription/s/skip/5`);
+    await tab.press("More messages");
+    await tab.shows(".message .key", keys.join(" "));
+  });
+
+  it("groups a partitioned subscription's rows by consumer and by reason, and counts each client once", async () => {
     await admin("PUT", `${TOPICS}/grouped/partitions`, 5);
     await admin("PUT", `${TOPICS}/grouped/subscription/s`);
     const app = await client(broker);
@@ -287,8 +359,19 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     await tab.shows(tab.region("Why"), /Explanation 0–1, 3 no-permits [^']*'w1'[^']* 2 no-permits [^']*'w2'[^']* 4 caught-up/);
     await tab.region("Why").locator("summary").first().click();
     await admin("POST", `/hulse/publish/${TOPICS}/grouped-partition-4`, { payload: "" });
-    await tab.shows(tab.region("Why"), new RegExp(`Partition 0 message ${ledger}:1: .* Partition 3 .* 4 no-permits`));
+    await tab.shows(tab.region("Why"), new RegExp(`Partition 0 .*message ${ledger}:1:0.* Partition 3 .* 4 no-permits`));
     await tab.screenshot("grouped");
+    await tab.press("Delete…");
+    await tab.shows("dialog", "Connected clients (4)");
+    for (const [id, name] of ["p", "p", "q"].entries()) {
+      await app.call(`PRODUCER topic="grouped-partition-${id}" producer_id=${id} request_id=${id} producer_name="${name}"`, "PRODUCER_SUCCESS");
+    }
+    await tab.go("topic", { topic: "grouped" });
+    await tab.shows(tab.region("Subscriptions"), "Shared 4 ");
+    await tab.shows(tab.region("Producers"), /p 0–1 .* q 2 .*Z$/);
+    await tab.screenshot("grouped-topic");
+    await tab.press("Delete…");
+    await tab.shows("dialog", "Connected clients (6)");
     app.close();
   });
 
@@ -306,10 +389,10 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     other.check();
   });
 
-  it("draws history by the browser's clock, with its gaps, and fills in after a pause", async (test) => {
+  it("draws history by the browser's clock in UTC, with its gaps, and fills in after a pause", async (test) => {
     const other = await openTab(browser, broker.web);
     test.after(() => other.page.close());
-    await other.page.clock.setFixedTime(new Date(2030, 0, 1, 12, 0));
+    await other.page.clock.setFixedTime("2030-01-01T12:00:00Z");
     let ages = [600, 590, 570, 560, 10];
     await other.page.route("**/hulse/history/**", (route) =>
       route.fulfill({ json: { intervalSeconds: 10, now: 1e6, missingBrokers: 1, points: [], subscriptions: { "on-wide": ages.map((age) => ({ time: 1e6 - age * 1000, lag: 1000 })) } } }));
@@ -320,11 +403,11 @@ describe("operating a broker", { timeout: 500_000 }, () => {
     assert.deepEqual(await chart.locator("text").allTextContents(), ["11:50", "11:55", "12:00"]);
     await other.shows("main", "The history lacks the topics of 1 broker");
     await chart.getByRole("img").hover();
-    await other.shows(chart, /11:5\d:\d\d on-wide –$/);
+    await other.shows(chart, /UTC 11:5\d:\d\d on-wide –$/);
     await chart.getByLabel("Time range").selectOption("2 min");
     await draws(/^M550.0 /);
     ages = [30, 20, 10];
-    await other.page.clock.setFixedTime(new Date(2030, 0, 1, 12, 0, 40));
+    await other.page.clock.setFixedTime("2030-01-01T12:00:40Z");
     await draws(/^M350.0 [^M]*L450.0 75.0[^M]*L600.0 60.0$/);
     other.check();
   });

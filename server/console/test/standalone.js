@@ -1,6 +1,7 @@
 // The console on standalone brokers. `HULSE` names the binary.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createHmac, randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -119,7 +120,7 @@ describe("without authentication", { timeout: 500_000 }, () => {
         [["日0", base64("v".repeat(codec === "none" ? 1 : 5000)), "0"], ["日1", base64("v"), "1"], ["日2", null, "2"]]);
     }
     await tab.go("topic", { topic: "batch-zstd" });
-    await tab.shows(".message", /:0 \[2\] \S+ 日2 null .* \[1\] \S+ 日1 v .* \[0\] \S+ 日0 v{200}/);
+    await tab.shows(".message", /:0:-1:2 \S+ 日2 null .*:0:-1:1 \S+ 日1 v .*:0:-1:0 \S+ 日0 v{200}/);
   });
 
   it("stops decoding payloads that would never end", () => {
@@ -276,6 +277,43 @@ describe("without authentication", { timeout: 500_000 }, () => {
     assert.equal(await backlog("wide", "partitioned-stats"), 0);
     await reset("earliest", "", "", "to the earliest");
     assert.equal(await backlog("wide", "partitioned-stats"), 6);
+  });
+
+  it("shows message ids that the command line and its own fields take", async () => {
+    await admin("PUT", `${TOPICS}/ids/partitions`, 2);
+    const app = await client(broker);
+    const batch = JAVA_LINES[JAVA_LINES.findIndex((line) => line.includes("batch-none")) + 1];
+    for (const [producer, [topic, part]] of [["plain-ids", "plain-ids"], ["ids", "ids-partition-1"]].entries()) {
+      await admin("PUT", `${TOPICS}/${topic}/subscription/s`);
+      await app.call(`PRODUCER topic="${part}" producer_id=${producer} request_id=1`, "PRODUCER_SUCCESS");
+      await app.call(batch.replace(/.* C SEND producer_id=\d+/, `SEND producer_id=${producer}`), "SEND_RECEIPT");
+      await tab.go("topic", { topic: part });
+      await tab.press("Publish…");
+      await tab.confirm("Publish", "Published as");
+      const notice = await tab.page.locator("#notice").innerText();
+      await tab.go("topic", { topic });
+      await tab.shows(".message .key", "日0");
+      const ids = await tab.page.locator(".message summary > :first-child").allInnerTexts();
+      assert.equal(notice, `Published as ${ids[0]}.`);
+      const hulse = (...args) => execFileSync(process.env.HULSE, [...args, "--url", broker.web], { encoding: "utf8" });
+      const acknowledged = () => ids.map((id) => /\backnowledged\b/.test(hulse("why", topic, "s", id)));
+      for (const id of [ids[0], ids[2]]) hulse("subscriptions", "skip", topic, "s", "--yes", "--message-id", id);
+      assert.deepEqual(acknowledged(), [true, false, true, false]);
+      await tab.screenshot(topic);
+
+      if (topic !== part) await tab.field("Partition").selectOption("Partition 1");
+      await tab.field("Start at").fill(ids[1]);
+      await tab.press("Refresh");
+      await tab.shows(".message", new RegExp(`^${ids[1]} `));
+      await tab.go("subscription", { topic: part, subscription: "s" });
+      await tab.shows(tab.region("Ack holes"), `Last entry ${ids[0]} `);
+      await tab.press("Reset…");
+      await tab.field("Reset to").selectOption("id");
+      await tab.field("Message id").fill(ids[2]);
+      await tab.confirm("Reset", `to message ${ids[2]}`);
+      assert.deepEqual(acknowledged(), [false, false, false, true]);
+    }
+    app.close();
   });
 
   it("keeps users' text as text, and addresses only the named topic", async () => {
@@ -496,7 +534,7 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await tab.shows("h1", "Sign in");
   });
 
-  it("lets a tenant's admin grant produce, with which a topic's page has no error", async () => {
+  it("lets a tenant's admin grant produce, and offers a consumer's actions only to consumers", async () => {
     await tab.go("permissions", { topic: "ours/b/t" });
     await signIn(tokenOf("ours-admin"));
     await tab.press("Grant on topic…");
@@ -510,6 +548,16 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await tab.shows(tab.region("Lag in messages"), "s 0");
     assert.deepEqual(await tab.page.getByRole("alert").allInnerTexts(), []);
     await tab.screenshot("producer");
+    await tab.shows("main .controls button", /^Publish…$/);
+    const offers = async (buttons) => {
+      await tab.go("subscription", { topic: "ours/b/t", subscription: "s" });
+      await tab.shows("main .controls button", buttons);
+    };
+    await offers(/^Explain$/);
+    await admin("POST", "namespaces/ours/b/permissions/writer", ["consume"]);
+    await offers(/^Pause… .* Delete… Explain Refresh Search$/);
+    await admin("POST", "namespaces/ours/b/permissions/subscription/s", ["other"]);
+    await offers(/^Explain$/);
     await tab.press("Sign out");
   });
 
