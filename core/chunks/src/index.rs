@@ -172,12 +172,6 @@ impl ChunkIndex {
             .map(ChunkedMessage::chunks)
     }
 
-    /// Whether this entry is known as a chunk.
-    #[must_use]
-    pub fn contains(&self, position: Position) -> bool {
-        self.messages.at(position).is_some()
-    }
-
     /// The messages that have a chunk after `after` up to `up_to`, and end later.
     pub fn cut_at(
         &self,
@@ -437,9 +431,11 @@ impl ChunkIndex {
         self.refresh();
     }
 
-    /// Adds a chunk that dispatch has read and that the index lacks.
+    /// Adds a chunk that dispatch has read and that the index lacks. A fragment becomes a message again,
+    /// because this reader may get to its rest.
     pub fn on_read(&mut self, position: Position, chunk: &Chunk, host: &impl Host) {
-        let key = self.messages.add(position, chunk);
+        let known = self.messages.key_at(position);
+        let key = known.unwrap_or_else(|| self.messages.add(position, chunk));
         let state = self.messages.get(key).map(|it| it.state);
         match state {
             Some(State::PartlyRead | State::Fragment) if chunk.is_last => self.complete(key),
@@ -616,7 +612,6 @@ impl ChunkIndex {
         if self.replay.is_some() {
             return self.read_next(ranges, host);
         }
-        self.forgotten.read_next(ranges, host);
         let now = host.time().instant;
         let surplus = self.incomplete.len().saturating_sub(INCOMPLETE_MAX);
         if surplus > 0 || self.timeout_at.is_some_and(|at| at <= now) {
@@ -627,22 +622,21 @@ impl ChunkIndex {
                     .map(|(key, it)| (it.until.unwrap_or(Instant(u64::MAX)), *key)),
             );
             all.sort_unstable();
-            for (_, (_, key)) in all
+            for (count, (_, key)) in all
                 .into_iter()
                 .enumerate()
                 .take_while(|(count, (at, _))| *count < surplus || *at <= now)
             {
-                match self
-                    .incomplete
-                    .get_mut(&key)
-                    .filter(|_| busy.contains(&key.0))
-                {
+                let stays =
+                    busy.contains(&key.0) || count >= surplus && self.look_for_rest(key, ranges);
+                match self.incomplete.get_mut(&key).filter(|_| stays) {
                     Some(waiting) => waiting.until = Some(now.after(RETRY_AFTER)),
                     None => self.give_up(key),
                 }
             }
             self.refresh();
         }
+        self.forgotten.read_next(ranges, host);
         if is_closing {
             self.journal.flush();
         }
@@ -651,6 +645,21 @@ impl ChunkIndex {
         }) {
             self.abandoning.1 = self.abandoning.0.len();
         }
+    }
+
+    /// Returns whether the log has yet to be searched for the rest of a partly read message, whose
+    /// consumer may only be slow.
+    fn look_for_rest(&mut self, key: Key, ranges: &EntryRanges) -> bool {
+        let message = self
+            .messages
+            .get(key)
+            .filter(|it| it.state == State::PartlyRead);
+        let unknown = message
+            .map(ChunkedMessage::last)
+            .filter(|it| !self.knows(*it, ranges));
+        unknown
+            .inspect(|it| self.look_around(*it, ranges))
+            .is_some()
     }
 
     /// Handles the result of a write. Returns how many messages it has made abandoned.
@@ -748,6 +757,11 @@ impl ChunkIndex {
             // The index must not keep a topic closed that could be read from elsewhere.
             Err(LogError::Damaged(_)) => {
                 self.since_ms = host.time().wall.0;
+                // The entries that the replay leaves out may complete these.
+                self.forgotten.add(ranges.end(), 0);
+                for key in self.incomplete.keys() {
+                    self.messages.set_state(*key, State::PartlyRead);
+                }
                 Vec::new()
             }
             Err(error) => {

@@ -17,7 +17,7 @@ pub enum State {
     Abandoned,
     /// Its first chunks were read from the log, and the others may still be.
     PartlyRead,
-    /// No more was read for a long time. Its chunks count as messages of their own.
+    /// No more was read for a long time, or found nearby. Acks take its chunks one by one.
     Fragment,
 }
 

@@ -29,7 +29,11 @@ impl Messages {
     }
 
     pub fn at(&self, position: Position) -> Option<&ChunkedMessage> {
-        self.get(*self.by_position.get(&position)?)
+        self.get(self.key_at(position)?)
+    }
+
+    pub fn key_at(&self, position: Position) -> Option<Key> {
+        self.by_position.get(&position).copied()
     }
 
     /// The chunks after `after` up to `up_to`, each with its message.
@@ -85,7 +89,7 @@ impl Messages {
 
     /// Removes the message that has this chunk, and returns its key.
     pub fn remove(&mut self, position: Position) -> Option<Key> {
-        let key = *self.by_position.get(&position)?;
+        let key = self.key_at(position)?;
         for chunk in self.by_key.remove(&key)?.chunks {
             self.by_position.remove(&chunk);
         }

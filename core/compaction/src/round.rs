@@ -57,7 +57,6 @@ pub struct RoundStats {
 #[derive(Debug)]
 pub struct Round {
     settings: CompactionSettings,
-    skip_damaged: bool,
     previous: Option<CompactedLedger>,
     summary: CompactedSummary,
     phase: Phase,
@@ -86,19 +85,16 @@ struct Passes {
 }
 
 impl Round {
-    /// Starts compacting `previous` and the entries after it, up to `until`. With `skip_damaged`,
-    /// damaged entries are left out instead of failing the round.
+    /// Starts compacting `previous` and the entries after it, up to `until`.
     pub fn start(
         previous: Option<CompactedLedger>,
         until: Position,
         settings: CompactionSettings,
-        skip_damaged: bool,
         log: &mut impl Log,
     ) -> Round {
         let op_id = log.send(|op_id| LogRequest::Compaction(CompactionRequest::Create { op_id }));
         Round {
             settings,
-            skip_damaged,
             previous,
             summary: CompactedSummary {
                 horizon: until,
@@ -173,12 +169,10 @@ impl Round {
                 self.stats.bytes_written += bytes as u64;
                 self.stats.write_latencies.push(now.since(since));
             }
-            (Phase::Running(passes), reply) => {
-                match passes.source.on_read(reply, self.skip_damaged) {
-                    Ok(bytes) => self.stats.bytes_read += bytes as u64,
-                    Err(reason) => return Some(Outcome::Failed(reason)),
-                }
-            }
+            (Phase::Running(passes), reply) => match passes.source.on_read(reply) {
+                Ok(bytes) => self.stats.bytes_read += bytes as u64,
+                Err(reason) => return Some(Outcome::Failed(reason)),
+            },
         }
         self.runnable_since.get_or_insert(now);
         None

@@ -88,20 +88,14 @@ impl Source {
         self.read = Some((op_id, log.now()));
     }
 
-    /// Queues the result of the pending read and returns its size. A damaged entry is an error
-    /// unless `skip_damaged`: it may be the latest of its key.
-    pub(crate) fn on_read(&mut self, reply: LogReply, skip_damaged: bool) -> Result<usize, String> {
+    /// Queues the result of the pending read and returns its size.
+    pub(crate) fn on_read(&mut self, reply: LogReply) -> Result<usize, String> {
         self.read = None;
         let records = match reply {
             LogReply::Read {
                 result, damaged, ..
             } => {
                 let entries = result.map_err(|error| error.to_string())?;
-                if let Some(position) = damaged.first().filter(|_| !skip_damaged) {
-                    return Err(format!(
-                        "entry {position} is damaged. To skip it, set autoSkipNonRecoverableData=true"
-                    ));
-                }
                 let last = entries.last().map(|entry| entry.position);
                 self.after = last.max(damaged.into_iter().max()).unwrap_or(self.until);
                 let records = entries.into_iter().map(|entry| Record {

@@ -24,7 +24,6 @@ struct Fixture {
     settings: CompactionSettings,
     entries: BTreeMap<Position, Bytes>,
     damaged: Vec<Position>,
-    skip_damaged: bool,
     compacted: Option<CompactedLedger>,
     blocks: Vec<Bytes>,
     written: Vec<Bytes>,
@@ -67,7 +66,7 @@ impl Fixture {
 
     fn start(&mut self) -> Round {
         let (previous, until) = (self.compacted, self.last());
-        Round::start(previous, until, self.settings, self.skip_damaged, self)
+        Round::start(previous, until, self.settings, self)
     }
 
     /// Gives the round one input.
@@ -453,16 +452,9 @@ fn a_step_counts_malformed_batches_by_their_uncompressed_size() {
 }
 
 #[test]
-fn a_damaged_entry_fails_the_round_unless_it_may_be_skipped() {
+fn an_entry_that_storage_has_given_up_is_left_out() {
     let mut fixture = Fixture::with(["a=1", "a=2", "b=1"].map(single));
     fixture.damaged.push(Position::new(1, 1));
-    assert!(
-        fixture
-            .try_compact()
-            .unwrap_err()
-            .contains("1:1 is damaged")
-    );
-    fixture.skip_damaged = true;
     assert_eq!(fixture.compact(), ["0 a=1", "2 b=1"]);
 }
 

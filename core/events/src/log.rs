@@ -171,8 +171,8 @@ pub enum LogReply {
     /// Reply to `Append`. All appends queued after it also fail, each with its own reply. New ones
     /// may succeed.
     NotStored { op_id: OpId, error: LogError },
-    /// Reply to `Read` and `ReadAt`, in position order. Corrupt entries are listed in `damaged` so
-    /// that they do not fail the whole read.
+    /// Reply to `Read` and `ReadAt`, in position order. A corrupt or missing entry fails the read,
+    /// or with `autoSkipNonRecoverableData` is given up and listed in `damaged`.
     Read {
         op_id: OpId,
         result: Result<Vec<StoredEntry>, LogError>,

@@ -107,8 +107,7 @@ impl Compaction {
             return report_failure(DISK_FULL, ctx);
         }
         let settings = &ctx.config.settings;
-        let (skip_damaged, settings) = (settings.skip_unreadable_entries, settings.compaction);
-        let round = Round::start(previous, until, settings, skip_damaged, ctx);
+        let round = Round::start(previous, until, settings.compaction, ctx);
         self.activity = Some(Box::new(Activity::Running { round, until }));
     }
 

@@ -14,6 +14,7 @@
 mod acks;
 mod delivery;
 mod membership;
+mod reading;
 pub(crate) mod stats;
 mod transactions;
 mod transfers;

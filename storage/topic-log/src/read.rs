@@ -191,8 +191,8 @@ impl Read {
         range.map(|range| (range, STEP_BYTES_MAX))
     }
 
-    /// Handles the store's reply. An error or a missing entry ends the read; a corrupt entry does
-    /// so only in a cluster.
+    /// Handles the store's reply. An error ends the read, and so does a missing or corrupt entry
+    /// unless it may be skipped.
     pub(crate) fn handle_reply(
         &mut self,
         log: u32,
@@ -223,10 +223,8 @@ impl Read {
                 let error = LogError::Io(error.to_string());
                 return self.try_other_copy(range, true, error);
             }
-            // Another replica may be repaired or come back.
-            Err(error @ LedgerError::Corrupt(..))
-                if ledgers.settings().is_clustered && !ledgers.settings().skip_missing_entries =>
-            {
+            // It may be repaired, or another copy may come back.
+            Err(error @ LedgerError::Corrupt(..)) if !ledgers.settings().skip_missing_entries => {
                 return self.fail(LogError::Damaged(format!(
                     "{error}. Repair it, or set autoSkipNonRecoverableData=true to skip it"
                 )));

@@ -1,17 +1,17 @@
-//! The dispatch loop: reads messages, and decides for each whether it is delivered or waits.
+//! The dispatch loop: decides for each message whether it is delivered or waits.
 
 use super::filtering::Filtered;
 use super::mode::Mode;
 use super::outstanding::{Begun, Row, State, Wait};
 use super::permits::{Disposition, PermitCost, compute_cost};
-use super::reader::{ReadType, Source};
+use super::reader::Source;
 use super::{Dispatcher, PLACEHOLDER_POSITION, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
 use crate::subscription::admin::is_replicated;
 use bytes::Bytes;
 use hulse_chunks::{ChunkedMessage, State as Chunks};
-use hulse_events::{Delivery, LogError, LogRequest, SessionEvent, StoredEntry};
+use hulse_events::{Delivery, SessionEvent, StoredEntry};
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::replication::origin;
@@ -38,7 +38,6 @@ impl Dispatcher {
             }
         }
         if self.outstanding.has_begun()
-            && self.reader.is_intact()
             && self.next_undecided(view).is_none()
             && view.max_read_position == Position::LATEST
         {
@@ -249,7 +248,7 @@ impl Dispatcher {
                 return true;
             }
         };
-        if cost.is_chunk && view.chunks.is_none_or(|index| !index.contains(position)) {
+        if cost.is_chunk && message.is_none() {
             ctx.shared.unknown_chunk = Some(Box::new(entry.clone()));
             return false;
         }
@@ -285,7 +284,7 @@ impl Dispatcher {
             State::Waiting(Wait::Transaction)
         } else if is_held || is_outside || message.is_some_and(|it| self.would_be_cut(it, view)) {
             State::Unread
-        } else if message.is_some_and(ChunkedMessage::lacks_start) && self.reader.is_intact() {
+        } else if message.is_some_and(ChunkedMessage::lacks_start) {
             // Its first chunk is trimmed or acknowledged, or it would have been read.
             self.discard(position, view, ctx);
             return self.reader.pop(source).is_some();
@@ -622,273 +621,6 @@ impl Dispatcher {
         {
             let cache = self.snapshots.get_or_insert_default();
             cache.insert(local, remote, settings.cached_snapshots_max);
-        }
-    }
-
-    /// Whether reading is paused because too many messages are in backoff or being dead-lettered.
-    pub(super) fn has_too_many_retried(&self, settings: &TopicSettings) -> bool {
-        self.outstanding.retried_count() >= settings.deferred_max.max(1)
-    }
-
-    /// How many more messages may wait for the consumers of their keys.
-    pub(super) fn look_ahead(&self, settings: &TopicSettings) -> usize {
-        let keys = self.mode.keys();
-        keys.map_or(usize::MAX, |keys| {
-            keys.look_ahead(&self.outstanding, self.consumers.len(), settings)
-        })
-    }
-
-    /// Whether no limit keeps new entries from being read.
-    pub(super) fn may_read_new(&self, settings: &TopicSettings) -> bool {
-        let is_full = self.has_too_many_retried(settings) || self.delayed.is_full(settings);
-        !is_full && !self.consumers.is_limit_reached() && self.look_ahead(settings) > 0
-    }
-
-    /// The first unread, unacknowledged entry, and the last readable one.
-    pub fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
-        let mut until = view.entry_ranges.last()?.min(view.max_read_position);
-        if let Mode::Redrive(redrive) = &self.mode {
-            until = until.min(redrive.until);
-        }
-        let from = self
-            .cursor()
-            .next_unacked(view.entry_ranges, self.reader.read_to())?;
-        (from <= until).then_some((from, until))
-    }
-
-    /// Reads as many entries as consumers can receive now: ready ones first, then new ones.
-    fn read_next(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        let (settings, has_ready) = (view.settings, self.outstanding.ready_count() > 0);
-        let may_read_new = !has_ready && self.may_read_new(settings);
-        if may_read_new
-            && let Some((bucket, block)) = self.cursor.next_block(&mut self.reader, view)
-        {
-            let request = |op_id| LogRequest::ReadBlock {
-                op_id,
-                bucket,
-                block,
-            };
-            return self
-                .reader
-                .read(ReadType::Compacted, &self.name, ctx, request);
-        }
-        let new = may_read_new.then(|| self.next_to_read(view)).flatten();
-        if let Some(keys) = self.mode.keys_mut().filter(|_| !has_ready) {
-            let waiting = keys.next_read(new.is_some(), &self.consumers, settings);
-            self.reader.replay(waiting, &self.name, ctx);
-        }
-        if !self.reader.is_idle() || !has_ready && new.is_none() {
-            return;
-        }
-        let (permits, credit) = match self.mode {
-            Mode::Redrive(_) => (u64::MAX, u64::MAX),
-            _ => self.consumers.capacity(settings),
-        };
-        let entries_max = permits.clamp(1, settings.read_entries_max.max(1).into()) as usize;
-        let bytes_max = credit.min(settings.read_bytes_max as u64) as usize;
-        let Some((from, until)) = new else {
-            let mut bytes = 0;
-            let ready = self
-                .outstanding
-                .ready()
-                .take(entries_max)
-                .enumerate()
-                .take_while(|(count, (_, row))| {
-                    bytes += row.bytes as usize;
-                    *count == 0 || bytes <= bytes_max
-                });
-            return self
-                .reader
-                .replay(ready.map(|it| it.1.0).collect(), &self.name, ctx);
-        };
-        let entries_max = entries_max.min(self.look_ahead(settings)) as u32;
-        let request = |op_id| LogRequest::Read {
-            op_id,
-            from,
-            until,
-            entries_max,
-            bytes_max,
-        };
-        self.reader
-            .read(ReadType::New { until }, &self.name, ctx, request);
-    }
-
-    /// Reads the chunks up to a position that consumers of begun messages can receive now. Returns
-    /// whether there are any.
-    fn read_chunks(
-        &mut self,
-        up_to: Position,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) -> bool {
-        let (mut chosen, mut bytes) = (Vec::new(), 0);
-        for (begun, rest) in self.owed_chunks(view) {
-            let count = self
-                .consumers
-                .find(begun.consumer)
-                .map_or(0, |it| it.room_for_chunks(begun.bytes));
-            for chunk in rest.iter().take(count).take_while(|chunk| **chunk <= up_to) {
-                if chosen.len() < view.settings.read_entries_max.max(1) as usize
-                    && bytes < view.settings.read_bytes_max.max(1)
-                {
-                    chosen.push(*chunk);
-                    bytes += begun.bytes as usize;
-                }
-            }
-        }
-        chosen.sort_unstable();
-        let has_any = !chosen.is_empty();
-        self.reader.replay(chosen, &self.name, ctx);
-        has_any
-    }
-
-    /// Whether this is the read in flight for consumers.
-    pub fn awaits_read(&self, op_id: u64) -> bool {
-        self.reader.awaits(op_id)
-    }
-
-    /// Handles a block of the compacted ledger.
-    pub fn on_compacted_block(
-        &mut self,
-        op_id: u64,
-        result: Result<Bytes, LogError>,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        if let Some(read_type) = self.reader.finish(op_id, ctx) {
-            let result = self.cursor.on_block(result, &mut self.reader, view);
-            self.buffer_entries(read_type, result.map(|()| Vec::new()), &[], view, ctx);
-        }
-    }
-
-    /// Handles the result of a read.
-    pub fn on_read_complete(
-        &mut self,
-        op_id: u64,
-        result: Result<Vec<StoredEntry>, LogError>,
-        damaged: Vec<Position>,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        if let Some(positions) = self
-            .dead_letters
-            .as_mut()
-            .and_then(|it| it.finish_read(op_id))
-        {
-            self.on_damaged(damaged, view, ctx);
-            return self.on_dead_letters_read(positions, result, view, ctx);
-        }
-        match self.reader.finish(op_id, ctx) {
-            // A compaction has passed the read, and the log may have trimmed entries from it.
-            Some(ReadType::New { .. })
-                if self.cursor.is_before_horizon(self.reader.read_to(), view) => {}
-            Some(read_type) => match (self.first_blocking(&damaged, view), read_type, result) {
-                (None, read_type, result) => {
-                    self.buffer_entries(read_type, result, &damaged, view, ctx);
-                    self.on_damaged(damaged, view, ctx);
-                }
-                (Some(first), ReadType::New { until }, Ok(mut entries))
-                    if entries.first().is_some_and(|it| it.position < first) =>
-                {
-                    entries.retain(|it| it.position < first);
-                    self.buffer_entries(ReadType::New { until }, Ok(entries), &[], view, ctx);
-                }
-                (Some(first), read_type, _) => {
-                    self.totals.damaged_seen += 1;
-                    let text = format!(
-                        "entry {first} is damaged. Repair it, skip it, or set autoSkipNonRecoverableData=true"
-                    );
-                    self.buffer_entries(read_type, Err(LogError::Damaged(text)), &[], view, ctx);
-                }
-            },
-            None => {}
-        }
-    }
-
-    /// The damaged entry at which delivery must wait, because a cumulative ack of a later message
-    /// would take it along.
-    fn first_blocking(&self, damaged: &[Position], view: &TopicView<'_>) -> Option<Position> {
-        let unacked = damaged
-            .iter()
-            .filter(|it| !self.cursor.is_acked(**it, view));
-        unacked.min().copied().filter(|_| {
-            self.mode.is_single_active()
-                && self.cursor().is_durable()
-                && !view.settings.skip_unreadable_entries
-        })
-    }
-
-    fn buffer_entries(
-        &mut self,
-        read_type: ReadType,
-        result: Result<Vec<StoredEntry>, LogError>,
-        damaged: &[Position],
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        match result {
-            Ok(entries) => {
-                self.cursor.track_read(&entries);
-                // Missing entries stay unacknowledged, and come again after the next rewind.
-                for position in self.reader.on_entries(read_type, entries, damaged) {
-                    self.pass_over(position, view);
-                }
-            }
-            Err(error) => {
-                let text = format!(
-                    "{}: subscription '{}': read failed: {error}; trying again",
-                    view.topic, self.name
-                );
-                if self.reader.on_failure(error, ctx.now.instant) {
-                    ctx.report(text);
-                }
-            }
-        }
-    }
-
-    /// Stops reading an entry that cannot be delivered.
-    fn pass_over(&mut self, position: Position, view: &TopicView<'_>) {
-        if self.outstanding.state(position) == Some(State::Ready) {
-            self.set_state(position, State::Unread, view.settings);
-        }
-        if let Some(previous) = view.message(position).and_then(|it| it.before(position)) {
-            self.outstanding.set_begun(previous, None);
-        }
-    }
-
-    /// Reports entries that storage has lost, and acknowledges them with `autoSkipNonRecoverableData`.
-    fn on_damaged(
-        &mut self,
-        mut damaged: Vec<Position>,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) {
-        let (topic, name) = (view.topic, self.name.clone());
-        self.totals.damaged_seen += damaged.len() as u64;
-        damaged.retain(|position| !self.cursor().is_acked(*position));
-        if !view.settings.skip_unreadable_entries {
-            for position in damaged
-                .into_iter()
-                .filter(|position| self.reader.note_damaged(*position))
-            {
-                ctx.report(format!(
-                    "{topic}: entry {position} is damaged and cannot be delivered to subscription \
-                     '{name}'; it stays unacknowledged and is tried again when a consumer subscribes. \
-                     To skip such entries permanently, set autoSkipNonRecoverableData=true"
-                ));
-            }
-            return;
-        }
-        damaged.sort_unstable();
-        damaged.dedup();
-        for run in damaged.chunk_by(|one, next| one.after() == *next) {
-            run.iter()
-                .for_each(|position| self.discard(*position, view, ctx));
-            let (first, last) = (run[0], run[run.len() - 1]);
-            ctx.report(format!(
-                "{topic}: entries {first} to {last} are damaged and lost to subscription '{name}': \
-                 the broker acknowledged them (autoSkipNonRecoverableData=true)"
-            ));
         }
     }
 }

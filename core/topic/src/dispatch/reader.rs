@@ -6,12 +6,9 @@ use crate::stats::why::reason::Reason;
 use hulse_collections::SmallQueue;
 use hulse_events::{LogError, LogRequest, StoredEntry};
 use hulse_model::{Backoff, Instant, Position};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
-/// Maximum number of damaged entries tracked, so that each is reported once.
-const REPORTED_MAX: usize = 1000;
 
 /// The buffer that an entry comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +47,6 @@ pub(super) struct Reader {
     /// The error of the last read, if it failed.
     error: Option<Box<LogError>>,
     failures: u32,
-    reported: BTreeSet<Position>,
 }
 
 impl Reader {
@@ -64,7 +60,6 @@ impl Reader {
             retry_at: None,
             error: None,
             failures: 0,
-            reported: BTreeSet::new(),
         }
     }
 
@@ -214,21 +209,6 @@ impl Reader {
 
     pub fn handle_timeout(&mut self, now: Instant) {
         self.retry_at.take_if(|at| *at <= now);
-    }
-
-    /// Notes a damaged entry. Returns whether to report it.
-    pub fn note_damaged(&mut self, position: Position) -> bool {
-        self.reported.len() < REPORTED_MAX && self.reported.insert(position)
-    }
-
-    /// Whether no entry that it has read was damaged.
-    pub fn is_intact(&self) -> bool {
-        self.reported.is_empty()
-    }
-
-    /// Whether this entry was damaged when it was read.
-    pub fn is_damaged(&self, position: Position) -> bool {
-        self.reported.contains(&position)
     }
 
     /// The failure that reading has not got past.

@@ -145,7 +145,6 @@ impl Dispatcher {
             State::Delivered(client_key) => {
                 delivered(self.consumers.find(client_key)?, row?.messages)
             }
-            State::Unread if has_passed && self.reader.is_damaged(position) => Reason::Damaged,
             State::Unread | State::Resent { .. } if has_passed => {
                 let active = self.mode.eligible(&self.consumers).first()?;
                 let left = self.cursor().remaining(position);
@@ -314,12 +313,6 @@ impl Dispatcher {
                     .next_to_read(view)
                     .and_then(|(first, _)| queued(first, position, view))
                     .or(Some(Reason::Reading));
-            }
-            None if is_new
-                && position <= self.reader.read_to()
-                && self.reader.is_damaged(position) =>
-            {
-                return Some(Reason::Damaged);
             }
             None => {}
             waits => return waits,

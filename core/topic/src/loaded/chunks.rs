@@ -41,8 +41,7 @@ impl LoadedTopic {
     pub(super) fn drive_chunks(&mut self, ctx: &mut Context<'_>) {
         while let Some(entry) = ctx.shared.unknown_chunk.take() {
             let index = self.ledgers.chunks_or_create(ctx.now);
-            if let Some(chunk) = Chunk::of(&entry.body).filter(|_| !index.contains(entry.position))
-            {
+            if let Some(chunk) = Chunk::of(&entry.body) {
                 index.on_read(entry.position, &chunk, ctx);
             }
             self.subscriptions.drive_subscriptions(&self.ledgers, ctx);

@@ -180,7 +180,7 @@ pub struct SubscriptionStats {
     pub acked_by_broker: u64,
     /// Message counts of the entry filters.
     pub filtered: FilterTotals,
-    /// Number of times that a damaged entry was skipped.
+    /// Number of times that a read has met a damaged or missing entry.
     pub damaged_entries_seen: u64,
     /// Whether a crash now would undo an ack.
     pub has_unsaved_acks: bool,

@@ -125,46 +125,31 @@ fn malformed_entry_is_delivered_for_one_permit() {
 }
 
 #[test]
-fn ordered_delivery_waits_at_a_corrupt_entry_until_it_is_repaired_or_acknowledged() {
-    let mut fixture = Fixture::new();
-    fixture.publish_many(5);
-    fixture.log.damaged = [at(1), at(3)].into();
-    fixture.consumer(1, 1, Exclusive);
-    fixture.flow(1, 1, 10);
-    fixture.advance(10_000);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
-    assert_eq!(fixture.reason(1), "unreadable");
-    assert_eq!(fixture.reports.len(), 1, "{:?}", fixture.reports);
-    fixture.log.damaged.remove(&at(1));
-    fixture.advance(10_000);
-    assert_eq!(fixture.take_entry_ids(1), [1, 2]);
-    fixture.ack(1, 1, &[at(3)]);
-    fixture.advance(10_000);
-    assert_eq!(fixture.take_entry_ids(1), [4]);
-}
-
-#[test]
-fn corrupt_entries_stay_unacked_and_are_retried_for_next_consumer() {
-    for kind in [Shared, KeyShared] {
+fn delivery_waits_at_a_corrupt_entry_until_it_is_repaired_or_acknowledged() {
+    for (kind, is_durable) in [
+        (Exclusive, true),
+        (Exclusive, false),
+        (Shared, true),
+        (KeyShared, true),
+    ] {
         let mut fixture = Fixture::new();
-        fixture.publish_many(3);
-        fixture.log.damaged = [at(1), at(2)].into();
-        fixture.consumer(1, 1, kind);
+        fixture.publish_many(5);
+        fixture.log.unreadable = [at(1), at(3)].into();
+        let mut add = subscribe(1, kind);
+        add.durable = is_durable;
+        fixture.subscribe(1, add);
         fixture.flow(1, 1, 10);
-        fixture.publish(900, 1, 3);
-        assert_eq!(fixture.take_entry_ids(1), [0, 3]);
-        assert_eq!(fixture.reports.len(), 2, "{:?}", fixture.reports);
-        fixture.ack(1, 1, &[at(0), at(3)]);
-        assert_eq!(fixture.topic.stats().subscriptions[0].backlog_entries, 2);
-        fixture.close_consumer(1, 1);
-        fixture.log.damaged.clear();
-        fixture.consumer(1, 1, kind);
-        fixture.flow(1, 1, 10);
+        fixture.advance(10_000);
+        assert_eq!(fixture.take_entry_ids(1), [0]);
+        assert_eq!(fixture.reason(1), "unreadable");
+        assert_eq!(fixture.reports.len(), 1, "{:?}", fixture.reports);
+        assert!(fixture.topic.stats().subscriptions[0].damaged_entries_seen > 0);
+        fixture.log.unreadable.remove(&at(1));
+        fixture.advance(10_000);
         assert_eq!(fixture.take_entry_ids(1), [1, 2]);
-        assert_eq!(
-            fixture.topic.stats().subscriptions[0].damaged_entries_seen,
-            2
-        );
+        fixture.ack(1, 1, &[at(3)]);
+        fixture.advance(10_000);
+        assert_eq!(fixture.take_entry_ids(1), [4]);
     }
 }
 

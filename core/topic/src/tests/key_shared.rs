@@ -463,14 +463,16 @@ fn too_many_unacknowledged_messages_stop_a_consumer_and_only_its_keys() {
 }
 
 #[test]
-fn corrupt_waiting_entries_are_skipped_but_not_acked() {
+fn a_corrupt_waiting_entry_is_not_overtaken() {
     let mut fixture = fixture();
     join(&mut fixture, 1, 0);
     join(&mut fixture, 2, 1);
     publish(&mut fixture, &[KEY_OF_C1, KEY_OF_C1, KEY_OF_C2]);
-    fixture.log.damaged = [at(0)].into();
+    fixture.log.unreadable = [at(0)].into();
     fixture.flow(1, 1, 10);
-    assert_eq!(fixture.take_entry_ids(1), [1]);
-    assert_eq!(fixture.topic.stats().subscriptions[0].backlog_entries, 3);
+    assert!(fixture.take_entry_ids(1).is_empty());
     assert_eq!(fixture.find_unexplained(), None);
+    fixture.log.unreadable.clear();
+    fixture.advance(10_000);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
 }

@@ -23,7 +23,10 @@ pub struct MemoryLog {
     pub blocks_read: u64,
     pub entries_read: u64,
     pub buckets_to_fail: u32,
+    /// Reads give up these entries, as with `autoSkipNonRecoverableData`.
     pub damaged: BTreeSet<Position>,
+    /// Reads fail at these entries.
+    pub unreadable: BTreeSet<Position>,
     pub trims: Vec<Position>,
     /// Whether the last trim was requested because the topic has no subscription.
     pub trims_without_subscription: bool,
@@ -66,6 +69,7 @@ impl MemoryLog {
             entries_read: 0,
             buckets_to_fail: 0,
             damaged: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
             trims: Vec::new(),
             trims_without_subscription: false,
             terminated: None,
@@ -361,6 +365,11 @@ impl MemoryLog {
             {
                 break;
             }
+            match self.unreadable.contains(position) {
+                true if found.is_empty() => return unreadable(op_id),
+                true => break,
+                false => {}
+            }
             if self.damaged.contains(position) {
                 damaged.push(*position);
                 continue;
@@ -387,6 +396,9 @@ impl MemoryLog {
                 result: outcome(true).map(|()| Vec::new()),
                 damaged: Vec::new(),
             };
+        }
+        if positions.iter().any(|it| self.unreadable.contains(it)) {
+            return unreadable(op_id);
         }
         let (bad, good): (Vec<Position>, Vec<Position>) = positions
             .iter()
@@ -448,5 +460,13 @@ fn outcome(fails: bool) -> Result<(), LogError> {
         Err(LogError::Io("the disk is gone".to_owned()))
     } else {
         Ok(())
+    }
+}
+
+fn unreadable(op_id: u64) -> LogReply {
+    LogReply::Read {
+        op_id,
+        result: Err(LogError::Damaged("a bit has flipped".to_owned())),
+        damaged: Vec::new(),
     }
 }

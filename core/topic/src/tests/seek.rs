@@ -328,7 +328,7 @@ fn entries_that_cannot_be_read_do_not_stop_the_search() {
         latest.initial_position = InitialPosition::Latest;
         fixture.subscribe(1, latest);
         fixture.seek(1, SeekTarget::Time(50));
-        fixture.consumer(1, 1, Shared);
+        fixture.consumer(1, 1, Exclusive);
         fixture.flow(1, 1, 1000);
         let readable: Vec<i64> = (50..100).filter(|n| !damaged.contains(n)).collect();
         let got = fixture.take_entry_ids(1);

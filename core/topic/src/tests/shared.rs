@@ -260,19 +260,6 @@ fn partial_ack_reduces_unacked_count() {
 }
 
 #[test]
-fn corrupt_replay_is_skipped_but_not_acked() {
-    let mut fixture = two_consumers(2);
-    fixture.flow(1, 1, 2);
-    fixture.log.damaged = [at(0)].into();
-    fixture.redeliver(1, 1, &[], None);
-    fixture.take_events();
-    fixture.flow(1, 1, 10);
-    assert_eq!(fixture.take_entry_ids(1), [1]);
-    assert_eq!(fixture.topic.stats().subscriptions[0].backlog_entries, 2);
-    assert_eq!(fixture.find_unexplained(), None);
-}
-
-#[test]
 fn corrupt_replay_is_acked_when_skipping_is_enabled() {
     let mut fixture = two_consumers_where(2, true);
     fixture.flow(1, 1, 2);

@@ -555,6 +555,7 @@ fn a_replicated_message_from_before_the_index_is_given_up_too() {
         .unwrap();
     }
     fixture.advance(300_000);
+    fixture.advance(1000);
     assert_eq!(fixture.backlog(), 2);
 }
 
@@ -761,4 +762,45 @@ fn the_ack_of_an_unread_last_chunk_takes_a_forgotten_message() {
         drain(&mut fixture),
         Vec::from_iter((1..56).filter(|id| *id != 44))
     );
+}
+
+#[test]
+fn a_forgotten_message_stays_whole_while_its_consumer_is_slow() {
+    let mut fixture = with_forgotten("crash");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 2);
+    (0..3).for_each(|_| fixture.advance(300_000));
+    fixture.ack_with(1, 1, Some(1), Cumulative, at(1), None);
+    fixture.close_consumer(1, 1);
+    assert_eq!(
+        drain(&mut fixture),
+        Vec::from_iter((0..56).filter(|id| *id != 1))
+    );
+}
+
+#[test]
+fn a_long_message_from_before_the_index_is_delivered_whole_after_a_break() {
+    let mut fixture = with_backlog(Fixture::new(), "A0");
+    fixture.publish_many(40);
+    publish(&mut fixture, "A1");
+    reload(&mut fixture, "unload");
+    fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 1);
+    (0..3).for_each(|_| fixture.advance(300_000));
+    fixture.close_consumer(1, 1);
+    assert_eq!(drain(&mut fixture), Vec::from_iter(0..42));
+}
+
+#[test]
+fn a_message_is_not_abandoned_because_a_load_could_not_read_its_last_chunk() {
+    let mut fixture = with_backlog(Fixture::new(), "A0");
+    fixture.advance(20_000);
+    publish(&mut fixture, "A1");
+    fixture.log.unreadable = [at(1)].into();
+    reload(&mut fixture, "crash");
+    fixture.publish_many(0);
+    (0..3).for_each(|_| fixture.advance(300_000));
+    fixture.log.unreadable.clear();
+    assert_eq!(drain(&mut fixture), [0, 1]);
 }

@@ -324,10 +324,10 @@ fn explains_entry_queued_after_others() {
 
 #[test]
 fn explains_trimmed_and_corrupt_entries() {
-    for kind in [Shared, KeyShared] {
+    for kind in [Exclusive, Shared, KeyShared] {
         let mut fixture = Fixture::new();
         fixture.log.entries_per_ledger = 3;
-        fixture.log.damaged = [Position::new(2, 1)].into();
+        fixture.log.unreadable = [Position::new(2, 1)].into();
         fixture.consumer(1, 1, kind);
         fixture.publish_many(6);
         fixture.flow(1, 1, 100);
@@ -337,8 +337,8 @@ fn explains_trimmed_and_corrupt_entries() {
         fixture.reply(LogReply::Trimmed { first });
         assert!(assert_reason(&fixture, 1, "trimmed").contains("the first one is 2:0"));
         let (reason, text) = why(&fixture, Some(Position::new(2, 1)));
-        assert_eq!(reason, "damaged", "{text}");
-        assert!(text.contains("tried again when a consumer subscribes"));
+        assert_eq!(reason, "unreadable", "{text}");
+        assert!(text.contains("a bit has flipped"));
     }
 }
 

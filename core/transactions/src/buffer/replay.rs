@@ -70,8 +70,7 @@ impl Buffer {
     ///
     /// # Errors
     ///
-    /// It failed and will be repeated. A damaged entry might be an aborted one that becomes readable
-    /// again, so it is an error too, unless `skip_damaged`.
+    /// It failed and will be repeated.
     pub fn on_read(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
@@ -80,12 +79,9 @@ impl Buffer {
         ranges: &EntryRanges,
         host: &mut impl Host,
     ) -> Result<(), String> {
-        let cause = match (result, damaged) {
-            (Err(error), _) => error.to_string(),
-            (_, [first, ..]) if !skip_damaged => {
-                format!("entry {first} is damaged. To skip it, set autoSkipNonRecoverableData=true")
-            }
-            (Ok(entries), _) => {
+        let cause = match result {
+            Err(error) => error.to_string(),
+            Ok(entries) => {
                 entries
                     .iter()
                     .for_each(|entry| self.replay_entry(entry, ranges));

@@ -263,9 +263,15 @@ fn a_storage_read_fetches_one_range_and_caches_it() {
     );
 }
 
+fn skipping() -> Settings {
+    let mut settings = uncached();
+    settings.managed_ledger.skip_missing_entries = true;
+    settings
+}
+
 #[test]
-fn a_read_skips_damaged_entries() {
-    let mut fixture = Fixture::with_entries(uncached(), 6);
+fn with_auto_skip_a_read_skips_damaged_entries() {
+    let mut fixture = Fixture::with_entries(skipping(), 6);
     let (op_id, ..) = requested_read(&fixture.read(1, 4));
     let damaged = |entry| Err(LedgerError::Corrupt(5, entry, "flipped".to_owned()));
     let effects = fixture.ledger(LedgerReply::Read {
@@ -296,7 +302,7 @@ fn a_read_skips_damaged_entries() {
 
 #[test]
 fn read_at_fetches_ranges_and_skips_damaged_entries() {
-    let mut fixture = Fixture::with_entries(uncached(), 8);
+    let mut fixture = Fixture::with_entries(skipping(), 8);
     let positions = [0, 1, 2, 5, 6].map(at).to_vec();
     let effects = fixture.send(LogRequest::ReadAt {
         op_id: 77,
@@ -352,8 +358,12 @@ fn read_at_fetches_ranges_and_skips_damaged_entries() {
 }
 
 #[test]
-fn missing_entries_fail_the_read() {
-    for error in [LedgerError::NoSuchLedger(5), LedgerError::NoSuchEntry(5, 0)] {
+fn missing_and_corrupt_entries_fail_the_read() {
+    for error in [
+        LedgerError::NoSuchLedger(5),
+        LedgerError::NoSuchEntry(5, 0),
+        LedgerError::Corrupt(5, 0, "flipped".to_owned()),
+    ] {
         let mut fixture = Fixture::with_entries(uncached(), 3);
         let (op_id, first, _) = requested_read(&fixture.read(0, 2));
         let effects = fixture.ledger(LedgerReply::Read {
@@ -382,9 +392,7 @@ fn missing_entries_fail_the_read() {
 
 #[test]
 fn with_auto_skip_a_missing_ledger_is_reported_as_damaged() {
-    let mut settings = uncached();
-    settings.managed_ledger.skip_missing_entries = true;
-    let mut fixture = Fixture::with_entries(settings, 3);
+    let mut fixture = Fixture::with_entries(skipping(), 3);
     let (op_id, first, _) = requested_read(&fixture.read(0, 2));
     let result = Err(LedgerError::NoSuchLedger(5));
     let effects = fixture.ledger(LedgerReply::Read {

@@ -28,8 +28,6 @@ pub(crate) enum Reason {
         to: String,
         left: u32,
     },
-    /// The stored entry is damaged.
-    Damaged,
     /// The subscription is being created, reset or deleted.
     Busy {
         operation: &'static str,
@@ -188,7 +186,6 @@ impl Reason {
                 | Reason::Returning { .. }
                 | Reason::DeadLetterQueued
                 | Reason::DeadLetterFailed { .. }
-                | Reason::Damaged
                 | Reason::UnassignedKey
                 | Reason::DeliveredOrSkipped { .. }
         )
@@ -204,7 +201,6 @@ impl Reason {
             Reason::Filtered => "filtered",
             Reason::FilterPending => "filtering",
             Reason::Delivered { .. } => "delivered",
-            Reason::Damaged => "damaged",
             Reason::Busy { .. } => "subscription-busy",
             Reason::NoConsumer => "no-consumer",
             Reason::Paused => "paused",
@@ -306,10 +302,6 @@ impl Display for Reason {
             Reason::Delivered { to, left } => write!(
                 out,
                 "consumer '{to}' has it and has not acknowledged {left} messages of it"
-            ),
-            Reason::Damaged => write!(
-                out,
-                "it is damaged on disk; it is tried again when a consumer subscribes"
             ),
             Reason::Busy { operation } => write!(out, "the subscription is being {operation}"),
             Reason::NoConsumer => write!(out, "no consumer is connected"),

@@ -44,8 +44,9 @@ impl Model {
                     "{position} was delivered to {session} while {holder} has {other} of its key"
                 );
             }
-            // A message has its place in the order from its first chunk.
-            let is_before = *other < self.first_of(position)
+            // A message has its place in the order from its first chunk, and a later nack does not recall it.
+            let is_before = *other < position
+                && position == self.first_of(position)
                 && *other == self.first_of(*other)
                 && due_ms(body) == 0;
             assert!(

@@ -1,0 +1,239 @@
+//! Decides what dispatch reads next, and takes the results.
+
+use super::mode::Mode;
+use super::outstanding::State;
+use super::reader::ReadType;
+use super::{Dispatcher, TopicView};
+use crate::TopicSettings;
+use crate::context::Context;
+use bytes::Bytes;
+use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_model::Position;
+
+impl Dispatcher {
+    /// Whether reading is paused because too many messages are in backoff or being dead-lettered.
+    pub(super) fn has_too_many_retried(&self, settings: &TopicSettings) -> bool {
+        self.outstanding.retried_count() >= settings.deferred_max.max(1)
+    }
+
+    /// How many more messages may wait for the consumers of their keys.
+    pub(super) fn look_ahead(&self, settings: &TopicSettings) -> usize {
+        let keys = self.mode.keys();
+        keys.map_or(usize::MAX, |keys| {
+            keys.look_ahead(&self.outstanding, self.consumers.len(), settings)
+        })
+    }
+
+    /// Whether no limit keeps new entries from being read.
+    pub(super) fn may_read_new(&self, settings: &TopicSettings) -> bool {
+        let is_full = self.has_too_many_retried(settings) || self.delayed.is_full(settings);
+        !is_full && !self.consumers.is_limit_reached() && self.look_ahead(settings) > 0
+    }
+
+    /// The first unread, unacknowledged entry, and the last readable one.
+    pub fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
+        let mut until = view.entry_ranges.last()?.min(view.max_read_position);
+        if let Mode::Redrive(redrive) = &self.mode {
+            until = until.min(redrive.until);
+        }
+        let from = self
+            .cursor()
+            .next_unacked(view.entry_ranges, self.reader.read_to())?;
+        (from <= until).then_some((from, until))
+    }
+
+    /// Reads as many entries as consumers can receive now: ready ones first, then new ones.
+    pub(super) fn read_next(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        let (settings, has_ready) = (view.settings, self.outstanding.ready_count() > 0);
+        let may_read_new = !has_ready && self.may_read_new(settings);
+        if may_read_new
+            && let Some((bucket, block)) = self.cursor.next_block(&mut self.reader, view)
+        {
+            let request = |op_id| LogRequest::ReadBlock {
+                op_id,
+                bucket,
+                block,
+            };
+            return self
+                .reader
+                .read(ReadType::Compacted, &self.name, ctx, request);
+        }
+        let new = may_read_new.then(|| self.next_to_read(view)).flatten();
+        if let Some(keys) = self.mode.keys_mut().filter(|_| !has_ready) {
+            let waiting = keys.next_read(new.is_some(), &self.consumers, settings);
+            self.reader.replay(waiting, &self.name, ctx);
+        }
+        if !self.reader.is_idle() || !has_ready && new.is_none() {
+            return;
+        }
+        let (permits, credit) = match self.mode {
+            Mode::Redrive(_) => (u64::MAX, u64::MAX),
+            _ => self.consumers.capacity(settings),
+        };
+        let entries_max = permits.clamp(1, settings.read_entries_max.max(1).into()) as usize;
+        let bytes_max = credit.min(settings.read_bytes_max as u64) as usize;
+        let Some((from, until)) = new else {
+            let mut bytes = 0;
+            let ready = self
+                .outstanding
+                .ready()
+                .take(entries_max)
+                .enumerate()
+                .take_while(|(count, (_, row))| {
+                    bytes += row.bytes as usize;
+                    *count == 0 || bytes <= bytes_max
+                });
+            return self
+                .reader
+                .replay(ready.map(|it| it.1.0).collect(), &self.name, ctx);
+        };
+        let entries_max = entries_max.min(self.look_ahead(settings)) as u32;
+        let request = |op_id| LogRequest::Read {
+            op_id,
+            from,
+            until,
+            entries_max,
+            bytes_max,
+        };
+        self.reader
+            .read(ReadType::New { until }, &self.name, ctx, request);
+    }
+
+    /// Reads the chunks up to a position that consumers of begun messages can receive now. Returns
+    /// whether there are any.
+    pub(super) fn read_chunks(
+        &mut self,
+        up_to: Position,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let (mut chosen, mut bytes) = (Vec::new(), 0);
+        for (begun, rest) in self.owed_chunks(view) {
+            let count = self
+                .consumers
+                .find(begun.consumer)
+                .map_or(0, |it| it.room_for_chunks(begun.bytes));
+            for chunk in rest.iter().take(count).take_while(|chunk| **chunk <= up_to) {
+                if chosen.len() < view.settings.read_entries_max.max(1) as usize
+                    && bytes < view.settings.read_bytes_max.max(1)
+                {
+                    chosen.push(*chunk);
+                    bytes += begun.bytes as usize;
+                }
+            }
+        }
+        chosen.sort_unstable();
+        let has_any = !chosen.is_empty();
+        self.reader.replay(chosen, &self.name, ctx);
+        has_any
+    }
+
+    /// Whether this is the read in flight for consumers.
+    pub fn awaits_read(&self, op_id: u64) -> bool {
+        self.reader.awaits(op_id)
+    }
+
+    /// Handles a block of the compacted ledger.
+    pub fn on_compacted_block(
+        &mut self,
+        op_id: u64,
+        result: Result<Bytes, LogError>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(read_type) = self.reader.finish(op_id, ctx) {
+            let result = self.cursor.on_block(result, &mut self.reader, view);
+            self.buffer_entries(read_type, result.map(|()| Vec::new()), &[], view, ctx);
+        }
+    }
+
+    /// Handles the result of a read.
+    pub fn on_read_complete(
+        &mut self,
+        op_id: u64,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: Vec<Position>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(positions) = self
+            .dead_letters
+            .as_mut()
+            .and_then(|it| it.finish_read(op_id))
+        {
+            self.on_damaged(damaged, view, ctx);
+            return self.on_dead_letters_read(positions, result, view, ctx);
+        }
+        match self.reader.finish(op_id, ctx) {
+            // A compaction has passed the read, and the log may have trimmed entries from it.
+            Some(ReadType::New { .. })
+                if self.cursor.is_before_horizon(self.reader.read_to(), view) => {}
+            Some(read_type) => {
+                self.buffer_entries(read_type, result, &damaged, view, ctx);
+                self.on_damaged(damaged, view, ctx);
+            }
+            None => {}
+        }
+    }
+
+    fn buffer_entries(
+        &mut self,
+        read_type: ReadType,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        match result {
+            Ok(entries) => {
+                self.cursor.track_read(&entries);
+                for position in self.reader.on_entries(read_type, entries, damaged) {
+                    self.pass_over(position, view);
+                }
+            }
+            Err(error) => {
+                self.totals.damaged_seen += u64::from(matches!(error, LogError::Damaged(_)));
+                let text = format!(
+                    "{}: subscription '{}': read failed: {error}; trying again",
+                    view.topic, self.name
+                );
+                if self.reader.on_failure(error, ctx.now.instant) {
+                    ctx.report(text);
+                }
+            }
+        }
+    }
+
+    /// Stops reading an entry that cannot be delivered.
+    pub(super) fn pass_over(&mut self, position: Position, view: &TopicView<'_>) {
+        if self.outstanding.state(position) == Some(State::Ready) {
+            self.set_state(position, State::Unread, view.settings);
+        }
+        if let Some(previous) = view.message(position).and_then(|it| it.before(position)) {
+            self.outstanding.set_begun(previous, None);
+        }
+    }
+
+    /// Acknowledges and reports the entries that storage has given up under `autoSkipNonRecoverableData`.
+    fn on_damaged(
+        &mut self,
+        mut damaged: Vec<Position>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let (topic, name) = (view.topic, self.name.clone());
+        self.totals.damaged_seen += damaged.len() as u64;
+        damaged.retain(|position| !self.cursor().is_acked(*position));
+        damaged.sort_unstable();
+        damaged.dedup();
+        for run in damaged.chunk_by(|one, next| one.after() == *next) {
+            run.iter()
+                .for_each(|position| self.discard(*position, view, ctx));
+            let (first, last) = (run[0], run[run.len() - 1]);
+            ctx.report(format!(
+                "{topic}: entries {first} to {last} are damaged and lost to subscription '{name}': \
+                 the broker acknowledged them (autoSkipNonRecoverableData=true)"
+            ));
+        }
+    }
+}
