@@ -31,7 +31,7 @@ use crate::schedule::{Positions, prevents_ack, write_set};
 /// The time between searches for a replacement.
 const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The time between searches for a better rack. It grows with each move, because a bookie that is
+/// The time between searches for a better rack. It grows with each attempt, because a bookie that is
 /// registered but unreachable would otherwise delay the ledger again and again.
 const SPREAD_BACKOFF: Backoff = Backoff::from_millis(5000, 600_000);
 
@@ -63,7 +63,7 @@ pub(crate) struct Replication {
     uncommitted: Positions,
     repair_at: Instant,
     spread_at: Instant,
-    spread_moves: u32,
+    spread_attempts: u32,
 }
 
 impl Replication {
@@ -82,7 +82,7 @@ impl Replication {
             uncommitted: Positions::default(),
             repair_at: Instant::default(),
             spread_at: Instant::default(),
-            spread_moves: 0,
+            spread_attempts: 0,
         }
     }
 
@@ -231,20 +231,33 @@ impl Replication {
         Ok(())
     }
 
+    /// Whether it is time for [`Self::spread`], and that would move a copy.
+    pub(crate) fn check_spread(&mut self, ctx: &mut Context) -> bool {
+        if ctx.now.instant < self.spread_at {
+            return false;
+        }
+        let is_due = self.improvement(ctx).is_some();
+        self.spread_attempts += u32::from(is_due);
+        self.spread_at = ctx
+            .now
+            .instant
+            .after(SPREAD_BACKOFF.delay(self.spread_attempts));
+        is_due
+    }
+
     /// Moves one copy of the unconfirmed and later entries to a better rack, if there is one.
     pub(crate) fn spread(&mut self, ctx: &mut Context, connections: &mut Connections) {
-        let now = ctx.now.instant;
-        if now < self.spread_at || !self.failed.is_empty() || !self.uncommitted.is_empty() {
-            return;
-        }
-        let found =
-            placement::improvement(ctx, self.quorum, &self.affinity, &self.fragment.ensemble);
-        if let Some((position, bookie)) = found {
-            self.spread_moves += 1;
+        if let Some((position, bookie)) = self.improvement(ctx) {
             self.replace(position, bookie);
             self.resend(ctx, connections, position);
         }
-        self.spread_at = now.after(SPREAD_BACKOFF.delay(self.spread_moves));
+    }
+
+    fn improvement(&self, ctx: &mut Context) -> Option<(usize, BookieIndex)> {
+        if !self.failed.is_empty() || !self.uncommitted.is_empty() {
+            return None;
+        }
+        placement::improvement(ctx, self.quorum, &self.affinity, &self.fragment.ensemble)
     }
 
     /// Whether the next entry needs an ack from a failed bookie.

@@ -50,6 +50,9 @@ pub(crate) struct Writer {
     update: Option<Box<Update>>,
     /// After a metadata error, the next attempt waits for the timer.
     is_update_delayed: bool,
+    /// The update changes nothing. It shows that the metadata store takes writes, before a move to a
+    /// better rack makes appends wait for one.
+    is_probing: bool,
     length: u64,
     used_at: Instant,
 }
@@ -62,6 +65,7 @@ impl Writer {
             state: State::Open,
             update: None,
             is_update_delayed: false,
+            is_probing: false,
             length: 0,
             used_at: now,
         }
@@ -125,7 +129,10 @@ impl Writer {
             State::Open => {
                 self.used_at = ctx.now.instant;
                 ctx.unconfirmed_bytes += append_cost(encoded.tail().len());
-                self.replication.spread(ctx, connections);
+                if self.update.is_none() && self.replication.check_spread(ctx) {
+                    self.is_probing = true;
+                    self.start_update(ctx, self.stored.metadata());
+                }
                 self.replication.push(ctx, connections, encoded);
                 return self.advance(ctx, connections);
             }
@@ -261,7 +268,11 @@ impl Writer {
             let text = format!("ledger {ledger} has had too many ensemble changes");
             return self.fail(ctx, LedgerError::Io(text));
         }
-        let expect = Expect::Version(self.stored.version);
+        self.start_update(ctx, wanted);
+    }
+
+    fn start_update(&mut self, ctx: &mut Context, wanted: metadata::LedgerMetadataFormat) {
+        let (ledger, expect) = (self.stored.id, Expect::Version(self.stored.version));
         self.update = Some(Box::new(Update::start(
             ctx,
             Caller::Writer(ledger),
@@ -285,12 +296,13 @@ impl Writer {
             return;
         };
         self.update = None;
+        let was_probing = std::mem::take(&mut self.is_probing);
         match result {
             Ok(stored) => self.stored = stored,
             Err(LedgerError::NoSuchLedger(_)) => return self.fence(ctx),
             Err(error) if self.is_sealing() => return self.fail(ctx, error),
             Err(_) => {
-                self.is_update_delayed = true;
+                self.is_update_delayed = self.needs_timer();
                 return;
             }
         }
@@ -316,6 +328,9 @@ impl Writer {
             self.replication.commit_fragment();
             self.replication
                 .resend_early(ctx, connections, first..=i64::MAX);
+        }
+        if was_probing && matches!(self.state, State::Open) {
+            self.replication.spread(ctx, connections);
         }
         self.advance(ctx, connections);
     }

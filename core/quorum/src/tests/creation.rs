@@ -246,6 +246,26 @@ fn an_open_ledger_returns_to_a_rack_and_then_survives_the_loss_of_another() {
 }
 
 #[test]
+fn a_move_to_a_better_rack_does_not_stall_a_ledger_during_a_metadata_outage() {
+    for outage in [Condition::Down, Condition::Paused] {
+        let mut cluster = Cluster::new(2);
+        let ledger = cluster.filled(quorum(2, 2, 2), 1);
+        cluster.add_bookie();
+        set_racks(&mut cluster, &["a", "a", "b"]);
+        cluster.settle();
+        cluster.metadata_condition = outage;
+        cluster.tick(10 * SECOND);
+        cluster.append_all(ledger, 1..3);
+        cluster.metadata_condition = Condition::Up;
+        cluster.tick(100 * SECOND);
+        cluster.append_all(ledger, 3..4);
+        cluster.append_all(ledger, 4..5);
+        assert!(cluster.stored(2, ledger).contains(&4));
+        assert_eq!(cluster.recover(ledger), Ok(end(5)));
+    }
+}
+
+#[test]
 fn the_minimum_of_racks_is_a_preference_unless_enforced() {
     for enforce_min_racks in [false, true] {
         let mut cluster = Cluster::with(
