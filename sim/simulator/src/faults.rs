@@ -8,6 +8,8 @@ use crate::power_cuts::Cut;
 use crate::switches::{Kind, Switch};
 use crate::world::{Activity, Phase, World};
 use crate::{dice, operator, outcome};
+use futures_util::future::join_all;
+use hulse_io::Disk;
 use hulse_sim_os::network::{self, Connection};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -138,6 +140,18 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
             );
         }
         Switch::BrokerKills => crash(site, broker, false).await?,
+        Switch::BookieKills if world.has(Switch::Racks) && dice::one_in(3) => {
+            let racks = world.plan.racks();
+            let rack = site
+                .all(Role::Bookie)
+                .into_iter()
+                .skip(dice::below(racks))
+                .step_by(racks);
+            join_all(rack.map(|it| crash(site, it, false)))
+                .await
+                .into_iter()
+                .max()??;
+        }
         Switch::BookieKills => crash(site, bookie(), false).await?,
         Switch::PowerCuts => crash(site, any, true).await?,
         Switch::BrokerPauses => {
@@ -179,6 +193,14 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
             sleep(duration).await;
             hosts.into_iter().for_each(|it| network::redirect(it, it));
         }
+        Switch::BitFlips if site.metadata.is_none() => {
+            let _delay = world.busy(Activity::Delay, fault);
+            let _held = broker.try_hold().filter(|_| broker.is_ready())?;
+            let count = flip_markers(broker, 0, || dice::one_in(4));
+            sleep(duration).await;
+            flip_markers(broker, 1, || true);
+            (count > 0).then_some(())?;
+        }
         Switch::BitFlips => operator::flip_bit(world, site, bookie()).await?,
         Switch::MetadataTimeouts => {
             let server = site.metadata.as_ref()?;
@@ -201,6 +223,23 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
         _ => unreachable!("{fault} is not a fault"),
     }
     Some(())
+}
+
+/// Flips a bit in chosen payloads of which it is intact (0) or flipped (1), and counts them. A standalone
+/// broker has no other copy, so flipping it back stands for a repair.
+fn flip_markers(broker: &Machine, state: u8, is_chosen: fn() -> bool) -> usize {
+    let (disk, mut marker, mut count) =
+        (broker.disk(), crate::client::MARKER.as_bytes().to_vec(), 0);
+    marker[0] ^= state;
+    for file in disk.list("log/segments").unwrap_or_default() {
+        let path = format!("log/segments/{file}");
+        let bytes = disk.bytes_of(&path).unwrap_or_default();
+        for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&marker) && is_chosen()) {
+            disk.flip_bits(&path, at as u64, 1);
+            count += 1;
+        }
+    }
+    count
 }
 
 /// Ends a program now, at one of its next disk operations, or after one of its next changes of

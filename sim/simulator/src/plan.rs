@@ -118,6 +118,11 @@ impl Plan {
         }
     }
 
+    /// The number of racks, to which the bookies belong in turn.
+    pub fn racks(&self) -> usize {
+        self.choose("racks", &[2, 3])
+    }
+
     /// How long clients work under faults. A restore and a takeover need time before and after them.
     pub fn fault_millis(&self) -> usize {
         match self.has(Switch::Restore) {

@@ -53,8 +53,8 @@ switches! {
     }
     Fault {
         ConnectionResets, HalfOpenConnections, PartialWrites, Latency, NetworkPartitions, ClockJumps,
-        BrokerKills, BrokerPauses, PowerCuts, DiskStalls, FullDisks, BookieKills: Cluster,
-        UnreachableBookies: Cluster, StaleHostNames: Cluster, BitFlips: Cluster,
+        BrokerKills, BrokerPauses, PowerCuts, DiskStalls, FullDisks, BitFlips, BookieKills: Cluster,
+        UnreachableBookies: Cluster, StaleHostNames: Cluster,
         MetadataTimeouts: Cluster, MetadataPartitions: Cluster, MetadataStalls: Cluster,
         FullMetadataStore: Cluster, ObjectStoreErrors: Offload,
     }

@@ -63,7 +63,7 @@ pub async fn set_up(world: &'static World) {
 }
 
 async fn set_racks(world: &World, site: usize) -> Result<(), String> {
-    let racks = world.plan.choose("racks", &[2, 3]);
+    let racks = world.plan.racks();
     for (index, bookie) in world.sites[site].all(Role::Bookie).iter().enumerate() {
         let request = format!("POST bookies/racks-info/{}?group=default", bookie.name);
         let rack = json!({"rack": format!("r{}", index % racks)});
