@@ -66,6 +66,9 @@ pub struct Arguments {
     /// Take each message as JSON, or as a plain value, and encode it by the topic's schema
     #[arg(short, long)]
     pub encode: bool,
+    /// The producer's name [default: one from the broker]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub producer_name: Option<String>,
     /// Whether to report as Pulsar's `pulsar-client` does.
     #[arg(skip)]
     pub is_pulsar_client: bool,
@@ -160,7 +163,10 @@ async fn produce(arguments: &Arguments) -> Result<String, ProduceError> {
         true => encoder(&client, &topic, arguments.encode).await?,
         false => Encoder::default(),
     };
-    let producer = client.producer(topic.as_str()).schema(encoder.clone());
+    let mut producer = client.producer(topic.as_str()).schema(encoder.clone());
+    if let Some(name) = &arguments.producer_name {
+        producer = producer.name(name);
+    }
     let producer = producer.batching(None).send_timeout(None).create().await;
     let producer = producer.map_err(|error| ProduceError::Rejected(topic.to_string(), error))?;
     let mut progress = Progress::default();

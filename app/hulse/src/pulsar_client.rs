@@ -48,6 +48,7 @@ fn execute(mut words: Words) -> Result<ExitCode> {
                 delay: None,
                 from_json: false,
                 encode: false,
+                producer_name: None,
                 is_pulsar_client: true,
                 topic: words.name("topic")?,
                 broker,

@@ -85,8 +85,7 @@ impl Default for ClusterSettings {
     }
 }
 
-/// Checks that the cluster exists, and returns a number that no other start of a broker has had.
-/// A restore of the metadata store takes its counter back, so the number also has the time.
+/// Checks that the cluster exists, and returns the number of this start among those of all brokers.
 pub(crate) async fn next_instance(
     metadata: &MetadataClient,
     cluster: &str,
@@ -109,11 +108,6 @@ pub(crate) async fn next_instance(
     let number = path
         .strip_prefix(&prefix)
         .and_then(|it| it.parse::<u64>().ok());
-    let now_ms = std::time::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .as_millis() as u64;
-    let number = number.map(|it| now_ms * 1000 + it % 1000);
     Ok(number.ok_or_else(|| MetadataError::Io(path, "not a sequence number".to_owned()))?)
 }
 

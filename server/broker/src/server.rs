@@ -49,7 +49,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Storage {
     pub metadata: Arc<dyn MetadataStore>,
     pub ledgers: Arc<dyn LedgerStore>,
-    /// A number that no other start on this metadata has had. Generated producer names contain it.
+    /// The number of this start on this metadata. Generated producer names contain its last digits.
     pub instance: u64,
     /// Whether other brokers use the same stores.
     pub is_shared: bool,
@@ -416,13 +416,15 @@ fn start_shards(
     supervisor: &Supervisor,
     remote_calls: &mpsc::UnboundedSender<RemoteCall>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
+    // A restore takes the number back while producers keep their names, so the time is part of it.
+    let now_ms = std::time::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_millis() as u64;
+    let instance = now_ms * 1000 + storage.instance % 1000;
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
-        let mut shard = components::new_shard(
-            &context.settings,
-            index,
-            storage.instance,
-            storage.is_shared,
-        );
+        let mut shard =
+            components::new_shard(&context.settings, index, instance, storage.is_shared);
         let authorization = Arc::clone(&context.authorization);
         shard.set_dead_letter_authorizer(Box::new(move |topic, request| {
             authorization.authorize_dead_letter(topic, request)

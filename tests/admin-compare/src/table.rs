@@ -39,10 +39,13 @@ impl Row {
         self.method == "SEND"
     }
 
-    /// The messages that it publishes.
+    /// The arguments of `hulse` that publish its messages. Stored sizes include the producer's name,
+    /// so that is as long as those that Pulsar generates.
     #[must_use]
-    pub fn messages(&self) -> Vec<&str> {
-        self.body.split('|').collect()
+    pub fn produce_arguments(&self) -> Vec<&str> {
+        let mut all = vec!["produce", &self.path, "--producer-name", "admin-producer"];
+        all.extend(self.body.split('|').flat_map(|it| ["-m", it]));
+        all
     }
 }
 

@@ -11,7 +11,10 @@ const TEXT: &str = "method\tpath\tbody\tstatus\tanswer\n\
 fn a_table_is_written_as_it_was_read() {
     let table = Table::parse(TEXT).unwrap();
     assert_eq!(table.rows.len(), 3);
-    assert_eq!(table.rows[0].messages(), ["one", "two"]);
+    assert_eq!(
+        table.rows[0].produce_arguments()[4..],
+        ["-m", "one", "-m", "two"]
+    );
     assert_eq!(table.rows[2].response, json!({"a": 1}));
     assert_eq!(table.to_text(), TEXT);
     let wrong = Table::parse("head\nGET\tx\t\tmany\t").unwrap_err();

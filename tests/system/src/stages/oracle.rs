@@ -244,10 +244,9 @@ impl<'a> Recordings<'a> {
 /// Publishes with `hulse produce`, which works with both brokers.
 fn publish(tool: &Path, row: &Row, broker: &Endpoints) -> Result<()> {
     let mut command = Command::new(tool);
-    command.args(["produce", &row.path, "--url", &broker.url]);
-    for message in row.messages() {
-        command.args(["-m", message]);
-    }
+    command
+        .args(row.produce_arguments())
+        .args(["--url", &broker.url]);
     run_checked(&mut command, SHORT_TIMEOUT).map(drop)
 }
 

@@ -2,7 +2,7 @@
 //! responses of Apache Pulsar 4.0.8.
 
 use crate::process::formats::open_format_1;
-use crate::support::Broker;
+use crate::support::{Broker, hulse, run, text};
 use hulse_admin_compare::differences::Difference;
 use hulse_admin_compare::{AdminClient, Differences, Table, mismatches};
 use serde_json::{Value, json};
@@ -39,7 +39,9 @@ fn responses_match_pulsar() {
     let mut wrong = Vec::new();
     for row in &table.rows {
         if row.is_send() {
-            broker.produce(&row.path, &row.messages());
+            text(run(
+                hulse(&row.produce_arguments()).args(["--url", &broker.url])
+            ));
             continue;
         }
         let response = client.send(row).unwrap();

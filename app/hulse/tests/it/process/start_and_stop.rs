@@ -298,3 +298,21 @@ fn it_serves_though_its_log_cannot_be_written() {
     child.wait().unwrap();
     assert!(output.starts_with("hulse is ready"), "{output}");
 }
+
+/// With deduplication, a producer that outlasts the restore would lose messages to its namesake.
+#[test]
+fn generated_producer_names_do_not_repeat_after_a_restore() {
+    // An empty directory stands for the backup.
+    let [before, after] = [(); 2].map(|()| {
+        let folder = tempfile::tempdir().unwrap();
+        let broker = Broker::start(folder.path(), &[]);
+        broker.produce("t", &["m"]);
+        let page: serde_json::Value = broker
+            .get("/hulse/peek/persistent/public/default/t")
+            .1
+            .parse()
+            .unwrap();
+        page["entries"][0]["producer"].as_str().unwrap().to_owned()
+    });
+    assert_ne!(before, after);
+}
