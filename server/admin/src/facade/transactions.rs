@@ -89,19 +89,39 @@ impl BrokerFacade {
     }
 
     /// Refuses to delete a namespace, or a topic in it, with the coordinators' state.
-    pub fn protect_coordinators(
+    pub async fn protect_coordinators(
         &self,
         namespace: &NamespaceName,
         topic: Option<&TopicName>,
     ) -> ApiResult<()> {
-        if self.has_transactions()
-            && namespace == Self::coordinator_topic()?.namespace()
-            && topic.is_none_or(|topic| topic.base() == COORDINATOR_TOPIC)
-        {
+        let own = Self::coordinator_topic()?;
+        if namespace != own.namespace() || topic.is_some_and(|it| it.base() != COORDINATOR_TOPIC) {
+            return Ok(());
+        }
+        let refuse = |cause: &str| {
             let text = format!(
-                "{COORDINATOR_TOPIC} holds the outcomes of transactions, and cannot be deleted while transactionCoordinatorEnabled is set"
+                "{COORDINATOR_TOPIC} holds the outcomes of transactions, and cannot be deleted while {cause}"
             );
-            return Err(ApiError::new(412, text));
+            Err(ApiError::new(412, text))
+        };
+        if self.has_transactions() {
+            return refuse("transactionCoordinatorEnabled is set");
+        }
+        let count = match self.partition_count(&own, false).await {
+            Err(error) if error.has_code(ErrorCode::TopicNotFound) => 0,
+            found => found?,
+        };
+        for coordinator in own.partitions(count) {
+            match self
+                .query_transactions(&coordinator, TxnQuery::OlderThan(0))
+                .await
+            {
+                Ok(TxnReport::Unfinished(all)) if !all.is_empty() => {
+                    return refuse(&format!("transaction {} is unfinished", all[0].id));
+                }
+                Err(error) if !error.has_code(ErrorCode::TopicNotFound) => return Err(error),
+                _ => {}
+            }
         }
         Ok(())
     }

@@ -30,7 +30,8 @@ impl Workflows {
         force: bool,
     ) -> ApiResult<()> {
         self.broker
-            .protect_coordinators(topic.namespace(), Some(topic))?;
+            .protect_coordinators(topic.namespace(), Some(topic))
+            .await?;
         let leased = LeasedTopic::acquire(&self.broker, topic).await?;
         let result = leased.delete_on_request(with_partitions, force).await;
         leased.release().await;

@@ -20,7 +20,7 @@ impl Workflows {
         namespace: &NamespaceName,
         force: bool,
     ) -> ApiResult<()> {
-        self.broker.protect_coordinators(namespace, None)?;
+        self.broker.protect_coordinators(namespace, None).await?;
         let settings = self.broker.current_settings();
         if force && !settings.allows_forced_namespace_deletion {
             return Err(ApiError::new(

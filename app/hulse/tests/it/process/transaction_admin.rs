@@ -132,3 +132,21 @@ fn the_unused_topic_of_the_coordinators_is_not_inactive() {
     assert_eq!(broker.get("/admin/v3/transactions/coordinators").0, 503);
     change(&broker, "DELETE", COORDINATORS, "");
 }
+
+#[test]
+fn coordinators_with_unfinished_transactions_stay_while_transactions_are_off() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[ENABLED]);
+    let id = send_in_transaction(&broker);
+    broker.kill();
+    let broker = Broker::start(folder.path(), &["forceDeleteNamespaceAllowed=true"]);
+    for path in [COORDINATORS, "/admin/v2/namespaces/pulsar/system"] {
+        let response = call(&broker.web, "DELETE", &format!("{path}?force=true"), "").unwrap();
+        assert_eq!(response.status, 412, "{}", response.body);
+        assert!(
+            response.body.contains(&format!("(0,{id}) is unfinished")),
+            "{}",
+            response.body
+        );
+    }
+}
