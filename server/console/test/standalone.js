@@ -568,12 +568,8 @@ describe("with authentication and authorization", { timeout: 500_000 }, () => {
     await tab.press("Sign in with password");
     await tab.shows(tab.field("Namespace"), /^theirs\/b$/);
     await tab.page.getByRole("link", { name: "t", exact: true }).click();
-    await tab.press("Publish…");
-    await tab.press("Review");
-    await tab.press("Publish");
-    await tab.shows("dialog [role=alert]", "this needs the permission to produce");
-    await tab.page.keyboard.press("Escape");
     await tab.shows(tab.region("Messages"), "There are no messages here.");
+    assert.equal(await tab.page.getByRole("button", { name: "Publish…" }).count(), 0);
     assert.equal(await tab.page.evaluate(() => JSON.stringify([{ ...sessionStorage }, { ...localStorage }, document.cookie])), '[{},{},""]');
 
     // As if the password had been changed.

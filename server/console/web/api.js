@@ -279,6 +279,14 @@ export async function mayConsume(identity, topic, signal, subscription) {
 }
 
 /**
+ * @param {Topic} topic
+ * @param {AbortSignal} signal
+ */
+export async function mayProduce(topic, signal) {
+  return (await get(`hulse/identity?topic=${encodeURIComponent(topic.name)}`, signal)).mayProduce !== false;
+}
+
+/**
  * Makes a request for each item, a few at a time.
  * @template T, R
  * @param {T[]} items

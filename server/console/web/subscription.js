@@ -1,7 +1,7 @@
 // One subscription: why it waits, its lag, consumers, ack holes and unacknowledged messages.
 
 import { ackHoles } from "./ack-holes.js";
-import { consumersOf, get, mayConsume, own, partitionCount, partsOf, stats } from "./api.js";
+import { consumersOf, get, mayConsume, mayProduce, own, partitionCount, partsOf, stats } from "./api.js";
 import { Chart } from "./chart.js";
 import { openPause, openRedrive, openRelease, openReset, openSkip } from "./cursor.js";
 import { badge, button, definitions, failure, h, heading, note, patch, section } from "./dom.js";
@@ -69,7 +69,7 @@ function timeToDrain({ messages, drainRate, publishRate }) {
 export async function subscriptionPage({ query, signal, identity }) {
   const [topic, name] = [parseTopic(query.get("topic") ?? ""), query.get("subscription") ?? ""];
   const partitions = await partitionCount(topic, signal);
-  const isConsumer = await mayConsume(identity, topic, signal, name);
+  const [isConsumer, isProducer] = await Promise.all([mayConsume(identity, topic, signal, name), mayProduce(topic, signal)]);
   const isPartitioned = partitions > 0;
   const [errors, lagErrors, holeErrors, tiles, transactions, consumers, holes] = Array.from({ length: 7 }, () => h("div"));
   const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
@@ -133,7 +133,7 @@ export async function subscriptionPage({ query, signal, identity }) {
         button("Reset…", () => openReset(cursor)),
         button("Skip…", () => openSkip(cursor)),
         button("Release…", () => openRelease(cursor)),
-        !parentName(topic.name) && button("Redrive…", () => openRedrive(cursor)),
+        isProducer && !parentName(topic.name) && button("Redrive…", () => openRedrive(cursor)),
       ],
       isConsumer && button("Delete…", () => read().then(({ found }) => openDeleteSubscription(topic, name, found), (error) => patch(errors, failure(error))))),
     errors,

@@ -1,6 +1,6 @@
 // One topic: its rates, subscriptions, producers, partitions, messages and schema.
 
-import { administers, consumersOf, get, mayConsume, orNull, partitionCount, partsOf, producersOf, stats } from "./api.js";
+import { administers, consumersOf, get, mayConsume, mayProduce, orNull, partitionCount, partsOf, producersOf, stats } from "./api.js";
 import { Chart, SERIES_MAX } from "./chart.js";
 import { badge, button, definitions, failure, fill, h, heading, patch, section } from "./dom.js";
 import { duration, number, size, sum } from "./format.js";
@@ -70,7 +70,7 @@ function largest(lags) {
 export async function topicPage({ query, signal, identity }) {
   const topic = parseTopic(query.get("topic") ?? "");
   const partitions = await partitionCount(topic, signal);
-  const isConsumer = await mayConsume(identity, topic, signal);
+  const [isConsumer, isProducer] = await Promise.all([mayConsume(identity, topic, signal), mayProduce(topic, signal)]);
   const [errors, lagErrors, schemaErrors, tiles, transactions, subscriptions, producers, partitionRows, schemaBox] = Array.from({ length: 9 }, () => h("div"));
   const [rateChart, lagChart, rates] = [new Chart("Messages per second"), new Chart("Lag in messages"), new Rates()];
   /** @type {Map<string, Lag>} */
@@ -122,7 +122,7 @@ export async function topicPage({ query, signal, identity }) {
           .then((latest) => openDeleteTopic(topic, partitions, latest), (error) => patch(errors, failure(error)))),
       ],
       topic.isPersistent && isConsumer && button("Create subscription…", () => openCreateSubscription(topic)),
-      button("Publish…", () => withSchema((schema) => openPublish(topic, schema)), "primary")),
+      isProducer && button("Publish…", () => withSchema((schema) => openPublish(topic, schema)), "primary")),
     errors,
     schemaErrors,
     tiles,

@@ -8,7 +8,7 @@ pub use recorder::record_continuously;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// The time between points. Their times are multiples of it, so that those of all brokers add up.
 pub const INTERVAL_MILLIS: u64 = 10_000;
@@ -50,6 +50,8 @@ pub struct Point {
 pub struct Series {
     /// The time of the last sample.
     until: Option<u64>,
+    /// The time of the first sample of the broker that started last. Earlier sums lack what it had served.
+    since: Option<u64>,
     points: Vec<Point>,
     /// Only of a topic.
     subscriptions: BTreeMap<String, Vec<Point>>,
@@ -57,7 +59,10 @@ pub struct Series {
 
 /// One broker's points.
 #[derive(Default)]
-pub struct History(Mutex<BTreeMap<Scope, VecDeque<Point>>>);
+pub struct History {
+    series: Mutex<BTreeMap<Scope, VecDeque<Point>>>,
+    since: OnceLock<u64>,
+}
 
 impl Point {
     fn add(&mut self, other: &Point) {
@@ -76,6 +81,7 @@ impl Series {
         let until = parts.iter().filter_map(|it| it.until).min();
         let mut sum = Series {
             until,
+            since: parts.iter().filter_map(|it| it.since).max(),
             ..Series::default()
         };
         for part in parts {
@@ -101,7 +107,7 @@ impl Series {
 
 impl History {
     pub fn read(&self, scope: &Scope) -> Series {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.series.lock().unwrap_or_else(PoisonError::into_inner);
         let subscriptions = all.iter().filter_map(|(key, points)| match (key, scope) {
             (Scope::Subscription { topic, name }, Scope::Topic(wanted)) if topic == wanted => {
                 Some((name.clone(), points.clone().into()))
@@ -110,6 +116,7 @@ impl History {
         });
         Series {
             until: all.get(&Scope::Total).and_then(last_time),
+            since: self.since.get().copied(),
             points: all.get(scope).cloned().unwrap_or_default().into(),
             subscriptions: subscriptions.collect(),
         }
@@ -117,9 +124,10 @@ impl History {
 
     /// Adds a point for each interval since the previous sample.
     fn record(&self, time: u64, mut sample: BTreeMap<Scope, Point>) {
+        self.since.get_or_init(|| time);
         keep_busiest(&mut sample, BUSIEST);
         sample.entry(Scope::Total).or_default();
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.series.lock().unwrap_or_else(PoisonError::into_inner);
         // The clock may have been set, in either direction.
         let kept = (time + INTERVAL_MILLIS).saturating_sub(RETENTION_MILLIS)..time;
         all.retain(|_, points| {

@@ -5,6 +5,7 @@ use super::prelude::*;
 use crate::catalog::Entry;
 use axum::response::Redirect;
 use hulse_broker::authorization::Access;
+use hulse_model::TopicName;
 use hulse_model::paths::cluster::BROKERS;
 use hulse_model::paths::ledgers::{
     COOKIES, READ_ONLY_NAME, ROOT, read_only_bookies, writable_bookies,
@@ -49,8 +50,19 @@ async fn file(target: Target) -> ApiResult<Response> {
     Ok((file.headers(), file.bytes).into_response())
 }
 
+#[derive(Deserialize)]
+struct IdentityQuery {
+    topic: Option<String>,
+}
+
 /// Pulsar lists tenants only for superusers, so other roles have no way to find theirs.
-async fn identity(broker: BrokerFacade, caller: Caller) -> Json<Value> {
+async fn identity(
+    broker: BrokerFacade,
+    caller: Caller,
+    Query(query): Query<IdentityQuery>,
+) -> ApiResult<Json<Value>> {
+    let topic = query.topic.as_deref().map(TopicName::parse).transpose();
+    let topic = topic.map_err(|error| ApiError::new(400, error.to_string()))?;
     let (authorization, principal) = (broker.authorization(), caller.principal());
     let is_superuser = authorization.check(principal, Access::Superuser).is_ok();
     let (tenants, namespaces) = match is_superuser {
@@ -61,7 +73,7 @@ async fn identity(broker: BrokerFacade, caller: Caller) -> Json<Value> {
         Principal::Anonymous => None,
         Principal::Role(role) | Principal::Proxied { original: role, .. } => Some(role),
     };
-    Json(json!({
+    Ok(Json(json!({
         "role": role,
         "superuser": is_superuser,
         "tenants": tenants,
@@ -69,7 +81,8 @@ async fn identity(broker: BrokerFacade, caller: Caller) -> Json<Value> {
         "cluster": broker.settings().cluster,
         "standalone": broker.cluster().is_none(),
         "version": broker.settings().version,
-    }))
+        "mayProduce": topic.map(|it| authorization.check(principal, Access::Produce(&it)).is_ok()),
+    })))
 }
 
 async fn cluster(broker: BrokerFacade) -> ApiResult<Json<Value>> {

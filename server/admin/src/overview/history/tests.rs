@@ -44,7 +44,7 @@ fn the_busiest_of_each_kind_are_kept_while_others_come_and_go() {
         let others = (0..200).map(|it| (topic(round * 1000 + it), point(0.0, it as u64)));
         let steady = [(topic(9), point(0.1, 0)), (idle.clone(), Point::default())];
         history.record(round as u64 * 10_000, others.chain(steady).collect());
-        assert!(history.0.lock().unwrap().len() <= SERIES_MAX);
+        assert!(history.series.lock().unwrap().len() <= SERIES_MAX);
     }
     let scopes = [
         idle,
@@ -69,4 +69,5 @@ fn a_sum_ends_where_a_broker_has_not_sampled_yet() {
     record(&brokers[1], 20, 5);
     let sum = Series::sum(brokers.map(|it| it.read(&Scope::Total)).into());
     assert_eq!(lags(&sum), [(10, 1), (20, 6)]);
+    assert_eq!(sum.since, Some(20_000));
 }
