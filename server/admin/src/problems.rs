@@ -3,11 +3,12 @@
 use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
 use crate::overview::{Problem, full_disk, unloadable};
+use hulse_model::Backoff;
 use hulse_model::paths::cluster::PROBLEMS;
 use serde_json::json;
-use std::time::Duration;
 
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Shorter after the start, when an operator is most likely to look.
+const REPORT_INTERVAL: Backoff = Backoff::from_millis(250, 10_000);
 
 /// The problems of the stores and of this broker. Without `is_thorough`, of the stores only those that block writes.
 pub async fn all(broker: &BrokerFacade, is_thorough: bool) -> ApiResult<Vec<Problem>> {
@@ -21,8 +22,8 @@ pub async fn all(broker: &BrokerFacade, is_thorough: bool) -> ApiResult<Vec<Prob
 /// Keeps this broker's problems in the metadata store, because the command does not ask brokers.
 pub async fn report_continuously(broker: BrokerFacade) {
     let (path, mut is_stored) = (format!("{PROBLEMS}/{}", broker.id()), false);
-    loop {
-        tokio::time::sleep(REPORT_INTERVAL).await;
+    for reports in 0.. {
+        tokio::time::sleep(REPORT_INTERVAL.delay(reports)).await;
         let Ok(mut found) = all(&broker, false).await else {
             continue;
         };

@@ -8,6 +8,7 @@ use reqwest::Method;
 use serde_json::json;
 
 const SETTINGS: &str = "brokers/configuration";
+const HINT: &str = "`hulse brokers settings` lists the keys";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -74,12 +75,14 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             api.call(
                 Method::POST,
                 &format!("{SETTINGS}/{}/{}", segment(&key)?, segment(&value)?),
-            )?;
+            )
+            .map_err(|it| it.with_hint(HINT))?;
             // The value may be a secret.
             Ok(Report::done(format!("set {key} on every broker")))
         }
         Command::Unset { key } => {
-            api.call(Method::DELETE, &format!("{SETTINGS}/{}", segment(&key)?))?;
+            api.call(Method::DELETE, &format!("{SETTINGS}/{}", segment(&key)?))
+                .map_err(|it| it.with_hint(HINT))?;
             Ok(Report::done(format!("unset {key} on every broker")))
         }
         Command::Health => Ok(Report::done(cell(&api.get("brokers/health")?))),

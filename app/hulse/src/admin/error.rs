@@ -48,6 +48,14 @@ impl AdminError {
         AdminError::new(code, text.trim_end())
     }
 
+    /// Says where to find valid arguments, if the broker has refused these.
+    pub fn with_hint(self, hint: &str) -> AdminError {
+        match self.code {
+            exit::FAILED => AdminError::new(self.code, format!("{self}; {hint}")),
+            _ => self,
+        }
+    }
+
     pub fn exit_code(&self) -> u8 {
         self.code
     }

@@ -4,7 +4,7 @@ use super::api::{Api, Consent, segment};
 use super::error::unless;
 use super::report::{Report, cell};
 use super::target::namespace_path;
-use super::{Result, policies};
+use super::{AdminError, Result, policies, racks};
 use crate::exit;
 use clap::{Args, Subcommand};
 use hulse_model::NamespaceName;
@@ -42,7 +42,7 @@ pub enum Command {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Close a namespace's topics, so that their clients reconnect
+    /// Close a namespace's topics, so that their clients reconnect. In a cluster, each bundle moves to another broker
     Unload {
         #[command(flatten)]
         name: Name,
@@ -60,8 +60,8 @@ pub enum Command {
         /// The groups to use, as `hulse racks list` prints them
         #[arg(long, value_name = "GROUP,…")]
         primary: Option<String>,
-        /// The groups to use when those have too few bookies
-        #[arg(long, value_name = "GROUP,…", requires = "primary")]
+        /// The groups to use when those have too few bookies; "" for none
+        #[arg(long, value_name = "GROUP,…")]
         secondary: Option<String>,
         /// Return to the broker's groups
         #[arg(long, conflicts_with_all = ["primary", "secondary"])]
@@ -140,16 +140,25 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             let path = format!("{base}/persistence/bookieAffinity");
             // Apache Pulsar also answers 404 for a namespace that has never had groups.
             api.get(&format!("{base}/bundles"))?;
+            let read = || unless(exit::NOT_FOUND, api.get(&path)).map(Option::unwrap_or_default);
             if remove {
                 api.call(Method::DELETE, &path)?;
-            } else if primary.is_some() {
-                api.send(
-                    Method::POST,
-                    &path,
-                    &json!({fields[0]: primary, fields[1]: secondary}),
-                )?;
+            } else if primary.is_some() || secondary.is_some() {
+                let mut groups = read()?;
+                for (field, list) in fields.into_iter().zip([primary, secondary]) {
+                    if let Some(list) = list {
+                        racks::check_groups(api, &list)?;
+                        groups[field] = list.into();
+                    }
+                }
+                if groups[fields[0]].as_str().is_none_or(str::is_empty) {
+                    return Err(AdminError::usage(
+                        "give a group with --primary, or use --remove",
+                    ));
+                }
+                api.send(Method::POST, &path, &groups)?;
             }
-            let found = unless(exit::NOT_FOUND, api.get(&path))?.unwrap_or_default();
+            let found = read()?;
             let row = fields.map(|it| cell(&found[it]));
             Ok(Report::new(found).table(["PRIMARY", "SECONDARY"], [row]))
         }
@@ -159,6 +168,12 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
             to,
         } => {
             let range = bundle.trim_start_matches(&format!("{namespace}/"));
+            let done = match &to {
+                Some(broker) => {
+                    format!("unloaded bundle {namespace}/{range} with the destination {broker}")
+                }
+                None => format!("unloaded bundle {namespace}/{range}"),
+            };
             let to = to.as_deref().map(segment).transpose()?;
             let query = to
                 .map(|it| format!("?destinationBroker={it}"))
@@ -170,8 +185,13 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
                     namespace_path(&namespace)?,
                     segment(range)?
                 ),
-            )?;
-            Ok(Report::done(format!("unloaded bundle {namespace}/{range}")))
+            )
+            .map_err(|it| {
+                it.with_hint(
+                    "`hulse brokers list` and `describe` show the brokers and their bundles",
+                )
+            })?;
+            Ok(Report::done(done))
         }
         Command::Unload {
             name: Name { namespace },

@@ -1,8 +1,9 @@
 //! `hulse racks`: where bookies are, for the placement of ledgers.
 
-use super::Result;
 use super::api::{Api, segment};
 use super::report::{Report, cell, items, members};
+use super::{AdminError, Result};
+use crate::exit;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use reqwest::Method;
@@ -48,19 +49,41 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
                 .map_or("default", String::as_str);
             let body =
                 json!({"rack": rack, "hostname": current.map(|it| &it.1[&bookie]["hostname"])});
+            let known = api.get("bookies/all")?;
+            let note = match items(&known["bookies"])
+                .iter()
+                .any(|it| it["bookieId"] == bookie)
+            {
+                true => "",
+                false => "; no bookie has started with this id yet",
+            };
             api.send(
                 Method::POST,
                 &format!("{}?group={}", path(&bookie)?, segment(group)?),
                 &body,
             )?;
             Ok(Report::done(format!(
-                "put bookie {bookie} in rack {rack} and group {group}"
+                "put bookie {bookie} in rack {rack} and group {group}{note}"
             )))
         }
         Command::Remove { bookie } => {
             api.call(Method::DELETE, &path(&bookie)?)?;
             Ok(Report::done(format!("removed the rack of bookie {bookie}")))
         }
+    }
+}
+
+/// Refuses a group without bookies, which could leave a namespace unable to write.
+pub fn check_groups(api: &Api, list: &str) -> Result<()> {
+    let groups = api.get("bookies/racks-info")?;
+    let is_unknown =
+        |name: &&str| !["", "*"].contains(name) && members(&groups[name]).next().is_none();
+    match list.split(',').map(str::trim).find(is_unknown) {
+        Some(name) => Err(AdminError::new(
+            exit::NOT_FOUND,
+            format!("no bookie is in the group '{name}'; `hulse racks list` shows the groups"),
+        )),
+        None => Ok(()),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::units::{Start, exact_duration, parse_duration, parse_start};
 use crate::{Position, exit};
 use clap::{Args, Subcommand, value_parser};
 use control::Control;
+use hulse_events::replication::REPLICATOR_PREFIX;
 use hulse_model::name::url_encode;
 use hulse_model::{MessageId, NamespaceName, TopicName};
 use reqwest::Method;
@@ -314,6 +315,14 @@ fn reset(api: &Api, mut change: Change, to: Start) -> Result<Report> {
 
 fn describe(api: &Api, topic: &Topic, name: &str) -> Result<Report> {
     let stats = topic.stats(api)?;
+    if let Some(found) = name
+        .strip_prefix(REPLICATOR_PREFIX)
+        .and_then(|it| stats["replication"].get(it))
+    {
+        return Ok(
+            Report::object(found.clone()).table(POSITION_COLUMNS, positions(api, topic, name)?)
+        );
+    }
     let found = stats["subscriptions"].get(name);
     let found = found.ok_or_else(|| missing(topic, name))?;
     let consumers = items(&found["consumers"]).iter().map(|it| {
@@ -327,20 +336,39 @@ fn describe(api: &Api, topic: &Topic, name: &str) -> Result<Report> {
         [name, address, permits, unacked, rate(&it["msgRateOut"])]
     });
     let report = add_table(Report::new(found.clone()), &json!({name: found}));
-    let properties =
-        members(&found["subscriptionProperties"]).map(|(key, it)| [key.clone(), cell(it)]);
     let is_replicated = found["isReplicated"] == true || found["replicated"] == true;
     let report = (report.rows(is_replicated.then(|| ["Replicated".to_owned()])))
-        .table(["PROPERTY", "VALUE"], properties);
-    let report = report.table(
-        ["TOPIC", "ACKNOWLEDGED UP TO"],
-        positions(api, topic, name)?,
-    );
+        .table(["PROPERTY", "VALUE"], properties(&stats, name));
+    let report = report.table(POSITION_COLUMNS, positions(api, topic, name)?);
     Ok(report.table(
         ["CONSUMER", "ADDRESS", "PERMITS", "UNACKED", "MSG/S"],
         consumers,
     ))
 }
+
+/// Each partition has its own properties, so a value says if it is not that of all.
+fn properties(stats: &Value, name: &str) -> Vec<[String; 2]> {
+    let mut parts = Vec::from_iter(
+        members(&stats["partitions"]).filter_map(|it| it.1["subscriptions"].get(name)),
+    );
+    if parts.is_empty() {
+        parts.push(&stats["subscriptions"][name]);
+    }
+    let mut counts = std::collections::BTreeMap::<_, usize>::new();
+    for (key, value) in parts
+        .iter()
+        .flat_map(|it| members(&it["subscriptionProperties"]))
+    {
+        *counts.entry((key.clone(), cell(value))).or_default() += 1;
+    }
+    let row = |((key, value), count)| match parts.len() {
+        all if all == count => [key, value],
+        all => [key, format!("{value} (on {count} of {all} partitions)")],
+    };
+    counts.into_iter().map(row).collect()
+}
+
+const POSITION_COLUMNS: [&str; 2] = ["TOPIC", "ACKNOWLEDGED UP TO"];
 
 /// The mark-delete position on each partition that tells it.
 fn positions(api: &Api, topic: &Topic, name: &str) -> Result<Vec<[String; 2]>> {
@@ -429,7 +457,7 @@ fn parts_with(api: &Api, topic: &Topic, name: &str) -> Result<Vec<TopicName>> {
     let (all, mut found) = (topic.parts(), Vec::new());
     let paths: Vec<String> = all.iter().map(topic_path).collect::<Result<_>>()?;
     // The list of subscriptions leaves out the cursors of replicators.
-    let route = if name.starts_with("pulsar.repl.") {
+    let route = if name.starts_with(REPLICATOR_PREFIX) {
         "internalStats"
     } else {
         "subscriptions"

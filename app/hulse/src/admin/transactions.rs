@@ -2,7 +2,7 @@
 
 use super::Result;
 use super::api::{Api, Consent};
-use super::report::{Report, cell, members};
+use super::report::{Report, cell, items, members};
 use crate::units::{exact_duration, parse_duration};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
@@ -73,11 +73,10 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
                 .table(["ACKNOWLEDGED ON", "SUBSCRIPTION"], acked))
         }
         Command::Scale { coordinators } => {
-            api.send(
-                Method::POST,
-                &format!("{ROUTES}/transactionCoordinator/replicas"),
-                &coordinators.into(),
-            )?;
+            if items(&api.get(&format!("{ROUTES}/coordinators"))?).len() != coordinators as usize {
+                let path = format!("{ROUTES}/transactionCoordinator/replicas");
+                api.send(Method::POST, &path, &coordinators.into())?;
+            }
             Ok(Report::done(format!(
                 "there are now {coordinators} transaction coordinators"
             )))

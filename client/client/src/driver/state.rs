@@ -131,10 +131,7 @@ impl State {
                 self.producers
                     .set_blocked(producer_id, self.now.instant, cause);
                 self.producers.warn(producer_id, |topic| {
-                    format!(
-                        "publishing to {topic} is blocked: {error}; waiting until some of its \
-                         backlog is acknowledged"
-                    )
+                    format!("publishing to {topic} is blocked: {error}; waiting until that ends")
                 });
             }
             Event::ProducerRetrying { producer_id, error } => {

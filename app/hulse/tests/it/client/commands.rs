@@ -299,6 +299,12 @@ fn an_update_of_a_subscription_keeps_its_other_properties() {
                 "{text}"
             );
         }
+        ok(it, "subscriptions update NS/p-partition-1 s --property b=3");
+        let text = ok(it, "subscriptions describe NS/p s");
+        assert!(
+            text.contains("3 (on 1 of 2 partitions)") && text.contains("x=y\n"),
+            "{text}"
+        );
     });
 }
 
@@ -306,20 +312,32 @@ fn an_update_of_a_subscription_keeps_its_other_properties() {
 fn a_new_rack_keeps_the_group_that_a_namespace_has_chosen() {
     run(async |it| {
         ok(it, "racks set 127.0.0.1:1 a --group own");
-        ok(it, "racks set 127.0.0.1:1 b");
+        assert!(ok(it, "racks set 127.0.0.1:1 b").contains("no bookie has started"));
         let row = json!({"bookie": "127.0.0.1:1", "rack": "b", "group": "own"});
         let is_listed = || json(it, "racks list").as_array().unwrap().contains(&row);
         eventually(is_listed).await;
-        ok(it, "racks remove 127.0.0.1:1");
-        eventually(|| !is_listed()).await;
 
         let primary =
             || json(it, "namespaces bookie-groups NS")["bookkeeperAffinityGroupPrimary"].take();
-        ok(it, "namespaces bookie-groups NS --primary own");
+        assert_eq!(
+            code(it, "namespaces bookie-groups NS --secondary own"),
+            Some(2)
+        );
+        ok(
+            it,
+            "namespaces bookie-groups NS --primary own --secondary *",
+        );
+        assert!(ok(it, "namespaces bookie-groups NS --primary own").contains('*'));
+        assert_eq!(
+            code(it, "namespaces bookie-groups NS --primary own,typo"),
+            Some(3)
+        );
         assert_eq!(primary(), "own");
         ok(it, "namespaces bookie-groups NS --remove");
         assert_eq!(primary(), Value::Null);
         assert_eq!(code(it, "namespaces bookie-groups NS-typo"), Some(3));
+        ok(it, "racks remove 127.0.0.1:1");
+        eventually(|| !is_listed()).await;
     });
 }
 

@@ -335,7 +335,10 @@ fn a_running_broker_takes_settings_coordinators_and_the_unload_of_a_bundle() {
     broker.run(&format!("brokers unset {key}"));
     assert_eq!(get("/admin/v2/brokers/configuration/values"), json!({}));
 
-    broker.run("transactions scale 17");
+    let (_, error) = failure(run(&mut broker.command("brokers set typo 1")));
+    assert!(error.contains("hulse brokers settings"), "{error}");
+
+    (0..2).for_each(|_| drop(broker.run("transactions scale 17")));
     let path = "/admin/v2/persistent/pulsar/system/transaction_coordinator_assign/partitions";
     assert_eq!(get(path)["partitions"], 17);
 
@@ -357,6 +360,8 @@ fn the_backlog_of_a_replicator_is_shown_and_skipped() {
         broker.run("topics create a/b/t");
         (0..3).for_each(|_| drop(broker.run("produce a/b/t -m x")));
         broker.run("subscriptions skip a/b/t pulsar.repl.west -n 1 -y");
+        let described = broker.run("subscriptions describe a/b/t pulsar.repl.west --json");
+        assert_eq!(objects(&described)[0]["replicationBacklog"], 2);
         let text = broker.run("topics describe a/b/t");
         assert!(
             text.lines()
