@@ -7,7 +7,7 @@ use crate::exit;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -49,11 +49,7 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
                 .map_or("default", String::as_str);
             let body =
                 json!({"rack": rack, "hostname": current.map(|it| &it.1[&bookie]["hostname"])});
-            let known = api.get("bookies/all")?;
-            let note = match items(&known["bookies"])
-                .iter()
-                .any(|it| it["bookieId"] == bookie)
-            {
+            let note = match has_started(&api.get("bookies/all")?, &bookie) {
                 true => "",
                 false => "; no bookie has started with this id yet",
             };
@@ -75,16 +71,30 @@ pub fn run(api: &Api, command: Command) -> Result<Report> {
 
 /// Refuses a group without bookies, which could leave a namespace unable to write.
 pub fn check_groups(api: &Api, list: &str) -> Result<()> {
-    let groups = api.get("bookies/racks-info")?;
-    let is_unknown =
-        |name: &&str| !["", "*"].contains(name) && members(&groups[name]).next().is_none();
-    match list.split(',').map(str::trim).find(is_unknown) {
-        Some(name) => Err(AdminError::new(
-            exit::NOT_FOUND,
-            format!("no bookie is in the group '{name}'; `hulse racks list` shows the groups"),
-        )),
-        None => Ok(()),
+    let (groups, known) = (api.get("bookies/racks-info")?, api.get("bookies/all")?);
+    for name in list
+        .split(',')
+        .map(str::trim)
+        .filter(|it| !["", "*"].contains(it))
+    {
+        if members(&groups[name]).next().is_none() {
+            let text =
+                format!("no bookie is in the group '{name}'; `hulse racks list` shows the groups");
+            return Err(AdminError::new(exit::NOT_FOUND, text));
+        }
+        if !members(&groups[name]).any(|(id, _)| has_started(&known, id)) {
+            tracing::warn!(
+                "no bookie of the group '{name}' has started yet, which can block producers"
+            );
+        }
     }
+    Ok(())
+}
+
+fn has_started(known: &Value, bookie: &str) -> bool {
+    items(&known["bookies"])
+        .iter()
+        .any(|it| it["bookieId"] == bookie)
 }
 
 fn list(api: &Api) -> Result<Report> {

@@ -10,6 +10,7 @@ mod command_line;
 mod completions;
 mod configuration;
 mod consume;
+mod damaged_entries;
 mod disk;
 mod dynamic_configuration;
 mod edge;

@@ -314,7 +314,7 @@ impl LoadedTopic {
                     .on_time_search_read(&self.ledgers, *search, result, ctx)
             }
             Some(PendingOp::AdminRead(caller)) => {
-                Subscriptions::on_admin_entry_read(caller, result, ctx)
+                Subscriptions::on_admin_entry_read(caller, result, &damaged, ctx)
             }
             Some(PendingOp::Analysis(analysis)) if !is_open => {
                 analysis

@@ -21,6 +21,7 @@ use crate::admission_queue::WaitsFor;
 use crate::config::TopicConfig;
 use crate::context::Context;
 use crate::ledgers::Ledgers;
+use crate::stats::why::producers::CodeAndText;
 use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
 use hulse_model::{Instant, Position};
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -102,6 +103,23 @@ impl Deduplication {
             State::Enabled => "Enabled",
             State::Failed(_) => "Failed",
         }
+    }
+
+    /// Why producers are rejected, if the sequence ids could not be recovered.
+    pub fn why_failed(&self) -> Option<CodeAndText> {
+        let State::Failed(read_to) = self.state else {
+            return None;
+        };
+        let cause = match read_to {
+            Some(at) => format!(
+                "read the entries after {at}; if they are lost, set autoSkipNonRecoverableData=true"
+            ),
+            None => "store its state".to_owned(),
+        };
+        Some((
+            "deduplication",
+            format!("producers are rejected until deduplication can {cause}"),
+        ))
     }
 
     /// Whether producers must wait before they are admitted.

@@ -102,11 +102,15 @@ impl Subscriptions {
     pub(crate) fn on_admin_entry_read(
         caller: Caller,
         result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
         ctx: &mut Context<'_>,
     ) {
-        let result = match result {
-            Ok(entries) => Ok(AdminResult::Entry(entries.into_iter().next())),
-            Err(error) => Err(persistence_error(&error)),
+        let result = match (result, damaged) {
+            (_, [at, ..]) => Err(persistence_error(&LogError::Damaged(format!(
+                "entry {at} is damaged or missing"
+            )))),
+            (Ok(entries), _) => Ok(AdminResult::Entry(entries.into_iter().next())),
+            (Err(error), _) => Err(persistence_error(&error)),
         };
         caller.respond(result, ctx);
     }

@@ -342,11 +342,13 @@ impl Model {
             .consumers
             .get(&session)
             .map(|it| &it.delivered_since_reset);
-        // Otherwise the rest of a message may come first.
+        // Otherwise the rest of a message may come first, once its read succeeds.
         if got.is_some_and(|got| got.iter().any(|it| !got.contains(&self.end_of(*it)))) {
             self.run_until_idle();
-            self.fixture.advance(1000);
-            self.run_until_idle();
+            for _ in 0..=self.fixture.log.reads_to_fail {
+                self.fixture.advance(10_000);
+                self.run_until_idle();
+            }
         }
         let Some(consumer) = self.consumers.get_mut(&session) else {
             return;

@@ -157,7 +157,11 @@ impl BrokerFacade {
             }
             TopicRequest::PublishTime(at) => {
                 let read = AdminOp::Read(EntrySelector::At(*at));
-                TopicReply::PublishTime(publish_time(admin.execute(topic, read).await?))
+                TopicReply::PublishTime(match admin.execute(topic, read).await {
+                    // The statistics of a subscription matter most while it is stuck at such an entry.
+                    Err(error) if error.code == ErrorCode::PersistenceError => None,
+                    result => publish_time(result?),
+                })
             }
             TopicRequest::Delete { force } => {
                 admin.delete(topic.clone(), *force).await?;

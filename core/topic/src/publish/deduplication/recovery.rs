@@ -82,6 +82,12 @@ impl Deduplication {
                 return DeduplicationChange::None;
             }
         };
+        if let Some(first) = damaged.first() {
+            ctx.report(format!(
+                "{}: deduplication skips damaged entries from {first}, and would store them again",
+                ctx.config.name
+            ));
+        }
         for entry in &entries {
             self.record_entry(entry, ctx.now.instant);
         }

@@ -36,6 +36,7 @@ impl Inspector<'_> {
             self.publisher.why_no_receipts(now),
             self.publisher.why_fenced(),
             self.publisher.why_write_failed(now),
+            self.publisher.deduplication().why_failed(),
             self.why_quota_exceeded(now),
             self.why_disk_full(),
         ];
