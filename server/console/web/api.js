@@ -283,7 +283,7 @@ export async function mayConsume(identity, topic, signal, subscription) {
  * @param {AbortSignal} signal
  */
 export async function mayProduce(topic, signal) {
-  return (await get(`hulse/identity?topic=${encodeURIComponent(topic.name)}`, signal)).mayProduce !== false;
+  return (await get("hulse/identity", signal, { topic: topic.name })).mayProduce !== false;
 }
 
 /**
