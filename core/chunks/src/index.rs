@@ -1,24 +1,22 @@
 //! A topic's chunked messages: which chunks it accepts, and when it stops waiting for them.
 
-use crate::chunk::{Chunk, Sender, as_relayed};
+mod incomplete;
+mod replay;
+
+use crate::chunk::{Chunk, Sender};
 use crate::forgotten::Forgotten;
 use crate::format;
-use crate::journal::{Journal, RETRY_AFTER};
+use crate::journal::Journal;
 use crate::message::{ChunkedMessage, State};
 use crate::messages::{Key, Messages};
 use crate::reading::Reading;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::log::OpId;
-use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
+use hulse_events::{LogError, LogRequest, StoredEntry};
 use hulse_model::{Instant, Now, Position, SessionId, WallTime};
+use incomplete::Waiting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Beyond this many incomplete messages, the one that is closest to its timeout is given up.
-const INCOMPLETE_MAX: usize = 2_000;
-
-/// After its producer has closed, a message gets this fraction of the timeout.
-const CLOSED_DIVISOR: u32 = 10;
 
 /// A chunk is in a snapshot after this fraction of the timeout, and keeps its ledger until then.
 const SAVE_DIVISOR: u32 = 30;
@@ -53,16 +51,6 @@ pub enum Verdict {
     Orphan,
     /// Its message has never begun, or is complete and no longer in the index.
     Unknown,
-}
-
-/// How long an incomplete message is waited for.
-#[derive(Debug, Default)]
-struct Waiting {
-    /// `None` for a relayed message until its source has moved on.
-    until: Option<Instant>,
-    producer: Option<Producer>,
-    /// The publish time of the first entry that its relay sent after its latest chunk.
-    followed_at_ms: Option<u64>,
 }
 
 /// The chunked messages of a topic.
@@ -110,66 +98,10 @@ impl ChunkIndex {
         }
     }
 
-    /// Restores the snapshot; [`Self::drive`] replays the entries after it. An unreadable index
-    /// starts again at the end of the log.
-    pub fn restore(saved: &SavedCursor, ranges: &EntryRanges, host: &mut impl Host) -> ChunkIndex {
-        let mut index = ChunkIndex::new(ranges.end(), host.time().wall);
-        index.journal = Journal::restored(saved.lost.is_none() && saved.deltas.is_empty());
-        match format::decode(saved) {
-            Ok(found) => {
-                (
-                    index.covered,
-                    index.since_ms,
-                    index.messages,
-                    index.forgotten,
-                ) = found
-            }
-            Err(error) => {
-                host.warn(format!("the index of chunked messages is rebuilt: {error}"));
-                index.journal.request();
-            }
-        }
-        // After a restore of the metadata store, the log may lack entries for a while. They are then replayed.
-        index.covered = index.covered.min(ranges.end());
-        index.messages.retain(|it| it.first() <= ranges.end());
-        let open = index
-            .messages
-            .iter()
-            .filter(|(_, it)| it.state == State::Open);
-        for (key, sender) in Vec::from_iter(open.map(|(key, it)| (*key, it.sender))) {
-            index.wait_for(key, sender, None, host);
-        }
-        // A restore of the metadata store may have lost entries.
-        let is_lost = |chunk: &Position| *chunk > ranges.start() && !ranges.contains(*chunk);
-        let cut = index
-            .messages
-            .iter()
-            .filter(|(_, it)| it.state != State::Abandoned && it.chunks.iter().any(is_lost));
-        Vec::from_iter(cut.map(|it| *it.0))
-            .into_iter()
-            .for_each(|key| index.abandon(key));
-        if saved.lost.is_some() {
-            index.journal.request();
-        }
-        index.replay_rest(ranges, host);
-        index
-    }
-
     /// The message that this entry is a chunk of.
     #[must_use]
     pub fn message(&self, position: Position) -> Option<&ChunkedMessage> {
-        self.messages
-            .at(position)
-            .filter(|it| it.state != State::Fragment)
-    }
-
-    /// The chunks of a message that was given up after it had been partly read, if this entry is one.
-    #[must_use]
-    pub fn fragment(&self, position: Position) -> Option<&[Position]> {
-        self.messages
-            .at(position)
-            .filter(|it| it.state == State::Fragment)
-            .map(ChunkedMessage::chunks)
+        self.messages.at(position)
     }
 
     /// The messages that have a chunk after `after` up to `up_to`, and end later.
@@ -184,7 +116,7 @@ impl ChunkIndex {
                 .after(*position)
                 .first()
                 .is_none_or(|next| *next > up_to);
-            is_latest && message.end() > up_to && message.state != State::Fragment
+            is_latest && message.end() > up_to
         });
         cut.map(|(_, message)| message)
     }
@@ -431,11 +363,12 @@ impl ChunkIndex {
         self.refresh();
     }
 
-    /// Adds a chunk that dispatch has read and that the index lacks. A fragment becomes a message again,
-    /// because this reader may get to its rest.
+    /// Adds a chunk that dispatch has read and that the index lacks.
     pub fn on_read(&mut self, position: Position, chunk: &Chunk, host: &impl Host) {
-        let known = self.messages.key_at(position);
-        let key = known.unwrap_or_else(|| self.messages.add(position, chunk));
+        if self.messages.at(position).is_some() {
+            return;
+        }
+        let key = self.messages.add(position, chunk);
         let state = self.messages.get(key).map(|it| it.state);
         match state {
             Some(State::PartlyRead | State::Fragment) if chunk.is_last => self.complete(key),
@@ -448,118 +381,6 @@ impl ChunkIndex {
             _ => {}
         }
         self.refresh();
-    }
-
-    /// Call for every published entry. A relay sends in order, so a message that its source has left
-    /// far behind will not be continued. Its timeout starts only then, because the relay may be away.
-    pub fn on_published(&mut self, entry: &[u8], host: &impl Host) {
-        let Some((sender, time_ms)) = self.has_relayed.then(|| as_relayed(entry)).flatten() else {
-            return;
-        };
-        let distance_ms = u64::try_from(2 * host.timeout().as_millis()).unwrap_or(u64::MAX);
-        for (key, waiting) in &mut self.incomplete {
-            if let Some(message) = self.messages.get(*key).filter(|it| it.sender == sender) {
-                let since_ms = *waiting
-                    .followed_at_ms
-                    .get_or_insert(time_ms.max(message.published_ms));
-                if time_ms > since_ms.saturating_add(distance_ms) {
-                    waiting
-                        .until
-                        .get_or_insert(host.time().instant.after(host.timeout()));
-                }
-            }
-        }
-        self.refresh();
-    }
-
-    /// Call when a producer is removed. One that its client has closed is unlikely to return.
-    pub fn on_producer_removed(&mut self, producer: Producer, is_closed: bool, host: &impl Host) {
-        let now = host.time().instant;
-        for (key, waiting) in self
-            .incomplete
-            .iter_mut()
-            .filter(|(_, it)| it.producer == Some(producer))
-        {
-            match self.messages.get(*key).map(|it| it.sender) {
-                Some(Sender::Broker) => waiting.until = Some(now),
-                Some(Sender::Client) if is_closed => {
-                    waiting.until = waiting
-                        .until
-                        .min(Some(now.after(host.timeout() / CLOSED_DIVISOR)));
-                }
-                _ => {}
-            }
-        }
-        self.refresh();
-    }
-
-    /// Call while the topic takes no more entries.
-    pub fn on_terminated(&mut self, host: &impl Host) {
-        if self.has_relayed {
-            self.incomplete
-                .values_mut()
-                .for_each(|it| _ = it.until.get_or_insert(host.time().instant));
-            self.refresh();
-        }
-    }
-
-    fn wait_for(&mut self, key: Key, sender: Sender, producer: Option<Producer>, host: &impl Host) {
-        let now = host.time().instant;
-        let until = match sender {
-            Sender::Relay(_) => None,
-            Sender::Broker if producer.is_none() => Some(now),
-            Sender::Client | Sender::Broker => Some(now.after(host.timeout())),
-        };
-        self.incomplete.insert(
-            key,
-            Waiting {
-                until,
-                producer,
-                followed_at_ms: None,
-            },
-        );
-    }
-
-    fn complete(&mut self, key: Key) {
-        self.incomplete.remove(&key);
-        self.messages.set_state(key, State::Complete);
-    }
-
-    fn give_up(&mut self, key: Key) {
-        match self.messages.get(key).map(|it| it.state) {
-            Some(State::Open) => self.abandon(key),
-            Some(State::PartlyRead) => self.messages.set_state(key, State::Fragment),
-            _ => {}
-        }
-        self.incomplete.remove(&key);
-    }
-
-    /// No cursor may pass the message before this is stored, or a load would accept its last chunk.
-    fn abandon(&mut self, key: Key) {
-        self.incomplete.remove(&key);
-        self.messages.set_state(key, State::Abandoning);
-        self.abandoning.0.push(key);
-        self.journal.request();
-    }
-
-    fn refresh(&mut self) {
-        let keys = self.incomplete.keys();
-        let incomplete = keys.filter_map(|key| self.messages.get(*key));
-        let is_relayed = |it: &ChunkedMessage| matches!(it.sender, Sender::Relay(_));
-        self.has_relayed = incomplete.clone().any(is_relayed);
-        let open = incomplete.filter(|it| it.state == State::Open);
-        // Consumers would get the chunks of one that is being abandoned, but must not wait for a store.
-        let abandoning = self
-            .abandoning
-            .0
-            .iter()
-            .filter(|_| !self.journal.has_failed());
-        let open = open.chain(abandoning.filter_map(|key| self.messages.get(*key)));
-        self.open_copy = open
-            .filter(|it| it.sender == Sender::Broker)
-            .map(ChunkedMessage::first)
-            .min();
-        self.timeout_at = self.incomplete.values().filter_map(|it| it.until).min();
     }
 
     /// Forgets the complete messages that end at or before `position`.
@@ -600,8 +421,7 @@ impl ChunkIndex {
     }
 
     /// Gives up the messages whose time is over, and starts the reads and writes that are due. With
-    /// `is_closing`, stores what a load would otherwise replay. A message with a `pending` chunk stays,
-    /// because its producer may be about to get the last receipt.
+    /// `is_closing`, stores what a load would otherwise replay.
     pub fn drive<'a>(
         &mut self,
         ranges: &EntryRanges,
@@ -612,30 +432,7 @@ impl ChunkIndex {
         if self.replay.is_some() {
             return self.read_next(ranges, host);
         }
-        let now = host.time().instant;
-        let surplus = self.incomplete.len().saturating_sub(INCOMPLETE_MAX);
-        if surplus > 0 || self.timeout_at.is_some_and(|at| at <= now) {
-            let busy = BTreeSet::from_iter(pending.map(|chunk| chunk.name));
-            let mut all = Vec::from_iter(
-                self.incomplete
-                    .iter()
-                    .map(|(key, it)| (it.until.unwrap_or(Instant(u64::MAX)), *key)),
-            );
-            all.sort_unstable();
-            for (count, (_, key)) in all
-                .into_iter()
-                .enumerate()
-                .take_while(|(count, (at, _))| *count < surplus || *at <= now)
-            {
-                let stays =
-                    busy.contains(&key.0) || count >= surplus && self.look_for_rest(key, ranges);
-                match self.incomplete.get_mut(&key).filter(|_| stays) {
-                    Some(waiting) => waiting.until = Some(now.after(RETRY_AFTER)),
-                    None => self.give_up(key),
-                }
-            }
-            self.refresh();
-        }
+        self.give_up_overdue(pending, host.time().instant);
         self.forgotten.read_next(ranges, host);
         if is_closing {
             self.journal.flush();
@@ -645,21 +442,6 @@ impl ChunkIndex {
         }) {
             self.abandoning.1 = self.abandoning.0.len();
         }
-    }
-
-    /// Returns whether the log has yet to be searched for the rest of a partly read message, whose
-    /// consumer may only be slow.
-    fn look_for_rest(&mut self, key: Key, ranges: &EntryRanges) -> bool {
-        let message = self
-            .messages
-            .get(key)
-            .filter(|it| it.state == State::PartlyRead);
-        let unknown = message
-            .map(ChunkedMessage::last)
-            .filter(|it| !self.knows(*it, ranges));
-        unknown
-            .inspect(|it| self.look_around(*it, ranges))
-            .is_some()
     }
 
     /// Handles the result of a write. Returns how many messages it has made abandoned.
@@ -687,18 +469,6 @@ impl ChunkIndex {
         }
         self.refresh();
         count as u64
-    }
-
-    fn replay_rest(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        self.replay = ranges.next_valid(self.covered).map(|_| Reading::default());
-        self.read_next(ranges, host);
-        self.refresh();
-    }
-
-    fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        if let Some(replay) = &mut self.replay {
-            replay.read(self.covered, ranges.end(), ranges, host);
-        }
     }
 
     /// Whether this read is its own.
@@ -740,49 +510,6 @@ impl ChunkIndex {
             }
         }
         self.refresh();
-        Ok(())
-    }
-
-    fn on_replayed(
-        &mut self,
-        result: Result<Vec<StoredEntry>, LogError>,
-        damaged: &[Position],
-        ranges: &EntryRanges,
-        host: &mut impl Host,
-    ) -> Result<(), LogError> {
-        let entries = match result {
-            // They have been trimmed meanwhile.
-            _ if ranges.next_valid(self.covered).is_none() => Vec::new(),
-            Ok(entries) => entries,
-            // The index must not keep a topic closed that could be read from elsewhere.
-            Err(LogError::Damaged(_)) => {
-                self.since_ms = host.time().wall.0;
-                // The entries that the replay leaves out may complete these.
-                self.forgotten.add(ranges.end(), 0);
-                for key in self.incomplete.keys() {
-                    self.messages.set_state(*key, State::PartlyRead);
-                }
-                Vec::new()
-            }
-            Err(error) => {
-                self.replay = Some(Reading::after(host.time().instant.after(RETRY_AFTER)));
-                return Err(error);
-            }
-        };
-        if !damaged.is_empty() {
-            self.since_ms = host.time().wall.0;
-        }
-        for StoredEntry { position, body } in &entries {
-            self.record(
-                (*position, body.len() as u64),
-                Chunk::of(body).as_ref(),
-                None,
-                host,
-            );
-        }
-        let read = entries.iter().map(|entry| &entry.position).chain(damaged);
-        self.covered = read.max().copied().unwrap_or(ranges.end());
-        self.replay_rest(ranges, host);
         Ok(())
     }
 }

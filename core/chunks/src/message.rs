@@ -17,7 +17,7 @@ pub enum State {
     Abandoned,
     /// Its first chunks were read from the log, and the others may still be.
     PartlyRead,
-    /// No more was read for a long time, or found nearby. Acks take its chunks one by one.
+    /// Partly read, and no longer waited for. A subscription that has read the whole log skips it.
     Fragment,
 }
 

@@ -32,7 +32,7 @@ impl Messages {
         self.get(self.key_at(position)?)
     }
 
-    pub fn key_at(&self, position: Position) -> Option<Key> {
+    fn key_at(&self, position: Position) -> Option<Key> {
         self.by_position.get(&position).copied()
     }
 

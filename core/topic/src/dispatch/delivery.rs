@@ -37,10 +37,7 @@ impl Dispatcher {
                 break;
             }
         }
-        if self.outstanding.has_begun()
-            && self.next_undecided(view).is_none()
-            && view.max_read_position == Position::LATEST
-        {
+        if view.chunks.is_some() {
             self.discard_fragments(view, ctx);
         }
         let is_polled = self.mode.is_shared() && !self.consumers.is_empty();
@@ -48,18 +45,30 @@ impl Dispatcher {
             .update(is_polled, self.cursor.get_mut(), view, ctx.now);
     }
 
-    /// Acknowledges the begun messages that the index has given up on. It does not know whether their
-    /// rest is in the log, but this subscription has read all of that.
+    /// Acknowledges the fragments that a consumer or the dead-letter topic waits for. The index does not
+    /// know whether their rest is in the log, so this subscription must have read all of that.
     fn discard_fragments(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        let sent = self
-            .outstanding
-            .begun()
-            .filter(|(sent, _)| !self.delayed.is_indexed(*sent, view));
-        for chunks in Vec::from_iter(sent.filter_map(|(sent, _)| view.chunks?.fragment(sent))) {
-            chunks
-                .iter()
-                .for_each(|chunk| self.discard(*chunk, view, ctx));
-            let (topic, name, first) = (view.topic, &self.name, chunks[0]);
+        let fragment = |position| {
+            let message = view.message(position)?;
+            (message.state() == Chunks::Fragment).then(|| message.first())
+        };
+        let begun = self.outstanding.begun().filter_map(|it| fragment(it.0));
+        let dead_letters = self.outstanding.dead_letters(Position::EARLIEST);
+        let all = begun.chain(dead_letters.map_while(|it| fragment(it.0)));
+        // The rest of a delayed message may have been passed without being read.
+        let delayed = view.delayed_index.filter(|_| self.mode.is_shared());
+        let fragments = Vec::from_iter(
+            all.filter(|first| delayed.is_none_or(|it| !it.positions().contains(*first))),
+        );
+        if fragments.is_empty()
+            || self.next_undecided(view).is_some()
+            || Some(self.read_limit(view)) < view.entry_ranges.last()
+        {
+            return;
+        }
+        for first in fragments {
+            self.discard(first, view, ctx);
+            let (topic, name) = (view.topic, &self.name);
             ctx.report(format!("{topic}: subscription '{name}': the chunked message at {first} has no end, and is skipped"));
         }
         self.outstanding
@@ -255,7 +264,8 @@ impl Dispatcher {
         if let Some(message) = message {
             // Acknowledged chunks are not read, so only the entries around can tell whether it has any.
             let is_unsure = message.has_gap()
-                || message.state() == Chunks::PartlyRead && self.cursor().has_acks_after(position);
+                || matches!(message.state(), Chunks::PartlyRead | Chunks::Fragment)
+                    && self.cursor().has_acks_after(position);
             if is_unsure && ctx.must_look_around(position, view.chunks, view.entry_ranges) {
                 return false;
             }

@@ -32,14 +32,19 @@ impl Dispatcher {
 
     /// The first unread, unacknowledged entry, and the last readable one.
     pub fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
-        let mut until = view.entry_ranges.last()?.min(view.max_read_position);
-        if let Mode::Redrive(redrive) = &self.mode {
-            until = until.min(redrive.until);
-        }
+        let until = view.entry_ranges.last()?.min(self.read_limit(view));
         let from = self
             .cursor()
             .next_unacked(view.entry_ranges, self.reader.read_to())?;
         (from <= until).then_some((from, until))
+    }
+
+    /// No later entry may be read yet.
+    pub(super) fn read_limit(&self, view: &TopicView<'_>) -> Position {
+        match &self.mode {
+            Mode::Redrive(redrive) => view.max_read_position.min(redrive.until),
+            _ => view.max_read_position,
+        }
     }
 
     /// Reads as many entries as consumers can receive now: ready ones first, then new ones.

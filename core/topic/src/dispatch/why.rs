@@ -45,7 +45,6 @@ impl Dispatcher {
             })
             // It is acknowledged when it is read.
             .or_else(|| self.why_queued(position, None, view, now))
-            .or_else(|| view.chunks?.fragment(position).map(|_| Reason::Incomplete))
             .unwrap_or(Reason::Unknown)
     }
 

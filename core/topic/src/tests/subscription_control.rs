@@ -171,7 +171,7 @@ fn a_release_ends_a_backoff() {
     }
 }
 
-fn redrive() -> AdminOp {
+pub(super) fn redrive() -> AdminOp {
     let topic = TopicName::parse("persistent://public/default/source").unwrap();
     AdminOp::Redrive(Box::new(RedriveRequest {
         topic,
@@ -181,7 +181,7 @@ fn redrive() -> AdminOp {
 }
 
 /// Confirms the copies that are requested, and returns their entry ids.
-fn returned(fixture: &mut Fixture) -> Vec<i64> {
+pub(super) fn returned(fixture: &mut Fixture) -> Vec<i64> {
     let mut ids = Vec::new();
     while !fixture.dead_letter_requests.is_empty() {
         let request = fixture.complete_dead_letter(Ok(()));

@@ -3,6 +3,7 @@
 use super::admin_ops::{assert_done, submit};
 use super::fixture::{Fixture, add_producer, at, chunk_entry, code, sized_chunk_entry, subscribe};
 use super::inbound_replication::connect_replicator;
+use super::subscription_control::{redrive, returned};
 use bytes::Bytes;
 use hulse_events::AckKind::{Cumulative, Individual};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
@@ -778,18 +779,65 @@ fn a_forgotten_message_stays_whole_while_its_consumer_is_slow() {
     );
 }
 
-#[test]
-fn a_long_message_from_before_the_index_is_delivered_whole_after_a_break() {
+/// A topic from before the index. A's first chunk is further from `rest` than a scan reads.
+fn with_old_message(rest: &str) -> Fixture {
     let mut fixture = with_backlog(Fixture::new(), "A0");
     fixture.publish_many(40);
-    publish(&mut fixture, "A1");
+    publish(&mut fixture, rest);
     reload(&mut fixture, "unload");
     fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+    fixture
+}
+
+#[test]
+fn no_ack_takes_a_half_received_message_from_before_the_index_after_a_break() {
+    for (kind, entry) in [(Cumulative, 1), (Individual, 0)] {
+        let mut fixture = with_old_message("A1");
+        fixture.consumer(1, 1, Exclusive);
+        fixture.flow(1, 1, 2);
+        (0..3).for_each(|_| fixture.advance(300_000));
+        fixture.ack(1, 1, &[at(1)]);
+        fixture.ack_with(1, 1, Some(1), kind, at(entry), None);
+        fixture.close_consumer(1, 1);
+        assert_eq!(
+            drain(&mut fixture),
+            Vec::from_iter((0..42).filter(|id| *id != 1)),
+            "{kind:?}"
+        );
+    }
+}
+
+#[test]
+fn an_old_message_without_an_end_is_skipped_once_the_whole_log_is_read() {
+    let mut fixture = with_old_message("B0 B1");
     fixture.consumer(1, 1, Exclusive);
-    fixture.flow(1, 1, 1);
+    fixture.flow(1, 1, 2);
     (0..3).for_each(|_| fixture.advance(300_000));
-    fixture.close_consumer(1, 1);
-    assert_eq!(drain(&mut fixture), Vec::from_iter(0..42));
+    fixture.ack_with(1, 1, Some(1), Cumulative, at(1), None);
+    assert_eq!(fixture.backlog(), 42);
+    fixture.flow(1, 1, 100);
+    assert_eq!(fixture.backlog(), 41);
+}
+
+#[test]
+fn a_redrive_returns_an_old_message_whole_or_not_at_all() {
+    for (rest, expected) in [("A1", 0..42), ("B0 B1", 1..43)] {
+        let mut fixture = with_old_message(rest);
+        fixture.log.unreadable = [at(41)].into();
+        fixture.publish_many(0);
+        assert_done(&mut fixture, redrive());
+        let mut ids = Vec::new();
+        for round in 0..6 {
+            if round == 3 {
+                assert!(!ids.contains(&0));
+                fixture.log.unreadable.clear();
+            }
+            fixture.advance(300_000);
+            ids.extend(returned(&mut fixture));
+        }
+        ids.sort_unstable();
+        assert_eq!(ids, Vec::from_iter(expected));
+    }
 }
 
 #[test]
