@@ -18,10 +18,7 @@ impl Inspector<'_> {
             TxnQuery::Unfinished(id) => {
                 TxnReport::Unfinished(vec![self.coordinator?.unfinished(id)?])
             }
-            TxnQuery::OlderThan(ms) => TxnReport::Unfinished(
-                self.coordinator?
-                    .opened_by(WallTime(now.0.checked_sub(ms)?)),
-            ),
+            TxnQuery::OlderThan(ms) => TxnReport::Unfinished(self.coordinator?.older_than(ms, now)),
             TxnQuery::Outcome(id) => TxnReport::Outcome(self.coordinator?.outcome(id)?),
             TxnQuery::FirstEntry(id) => TxnReport::Position(buffer?.first_entry(id)?),
             TxnQuery::CumulativeAck(_, id) => {

@@ -30,14 +30,14 @@ impl Coordinator {
         Some(describe((id, self.table.get(id)?)))
     }
 
-    /// The oldest of the unfinished transactions that were opened by then.
+    /// The oldest of the unfinished transactions of at least this age. One that the clock has gone back past has the age 0.
     #[must_use]
-    pub fn opened_by(&self, time: WallTime) -> Vec<UnfinishedTxn> {
+    pub fn older_than(&self, age_ms: u64, now: WallTime) -> Vec<UnfinishedTxn> {
         let mut listed = 0;
         let old = self
             .table
             .iter()
-            .filter(|(_, it)| it.info.opened_at.0 <= time.0);
+            .filter(|(_, it)| now.0.saturating_sub(it.info.opened_at.0) >= age_ms);
         old.map(describe)
             .take_while(|found| {
                 let has_room = listed < LISTED_MAX;

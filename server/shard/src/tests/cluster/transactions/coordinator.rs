@@ -2,6 +2,7 @@
 
 use super::*;
 use ErrorCode::{InvalidTxnStatus, NotAllowedError, TransactionNotFound};
+use hulse_events::transaction_reports::{TxnQuery, TxnReport};
 
 /// 19744
 #[test]
@@ -209,5 +210,35 @@ fn a_coordinator_cannot_be_deleted_and_tells_watchers_of_its_unload() {
         cluster
             .admin_op(A, AdminOp::Unload)
             .contains(&SessionEvent::CoordinatorClosed)
+    );
+}
+
+/// The guard against deleting a coordinator relies on this list.
+#[test]
+fn open_and_committing_transactions_are_listed_also_after_the_clock_went_back() {
+    let mut cluster = cluster_with(B, |_| {});
+    cluster.millis += HOUR;
+    let (open, committing) = (cluster.open(), cluster.open());
+    // Its participant is on the other broker, and does not get the call.
+    cluster.coordinate(end(committing, true));
+    cluster.millis -= HOUR;
+    cluster.crash();
+    cluster.topic = coordinator_topic(0).unwrap();
+    let events = cluster.admin_op(B, AdminOp::QueryTransactions(TxnQuery::OlderThan(0)));
+    let [
+        SessionEvent::AdminDone {
+            result: Ok(AdminResult::TxnReport(report)),
+            ..
+        },
+    ] = &events[..]
+    else {
+        panic!("{events:?}");
+    };
+    let TxnReport::Unfinished(all) = report else {
+        panic!("{report:?}");
+    };
+    assert_eq!(
+        Vec::from_iter(all.iter().map(|it| it.id)),
+        [open, committing]
     );
 }
