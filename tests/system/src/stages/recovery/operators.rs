@@ -158,8 +158,11 @@ pub(super) fn restored_store(cluster: &mut Cluster, mix: Mix) -> Result<()> {
         newer().chain([1000]).chain(newer()).chain([2000]),
     )?;
     match mix {
-        // The test cannot see whether both have deleted their copies.
-        Mix::ApacheBookies => _ = cluster.run(&["check", "--repair"])?,
+        // The test cannot see whether both have deleted their copies. One that has can refuse the ledger.
+        Mix::ApacheBookies => {
+            add_bookie(cluster, mix, &[])?;
+            cluster.run(&["check", "--repair"])?;
+        }
         _ => expect(cluster, "deleted", 20..30)?,
     }
     expect_intact(cluster)
