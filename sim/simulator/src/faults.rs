@@ -195,6 +195,18 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
         }
         Switch::BitFlips if site.metadata.is_none() => {
             let _delay = world.busy(Activity::Delay, fault);
+            if world.has(Switch::BrokerKills) && dice::one_in(2) {
+                // The topics' loads meet the damage. The log's recovery would drop the entries for good.
+                crash(site, broker, false).await?;
+                let started = async {
+                    while !broker.is_ready() {
+                        sleep(Duration::from_millis(1)).await;
+                    }
+                };
+                tokio::time::timeout(Duration::from_secs(2), started)
+                    .await
+                    .ok()?;
+            }
             let _held = broker.try_hold().filter(|_| broker.is_ready())?;
             let count = flip_markers(broker, 0, || dice::one_in(4));
             sleep(duration).await;
