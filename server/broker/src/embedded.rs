@@ -8,6 +8,7 @@
 //! ```
 
 mod disk_monitor;
+mod group_commit;
 mod ledger_store;
 mod metadata_thread;
 mod sizing;

@@ -37,7 +37,7 @@ const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 /// Redirects per attempt: to the leader, to its choice, and to a broker that was faster.
 const REDIRECTS_MAX: u32 = 3;
 
-/// How many topics or brokers one request works on at a time in a cluster.
+/// How many topics or brokers one request works on at a time.
 const CONCURRENCY: usize = 16;
 
 /// A request from another broker.
@@ -306,7 +306,7 @@ impl BrokerFacade {
         }
     }
 
-    /// Runs `run` for every item, concurrently in a cluster, and returns the results in order.
+    /// Runs `run` for every item concurrently, and returns the results in order.
     pub async fn each<'a, I, F: Future>(
         &self,
         items: &'a [I],
@@ -331,11 +331,10 @@ impl BrokerFacade {
         run: impl Fn(&'a I) -> F,
         may_continue: impl Fn(&F::Output) -> bool,
     ) -> Vec<F::Output> {
-        let concurrency = self.cluster().map_or(1, |_| CONCURRENCY);
         let (mut waiting, mut running) = (items.iter(), FuturesOrdered::new());
         let mut results = Vec::new();
         loop {
-            let free = concurrency - running.len();
+            let free = CONCURRENCY - running.len();
             running.extend(waiting.by_ref().take(free).map(&run));
             let Some(result) = running.next().await else {
                 return results;

@@ -1,5 +1,6 @@
-//! The redb file as a [`MetadataStore`]. It has its own thread; all queued batches form one commit.
+//! The redb file as a [`MetadataStore`]. It has its own thread.
 
+use super::group_commit::{Batch, GroupCommit};
 use super::stale_metadata::CommitStamp;
 use crate::context::Services;
 use hulse_io::Clock;
@@ -16,7 +17,7 @@ use std::time::Instant;
 /// A handle to the metadata thread. Its session is never lost.
 pub struct MetadataThread {
     /// Bounded by the in-flight requests of shards and HTTP handlers (see `shard_inbox`).
-    queue: Queue<(Vec<MetadataRequest>, OnReplies)>,
+    queue: Queue<Batch>,
     watchers: Mutex<WatcherList>,
 }
 
@@ -43,36 +44,56 @@ impl MetadataThread {
     }
 
     fn run(&self, mut store: EmbeddedStore, mut stamp: CommitStamp, services: &Services) {
-        let mut batches = Vec::new();
-        while self.queue.take(&mut batches, None) == QueueStatus::Open {
-            let mut requests = Vec::new();
-            let mut callers = Vec::with_capacity(batches.len());
-            for (batch, on_replies) in batches.drain(..) {
-                callers.push((batch.len(), on_replies));
-                requests.extend(batch);
+        let mut execute = |batches| self.execute(batches, &mut store, &mut stamp, services);
+        let (mut group, mut batches) = (GroupCommit::default(), Vec::new());
+        let mut status = QueueStatus::Open;
+        while status == QueueStatus::Open {
+            status = self.queue.take(&mut batches, group.deadline());
+            execute(group.add(batches.drain(..), Instant::now()));
+            let is_due = group.deadline().is_some_and(|at| at <= Instant::now());
+            if is_due || status == QueueStatus::Closed {
+                execute(group.take());
             }
-            let (started, count) = (Instant::now(), requests.len());
-            let mut replies = store.step(WallTime(services.clock.wall_ms()), requests);
-            services.counters.metadata_commit.record(started.elapsed());
-            stamp.record(store.commits());
-            if let Some(poison) = store.poisoned() {
-                // The store rejects writes until it is reopened, so continuing would only hide the
-                // failure.
-                services.supervisor.fail(format!(
-                    "the metadata store failed and accepts no more writes: {poison}. The process is \
-                     exiting; confirmed writes are safe. Check free space and the system log for disk \
-                     errors, then restart the broker"
-                ));
-            }
-            let watchers = self.watchers();
-            for notification in replies.drain(count..) {
-                watchers.notify(&notification);
-            }
-            drop(watchers);
-            let mut replies = replies.into_iter();
-            for (count, on_replies) in callers {
-                on_replies(replies.by_ref().take(count).collect());
-            }
+        }
+    }
+
+    fn execute(
+        &self,
+        batches: Vec<Batch>,
+        store: &mut EmbeddedStore,
+        stamp: &mut CommitStamp,
+        services: &Services,
+    ) {
+        if batches.is_empty() {
+            return;
+        }
+        let mut requests = Vec::new();
+        let mut callers = Vec::with_capacity(batches.len());
+        for (batch, on_replies) in batches {
+            callers.push((batch.len(), on_replies));
+            requests.extend(batch);
+        }
+        let (started, count) = (Instant::now(), requests.len());
+        let mut replies = store.step(WallTime(services.clock.wall_ms()), requests);
+        services.counters.metadata_commit.record(started.elapsed());
+        stamp.record(store.commits());
+        if let Some(poison) = store.poisoned() {
+            // The store rejects writes until it is reopened, so continuing would only hide the
+            // failure.
+            services.supervisor.fail(format!(
+                "the metadata store failed and accepts no more writes: {poison}. The process is \
+                 exiting; confirmed writes are safe. Check free space and the system log for disk \
+                 errors, then restart the broker"
+            ));
+        }
+        let watchers = self.watchers();
+        for notification in replies.drain(count..) {
+            watchers.notify(&notification);
+        }
+        drop(watchers);
+        let mut replies = replies.into_iter();
+        for (count, on_replies) in callers {
+            on_replies(replies.by_ref().take(count).collect());
         }
     }
 
