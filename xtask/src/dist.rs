@@ -13,6 +13,7 @@ use crate::run::{LONG_TIMEOUT, run_checked};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};
 use archive::{Archive, EXECUTABLE, REGULAR, gzip};
+use flate2::Compression;
 use platform::Platform;
 use std::path::PathBuf;
 use std::process::Command;
@@ -26,6 +27,7 @@ pub struct Distribution {
     pub platform: &'static Platform,
     /// `target/packages`
     pub directory: PathBuf,
+    compression: Compression,
 }
 
 impl Distribution {
@@ -65,6 +67,11 @@ impl Distribution {
             hulse,
             platform,
             directory,
+            // The test build is large, and its packages are thrown away.
+            compression: match workspace.uses_test_build {
+                true => Compression::fast(),
+                false => Compression::default(),
+            },
         }
     }
 
@@ -123,18 +130,25 @@ pub fn tarball(workspace: &Workspace, distribution: &Distribution) -> Result<Pat
             &workspace.root.join(file),
         )?;
     }
-    distribution.write(&format!("{name}.tar.gz"), &gzip(&files.to_tar()?)?)
+    distribution.write(
+        &format!("{name}.tar.gz"),
+        &gzip(&files.to_tar()?, distribution.compression)?,
+    )
 }
 
 /// Writes the Debian package.
 pub fn debian_package(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
     let architecture = distribution.platform.debian_architecture();
-    let bytes = deb::build(&workspace.root, &distribution.hulse)?;
+    let bytes = deb::build(
+        &workspace.root,
+        &distribution.hulse,
+        distribution.compression,
+    )?;
     distribution.write(&format!("hulse_{VERSION}_{architecture}.deb"), &bytes)
 }
 
 /// Writes the container image.
 pub fn container_image(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf> {
-    let bytes = image::build(workspace, &distribution.hulse)?;
+    let bytes = image::build(workspace, &distribution.hulse, distribution.compression)?;
     distribution.write(&format!("{}.oci.tar", distribution.name()), &bytes)
 }

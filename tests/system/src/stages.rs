@@ -48,8 +48,8 @@ pub const SCHEDULE: [&[&[&str]]; 6] = [
     // `readme` and `lessons` use the same fixed ports.
     &[
         &["readme", "lessons", "console"],
-        &["deploy", "dist"],
-        &["transactions", "fixtures"],
+        &["transactions", "deploy", "dist"],
+        &["fixtures"],
     ],
     // `recovery` and `monitoring` mostly wait for sessions to expire.
     &[&["kills", "nats", "offload"], &["recovery", "monitoring"]],

@@ -100,10 +100,11 @@ impl Archive {
     }
 
     /// A zip archive of the regular files.
-    pub fn to_zip(&self) -> Result<Vec<u8>> {
+    pub fn to_zip(&self, level: Compression) -> Result<Vec<u8>> {
+        let options = SimpleFileOptions::default().compression_level(Some(level.level().into()));
         let mut zip = ZipWriter::new(std::io::Cursor::new(Vec::new()));
         for (path, mode, bytes) in self.files() {
-            zip.start_file_from_path(path, SimpleFileOptions::default().unix_permissions(mode))?;
+            zip.start_file_from_path(path, options.unix_permissions(mode))?;
             zip.write_all(bytes)?;
         }
         Ok(zip.finish()?.into_inner())
@@ -140,8 +141,8 @@ impl Archive {
 }
 
 /// Compresses with gzip.
-pub fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+pub fn gzip(bytes: &[u8], level: Compression) -> Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), level);
     encoder.write_all(bytes)?;
     Ok(encoder.finish()?)
 }

@@ -5,6 +5,7 @@ use super::archive::{Archive, EXECUTABLE, REGULAR, gzip};
 use super::platform::{Platform, glibc_minor};
 use crate::run::{LONG_TIMEOUT, run_checked};
 use anyhow::Result;
+use flate2::Compression;
 use std::path::Path;
 use std::process::Command;
 
@@ -20,7 +21,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 ];
 
 /// Returns the package.
-pub fn build(root: &Path, hulse: &Path) -> Result<Vec<u8>> {
+pub fn build(root: &Path, hulse: &Path, level: Compression) -> Result<Vec<u8>> {
     let source = root.join("xtask/packaging/deb");
     let mut data = Archive::default();
     data.copy("usr/bin/hulse", EXECUTABLE, hulse)?;
@@ -55,8 +56,8 @@ pub fn build(root: &Path, hulse: &Path) -> Result<Vec<u8>> {
     let mut package = ar::Builder::new(Vec::new());
     for (name, bytes) in [
         ("debian-binary", b"2.0\n".to_vec()),
-        ("control.tar.gz", gzip(&control.to_tar()?)?),
-        ("data.tar.gz", gzip(&data)?),
+        ("control.tar.gz", gzip(&control.to_tar()?, level)?),
+        ("data.tar.gz", gzip(&data, level)?),
     ] {
         let mut header = ar::Header::new(name.into(), bytes.len() as u64);
         header.set_mode(0o100_644);

@@ -63,7 +63,10 @@ pub fn wheel(workspace: &Workspace, distribution: &Distribution) -> Result<PathB
         writeln!(record, "{},sha256={hash},{}", path.display(), bytes.len())?;
     }
     files.file(info("RECORD"), REGULAR, record);
-    distribution.write(&format!("{name}-{tag}.whl"), &files.to_zip()?)
+    distribution.write(
+        &format!("{name}-{tag}.whl"),
+        &files.to_zip(distribution.compression)?,
+    )
 }
 
 /// Writes the npm package `hulse-broker`, and that with the program.
@@ -73,7 +76,10 @@ pub fn npm(workspace: &Workspace, distribution: &Distribution) -> Result<[PathBu
         files.copy("package/LICENSE", REGULAR, &workspace.root.join("LICENSE"))?;
         files.file("package/package.json", REGULAR, format!("{manifest:#}\n"));
         let name = manifest["name"].as_str().unwrap_or_default();
-        distribution.write(&format!("{name}-{VERSION}.tgz"), &gzip(&files.to_tar()?)?)
+        distribution.write(
+            &format!("{name}-{VERSION}.tgz"),
+            &gzip(&files.to_tar()?, distribution.compression)?,
+        )
     };
     let mut files = Archive::default();
     for (file, mode) in [
@@ -118,7 +124,7 @@ pub fn go(workspace: &Workspace, distribution: &Distribution) -> Result<PathBuf>
     )?;
     distribution.write(
         &format!("hulsetest-{VERSION}.tar.gz"),
-        &gzip(&files.to_tar()?)?,
+        &gzip(&files.to_tar()?, distribution.compression)?,
     )
 }
 
@@ -132,6 +138,7 @@ pub fn maven(workspace: &Workspace, distribution: &Distribution) -> Result<()> {
         LONG_TIMEOUT,
     )?;
     let mut maven = Command::new("mvn");
+    maven.env("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1");
     run_checked(
         maven.args(["-B", "-q", "package"]).current_dir(&project),
         LONG_TIMEOUT,
@@ -157,7 +164,10 @@ pub fn maven(workspace: &Workspace, distribution: &Distribution) -> Result<()> {
     for (suffix, bytes) in [
         (".pom".to_owned(), std::fs::read(project.join("pom.xml"))?),
         (".jar".to_owned(), std::fs::read(jar)?),
-        (format!("-{classifier}.jar"), files.to_zip()?),
+        (
+            format!("-{classifier}.jar"),
+            files.to_zip(distribution.compression)?,
+        ),
     ] {
         distribution.write(
             &format!("maven/hulse/hulse-junit/{VERSION}/hulse-junit-{VERSION}{suffix}"),

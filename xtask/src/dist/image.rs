@@ -7,6 +7,7 @@ use super::{VERSION, system_files};
 use crate::generate::configuration;
 use crate::workspace::Workspace;
 use anyhow::Result;
+use flate2::Compression;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -37,7 +38,7 @@ const UNSUPPORTED_SCRIPTS: [&str; 5] = [
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// Returns the image archive.
-pub fn build(workspace: &Workspace, hulse: &Path) -> Result<Vec<u8>> {
+pub fn build(workspace: &Workspace, hulse: &Path, level: Compression) -> Result<Vec<u8>> {
     let layer = file_system(workspace, hulse)?.to_tar()?;
     let config = json!({
         "architecture": Platform::find(None)?.debian_architecture(),
@@ -66,7 +67,7 @@ pub fn build(workspace: &Workspace, hulse: &Path) -> Result<Vec<u8>> {
     let layer = add_blob(
         &mut image,
         "application/vnd.oci.image.layer.v1.tar+gzip",
-        gzip(&layer)?,
+        gzip(&layer, level)?,
     );
     let tag = format!("hulse:{VERSION}");
     let docker =

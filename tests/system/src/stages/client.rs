@@ -41,8 +41,8 @@ enum Part {
 
 /// Options of `cargo xtask test client`.
 ///
-/// `--long` adds transactions, the model test and the external project, and runs the boot storm with
-/// 2 GiB and the `pulsar` crate.
+/// `--long` repeats the crate's tests on Apache Pulsar, adds the model test and the external project,
+/// and runs the boot storm with 2 GiB and the `pulsar` crate.
 #[derive(clap::Args)]
 pub struct Options {
     #[arg(from_global)]
@@ -76,7 +76,7 @@ impl Options {
                 self.long
                     || !matches!(
                         part,
-                        Part::Transactions | Part::Model | Part::ExternalProject
+                        Part::Features | Part::Transactions | Part::Model | Part::ExternalProject
                     )
             }
             false => self.only.contains(&part),
@@ -151,13 +151,9 @@ fn with_both_brokers(
     if options.includes(Part::Features) {
         report.step("hulse-client: features against Apache Pulsar", || {
             // The ignored test starts an Apache Pulsar that requires credentials. All mostly wait.
-            let (filters, options): (&[&str], &[&str]) = match options.long {
-                true => (&[], &["--test-threads=4", "--include-ignored"]),
-                false => (&["--skip", "security::"], &["--test-threads=4"]),
-            };
+            let options = ["--test-threads=4", "--include-ignored"];
             let others = NEED_SETTINGS.map(|filter| ["--skip", filter]);
-            let filters = [filters, others.as_flattened()].concat();
-            run_tests(workspace, &filters, options, &on_pulsar)
+            run_tests(workspace, others.as_flattened(), &options, &on_pulsar)
         });
     }
     if options.includes(Part::Model) {

@@ -34,7 +34,7 @@ pub struct Options {
     /// Rewrite the fixtures from the running clusters.
     #[arg(long)]
     write: bool,
-    /// Each release with each stop.
+    /// Each release with each stop, and the manual's steps.
     #[arg(long)]
     long: bool,
 }
@@ -113,7 +113,7 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
             })
         });
     }
-    if has_apache && is_wanted("manual") {
+    if has_apache && is_wanted("manual") && (options.long || options.only.is_some()) {
         report.step(
             "takeover: the manual's steps, with Java clients that stay up",
             || Servers::of_apache(workspace, REFERENCE, 3)?.run(manual::follow),
