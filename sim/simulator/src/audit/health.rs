@@ -62,11 +62,14 @@ async fn compare(world: &'static World, site: &Site, fault: Option<Switch>) {
             Client::new(world),
             format!("public/default/probe-{}", world.now().as_nanos()),
         );
-        let published = timeout(
-            Duration::from_secs(8),
-            client::publish(&client, site.number, &topic),
-        )
-        .await;
+        // Striped entries go to different bookies.
+        let publish = async {
+            for _ in 1..quorum(&world.plan).ensemble {
+                client::publish(&client, site.number, &topic).await?;
+            }
+            client::publish(&client, site.number, &topic).await
+        };
+        let published = timeout(Duration::from_secs(8), publish).await;
         let can_publish = matches!(published, Ok(Ok(())));
         for broker in site.all(Role::Broker) {
             let health = call_broker(broker.host(), "GET brokers/health", Value::Null).await;

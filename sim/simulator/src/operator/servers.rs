@@ -194,24 +194,28 @@ async fn decommission(world: &'static World, site: &Site, bookie: &Machine) -> O
     };
     (!bookie.is_retired()).then_some(())?;
     // Only its ledgers tell the command that the cluster cannot do without it.
-    let left = site
-        .all(Role::Bookie)
-        .into_iter()
-        .filter(|it| !it.is_retired());
-    let mut keys = site.metadata_keys().into_iter();
-    let is_named = keys.any(|(path, value)| {
-        matches!(path_kind(&path), PathKind::Ledger(_)) && metadata::names(&value, &bookie.name)
-    });
-    (is_named || left.count() > 2).then_some(())?;
+    let is_safe_to_ask = || {
+        let left = site
+            .all(Role::Bookie)
+            .into_iter()
+            .filter(|it| !it.is_retired());
+        let mut keys = site.metadata_keys().into_iter();
+        let is_named = keys.any(|(path, value)| {
+            matches!(path_kind(&path), PathKind::Ledger(_)) && metadata::names(&value, &bookie.name)
+        });
+        is_named || left.count() > 2
+    };
+    is_safe_to_ask().then_some(())?;
     held.iter().for_each(|_| bookie.kill());
     let run = async || {
+        is_safe_to_ask().then_some(()).ok_or(())?;
         faults::provoke(world, site.number);
         let run = async |store: &_, settings: &_| {
             decommission::run(store, settings, &bookie.name, &mut |_| {}).await
         };
         site.command(run)
             .await
-            .inspect_err(|error| trace!("decommissioning {}: {error}", bookie.name))
+            .map_err(|error| trace!("decommissioning {}: {error}", bookie.name))
     };
     if eventually(20, run).await.is_err() {
         let cancel = async || {

@@ -283,12 +283,14 @@ async fn ask(
             // An earlier attempt is still being carried out.
             409 if is_in_flight => Err(()),
             NOT_SENT | 500.. => Err(()),
+            // As in Pulsar, a subscription that one partition lacks is deleted on the others.
+            404 if response.body["reason"] == "Subscription not found" => Ok(Answer::Unknown),
             _ => Ok(Answer::Refused),
         }
     };
     match eventually(seconds, attempt).await {
         Ok(Answer::Done) => (Answer::Done, is_in_flight),
         _ if is_in_flight => (Answer::Unknown, true),
-        _ => (Answer::Refused, false),
+        answer => (answer.unwrap_or(Answer::Refused), false),
     }
 }
