@@ -173,7 +173,7 @@ impl Buffer {
     /// Whether the records lack some entries.
     #[must_use]
     pub fn is_behind(&self) -> bool {
-        self.saved_to < self.entries.last()
+        self.is_replaying() || self.saved_to < self.entries.last()
     }
 
     /// The open transactions, in the order of their first entries.

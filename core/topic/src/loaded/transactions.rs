@@ -245,6 +245,7 @@ impl LoadedTopic {
     /// Whether the topic must not be unloaded as idle.
     pub(super) fn is_busy_with_transactions(&self) -> bool {
         self.coordinator.is_some()
+            || self.is_replaying()
             || self
                 .participation
                 .as_ref()

@@ -54,7 +54,7 @@ impl LoadedTopic {
     /// are replicated, returned, abandoned or trimmed.
     pub(crate) fn next_check_while_unloaded(&self, ctx: &Context<'_>) -> Option<Instant> {
         let soon = ctx.now.instant.after(ctx.config.settings.idle_timeout);
-        // If their last writes have failed, these keep ledgers from being trimmed.
+        // If their replays or last writes have failed, these keep ledgers from being trimmed.
         let is_behind = self.ledgers.buffer().is_some_and(Buffer::is_behind)
             || (self.ledgers.chunks()).is_some_and(|it| it.trim_limit() < Position::LATEST)
             || self.publisher.deduplication().is_behind();

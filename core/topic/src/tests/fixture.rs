@@ -22,6 +22,7 @@ pub struct Fixture {
     pub events: Vec<(u64, SessionEvent)>,
     pub next_deadline: Option<Instant>,
     pub unload_count: u32,
+    pub reload_at: Option<Instant>,
     /// Pending requests to the dead-letter producer.
     pub dead_letter_requests: Vec<DeadLetterRequest>,
     /// How often the topic cancelled its unsent dead letters.
@@ -63,6 +64,7 @@ impl Fixture {
             events: Vec::new(),
             next_deadline: None,
             unload_count: 0,
+            reload_at: None,
             dead_letter_requests: Vec::new(),
             inactive_reports: 0,
             dead_letter_cancels: 0,
@@ -163,7 +165,9 @@ impl Fixture {
                 TopicEffect::Log(request) => self.log.requests.push_back(request),
                 TopicEffect::DeadLetterRequest(request) => self.dead_letter_requests.push(*request),
                 TopicEffect::CancelDeadLetters => self.dead_letter_cancels += 1,
-                TopicEffect::Unloaded { .. } => self.unload_count += 1,
+                TopicEffect::Unloaded { due } => {
+                    (self.unload_count, self.reload_at) = (self.unload_count + 1, due)
+                }
                 TopicEffect::LoadEnded(_) => {}
                 TopicEffect::Inactive => self.inactive_reports += 1,
                 TopicEffect::Replicator(request) => self.replicator_requests.push(*request),

@@ -512,3 +512,36 @@ fn a_topic_that_has_lost_its_log_is_opened_again_later() {
         "{effects:?}"
     );
 }
+
+/// A replay keeps the entries that it has yet to read from being trimmed.
+#[test]
+fn a_topic_with_an_unfinished_replay_stays_loaded_or_is_loaded_again() {
+    for (has_transactions, is_stuck) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let mut fixture = Fixture::with(|it| it.deduplication.is_enabled = !has_transactions);
+        fixture.publish_many(2);
+        if has_transactions {
+            let saved = hulse_events::SavedCursor {
+                name: hulse_events::transactions::CURSOR_NAME.to_owned(),
+                snapshot: hulse_transactions::Buffer::first_record(at(0)),
+                deltas: Vec::new(),
+                lost: None,
+            };
+            fixture.log.cursors.insert(saved.name.clone(), saved);
+        }
+        fixture.log.unreadable.extend(is_stuck.then_some(at(1)));
+        fixture.crash();
+        fixture.producer(1, 1, None);
+        fixture.send(1, TopicCommand::SessionClosed);
+        fixture.advance(3_600_000);
+        if is_stuck {
+            assert_eq!(fixture.unload_count, 0, "{has_transactions}");
+            fixture.shut_down();
+        }
+        assert_eq!(
+            (fixture.unload_count, fixture.reload_at.is_some()),
+            (1, is_stuck),
+            "{has_transactions}"
+        );
+    }
+}

@@ -186,7 +186,11 @@ impl Deduplication {
 
     /// Whether the stored sequence ids lack some entries.
     pub(crate) fn is_behind(&self) -> bool {
-        self.state == State::Enabled && self.snapshots.entries_since_snapshot > 0
+        match self.state {
+            State::Replaying(_) | State::Failed(Some(_)) => true,
+            State::Enabled => self.snapshots.entries_since_snapshot > 0,
+            _ => false,
+        }
     }
 
     /// Entries after this position are needed to recover the sequence ids. `None` if deduplication
