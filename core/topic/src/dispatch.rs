@@ -12,6 +12,7 @@
 
 // The steps, each of which involves several parts.
 mod acks;
+mod chunks;
 mod delivery;
 mod membership;
 mod reading;
