@@ -120,11 +120,14 @@ impl Dispatcher {
         let begun = self.outstanding.begun().filter_map(|it| fragment(it.0));
         let dead_letters = self.outstanding.dead_letters(Position::EARLIEST);
         let all = begun.chain(dead_letters.map_while(|it| fragment(it.0)));
-        // The rest of a delayed message may have been passed without being read.
+        // The reader skips the rest of a delayed message, which is due at the same time.
         let delayed = view.delayed_index.filter(|_| self.mode.is_shared());
-        let fragments = Vec::from_iter(
-            all.filter(|first| delayed.is_none_or(|it| !it.positions().contains(*first))),
-        );
+        let fragments = Vec::from_iter(all.filter(|first| {
+            let index = delayed.filter(|it| it.positions().contains(*first));
+            index.is_none_or(|it| {
+                self.outstanding.ready_count() == 0 && self.delayed.has_passed(*first, it)
+            })
+        }));
         if fragments.is_empty()
             || self.next_undecided(view).is_some()
             || Some(self.read_limit(view)) < view.entry_ranges.last()

@@ -268,6 +268,13 @@ impl DelayedTracker {
             && !self.releases.contains(position)
     }
 
+    /// Whether the index has brought this entry, and all others with its delivery time.
+    pub fn has_passed(&self, position: Position, index: &DelayedIndex) -> bool {
+        self.index_cursor
+            .as_ref()
+            .is_some_and(|it| it.has_passed(position, index))
+    }
+
     /// How far the reader may advance without reading, because the index has those entries.
     pub fn skip_indexed(
         &self,

@@ -820,6 +820,34 @@ fn an_old_message_without_an_end_is_skipped_once_the_whole_log_is_read() {
 }
 
 #[test]
+fn an_old_delayed_message_is_skipped_only_if_it_has_no_end() {
+    for kind in [Shared, KeyShared] {
+        for (rest, skipped) in [("A1", 0), ("B0 B1", 1)] {
+            let mut fixture = Fixture::with(|it| it.delayed_bucket_entries = 2);
+            fixture.consumer(7, 1, kind);
+            fixture.publish_many(0);
+            let due = fixture.now().wall.0 as i64 + 60_000;
+            let chunk = |it: &str| chunk_entry(&it[..1], it[1..].parse().unwrap(), 2);
+            let plain = super::fixture::entry(0, 1);
+            let entries = [chunk("A0")].into_iter().chain(vec![plain; 40]);
+            for entry in entries.chain(rest.split(' ').map(chunk)) {
+                let delayed = changed(&entry, |it| it.deliver_at_time = Some(due));
+                send(&mut fixture, delayed).unwrap();
+            }
+            reload(&mut fixture, "unload");
+            fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+            fixture.consumer(1, 1, kind);
+            let stored = fixture.backlog();
+            fixture.flow(1, 1, 2);
+            (0..4).for_each(|_| fixture.advance(300_000));
+            assert_eq!(fixture.backlog(), stored, "{kind:?} {rest}");
+            fixture.flow(1, 1, 100);
+            assert_eq!(fixture.backlog(), stored - skipped, "{kind:?} {rest}");
+        }
+    }
+}
+
+#[test]
 fn a_redrive_returns_an_old_message_whole_or_not_at_all() {
     for (rest, expected) in [("A1", 0..42), ("B0 B1", 1..43)] {
         let mut fixture = with_old_message(rest);
