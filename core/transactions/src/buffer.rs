@@ -219,6 +219,7 @@ impl Buffer {
     ) -> Option<PositionSet> {
         let positions = self.entries.end(id, outcome, ranges)?;
         self.count_outcome(outcome);
+        self.commit_log.on_outcome(outcome);
         self.save_later(host);
         Some(positions)
     }
@@ -243,9 +244,13 @@ impl Buffer {
         record
     }
 
-    /// Asks for a record if anything has changed.
+    /// Call before closing. Asks for a record if anything has changed, and logs the aborts, so that a
+    /// replay needs no coordinator for them.
     pub fn flush(&mut self) {
-        if self.save_at.is_some() {
+        if self.commit_log.renew_summary() {
+            let record = self.save();
+            self.commit_log.want(record);
+        } else if self.save_at.is_some() {
             self.save();
         }
     }

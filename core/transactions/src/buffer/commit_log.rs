@@ -6,7 +6,7 @@ use crate::Host;
 use crate::journal::RecordNumber;
 use bytes::Bytes;
 use hulse_cursor::EntryRanges;
-use hulse_events::transactions::TxnId;
+use hulse_events::transactions::{Outcome, TxnId};
 use hulse_model::Instant;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,10 @@ pub(super) struct CommitLog {
     /// The latest record that was asked for since that entry was made.
     wanted_later: Option<RecordNumber>,
     retry_at: Option<Instant>,
+    /// Whether the next entry can do without a summary.
     has_summary: bool,
+    /// Whether a transaction was aborted since the last summary.
+    lacks_aborts: bool,
 }
 
 impl CommitLog {
@@ -34,6 +37,16 @@ impl CommitLog {
         if self.in_flight.is_some() {
             self.wanted_later.get_or_insert(record);
         }
+    }
+
+    pub fn on_outcome(&mut self, outcome: Outcome) {
+        self.lacks_aborts |= outcome == Outcome::Aborted;
+    }
+
+    /// Puts a summary into the next entry if the last one is out of date, and returns whether it is.
+    pub fn renew_summary(&mut self) -> bool {
+        self.has_summary &= !self.lacks_aborts;
+        std::mem::take(&mut self.lacks_aborts)
     }
 
     pub fn has_logged(&self, record: RecordNumber) -> bool {
@@ -62,6 +75,8 @@ impl Buffer {
             summary: (!log.has_summary).then(|| self.entries.summary(ranges.start())),
         };
         let entry = outcomes.encode(now.wall);
+        log.lacks_aborts &= log.has_summary;
+        log.has_summary = true;
         log.wanted_later = log
             .wanted_for
             .filter(|_| outcomes.committed.len() == COMMITS_PER_ENTRY);
@@ -75,11 +90,14 @@ impl Buffer {
         let (committed, later) = (log.in_flight.take(), log.wanted_later.take());
         match committed.filter(|_| is_stored) {
             Some(committed) => {
-                (log.wanted_for, log.has_summary) = (later, true);
+                log.wanted_for = later;
                 self.entries.on_logged(committed);
                 self.save_later(host);
             }
-            None => log.retry_at = Some(host.time().instant.after(RETRY_AFTER)),
+            None => {
+                log.has_summary = false;
+                log.retry_at = Some(host.time().instant.after(RETRY_AFTER));
+            }
         }
     }
 }

@@ -12,7 +12,8 @@
 //!   positions    the aborted entries; all other transactions were committed
 //! ```
 //!
-//! An owner's first entry has a summary, because older versions wrote no such entries.
+//! An owner's first entry has a summary, because older versions wrote no such entries. So has its
+//! last, if a transaction was aborted between them.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hulse_cursor::codec::{Reader, put_number, put_position, put_positions, put_txn_id};

@@ -344,7 +344,7 @@ fn a_metadata_backup_keeps_its_commits_after_several_restarts() {
     let folder = tempfile::tempdir().unwrap();
     let (data, backup) = (folder.path().join("data"), folder.path().join("backup"));
     for round in 0..6 {
-        // The log's summary comes early, so it has only some of the outcomes.
+        // The log's first summary comes early, so it has only some of the outcomes.
         let broker = start(&data, &["transactionBufferSnapshotMinTimeInMillis=1"]);
         finish(&broker, begin(&broker));
         broker.signal("TERM");
@@ -353,8 +353,8 @@ fn a_metadata_backup_keeps_its_commits_after_several_restarts() {
         }
     }
     std::fs::copy(backup, data.join("metadata.redb")).unwrap();
-    // The coordinator's ledger is gone, so whatever the topic's log does not commit is aborted.
-    let broker = start(&data, &["autoSkipNonRecoverableData=true"]);
+    // The coordinator's ledger is gone, so only the topic's log has the outcomes.
+    let broker = start(&data, &[]);
     let received = with_client(&broker, async |client| {
         let consumer = subscribe(client, "t").await?;
         let mut received = Vec::new();
