@@ -284,7 +284,11 @@ async fn ask(
             409 if is_in_flight => Err(()),
             NOT_SENT | 500.. => Err(()),
             // As in Pulsar, a subscription that one partition lacks is deleted on the others.
-            404 if response.body["reason"] == "Subscription not found" => Ok(Answer::Unknown),
+            404 if request.starts_with("DELETE")
+                && response.body["reason"] == "Subscription not found" =>
+            {
+                Ok(Answer::Unknown)
+            }
             _ => Ok(Answer::Refused),
         }
     };
