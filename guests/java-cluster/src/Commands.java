@@ -7,6 +7,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 
 /** Reads a command per line of standard input and answers with {@code ok RESULT} or {@code FAILED REASON}. */
@@ -14,6 +15,9 @@ final class Commands {
     static final int WAIT_SECONDS = 90;
     /** Ends a command that blocks inside the client. */
     private static final int COMMAND_SECONDS = 600;
+
+    /** A command whose work grows with the test sets this to get more time. */
+    static final AtomicBoolean HAS_PROGRESSED = new AtomicBoolean();
 
     interface Handler {
         String run(String[] words) throws Exception;
@@ -27,7 +31,7 @@ final class Commands {
             FutureTask<String> task = new FutureTask<>(() -> handler.run(words));
             new Thread(task).start();
             try {
-                System.out.println("ok " + task.get(COMMAND_SECONDS, TimeUnit.SECONDS));
+                System.out.println("ok " + result(task));
             } catch (ExecutionException e) {
                 e.getCause().printStackTrace();
                 System.out.println("FAILED " + e.getCause().toString().replace('\n', ' '));
@@ -36,6 +40,19 @@ final class Commands {
             }
         }
         System.exit(0);
+    }
+
+    private static String result(FutureTask<String> task) throws ExecutionException, InterruptedException, TimeoutException {
+        while (true) {
+            HAS_PROGRESSED.set(false);
+            try {
+                return task.get(COMMAND_SECONDS, TimeUnit.SECONDS);
+            } catch (TimeoutException e) {
+                if (!HAS_PROGRESSED.get()) {
+                    throw e;
+                }
+            }
+        }
     }
 
     /** Polls until the condition holds. */

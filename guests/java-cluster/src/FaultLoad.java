@@ -82,6 +82,7 @@ public final class FaultLoad {
         sender.awaitTermination(Commands.WAIT_SECONDS, TimeUnit.SECONDS);
         for (CheckedTopic topic : topics) {
             topic.checkStoredMessages();
+            Commands.HAS_PROGRESSED.set(true);
         }
     }
 

@@ -144,8 +144,10 @@ pub fn run(
         let time = started.elapsed();
         println!("{label}: round {round}, {fault:?}, {time:.1?}: {sent}");
     }
-    println!("{label}: {}", client.request("finish")?);
     println!("{label}: {}", transfers::finish(cluster, transfers)?);
+    let started = Instant::now();
+    let read = client.request("finish")?;
+    println!("{label}: {read}, read again in {:.1?}", started.elapsed());
     Ok(())
 }
 
