@@ -1,7 +1,7 @@
 //! Installs the chart of the first release, upgrades it to this one and rolls it back, with messages in it.
 
 use super::kubernetes::Kubernetes;
-use super::podman::{Podman, beside, consume, produce};
+use super::podman::{IMAGE, Podman, beside, consume, produce};
 use crate::stages::deploy::{items, text, texts};
 use crate::support::release::FIRST_CLUSTER;
 use anyhow::{Result, ensure};
@@ -47,7 +47,7 @@ pub fn run(workspace: &Workspace, podman: &Podman) -> Result<()> {
     };
     let work = || {
         helm(&format!(
-            "install east {} --set=bookie.replicas=3,etcd.replicas=1",
+            "install east {} --set=image={IMAGE},bookie.replicas=3,etcd.replicas=1",
             released.display()
         ))?;
         produce(hulse, "installed")?;
