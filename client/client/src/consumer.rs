@@ -199,6 +199,7 @@ impl<S> Consumer<S> {
     /// | --- | --- |
     /// | The transaction is aborted or times out | The partition goes back, and the messages in hand are [revoked](ErrorKind::Revoked) |
     /// | The partition has gone back for another reason, such as a reconnect | [`ErrorKind::Revoked`] for a message from before. If any had no ack, [`ErrorKind::Conflict`] once for a later one, since the application may have processed both copies. |
+    /// | A consumer connects or goes back while the transaction is open | It receives no later message until that ends. On Apache Pulsar it does, so an abort changes their order. |
     /// | It stands for over 8,192 separate ranges of entries | [`ErrorKind::NotAllowed`] if it would leave out an earlier message, or on Apache Pulsar the rest of a batch |
     pub fn ack_cumulative_in(
         &self,

@@ -202,6 +202,9 @@ pub struct TxnAck {
     pub transaction: TxnUse,
     /// Individual or cumulative.
     pub kind: AckKind,
+    /// Whether an individual ack stands for a cumulative one, so that no later message may overtake it.
+    #[serde(default)]
+    pub is_in_order: bool,
     /// The messages. A cumulative ack has exactly one id.
     pub ids: Vec<(AckId, BatchSize)>,
 }

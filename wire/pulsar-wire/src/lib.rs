@@ -39,3 +39,6 @@ pub use prost::Message;
 pub mod client;
 #[cfg(feature = "compression")]
 pub mod compression;
+
+/// The property of an individual ACK in a transaction that stands for a cumulative one. Only Hulse knows it.
+pub const IN_ORDER_ACK_PROPERTY: &str = "hulse.acks-in-order";

@@ -3,6 +3,7 @@
 //! A cumulative one names each message that it stands for. The broker then reports one that another
 //! consumer has had too, and leaves out what was not delivered. Apache Pulsar would also forget where
 //! within a batch its own cumulative ack ends, and acknowledge the rest when it loads the topic again.
+//! Hulse is told what the ack stands for, so that the next consumer waits for its outcome.
 
 use super::Envelope;
 use super::hooks::AckKind;
@@ -25,6 +26,7 @@ pub(crate) struct TransactionalAck {
     pub cluster: ClusterId,
     pub generation: u64,
     pub kind: AckType,
+    pub is_in_order: bool,
     pub entries: Vec<PendingAck>,
 }
 
@@ -77,6 +79,7 @@ pub(super) fn run(
         let (mut answer, operation) = (answer, operation?);
         let sender = Sender {
             message,
+            is_cumulative: kind == AckType::Cumulative,
             transaction,
             operation: &operation,
             client,
@@ -95,6 +98,7 @@ pub(super) fn run(
 
 struct Sender<'a> {
     message: &'a Envelope,
+    is_cumulative: bool,
     transaction: &'a Transaction,
     operation: &'a Operation,
     client: &'a Client,
@@ -249,6 +253,7 @@ impl Sender<'_> {
             cluster: progress.cluster(),
             generation: delivery.generation,
             kind,
+            is_in_order: self.is_cumulative && delivery.partition.is_on_hulse.load(Relaxed),
             entries,
         };
         let attempt = || async {

@@ -8,6 +8,7 @@ use crate::session::{Context, Session};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId, TxnUse};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode, TopicCommand};
 use hulse_model::{Position, TopicName};
+use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
 
@@ -52,6 +53,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
             consumer_id,
             transaction,
             kind,
+            is_in_order: (command.properties.iter()).any(|it| it.key() == IN_ORDER_ACK_PROPERTY),
             ids: ids.zip(command.message_id.iter().map(batch_size)).collect(),
         })),
     };

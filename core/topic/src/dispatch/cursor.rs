@@ -16,6 +16,7 @@ use hulse_cursor::{AckError, AckOutcome, Cursor, EntryRanges};
 use hulse_events::log::BucketId;
 use hulse_events::{AckId, LogError, StoredEntry};
 use hulse_model::{AckSet, Position};
+use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most entries tracked. It exceeds the entries of a block.
@@ -218,7 +219,19 @@ impl SubscriptionCursor {
     /// Whether delivery must stop here. If it went on, a later cumulative ack would cover messages
     /// that the consumer never got, although their transaction was aborted.
     pub fn is_held_cumulatively(&self, position: Position) -> bool {
-        Some(position) <= self.held_to()
+        Some(position) <= self.held_to() || self.is_held(position) && self.holds_in_order()
+    }
+
+    /// Whether some of the individual acks that transactions hold stand for cumulative ones.
+    pub fn holds_in_order(&self) -> bool {
+        let pending = self.cursor.pending_acks();
+        pending.is_some_and(|all| all.transactions().len() > 0)
+            && self.cursor.properties().contains_key(IN_ORDER_ACK_PROPERTY)
+    }
+
+    pub fn set_holds_in_order(&mut self, is_in_order: bool) {
+        self.cursor
+            .set_property(IN_ORDER_ACK_PROPERTY, is_in_order.then_some(1));
     }
 
     /// Acknowledges an entry, except `remaining` and the messages of a batch that are held.

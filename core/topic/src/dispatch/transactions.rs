@@ -51,6 +51,9 @@ impl Dispatcher {
                 self.outstanding.refuse(id, refused, limit);
             }
         })?;
+        let is_in_order = ack.is_in_order || self.cursor.holds_in_order();
+        self.cursor
+            .set_holds_in_order(is_in_order && self.mode.is_single_active());
         for hold in holds {
             // Expectation: the Java client often acknowledges only a message's last chunk.
             let message = view

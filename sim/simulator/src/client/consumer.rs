@@ -8,12 +8,13 @@ use crate::model::{Answer, Effect, Log, Position, Scope, Session, Subscription, 
 use crate::switches::Switch;
 use crate::world::{Activity, Phase, World};
 use crate::{dice, outcome};
+use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::{
     CommandAck, CommandAckResponse, CommandRedeliverUnacknowledgedMessages, CommandSeek,
-    CommandSubscribe, CommandUnsubscribe, MessageIdData, ServerError,
+    CommandSubscribe, CommandUnsubscribe, KeyLongValue, MessageIdData, ServerError,
 };
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -304,7 +305,15 @@ impl Consumer<'_> {
         request: Option<u64>,
     ) {
         let route = &self.receiver.route;
+        // Half of the consumers mark their acks as `hulse-client` marks its cumulative ones.
+        let in_order = transaction
+            .filter(|_| route.id.is_multiple_of(2))
+            .map(|_| KeyLongValue {
+                key: Some(IN_ORDER_ACK_PROPERTY.to_owned()),
+                value: Some(1),
+            });
         route.connection.send(Cmd::Ack(CommandAck {
+            properties: Vec::from_iter(in_order),
             consumer_id: Some(route.id),
             ack_type: Some(kind as i32),
             message_id: ids,

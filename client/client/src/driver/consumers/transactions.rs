@@ -6,9 +6,10 @@ use crate::driver::Reply;
 use crate::transaction::check;
 use crate::{Error, ErrorKind, Result};
 use hulse_model::ConsumerId;
-use hulse_pulsar_wire::proto::CommandAck;
+use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
+use hulse_pulsar_wire::proto::{CommandAck, KeyLongValue};
 
 impl State {
     /// The outer error means that nothing was sent.
@@ -40,6 +41,10 @@ impl State {
         let ids =
             (self.pool).with_consumer(self.now, id, |it, _, _| it.pending_ack_ids(&ack.entries));
         self.send_acks(id, None);
+        let in_order = ack.is_in_order.then(|| KeyLongValue {
+            key: Some(IN_ORDER_ACK_PROPERTY.to_owned()),
+            value: Some(1),
+        });
         let command = |request_id| {
             Cmd::Ack(CommandAck {
                 consumer_id: Some(id),
@@ -47,6 +52,7 @@ impl State {
                 message_id: ids.unwrap_or_default(),
                 txnid_most_bits: Some(ack.transaction.coordinator()),
                 txnid_least_bits: Some(ack.transaction.sequence()),
+                properties: Vec::from_iter(in_order),
                 request_id,
                 ..Default::default()
             })

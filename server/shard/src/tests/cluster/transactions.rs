@@ -256,6 +256,7 @@ impl Cluster {
             consumer_id: 2,
             transaction: using(id),
             kind,
+            is_in_order: false,
             ids: ids.collect(),
         };
         let events = self.send(A, TopicCommand::TransactionalAck(Box::new(ack)));

@@ -98,7 +98,58 @@ fn the_rest_of_a_batch_survives_an_unload_after_a_cumulative_ack() {
         // Apache Pulsar replays its log of pending acks for the next transaction.
         let consumer = it.consumer("t").subscribe().await.unwrap();
         it.publish("t", 10..11, 1).await;
-        assert_eq!(consume(&consumer, 3).await, all(8..11));
+        let mut received = consume(&consumer, 3).await;
+        // Until then it can lack the acks within a batch.
+        if !it.is_hulse && received == all(5..8) {
+            received = consume(&consumer, 3).await;
+        }
+        assert_eq!(received, all(8..11));
+    });
+}
+
+#[test]
+fn the_next_consumer_waits_for_a_cumulative_ack_but_not_for_an_individual_one() {
+    run(async |it| {
+        // Apache Pulsar never waits.
+        for (batch, unloads) in [(1, false), (5, true)].into_iter().filter(|_| it.is_hulse) {
+            let topic = &format!("t{batch}");
+            it.publish(topic, 0..10, batch).await;
+            for is_cumulative in [true, false] {
+                let relay = Relay::start(it).await;
+                let client = relay.client().connect().await.unwrap();
+                let first = consumer(&client, &it.topic(topic))
+                    .subscribe()
+                    .await
+                    .unwrap();
+                let (transaction, message) =
+                    (open(&it.client).await, first.receive().await.unwrap());
+                match is_cumulative {
+                    true => first
+                        .ack_cumulative_in(&message, &transaction)
+                        .await
+                        .unwrap(),
+                    false => first.ack_in(&message, &transaction).await.unwrap(),
+                }
+                relay.set_down(true);
+                let consumers = || it.stats(topic)["subscriptions"]["s"]["consumers"].clone();
+                eventually(|| consumers()[0].is_null()).await;
+                if unloads {
+                    it.topic_admin("PUT", &format!("{topic}/unload"), "");
+                }
+                let next = it.consumer(topic).subscribe().await.unwrap();
+                if is_cumulative {
+                    // The broker has its permits, and has had the time of a write to use them.
+                    eventually(|| consumers()[0]["availablePermits"] != 0).await;
+                    it.publish(topic, 10..11, 1).await;
+                    transaction.abort().await.unwrap();
+                    assert_eq!(numbers(&receive(&next, 11).await), all(0..11));
+                } else {
+                    assert_eq!(numbers(&receive(&next, 10).await), all(1..11));
+                    transaction.abort().await.unwrap();
+                }
+                next.close().await.unwrap();
+            }
+        }
     });
 }
 

@@ -416,6 +416,7 @@ fn the_ack_of_an_ended_transaction_returns_its_messages_at_once() {
         consumer_id: 2,
         transaction: using(id),
         kind: Individual,
+        is_in_order: false,
         ids: vec![(
             AckId {
                 position: sent[1],
