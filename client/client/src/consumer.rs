@@ -193,11 +193,11 @@ impl<S> Consumer<S> {
     /// Like [`Consumer::ack_in`], with all messages that were received before it from its partition and
     /// have no answer. Only for Exclusive and Failover subscriptions. It waits for the outcome of an
     /// earlier transaction that is ending. A message that is given up needs a nack, or a later call
-    /// stands for it too.
+    /// stands for it too. For order, nack nothing, and commit one transaction after the other.
     ///
     /// | Event | Result |
     /// | --- | --- |
-    /// | The transaction is aborted or times out | The partition goes back, and the messages in hand are [revoked](ErrorKind::Revoked) |
+    /// | The transaction is aborted or times out | The partition goes back, and the messages in hand are [revoked](ErrorKind::Revoked). An open transaction with a later call cannot be committed. |
     /// | The partition has gone back for another reason, such as a reconnect | [`ErrorKind::Revoked`] for a message from before. If any had no ack, [`ErrorKind::Conflict`] once for a later one, since the application may have processed both copies. |
     /// | A consumer connects or goes back while the transaction is open | It receives no later message until that ends. On Apache Pulsar it does, so an abort changes their order. |
     /// | It stands for over 8,192 separate ranges of entries | [`ErrorKind::NotAllowed`] if it would leave out an earlier message, or on Apache Pulsar the rest of a batch |

@@ -151,8 +151,10 @@ impl Sender<'_> {
         let (partition, progress) = (&delivery.partition, self.operation.progress());
         // If an earlier transaction is aborted, its messages must be committed before this one.
         for earlier in partition.with_acks(|acks| acks.holders()) {
-            if earlier.id() != progress.id() && earlier.is_ending() {
-                let _ = earlier.ended().await;
+            match earlier.is_ending() {
+                _ if earlier.id() == progress.id() => {}
+                true => _ = earlier.ended().await,
+                false => progress.follow(&earlier),
             }
         }
         lock(&partition.unacked).remove_up_to(message.ack_id());

@@ -10,6 +10,8 @@ use futures_util::future::join_all;
 use hulse_pulsar_wire::client::ClusterId;
 use hulse_pulsar_wire::proto::TxnAction;
 use hulse_pulsar_wire::proto::command_ack::AckType;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -41,6 +43,10 @@ struct State {
     ordered: Vec<(Arc<Partition>, AckType)>,
     /// Those with cumulative acks, once it is being aborted.
     suspended: Vec<Arc<Partition>>,
+    /// Set when the messages of its cumulative acks are to come again.
+    goes_back: Arc<AtomicBool>,
+    /// That flag of the transactions whose messages come before those of its cumulative acks.
+    earlier: Vec<Arc<AtomicBool>>,
 }
 
 impl State {
@@ -50,6 +56,7 @@ impl State {
             .ordered
             .extract_if(.., |it| it.1 == AckType::Cumulative)
         {
+            self.goes_back.store(true, SeqCst);
             partition.suspend();
             if is_expected {
                 partition.forget_repeats();
@@ -167,9 +174,22 @@ impl Progress {
         }
     }
 
+    /// Fails its commit if the cumulative acks of `earlier` are undone before that.
+    pub fn follow(&self, earlier: &Progress) {
+        let flag = lock(&earlier.state).goes_back.clone();
+        let all = &mut lock(&self.state).earlier;
+        if !all.iter().any(|it| Arc::ptr_eq(it, &flag)) {
+            all.push(flag);
+        }
+    }
+
     /// What to ask the coordinator for now.
     pub(super) fn next_attempt(&self) -> TxnAction {
         let mut state = lock(&self.state);
+        if !state.has_sent_commit && state.earlier.iter().any(|it| it.load(SeqCst)) {
+            let cause = "a transaction with earlier messages was aborted";
+            state.failure.get_or_insert_with(|| self.aborted(cause));
+        }
         if state.failure.is_some() {
             state.abort(false);
         }
@@ -234,16 +254,18 @@ impl Progress {
 
     /// Takes the ordered partitions back unless it has committed, and then publishes the outcome.
     pub(super) async fn conclude(&self, outcome: Result<TxnAction>) {
+        let is_undone = !matches!(outcome, Ok(TxnAction::Commit));
         let (ordered, suspended) = {
             let state = &mut *lock(&self.state);
+            if is_undone && state.ordered.iter().any(|it| it.1 == AckType::Cumulative) {
+                state.goes_back.store(true, SeqCst);
+            }
             (
                 std::mem::take(&mut state.ordered),
                 std::mem::take(&mut state.suspended),
             )
         };
-        let undone = ordered
-            .iter()
-            .filter(|_| !matches!(outcome, Ok(TxnAction::Commit)));
+        let undone = ordered.iter().filter(|_| is_undone);
         join_all(undone.map(|(it, kind)| it.take_back(*kind))).await;
         join_all(suspended.iter().map(Partition::end_suspension)).await;
         let _ = self.outcome.set(outcome);

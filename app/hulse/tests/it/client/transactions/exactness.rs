@@ -154,6 +154,26 @@ fn the_next_consumer_waits_for_a_cumulative_ack_but_not_for_an_individual_one() 
 }
 
 #[test]
+fn an_abort_fails_the_transactions_with_later_cumulative_acks() {
+    run(async |it| {
+        it.publish("t", 0..3, 1).await;
+        let (input, mut open_ones) = (it.consumer("t").subscribe().await.unwrap(), Vec::new());
+        for message in receive(&input, 3).await {
+            let transaction = open(&it.client).await;
+            input
+                .ack_cumulative_in(&message, &transaction)
+                .await
+                .unwrap();
+            open_ones.push(transaction);
+        }
+        open_ones[1].abort().await.unwrap();
+        open_ones[0].commit().await.unwrap();
+        assert_eq!(kind(open_ones[2].commit().await), ErrorKind::Aborted);
+        assert_eq!(consume(&input, 2).await, [1, 2]);
+    });
+}
+
+#[test]
 fn a_cumulative_ack_between_chunks_leaves_them_out() {
     run(async |it| {
         let relay = Relay::start(it).await;
