@@ -408,8 +408,9 @@ impl Dispatcher {
 
     /// Tells the consumers of a terminated topic when the backlog is empty.
     pub fn notify_end_of_topic(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        let is_done =
-            self.cursor().backlog(view.entry_ranges) == 0 && !self.cursor.has_trimmed_backlog(view);
+        let is_done = self.cursor().backlog(view.entry_ranges) == 0
+            && !self.cursor.has_trimmed_backlog(view)
+            || self.cursor.has_only_removed(self.reader.read_to(), view);
         self.consumers.notify_end_of_topic(is_done, ctx);
     }
 

@@ -414,6 +414,20 @@ impl SubscriptionCursor {
             .is_some_and(|point| point.after < view.horizon())
     }
 
+    /// Whether the backlog has only entries that compaction removed. No ack would pass them.
+    pub fn has_only_removed(&self, read_to: Position, view: &TopicView<'_>) -> bool {
+        let horizon = view.horizon();
+        self.compacted.as_ref().is_some_and(|reader| {
+            read_to >= horizon
+                && reader.untracked.is_none()
+                && reader.unacked.range(..=horizon).next().is_none()
+                && self
+                    .cursor
+                    .next_unacked(view.entry_ranges, horizon)
+                    .is_none()
+        })
+    }
+
     /// Whether the active consumer passed this entry because compaction removed it.
     pub fn is_compacted_out(
         &self,

@@ -146,7 +146,8 @@ impl Dispatcher {
             }
             State::Unread | State::Resent { .. } if has_passed => {
                 let active = self.mode.eligible(&self.consumers).first()?;
-                let left = self.cursor().remaining(position);
+                let unacked = self.cursor.unacked_messages(position);
+                let left = unacked.and_then(|it| self.cursor.without_held(position, Some(it)));
                 match active.hash_ranges.is_empty() {
                     true => delivered(
                         active,
@@ -408,6 +409,12 @@ impl Dispatcher {
             }
             None => self.why_no_available_consumer(now),
         }
+    }
+
+    /// Whether delivery has stopped at this entry until its transaction ends.
+    pub fn has_stopped_at(&self, position: Position) -> bool {
+        let head = self.reader.head(Source::New);
+        head.is_some_and(|it| it.position == position) && self.cursor.is_held_cumulatively(position)
     }
 
     /// The next entry in log order that dispatch has not dealt with.

@@ -156,8 +156,10 @@ impl Inspector<'_> {
         let mut next = Some(first);
         for _ in 0..SCAN_ENTRIES_MAX {
             let position = next?;
-            if !found.why(position, &view, now).is_entry_specific() {
-                let is_different = position != first;
+            let is_different = position != first;
+            if !found.why(position, &view, now).is_entry_specific()
+                || is_different && found.dispatcher().has_stopped_at(position)
+            {
                 return is_different
                     .then(|| self.why(subscription, Some(position), now))
                     .flatten();

@@ -462,6 +462,7 @@ impl Display for Reason {
                 "storage could not be read; it is tried again in {}: {cause}",
                 HumanDuration(*left)
             ),
+            Reason::Queued { first, entries: 1 } => write!(out, "entry {first} comes first"),
             Reason::Queued { first, entries } => {
                 write!(out, "{entries} entries come first, from {first} on")
             }

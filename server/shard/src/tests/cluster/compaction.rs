@@ -644,3 +644,16 @@ fn a_takeover_at_any_point_leaves_the_old_or_the_new_ledger() {
         }
     }
 }
+
+#[test]
+fn a_reader_reaches_the_end_of_a_terminated_topic_that_compaction_has_emptied() {
+    for (last, is_empty) in [("a=", true), ("a=2", false)] {
+        let mut cluster = cluster();
+        cluster.put(["a=1", last]);
+        cluster.compact(A);
+        cluster.admin_op(A, AdminOp::Terminate);
+        cluster.attach(A, reader(Position::EARLIEST));
+        let is_end = |it: &SessionEvent| matches!(it, SessionEvent::ReachedEndOfTopic { .. });
+        assert_eq!(cluster.send(A, flow(2)).iter().any(is_end), is_empty);
+    }
+}

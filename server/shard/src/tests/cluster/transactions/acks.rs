@@ -496,3 +496,38 @@ fn a_plain_cumulative_ack_leaves_what_a_transaction_holds() {
     assert_eq!(cluster.backlog_of("sub"), 1);
     assert_eq!(cluster.end(id, false), [sent[1]]);
 }
+
+#[test]
+fn why_names_the_ack_in_order_at_which_delivery_has_stopped() {
+    let mut cluster = cluster();
+    let (sent, id) = (cluster.publish_many(A, 3), cluster.open());
+    cluster.connect(Exclusive);
+    let (position, remaining) = (sent[1], None);
+    let ack = TxnAck {
+        request_id: 7,
+        consumer_id: 2,
+        transaction: using(id),
+        kind: Individual,
+        is_in_order: true,
+        ids: vec![(
+            AckId {
+                position,
+                remaining,
+            },
+            BatchSize::AtMost(0),
+        )],
+    };
+    cluster.send(A, TopicCommand::TransactionalAck(Box::new(ack)));
+    cluster.crash();
+    assert_eq!(cluster.connect(Exclusive), [sent[0]]);
+    let (subscription, message) = (Some("sub".to_owned()), None);
+    let why = cluster.admin_op(
+        A,
+        AdminOp::Explain {
+            subscription,
+            message,
+        },
+    );
+    assert!(format!("{why:?}").contains("pending-ack"), "{why:?}");
+    assert_eq!(cluster.end(id, false), sent[1..]);
+}
