@@ -26,11 +26,11 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The simulator has a limit of its own for each seed.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Checks that every mutant's pattern matches its source file.
+/// Checks that every mutant's pattern matches its source file, and that none overlap.
 pub fn check_patterns(workspace: &Workspace) -> Result<()> {
     let mut wrong = Vec::new();
-    for mutant in all(&workspace.root)? {
-        if let Err(reason) = injection::find(&workspace.root, &mutant) {
+    for text in injection::mutated_files(&workspace.root, &all(&workspace.root)?).values() {
+        if let Err(reason) = text {
             wrong.push(format!("{reason:#}"));
         }
     }

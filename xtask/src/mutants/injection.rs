@@ -8,12 +8,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// The byte range that a mutant replaces.
-pub fn find(root: &Path, mutant: &Mutant) -> Result<Range<usize>> {
-    let text = std::fs::read_to_string(root.join(&mutant.file))
-        .with_context(|| format!("mutant {}: {}", mutant.name, mutant.file))?;
-    find_in(&text, mutant)
-}
-
 fn find_in(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
     let Mutant { name, file, .. } = mutant;
     let from = match &mutant.after {
@@ -32,20 +26,29 @@ fn find_in(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
     Ok(from + first..from + first + found.len())
 }
 
-/// Copies all files that git does not ignore, injects the mutants and returns the copy's path.
-pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> {
-    let copy = workspace.target.join("mutants");
+/// Each file that has mutants, with them injected.
+pub fn mutated_files<'a>(root: &Path, mutants: &'a [Mutant]) -> BTreeMap<&'a str, Result<String>> {
     let mut by_file: BTreeMap<&str, Vec<&Mutant>> = BTreeMap::new();
     for mutant in mutants {
         by_file.entry(&mutant.file).or_default().push(mutant);
     }
+    BTreeMap::from_iter(by_file.into_iter().map(|(file, mutants)| {
+        let text = std::fs::read_to_string(root.join(file)).with_context(|| file.to_owned());
+        (file, text.and_then(|text| inject(text, &mutants)))
+    }))
+}
+
+/// Copies all files that git does not ignore, injects the mutants and returns the copy's path.
+pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> {
+    let copy = workspace.target.join("mutants");
+    let mut mutated = mutated_files(&workspace.root, mutants);
     for file in &workspace.files()? {
-        let mut bytes = std::fs::read(workspace.root.join(file))?;
-        if let Some(mutants) = by_file.get(file.as_str()) {
-            bytes = inject(String::from_utf8(bytes)?, mutants)?.into_bytes();
-        }
+        let mut bytes = match mutated.remove(file.as_str()) {
+            Some(text) => text?.into_bytes(),
+            None => std::fs::read(workspace.root.join(file))?,
+        };
         if file == "Cargo.toml" {
-            bytes = patch_manifest(String::from_utf8(bytes)?)?.into_bytes();
+            bytes = patch_manifest(str::from_utf8(&bytes)?).into_bytes();
         }
         let to = copy.join(file);
         // Keep the modification time of unchanged files to avoid rebuilds.
@@ -61,25 +64,10 @@ pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> 
 }
 
 /// Patches the manifest instead of setting RUSTFLAGS, which would rebuild all dependencies.
-fn patch_manifest(mut text: String) -> Result<String> {
-    for (find, put) in [
-        // Branches that are never taken are not worth a warning.
-        (
-            "[workspace.lints.rust]",
-            "[workspace.lints.rust]\nwarnings = \"allow\"",
-        ),
-        // No backtrace is read.
-        (
-            "[profile.dev]\ndebug = \"line-tables-only\"",
-            "[profile.dev]\ndebug = false",
-        ),
-    ] {
-        if !text.contains(find) {
-            bail!("Cargo.toml has no {find:?} any more");
-        }
-        text = text.replace(find, put);
-    }
-    Ok(text)
+fn patch_manifest(text: &str) -> String {
+    // Branches that are never taken are not worth a warning.
+    let lints = "[workspace.lints.rust]";
+    text.replace(lints, &format!("{lints}\nwarnings = \"allow\""))
 }
 
 fn inject(mut text: String, mutants: &[&Mutant]) -> Result<String> {
