@@ -193,7 +193,8 @@ impl<S> Consumer<S> {
     /// Like [`Consumer::ack_in`], with all messages that were received before it from its partition and
     /// have no answer. Only for Exclusive and Failover subscriptions. It waits for the outcome of an
     /// earlier transaction that is ending. A message that is given up needs a nack, or a later call
-    /// stands for it too. For order, nack nothing, and commit one transaction after the other.
+    /// stands for it too. For order, nack nothing, and start the commits in the order of their messages.
+    /// They may overlap: each waits for the earlier ones that have started, and fails if one of them does.
     ///
     /// | Event | Result |
     /// | --- | --- |

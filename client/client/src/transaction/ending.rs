@@ -6,6 +6,7 @@ use super::requests::Request;
 use crate::client::{BACKOFF_MAX, CloseSignal};
 use crate::util::lock;
 use crate::{Client, Error, ErrorKind, Result};
+use futures_util::future::join_all;
 use hulse_pulsar_wire::proto::TxnAction;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -20,8 +21,10 @@ impl Ending {
     /// Starts the task, unless it runs. `is_expected` tells that the application discards its work if
     /// this aborts.
     pub fn start(&self, action: TxnAction, is_expected: bool) {
+        // Listed before it counts as ending itself, so that no two commits wait for each other.
+        let earlier = self.progress.earlier_endings();
         if self.progress.ask_for(action, is_expected) {
-            let run = self.clone().run(self.client.close_signal());
+            let run = self.clone().run(earlier, self.client.close_signal());
             self.client.spawn(run);
         }
     }
@@ -41,32 +44,43 @@ impl Ending {
         });
     }
 
-    async fn run(self, mut client_close: CloseSignal) {
+    async fn run(self, earlier: Vec<Arc<Progress>>, mut client_close: CloseSignal) {
         let given_up = async {
             client_close.wait().await;
             sleep(self.client.operation_timeout()).await;
         };
         let result = tokio::select! {
-            result = self.decide() => result,
+            result = self.decide(&earlier) => result,
             () = given_up => Err(Error::closed("client")),
         };
         self.progress.conclude(result).await;
     }
 
-    async fn decide(&self) -> Result<TxnAction> {
+    /// Waits for an abort to be asked for, or for the deadline.
+    async fn must_abort(&self) {
+        tokio::select! {
+            () = self.progress.asked_to_abort() => {}
+            () = expiry(self.progress.deadline()) => self.progress.time_out(),
+        }
+    }
+
+    async fn decide(&self, earlier: &[Arc<Progress>]) -> Result<TxnAction> {
         let (client, progress) = (&self.client, &self.progress);
         // See `Operation::check` for why an abort waits too.
         let aborting = async {
-            tokio::select! {
-                () = progress.asked_to_abort() => {}
-                () = expiry(progress.deadline()) => progress.time_out(),
-            }
+            self.must_abort().await;
             sleep(client.operation_timeout() / 2).await;
         };
         tokio::select! {
             biased;
             _ = progress.settle() => {}
             () = aborting => {}
+        }
+        // An earlier commit can still fail, and then this one must too.
+        tokio::select! {
+            biased;
+            _ = join_all(earlier.iter().map(|it| it.ended())) => {}
+            () = self.must_abort() => {}
         }
         let mut is_abort_refused = false;
         loop {

@@ -45,8 +45,8 @@ struct State {
     suspended: Vec<Arc<Partition>>,
     /// Set when the messages of its cumulative acks are to come again.
     goes_back: Arc<AtomicBool>,
-    /// That flag of the transactions whose messages come before those of its cumulative acks.
-    earlier: Vec<Arc<AtomicBool>>,
+    /// The transactions whose messages come before those of its cumulative acks, each with that flag.
+    earlier: Vec<(Weak<Progress>, Arc<AtomicBool>)>,
 }
 
 impl State {
@@ -175,18 +175,25 @@ impl Progress {
     }
 
     /// Fails its commit if the cumulative acks of `earlier` are undone before that.
-    pub fn follow(&self, earlier: &Progress) {
+    pub fn follow(&self, earlier: &Arc<Progress>) {
         let flag = lock(&earlier.state).goes_back.clone();
         let all = &mut lock(&self.state).earlier;
-        if !all.iter().any(|it| Arc::ptr_eq(it, &flag)) {
-            all.push(flag);
+        if !all.iter().any(|it| Arc::ptr_eq(&it.1, &flag)) {
+            all.push((Arc::downgrade(earlier), flag));
         }
+    }
+
+    /// The transactions that it follows and whose end has been asked for.
+    pub(super) fn earlier_endings(&self) -> Vec<Arc<Progress>> {
+        let earlier = lock(&self.state).earlier.clone();
+        let earlier = earlier.iter().filter_map(|it| it.0.upgrade());
+        earlier.filter(|it| it.is_ending()).collect()
     }
 
     /// What to ask the coordinator for now.
     pub(super) fn next_attempt(&self) -> TxnAction {
         let mut state = lock(&self.state);
-        if !state.has_sent_commit && state.earlier.iter().any(|it| it.load(SeqCst)) {
+        if !state.has_sent_commit && state.earlier.iter().any(|it| it.1.load(SeqCst)) {
             let cause = "a transaction with earlier messages was aborted";
             state.failure.get_or_insert_with(|| self.aborted(cause));
         }

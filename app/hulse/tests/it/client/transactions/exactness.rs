@@ -174,6 +174,41 @@ fn an_abort_fails_the_transactions_with_later_cumulative_acks() {
 }
 
 #[test]
+fn a_commit_waits_for_that_of_earlier_cumulative_acks() {
+    run(async |it| {
+        for (topic, fails) in [("failed", true), ("committed", false)] {
+            it.publish(topic, 0..2, 1).await;
+            let input = it.consumer(topic).subscribe().await.unwrap();
+            let both = [open(&it.client).await, open(&it.client).await];
+            for (message, transaction) in receive(&input, 2).await.iter().zip(&both) {
+                input.ack_cumulative_in(message, transaction).await.unwrap();
+            }
+            let other = format!("{topic}-other");
+            it.publish(&other, 0..1, 1).await;
+            let other = it.consumer(&other).subscribe().await.unwrap();
+            let message = other.receive().await.unwrap();
+            let slow_ack = other.ack_in(&message, &both[0]);
+            let finish_ack = async {
+                // A commit that does not wait has been sent by then.
+                open(&it.client).await.commit().await.unwrap();
+                match fails {
+                    true => drop(slow_ack),
+                    false => slow_ack.await.unwrap(),
+                }
+            };
+            let (first, second, ()) = tokio::join!(both[0].commit(), both[1].commit(), finish_ack);
+            if fails {
+                assert_eq!([kind(first), kind(second)], [ErrorKind::Aborted; 2]);
+                assert_eq!(consume(&input, 2).await, [0, 1]);
+            } else {
+                first.and(second).unwrap();
+                it.wait_for_backlog(topic, 0).await;
+            }
+        }
+    });
+}
+
+#[test]
 fn a_cumulative_ack_between_chunks_leaves_them_out() {
     run(async |it| {
         let relay = Relay::start(it).await;
