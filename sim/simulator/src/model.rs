@@ -27,6 +27,7 @@ pub use messages::{
     CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
 };
 pub use subscriptions::{Subscription, SubscriptionKind};
+pub use transactions::acks_in_order;
 
 use crate::exceptions::Known;
 use crate::plan::Plan;

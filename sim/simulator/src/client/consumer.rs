@@ -4,7 +4,9 @@ use super::connection::{Client, Failure, Result};
 use super::entries::property;
 use super::receiver::{Received, Receiver, message_id};
 use super::transaction::{Part, Pool, Transaction};
-use crate::model::{Answer, Effect, Log, Position, Scope, Session, Subscription, SubscriptionKind};
+use crate::model::{
+    Answer, Effect, Log, Position, Scope, Session, Subscription, SubscriptionKind, acks_in_order,
+};
 use crate::switches::Switch;
 use crate::world::{Activity, Phase, World};
 use crate::{dice, outcome};
@@ -278,7 +280,7 @@ impl Consumer<'_> {
         self.send_ack(
             ids,
             kind,
-            transaction.as_ref().map(|it| it.id),
+            transaction.as_deref(),
             has_receipt.then_some(self.last_request),
         );
         self.uncommitted.extend(transaction);
@@ -301,13 +303,12 @@ impl Consumer<'_> {
         &self,
         ids: Vec<MessageIdData>,
         kind: AckType,
-        transaction: Option<(u64, u64)>,
+        transaction: Option<&Transaction>,
         request: Option<u64>,
     ) {
         let route = &self.receiver.route;
-        // Half of the consumers mark their acks as `hulse-client` marks its cumulative ones.
         let in_order = transaction
-            .filter(|_| route.id.is_multiple_of(2))
+            .filter(|it| acks_in_order(it.number))
             .map(|_| KeyLongValue {
                 key: Some(IN_ORDER_ACK_PROPERTY.to_owned()),
                 value: Some(1),
@@ -317,8 +318,8 @@ impl Consumer<'_> {
             consumer_id: Some(route.id),
             ack_type: Some(kind as i32),
             message_id: ids,
-            txnid_most_bits: transaction.map(|it| it.0),
-            txnid_least_bits: transaction.map(|it| it.1),
+            txnid_most_bits: transaction.map(|it| it.id.0),
+            txnid_least_bits: transaction.map(|it| it.id.1),
             request_id: request.map(|it| it + (route.id << 20)),
             ..Default::default()
         }));

@@ -2,7 +2,7 @@
 
 use super::changes::Change;
 use super::subscriptions::{Ack, Attachment};
-use super::{Answer, Effect, Log, MessageId, Model, Place, Scope, SubscriptionKind};
+use super::{Answer, Effect, Log, MessageId, Model, Place, Scope, SubscriptionKind, acks_in_order};
 use crate::exceptions::Known;
 use crate::switches::Switch;
 use std::collections::{BTreeMap, BTreeSet};
@@ -325,6 +325,14 @@ impl Model {
                     .any(|it| it.0 == session.log)
         });
         let state = &self.subscriptions[subscription];
+        if key.is_none() {
+            let mut unseen = copies.clone().filter(|it| !session.seen.contains(it.1));
+            if let Some((_, &id)) = unseen.find(|it| self.stops_delivery(session, *it.1, *it.0)) {
+                let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
+                let known = self.former_owner(session.log, session.started);
+                return self.find("pending ack overtaken", text, known);
+            }
+        }
         let is_missing = |id: &MessageId| {
             let (content, progress) = (self.messages[*id].content, state.messages.get(id));
             let may_be_moved = state.settings.has_dead_letters;
@@ -339,6 +347,25 @@ impl Model {
             let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
             self.find("message overtaken or lost", text, known);
         }
+    }
+
+    /// Whether an open transaction has held a message since before the session, with an ack that
+    /// later messages must wait for. They would otherwise come first if it is aborted.
+    fn stops_delivery(&self, session: &Session, id: MessageId, place: Place) -> bool {
+        let subscription = session.subscription;
+        let state = &self.subscriptions[subscription];
+        let acks = state.messages.get(&id).map_or(&[][..], |it| &it.acks);
+        let stops = |ack: &Ack| {
+            let is_in_order = |it| ack.is_cumulative || acks_in_order(it);
+            ack.copy == (session.log, place)
+                && ack.confirmed_at.is_some_and(|at| at < session.started)
+                && (ack.transaction).is_some_and(|it| is_in_order(it) && self.is_open(it))
+                && self.ack_holds(subscription, id, ack)
+        };
+        let may_count = |ack: &Ack| ack.transaction.is_none_or(|it| self.may_commit(it));
+        acks.iter().any(stops)
+            && !acks.iter().any(may_count)
+            && self.owes(subscription, id) == Some(None)
     }
 
     pub(super) fn former_owner(&self, log: Log, since: Duration) -> Option<Known> {

@@ -16,6 +16,11 @@ const BOOKIE_OUTAGES: [Switch; 6] = [
     Switch::DiskReplacement,
 ];
 
+/// Half of the transactions mark their acks as `hulse-client` marks its cumulative ones.
+pub fn acks_in_order(transaction: usize) -> bool {
+    transaction.is_multiple_of(2)
+}
+
 pub(super) struct Transaction {
     site: usize,
     id: (u64, u64),
