@@ -320,6 +320,12 @@ fn explains_entry_queued_after_others() {
     assert_reason(&fixture, 2, "acknowledged");
     let text = assert_reason(&fixture, 7, "behind");
     assert!(text.contains("6 entries come first, from 1:1 on"), "{text}");
+
+    let mut fixture = with_ten_entries(Exclusive);
+    fixture.auto_complete_log = false;
+    fixture.flow(1, 1, 100);
+    let text = assert_reason(&fixture, 1, "behind");
+    assert!(text.contains("entry 1:0 comes first"), "{text}");
 }
 
 #[test]

@@ -498,6 +498,20 @@ fn a_plain_cumulative_ack_leaves_what_a_transaction_holds() {
 }
 
 #[test]
+fn why_does_not_count_the_held_messages_of_a_batch() {
+    let mut cluster = cluster();
+    let batch = cluster.put_batch(&["a", "b", "c", "d"]);
+    let ids = [cluster.open(), cluster.open()];
+    cluster.connect(Exclusive);
+    for (id, bits) in ids.into_iter().zip([0b1110, 0b1101]) {
+        cluster.ack_with(id, Individual, &[(batch, Some(bits))], BatchSize::Exact(4));
+    }
+    cluster.end(ids[0], true);
+    let why = cluster.why(batch);
+    assert!(why.contains("not acknowledged 2 messages"), "{why}");
+}
+
+#[test]
 fn why_names_the_ack_in_order_at_which_delivery_has_stopped() {
     let mut cluster = cluster();
     let (sent, id) = (cluster.publish_many(A, 3), cluster.open());
