@@ -193,13 +193,17 @@ impl<S> Consumer<S> {
     /// Like [`Consumer::ack_in`], with all messages that were received before it from its partition and
     /// have no answer. Only for Exclusive and Failover subscriptions. It waits for the outcome of an
     /// earlier transaction that is ending. A message that is given up needs a nack, or a later call
-    /// stands for it too. For order, nack nothing, and start the commits in the order of their messages.
-    /// They may overlap: each waits for the earlier ones that have started, and fails if one of them does.
+    /// stands for it too. So call it in the order of the messages.
+    ///
+    /// To keep the order of the outputs, nack nothing and commit in that order too. A commit waits for
+    /// the earlier ones whose futures have been polled, and fails if one of them does. You can receive
+    /// more while a commit runs, but not after this call has failed or you have decided to abort: end
+    /// the transaction first, and discard the [revoked](Message::is_revoked) messages.
     ///
     /// | Event | Result |
     /// | --- | --- |
     /// | The transaction is aborted or times out | The partition goes back, and the messages in hand are [revoked](ErrorKind::Revoked). An open transaction with a later call cannot be committed. |
-    /// | The partition has gone back for another reason, such as a reconnect | [`ErrorKind::Revoked`] for a message from before. If any had no ack, [`ErrorKind::Conflict`] once for a later one, since the application may have processed both copies. |
+    /// | The partition has gone back unexpectedly, as after a reconnect, a timeout or a failed send | [`ErrorKind::Revoked`] for a message from before. If any had no ack, [`ErrorKind::Conflict`] once for a later one, since the application may have processed both copies. |
     /// | A consumer connects or goes back while the transaction is open | It receives no later message until that ends. On Apache Pulsar it does, so an abort changes their order. |
     /// | It stands for over 8,192 separate ranges of entries | [`ErrorKind::NotAllowed`] if it would leave out an earlier message, or on Apache Pulsar the rest of a batch |
     pub fn ack_cumulative_in(

@@ -162,8 +162,13 @@ impl Transaction {
         };
         let result = client.in_time("end the transaction", ended).await;
         result.map_err(|error| match progress.operations() {
-            count @ 1.. if error.kind() == ErrorKind::Timeout => {
+            _ if error.kind() != ErrorKind::Timeout => error,
+            count @ 1.. => {
                 let text = format!("the transaction waits for {count} of its sends and acks");
+                Error::new(ErrorKind::Timeout, text)
+            }
+            _ if action == TxnAction::Commit && !progress.earlier_endings().is_empty() => {
+                let text = "the transaction waits for the end of one with earlier messages";
                 Error::new(ErrorKind::Timeout, text)
             }
             _ => error,

@@ -55,7 +55,60 @@ impl Drop for Answer<'_> {
     }
 }
 
-/// It becomes a part of the transaction here, and not when the future is first polled.
+/// What a cumulative ack stands for.
+struct Covered {
+    runs: Vec<Run>,
+    has_repeats: bool,
+    /// If the runs cannot be listed: whether the broker's cumulative ack would cover more than them.
+    unlisted: Option<bool>,
+    /// The transactions with earlier messages whose outcome it waits for.
+    ending: Vec<Arc<Progress>>,
+}
+
+impl Covered {
+    /// Takes the unanswered messages up to this one, unless the partition has gone back.
+    fn take(message: &Envelope, progress: &Arc<Progress>) -> Option<Covered> {
+        let (delivery, partition) = (&message.delivery, &message.delivery.partition);
+        // If an earlier transaction is aborted, its messages must be committed before this one.
+        let holders = partition.with_acks(|acks| acks.holders()).into_iter();
+        let earlier = holders.filter(|it| it.id() != progress.id());
+        let (ending, open): (Vec<_>, Vec<_>) = earlier.partition(|it| it.is_ending());
+        open.iter().for_each(|it| progress.follow(it));
+        let has_unconfirmed = open.iter().any(|it| !it.is_confirmed());
+        lock(&partition.unacked).remove_up_to(message.ack_id());
+        let is_hulse = partition.is_on_hulse.load(Relaxed);
+        partition.with_acks(|acks| {
+            let serial = delivery.serial.filter(|_| !delivery.is_stale())?;
+            let mut runs = Vec::new();
+            let is_complete =
+                (acks.unanswered).take_up_to(serial, message.batch, |it| runs.push(it));
+            let has_gap = has_unconfirmed
+                || delivery.gap.is_some()
+                || acks.unanswered.first_before(delivery.position).is_some()
+                || runs.iter().any(|it| it.last() > delivery.position);
+            let is_long = runs.iter().map(Run::len).sum::<usize>() > ENTRIES_MAX;
+            let has_repeats = acks.unanswered.take_repeats();
+            let first = runs
+                .iter()
+                .map(Run::first)
+                .fold(delivery.position, Ord::min);
+            let holder = acks.hold(progress, first);
+            holder.is_cumulative = match is_hulse {
+                true => !is_complete || is_long && !has_gap,
+                false => !is_complete || holder.is_cumulative,
+            };
+            Some(Covered {
+                runs,
+                has_repeats,
+                unlisted: holder.is_cumulative.then_some(has_gap),
+                ending,
+            })
+        })
+    }
+}
+
+/// It joins the transaction and takes its messages here, and not when the future is first polled. A
+/// later cumulative ack would otherwise stand for them if this one is slow or fails.
 pub(super) fn run(
     message: &Envelope,
     kind: AckType,
@@ -66,8 +119,17 @@ pub(super) fn run(
     let goes_back = operation.is_ok()
         && !partition.options.is_shared()
         && !partition.is_revoked(message.delivery.generation);
-    if goes_back {
+    let mut covered = None;
+    if goes_back && let Ok(operation) = &operation {
         transaction.add_ordered(partition, kind);
+        let (delivery, progress) = (&message.delivery, operation.progress());
+        if kind == AckType::Cumulative {
+            covered = Covered::take(message, progress);
+        } else if delivery.serial.is_some() {
+            message.leave_unanswered();
+            let first = delivery.entries().min().unwrap_or(delivery.position);
+            partition.with_acks(|acks| _ = acks.hold(progress, first));
+        }
     }
     let answer = Answer {
         message,
@@ -75,8 +137,10 @@ pub(super) fn run(
         is_first: message.answer(),
         must_return: !goes_back,
     };
+    // If the transaction has ended, this drops the answer, so that the message goes back at once.
+    let started = operation.map(|operation| (answer, operation));
     async move {
-        let (mut answer, operation) = (answer, operation?);
+        let (mut answer, operation) = started?;
         let sender = Sender {
             message,
             is_cumulative: kind == AckType::Cumulative,
@@ -84,7 +148,12 @@ pub(super) fn run(
             operation: &operation,
             client,
         };
-        let result = client.in_time("confirm the ack", sender.run(kind)).await;
+        let result = client
+            .in_time("confirm the ack", sender.run(kind, covered))
+            .await;
+        if result.is_err() {
+            operation.progress().note_ack_error();
+        }
         answer.must_return &= result.is_err();
         operation.finish(&result);
         result.inspect(|()| {
@@ -105,7 +174,7 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    async fn run(&self, kind: AckType) -> Result<()> {
+    async fn run(&self, kind: AckType, covered: Option<Covered>) -> Result<()> {
         let (message, delivery) = (self.message, &self.message.delivery);
         let partition = &delivery.partition;
         if kind == AckType::Cumulative && partition.options.is_shared() {
@@ -118,12 +187,7 @@ impl Sender<'_> {
         let subscription = Some(partition.options.subscription.clone());
         (self.transaction.add(partition.name.clone(), subscription)).await?;
         if kind == AckType::Cumulative {
-            return self.run_cumulative().await;
-        }
-        if delivery.serial.is_some() {
-            message.leave_unanswered();
-            let first = delivery.entries().min().unwrap_or(delivery.position);
-            partition.with_acks(|acks| _ = acks.hold(self.operation.progress(), first));
+            return self.run_cumulative(covered).await;
         }
         // Apache Pulsar misses a second ack once all messages of the batch are in transactions.
         if message.batch.is_some() && !partition.is_on_hulse.load(Relaxed) {
@@ -146,44 +210,20 @@ impl Sender<'_> {
         self.send(kind, entries).await
     }
 
-    async fn run_cumulative(&self) -> Result<()> {
+    async fn run_cumulative(&self, covered: Option<Covered>) -> Result<()> {
         let (message, delivery) = (self.message, &self.message.delivery);
-        let (partition, progress) = (&delivery.partition, self.operation.progress());
-        // If an earlier transaction is aborted, its messages must be committed before this one.
-        for earlier in partition.with_acks(|acks| acks.holders()) {
-            match earlier.is_ending() {
-                _ if earlier.id() == progress.id() => {}
-                true => _ = earlier.ended().await,
-                false => progress.follow(&earlier),
-            }
+        let partition = &delivery.partition;
+        let covered = covered.ok_or_else(|| partition.revoked())?;
+        for earlier in &covered.ending {
+            _ = earlier.ended().await;
         }
-        lock(&partition.unacked).remove_up_to(message.ack_id());
-        let is_hulse = partition.is_on_hulse.load(Relaxed);
-        let covered = partition.with_acks(|acks| {
-            let serial = delivery.serial.filter(|_| !delivery.is_stale())?;
-            let mut runs = Vec::new();
-            let is_complete =
-                (acks.unanswered).take_up_to(serial, message.batch, |it| runs.push(it));
-            let has_gap = delivery.gap.is_some()
-                || acks.unanswered.first_before(delivery.position).is_some()
-                || runs.iter().any(|it| it.last() > delivery.position);
-            let is_long = runs.iter().map(Run::len).sum::<usize>() > ENTRIES_MAX;
-            let has_repeats = acks.unanswered.take_repeats();
-            let first = runs
-                .iter()
-                .map(Run::first)
-                .fold(delivery.position, Ord::min);
-            let holder = acks.hold(progress, first);
-            holder.is_cumulative = match is_hulse {
-                true => !is_complete || is_long && !has_gap,
-                false => !is_complete || holder.is_cumulative,
-            };
-            Some((runs, has_repeats, holder.is_cumulative.then_some(has_gap)))
-        });
-        let (runs, has_repeats, unlisted) = covered.ok_or_else(|| partition.revoked())?;
+        if delivery.is_stale() {
+            return Err(partition.revoked());
+        }
+        let (runs, is_hulse) = (covered.runs, partition.is_on_hulse.load(Relaxed));
         let is_within_batch = message.batch.is_some_and(|(index, size)| index + 1 < size);
-        match unlisted {
-            _ if has_repeats => {
+        match covered.unlisted {
+            _ if covered.has_repeats => {
                 let text = format!(
                     "the ack would cover messages of {} that came twice",
                     partition.name

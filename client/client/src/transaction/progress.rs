@@ -35,6 +35,8 @@ struct State {
     ending: Option<TxnAction>,
     has_sent_commit: bool,
     has_timed_out: bool,
+    /// Whether an ack has returned an error, from which the application knows that it cannot commit.
+    has_ack_error: bool,
     /// Whether the application has its id.
     is_id_known: bool,
     is_dropped: bool,
@@ -110,6 +112,16 @@ impl Progress {
         lock(&self.state).is_id_known = true;
     }
 
+    pub fn note_ack_error(&self) {
+        lock(&self.state).has_ack_error = true;
+    }
+
+    /// Whether all its sends and acks have succeeded.
+    pub fn is_confirmed(&self) -> bool {
+        let state = lock(&self.state);
+        state.operations == 0 && state.failure.is_none()
+    }
+
     /// Notes that the last handle is gone, and returns whether nobody else is to end it.
     pub(super) fn note_dropped(&self) -> bool {
         let mut state = lock(&self.state);
@@ -161,7 +173,9 @@ impl Progress {
         let is_first = state.ending.is_none();
         state.ending.get_or_insert(action);
         if action == TxnAction::Abort || state.failure.is_some() {
-            state.abort(is_expected);
+            // A commit may run in the background, while the application works on later messages.
+            let is_known = action == TxnAction::Abort || state.has_ack_error;
+            state.abort(is_expected && is_known);
         }
         self.changed.notify_waiters();
         is_first
@@ -183,11 +197,13 @@ impl Progress {
         }
     }
 
-    /// The transactions that it follows and whose end has been asked for.
+    /// The transactions that it follows and that are ending.
     pub(super) fn earlier_endings(&self) -> Vec<Arc<Progress>> {
         let earlier = lock(&self.state).earlier.clone();
         let earlier = earlier.iter().filter_map(|it| it.0.upgrade());
-        earlier.filter(|it| it.is_ending()).collect()
+        earlier
+            .filter(|it| it.is_ending() && !it.has_ended())
+            .collect()
     }
 
     /// What to ask the coordinator for now.

@@ -6,6 +6,7 @@ use crate::client::support::{
     Fixture, NEVER, all, batches, builder, consume, consumer, eventually, kind, number, padded,
     publish, receive,
 };
+use futures_util::future::Either;
 use hulse_client::{Consumer, ErrorKind, Message, SubscriptionType};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -205,6 +206,61 @@ fn a_commit_waits_for_that_of_earlier_cumulative_acks() {
                 it.wait_for_backlog(topic, 0).await;
             }
         }
+    });
+}
+
+#[test]
+fn a_cumulative_ack_leaves_out_the_message_of_an_ack_that_was_not_sent() {
+    run(async |it| {
+        // For over 1,000 entries, the client prefers the broker's cumulative ack.
+        let cases = [
+            ("cumulative", 2),
+            ("individual", 2),
+            ("ended", 2),
+            ("long", 1100),
+        ];
+        for (topic, count) in cases {
+            it.publish(topic, 0..count, 1).await;
+            let input = it.consumer(topic).subscribe().await.unwrap();
+            let messages = receive(&input, count as usize).await;
+            let [first, second] = [open(&it.client).await, open(&it.client).await];
+            if topic == "ended" {
+                first.abort().await.unwrap();
+            }
+            let unsent = match topic {
+                "individual" => Either::Left(input.ack_in(&messages[0], &first)),
+                _ => Either::Right(input.ack_cumulative_in(&messages[0], &first)),
+            };
+            let _ = input
+                .ack_cumulative_in(messages.last().unwrap(), &second)
+                .await;
+            assert_eq!(second.commit().await.is_ok(), topic != "ended", "{topic}");
+            drop(unsent);
+            assert_eq!(kind(first.commit().await), ErrorKind::Aborted);
+            it.publish(topic, count..count + 1, 1).await;
+            assert_eq!(consume(&input, 1).await, [0], "{topic}");
+        }
+    });
+}
+
+#[test]
+fn a_message_that_was_in_hand_when_a_commit_failed_causes_one_conflict() {
+    run(async |it| {
+        it.publish("t", 0..2, 1).await;
+        let input = it.consumer("t").subscribe().await.unwrap();
+        let output = it.producer("u").create().await.unwrap();
+        let (first, messages) = (open(&it.client).await, receive(&input, 2).await);
+        input.ack_cumulative_in(&messages[0], &first).await.unwrap();
+        drop(output.message("0").transaction(&first).send());
+        assert_eq!(kind(first.commit().await), ErrorKind::Aborted);
+
+        let (second, messages) = (open(&it.client).await, receive(&input, 2).await);
+        let ack = input.ack_cumulative_in(&messages[0], &second);
+        assert_eq!(kind(ack.await), ErrorKind::Conflict);
+        assert_eq!(kind(second.commit().await), ErrorKind::Aborted);
+
+        commit_up_to(it, &input, &receive(&input, 2).await[1]).await;
+        it.wait_for_backlog("t", 0).await;
     });
 }
 
