@@ -325,14 +325,10 @@ impl Model {
                     .any(|it| it.0 == session.log)
         });
         let state = &self.subscriptions[subscription];
-        if key.is_none() {
-            let mut unseen = copies.clone().filter(|it| !session.seen.contains(it.1));
-            if let Some((_, &id)) = unseen.find(|it| self.stops_delivery(session, *it.1, *it.0)) {
-                let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
-                let known = self.former_owner(session.log, session.started);
-                return self.find("pending ack overtaken", text, known);
-            }
-        }
+        let stops = |&(&place, &id): &(&Place, &MessageId)| {
+            key.is_none() && !session.seen.contains(&id) && self.stops_delivery(session, id, place)
+        };
+        let pending = copies.clone().find(stops).map(|(_, id)| *id);
         let is_missing = |id: &MessageId| {
             let (content, progress) = (self.messages[*id].content, state.messages.get(id));
             let may_be_moved = state.settings.has_dead_letters;
@@ -346,6 +342,11 @@ impl Model {
         if let Some((id, known)) = earlier.by_ref().filter_map(owed).min_by_key(|it| it.1) {
             let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
             self.find("message overtaken or lost", text, known);
+        }
+        if let Some(id) = pending {
+            let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
+            let known = self.former_owner(session.log, session.started);
+            self.find("pending ack overtaken", text, known);
         }
     }
 
