@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 const LISTED_SEEDS: u64 = 30;
 
 /// Syncs whose absence no seed reveals, each with the reason or the test that does.
-const UNPROVEN_SYNCS: [(&str, &str); 4] = [
+const UNPROVEN_SYNCS: [(&str, &str); 5] = [
     (
         "sync_dir of the root (create reserve)",
         "a start creates a missing reserve again",
@@ -27,6 +27,10 @@ const UNPROVEN_SYNCS: [(&str, &str); 4] = [
     (
         "sync_dir log (create log/MANIFEST.new)",
         "see the power_cuts test of hulse-bookie",
+    ),
+    (
+        "sync_dir log (create log/METADATA_COMMITS)",
+        "it is there for the manifest's rename; a start creates this file again",
     ),
 ];
 
