@@ -137,14 +137,22 @@ impl BacklogView<'_> {
     }
 
     fn quota_start_of(&self, counts: fn(&Subscription) -> bool) -> Option<Position> {
+        self.quota_starts(counts).map(|(_, start)| start).min()
+    }
+
+    /// The start for each subscription that counts, and without a name for retained dead letters.
+    fn quota_starts(
+        &self,
+        counts: fn(&Subscription) -> bool,
+    ) -> impl Iterator<Item = (Option<&str>, Position)> {
         let index = self.ledgers.chunks().filter(|index| index.has_incomplete());
         let ranges = self.ledgers.entry_ranges();
-        let is_incomplete = |position: &Position| {
+        let is_incomplete = move |position: &Position| {
             index
                 .and_then(|index| index.message(*position))
                 .is_some_and(|it| it.end() == Position::LATEST)
         };
-        let start = |cursor: &Cursor| {
+        let start = move |cursor: &Cursor| {
             if index.is_none() {
                 return cursor.mark_delete();
             }
@@ -159,32 +167,26 @@ impl BacklogView<'_> {
         let durable = self
             .subscriptions
             .iter()
-            .filter(|it| it.has_durable_backlog() && it.is_ready() && counts(it));
+            .filter(move |it| it.has_durable_backlog() && it.is_ready() && counts(it));
+        let dead_letters = self.dead_letters_retained_after();
         durable
-            .map(|it| start(it.cursor()))
-            .chain(
-                self.dead_letters_retained_after()
-                    .map(|after| start(&Cursor::at(after))),
-            )
-            .min()
+            .map(move |it| (Some(&**it.name()), start(it.cursor())))
+            .chain(dead_letters.map(|after| (None, start(&Cursor::at(after)))))
+    }
+
+    fn bytes_after(&self, start: Position) -> u64 {
+        let ranges = self.ledgers.entry_ranges();
+        self.ledgers.sizes().bytes_after(start, ranges)
     }
 
     /// The part of the backlog that counts towards the quota.
     fn quota_bytes(&self) -> u64 {
-        self.quota_start().map_or(0, |start| {
-            self.ledgers
-                .sizes()
-                .bytes_after(start, self.ledgers.entry_ranges())
-        })
+        self.quota_start().map_or(0, |it| self.bytes_after(it))
     }
 
     /// The backlog size of the slowest durable subscription.
     pub(crate) fn backlog_bytes(&self) -> u64 {
-        self.backlog_start().map_or(0, |mark_delete| {
-            self.ledgers
-                .sizes()
-                .bytes_after(mark_delete, self.ledgers.entry_ranges())
-        })
+        self.backlog_start().map_or(0, |it| self.bytes_after(it))
     }
 
     /// Whether any entry is unacknowledged, or retained as a dead letter.

@@ -14,6 +14,7 @@ use hulse_events::{
     BacklogQuota, BacklogQuotaPolicy, ErrorCode, LogError, LogRequest, StoredEntry,
 };
 use hulse_model::{Instant, Position, WallTime};
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 /// The state of the periodic quota check.
@@ -88,11 +89,7 @@ impl BacklogView<'_> {
             self.quota_start_of(|it| !it.is_replicator() && !is_replicated(it.cursor())),
             &self.config.settings.backlog_bytes,
         );
-        let bytes = local.map_or(0, |start| {
-            self.ledgers
-                .sizes()
-                .bytes_after(start, self.ledgers.entry_ranges())
-        });
+        let bytes = local.map_or(0, |it| self.bytes_after(it));
         match local == self.quota_start() || quota.limit.is_some_and(|limit| bytes >= limit) {
             true => self.quota_status(now),
             false => QuotaStatus::Within,
@@ -105,6 +102,23 @@ impl BacklogView<'_> {
         let limit = quota.limit?;
         let blocks = quota.policy != BacklogQuotaPolicy::ConsumerBacklogEviction;
         (blocks && self.quota_bytes() >= limit).then_some(limit)
+    }
+
+    /// The subscriptions that exceed the quota, with their bytes and the largest first. Retained dead
+    /// letters have no name. Only the oldest entry's age is known, so for the age quota these are
+    /// the subscriptions that have that entry.
+    pub(crate) fn exceeding_quota(&self) -> Vec<(Option<&str>, u64)> {
+        let (limit, oldest) = (self.blocking_size_limit(), self.oldest_unacked());
+        let mut all = Vec::from_iter(self.quota_starts(|_| true).filter_map(|(name, start)| {
+            let bytes = self.bytes_after(start);
+            let exceeds = match limit {
+                Some(limit) => bytes >= limit,
+                None => self.ledgers.entry_ranges().next_valid(start) == oldest,
+            };
+            exceeds.then_some((name, bytes))
+        }));
+        all.sort_unstable_by_key(|&(name, bytes)| (Reverse(bytes), name));
+        all
     }
 
     /// `None`: the oldest entry has to be read first.

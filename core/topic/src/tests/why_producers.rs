@@ -1,10 +1,10 @@
 //! The reasons that `hulse why` gives for a waiting producer.
 
-use super::fixture::{Fixture, add_producer, entry, sized_entry};
+use super::fixture::{Fixture, add_producer, at, entry, sized_entry};
 use crate::TopicSettings;
 use hulse_events::{
-    AccessMode, AddProducer, AdminOp, AdminResult, BacklogQuota, BacklogQuotaPolicy, Explanation,
-    Rate, SessionEvent, SubscriptionType, TopicCommand,
+    AccessMode, AddConsumer, AddProducer, AdminOp, AdminResult, BacklogQuota, BacklogQuotaPolicy,
+    Explanation, Rate, SessionEvent, SubscriptionType, TopicCommand,
 };
 use std::time::Duration;
 
@@ -198,6 +198,12 @@ fn each_reason_names_the_blocking_condition() {
             "backlog-quota",
             "'sub' has acknowledged more: it has 20",
         ),
+        (
+            beyond_quota([Some(0), None]),
+            all,
+            "backlog-quota",
+            "because the backlog quota is 0",
+        ),
         (too_old(), all, "backlog-quota", "older than the 10 seconds"),
         (
             too_old_and_too_large(),
@@ -238,6 +244,30 @@ fn each_reason_names_the_blocking_condition() {
             "{reason}: {found:?}"
         );
     }
+}
+
+#[test]
+fn every_subscription_over_the_quota_is_named() {
+    let named = |limits| {
+        let mut fixture = Fixture::with(|settings| set_hold_quota(settings, limits));
+        for (id, name) in (1..).zip(["ahead", "behind", "idle", "stuck"]) {
+            fixture.subscribe(
+                1,
+                AddConsumer::with_defaults(id, name, SubscriptionType::Shared),
+            );
+            fixture.flow(1, id, 10);
+        }
+        fixture.producer(1, 1, Some("first"));
+        (0..3).for_each(|id| fixture.publish_entry(1, 1, id, sized_entry(id, 1, 600)));
+        fixture.ack(1, 1, &[at(0), at(1)]);
+        fixture.ack(1, 2, &[at(0)]);
+        fixture.advance(60_000);
+        add_late_producer(&mut fixture, |_| {});
+        let all = why(&mut fixture).into_iter();
+        Vec::from_iter(all.map(|why| why.text.split('\'').nth(1).unwrap().to_owned()))
+    };
+    assert_eq!(named([Some(1_000), None]), ["idle", "stuck", "behind"]);
+    assert_eq!(named([None, Some(10)]), ["idle", "stuck"]);
 }
 
 #[test]

@@ -37,43 +37,47 @@ impl Inspector<'_> {
             self.publisher.why_fenced(),
             self.publisher.why_write_failed(now),
             self.publisher.deduplication().why_failed(),
-            self.why_quota_exceeded(now),
-            self.why_disk_full(),
         ];
+        let quota = self.why_quota_exceeded(now).into_iter();
         let topic_wide = topic_wide
             .into_iter()
             .flatten()
+            .chain(quota.map(|text| ("backlog-quota", text)))
+            .chain(self.why_disk_full())
             .map(|cause| explain("(all)", cause));
         queued.chain(topic_wide).collect()
     }
 
     /// The backlog quota rejects producers, and clients keep retrying.
-    fn why_quota_exceeded(&self, now: Now) -> Option<CodeAndText> {
+    fn why_quota_exceeded(&self, now: Now) -> Vec<String> {
         let QuotaStatus::Exceeded(_) = self.backlog.quota_status(now.wall) else {
-            return None;
+            return Vec::new();
         };
-        let detail = match self.backlog.blocking_size_limit() {
-            Some(limit) => format!(
-                "{} bytes, the backlog quota is {limit}",
-                self.backlog.backlog_bytes()
-            ),
-            None => format!(
-                "messages older than the {} seconds of the backlog quota",
-                self.config.settings.backlog_age.limit.unwrap_or_default()
-            ),
+        let limit = self.backlog.blocking_size_limit();
+        if limit == Some(0) {
+            return vec!["producers are rejected because the backlog quota is 0 bytes".to_owned()];
+        }
+        let explain = |(subscription, bytes)| {
+            let detail = match limit {
+                Some(limit) => format!("{bytes} bytes, the backlog quota is {limit}"),
+                None => format!(
+                    "messages older than the {} seconds of the backlog quota",
+                    self.config.settings.backlog_age.limit.unwrap_or_default()
+                ),
+            };
+            match subscription {
+                Some(subscription) => format!(
+                    "producers are rejected until subscription '{subscription}' has acknowledged \
+                     more: it has {detail}"
+                ),
+                None => format!(
+                    "producers are rejected until a subscription is created and acknowledges \
+                     messages: dead letters are retained for the first subscription, and there \
+                     are {detail}"
+                ),
+            }
         };
-        let text = match self.backlog.slowest_subscription() {
-            Some((subscription, _)) => format!(
-                "producers are rejected until subscription '{subscription}' has acknowledged \
-                 more: it has {detail}"
-            ),
-            None => format!(
-                "producers are rejected until a subscription is created and acknowledges \
-                 messages: dead letters are retained for the first subscription, and there are \
-                 {detail}"
-            ),
-        };
-        Some(("backlog-quota", text))
+        Vec::from_iter(self.backlog.exceeding_quota().into_iter().map(explain))
     }
 
     fn why_disk_full(&self) -> Option<CodeAndText> {
