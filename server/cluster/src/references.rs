@@ -30,11 +30,12 @@ pub struct Reference {
     /// For a topic: when it was created, and its latest ledger of entries and compacted one.
     created_ms: u64,
     latest: [Option<i64>; 2],
+    compacting: Option<i64>,
 }
 
 impl Reference {
     fn parse(kind: Kind, path: &str, value: &Bytes) -> Option<Reference> {
-        let (mut created_ms, mut latest) = (0, [None; 2]);
+        let (mut created_ms, mut latest, mut compacting) = (0, [None; 2], None);
         let (required, mut all) = match kind {
             Kind::Topic => {
                 let list = LedgerList::decode(value).ok()?;
@@ -42,6 +43,7 @@ impl Reference {
                     list.created_ms,
                     [list.highest_ledger(), list.compacted_ledger()],
                 );
+                compacting = list.compacting_ledger();
                 (list.required_ledgers(), list.all_ledgers())
             }
             Kind::Cursor => match CursorNode::decode(value).ok()? {
@@ -64,7 +66,16 @@ impl Reference {
             all,
             created_ms,
             latest,
+            compacting,
         })
+    }
+
+    /// Whether a ledger can follow the topic's latest one of entries, and its compacted one.
+    fn is_followed_by(&self, ledger: i64) -> [bool; 2] {
+        // The topic may be about to delete one whose entries were never confirmed. But a compaction
+        // that was running may have ended, and its input may have been trimmed.
+        let is_new = !self.all.contains(&ledger) || self.compacting == Some(ledger);
+        self.latest.map(|latest| Some(ledger) > latest && is_new)
     }
 
     async fn read(pulsar: &Store, kind: Kind, path: &str) -> Result<Option<Reference>, Error> {
@@ -162,9 +173,7 @@ impl References {
             it.created_ms == label.birth.log_created_ms || it.created_ms == 0 && is_current
         };
         let topic = self.get(&path).filter(is_same)?;
-        // The topic may be about to delete one whose entries were never confirmed.
-        let is_later = |latest| Some(ledger) > latest && !topic.all.contains(&ledger);
-        let [entries, compacted] = topic.latest.map(is_later);
+        let [entries, compacted] = topic.is_followed_by(ledger);
         match &label.contents {
             Contents::Entries => entries.then_some(path),
             Contents::Compacted => (compacted && is_current).then_some(path),
@@ -261,3 +270,6 @@ async fn below(pulsar: &Store, mut level: Vec<String>, depth: usize) -> Result<V
     }
     Ok(level)
 }
+
+#[cfg(test)]
+mod tests;

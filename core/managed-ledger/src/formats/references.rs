@@ -88,6 +88,12 @@ impl LedgerList {
         compacted::ledger_in(self, COMPACTED)
     }
 
+    /// The id of the ledger that a compaction is writing.
+    #[must_use]
+    pub fn compacting_ledger(&self) -> Option<i64> {
+        compacted::ledger_in(self, COMPACTING)
+    }
+
     /// Lets the topic go on without these ledgers. One that was offloaded is read from its copy.
     pub fn remove_lost(&mut self, lost: &BTreeSet<i64>) {
         if self
