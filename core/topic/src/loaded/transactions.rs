@@ -80,6 +80,13 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         let (is_open, skip) = (self.is_open(), ctx.config.settings.skip_unreadable_entries);
+        // The previous owner may have ended before its cursors skipped these.
+        for entry in result.iter().flatten() {
+            if is_open && is_outcome_entry(&entry.body) {
+                self.subscriptions
+                    .skip_marker(entry.position, &self.ledgers);
+            }
+        }
         let Some((buffer, ranges)) = self.ledgers.buffer_mut().filter(|_| is_open) else {
             return;
         };

@@ -120,7 +120,7 @@ impl Subscriptions {
     /// Keeps an entry that is no message out of the backlogs.
     pub(crate) fn skip_marker(&mut self, position: Position, ledgers: &Ledgers) {
         for subscription in self.by_name.values_mut().filter(|it| !it.is_halted()) {
-            // It has just been stored.
+            // It has just been stored or read.
             _ = subscription.dispatcher.cursor_mut().ack(
                 ledgers.entry_ranges(),
                 position,

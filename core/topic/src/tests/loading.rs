@@ -5,6 +5,8 @@ use super::fixture::{Fixture, at, code, subscribe};
 use hulse_events::{
     ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
 };
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{MarkerType, MessageMetadata};
 
 #[test]
 fn pending_clients_wait_for_load_and_are_admitted_in_order() {
@@ -514,6 +516,37 @@ fn a_topic_that_has_lost_its_log_is_opened_again_later() {
 }
 
 /// A replay keeps the entries that it has yet to read from being trimmed.
+/// Has the next load replay the entries after the first for transactions.
+fn replay_transactions(fixture: &mut Fixture) {
+    let saved = hulse_events::SavedCursor {
+        name: hulse_events::transactions::CURSOR_NAME.to_owned(),
+        snapshot: hulse_transactions::Buffer::first_record(at(0)),
+        deltas: Vec::new(),
+        lost: None,
+    };
+    fixture.log.cursors.insert(saved.name.clone(), saved);
+}
+
+#[test]
+fn outcomes_that_were_logged_just_before_a_crash_are_no_backlog() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.publish_many(1);
+    fixture.crash();
+    let metadata = MessageMetadata {
+        producer_name: Some("hulse.transactions".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(0),
+        marker_type: Some(MarkerType::TxnCommit as i32),
+        ..MessageMetadata::default()
+    };
+    let outcomes = encode_entry(&metadata, &[1, 0, 0, 0]);
+    fixture.log.entries.insert(at(1), outcomes);
+    replay_transactions(&mut fixture);
+    fixture.producer(1, 1, None);
+    assert_eq!(fixture.backlog(), 1);
+}
+
 #[test]
 fn a_topic_with_an_unfinished_replay_stays_loaded_or_is_loaded_again() {
     for (has_transactions, is_stuck) in [(false, false), (false, true), (true, false), (true, true)]
@@ -521,13 +554,7 @@ fn a_topic_with_an_unfinished_replay_stays_loaded_or_is_loaded_again() {
         let mut fixture = Fixture::with(|it| it.deduplication.is_enabled = !has_transactions);
         fixture.publish_many(2);
         if has_transactions {
-            let saved = hulse_events::SavedCursor {
-                name: hulse_events::transactions::CURSOR_NAME.to_owned(),
-                snapshot: hulse_transactions::Buffer::first_record(at(0)),
-                deltas: Vec::new(),
-                lost: None,
-            };
-            fixture.log.cursors.insert(saved.name.clone(), saved);
+            replay_transactions(&mut fixture);
         }
         fixture.log.unreadable.extend(is_stuck.then_some(at(1)));
         fixture.crash();
