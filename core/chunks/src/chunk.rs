@@ -1,11 +1,16 @@
 //! What an entry's metadata says about the message that it is a part of.
 
 use hulse_events::dead_letter::COPY_UUID_PREFIX;
+use hulse_events::replication::EDGE_REMOTE;
 use hulse_model::hash::murmur3_32;
 use hulse_pulsar_wire::checksum::{crc32c, crc32c_parts};
 use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::lenient::message_metadata;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::replication::{is_edge_link, origin};
+
+/// The property in which the edge link keeps the [`relay_source`] of an entry that it pulls.
+pub const SOURCE_PROPERTY: &str = "hulse.source";
 
 /// One part of a chunked message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,14 +61,20 @@ impl Chunk {
                 0 => crc32c_parts(&[transaction.as_flattened(), headers.payload]),
                 _ => 0,
             },
-            sender: if cluster.is_some() || is_edge_link(metadata.producer_name) {
-                Sender::Relay(hash(cluster.unwrap_or(metadata.producer_name)))
+            sender: if let Some(source) = relay_source(headers.metadata, metadata.producer_name) {
+                Sender::Relay(hash(&source))
             } else if uuid.starts_with(COPY_UUID_PREFIX) {
                 Sender::Broker
             } else {
                 Sender::Client
             },
         })
+    }
+
+    /// Its number within its message, from 0.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.id
     }
 
     /// Whether it begins its message.
@@ -89,8 +100,27 @@ impl Chunk {
 pub(crate) fn as_relayed(entry: &[u8]) -> Option<(Sender, u64)> {
     let encoded = EntryHeaders::parse(entry).ok()?.metadata;
     let metadata = peek(encoded).ok()?;
-    let source = origin(encoded).cluster.unwrap_or(metadata.producer_name);
-    Some((Sender::Relay(hash(source)), metadata.publish_time_ms))
+    let source = relay_source(encoded, metadata.producer_name)?;
+    Some((Sender::Relay(hash(&source)), metadata.publish_time_ms))
+}
+
+/// The cluster or the edge broker's topic in which a relayed entry was first published. A site in
+/// between does not count, because it goes on sending while that source is away.
+#[must_use]
+pub fn relay_source(metadata: &[u8], producer_name: &str) -> Option<String> {
+    let cluster = origin(metadata).cluster;
+    if cluster == Some(EDGE_REMOTE) {
+        let properties = message_metadata(metadata).unwrap_or_default().properties;
+        let source = properties.iter().find(|it| it.key() == SOURCE_PROPERTY);
+        Some(source.map_or(EDGE_REMOTE, |it| it.value()).to_owned())
+    } else if is_edge_link(producer_name) {
+        // The number between these changes when the edge broker's topic is created again.
+        let (edge, rest) = producer_name.rsplit_once('@')?;
+        let (_, topic) = rest.split_once('-')?;
+        Some(format!("{edge}@{topic}"))
+    } else {
+        cluster.map(str::to_owned)
+    }
 }
 
 /// Stored, so it must never change.

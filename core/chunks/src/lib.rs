@@ -20,7 +20,7 @@ mod message;
 mod messages;
 mod reading;
 
-pub use chunk::{Chunk, Sender};
+pub use chunk::{Chunk, SOURCE_PROPERTY, Sender, relay_source};
 pub use index::{ChunkIndex, Host, Verdict};
 pub use inherited::InheritedChunks;
 pub use message::{ChunkedMessage, State};

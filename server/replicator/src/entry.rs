@@ -4,6 +4,8 @@
 //! payload is not unpacked, decompressed or decrypted.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use hulse_chunks::{SOURCE_PROPERTY, relay_source};
+use hulse_events::replication::EDGE_REMOTE;
 use hulse_model::Position;
 use hulse_pulsar_wire::checksum::crc32c;
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -99,12 +101,25 @@ impl<'a> Entry<'a> {
                 value: added.producer_name.clone(),
             });
         }
+        // Pulling replaces the fields that tell where an entry was first published.
+        let is_pulled = changes.replicated_from == Some(EDGE_REMOTE);
+        if is_pulled
+            && let Some(source) = relay_source(self.headers.metadata, self.metadata.producer_name)
+        {
+            added.properties.push(KeyValue {
+                key: Some(SOURCE_PROPERTY.to_owned()),
+                value: Some(source),
+            });
+        }
+        let is_replaced = |key: &[u8]| {
+            key == SOURCE_POSITION_PROPERTY.as_bytes()
+                || is_pulled && key == SOURCE_PROPERTY.as_bytes()
+        };
         let is_removed = |field: &Field<'_>| match field.number {
             PRODUCER_NAME | SEQUENCE_ID | HIGHEST_SEQUENCE_ID => added.producer_name.is_some(),
             REPLICATED_FROM => added.replicated_from.is_some(),
             SCHEMA_VERSION | TXNID_LEAST_BITS | TXNID_MOST_BITS => true,
-            PROPERTIES => fields(field.value)
-                .any(|key| key.number == 1 && key.value == SOURCE_POSITION_PROPERTY.as_bytes()),
+            PROPERTIES => fields(field.value).any(|key| key.number == 1 && is_replaced(key.value)),
             _ => false,
         };
         let capacity = HEADER.len() + self.headers.covered.len() + added.encoded_len();

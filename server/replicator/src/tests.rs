@@ -1,5 +1,6 @@
 //! A replicator against a scripted remote. Receipts have the forms of Apache Pulsar 4.0.8.
 
+use crate::entry::{Changes, Entry};
 use crate::{
     NetworkEvent, NetworkRequest, Replication, ReplicationEffect, ReplicationInput,
     ReplicationSettings,
@@ -457,4 +458,31 @@ fn partitions_are_not_sent_to_a_plain_topic_that_won_the_creation() {
         fixture.errors,
         ["this topic is partitioned, and the remote one is not"]
     );
+}
+
+#[test]
+fn a_pulled_entry_names_its_first_source() {
+    let sources = |producer: &str, cluster: Option<&str>| {
+        let metadata = MessageMetadata {
+            producer_name: Some(producer.to_owned()),
+            sequence_id: Some(0),
+            publish_time: Some(1),
+            replicated_from: cluster.map(str::to_owned),
+            properties: vec![KeyValue {
+                key: Some("hulse.source".to_owned()),
+                value: Some("copied by an application".to_owned()),
+            }],
+            ..MessageMetadata::default()
+        };
+        let entry = encode_entry(&metadata, b"x");
+        let pulled = Entry::parse(&entry).unwrap().rewrite(Changes {
+            replicated_from: Some(EDGE_REMOTE),
+            ..Changes::default()
+        });
+        let metadata = message_metadata(EntryHeaders::parse(&pulled).unwrap().metadata).unwrap();
+        Vec::from_iter(metadata.properties.into_iter().filter_map(|it| it.value))
+    };
+    assert_eq!(sources("p", Some("west")), ["west"]);
+    assert_eq!(sources("shop@7-0123abcd", Some("west")), ["shop@0123abcd"]);
+    assert!(sources("p", None).is_empty());
 }

@@ -12,8 +12,13 @@ use hulse_model::Position;
 
 impl ChunkIndex {
     /// Restores the snapshot; [`Self::drive`] replays the entries after it. An unreadable index
-    /// starts again at the end of the log.
-    pub fn restore(saved: &SavedCursor, ranges: &EntryRanges, host: &mut impl Host) -> ChunkIndex {
+    /// starts again at the end of the log. The compacted ledger stands for the entries up to `horizon`.
+    pub fn restore(
+        saved: &SavedCursor,
+        ranges: &EntryRanges,
+        horizon: Position,
+        host: &mut impl Host,
+    ) -> ChunkIndex {
         let mut index = ChunkIndex::new(ranges.end(), host.time().wall);
         index.journal = Journal::restored(saved.lost.is_none() && saved.deltas.is_empty());
         match format::decode(saved) {
@@ -33,6 +38,17 @@ impl ChunkIndex {
         // After a restore of the metadata store, the log may lack entries for a while. They are then replayed.
         index.covered = index.covered.min(ranges.end());
         index.messages.retain(|it| it.first() <= ranges.end());
+        // A restore of the metadata store may have lost entries.
+        let is_lost = |chunk: &Position| *chunk > ranges.start() && !ranges.contains(*chunk);
+        // Those that were compacted count as trimmed. Abandoning them would hide their key's value.
+        index.messages.retain(|it| {
+            let last_lost = it.chunks.iter().copied().rfind(is_lost);
+            let stays = it.state == State::Abandoned || last_lost.is_none_or(|it| it > horizon);
+            if !stays {
+                index.forgotten.add(it.last(), it.length(ranges));
+            }
+            stays
+        });
         let open = index
             .messages
             .iter()
@@ -40,8 +56,6 @@ impl ChunkIndex {
         for (key, sender) in Vec::from_iter(open.map(|(key, it)| (*key, it.sender))) {
             index.wait_for(key, sender, None, host);
         }
-        // A restore of the metadata store may have lost entries.
-        let is_lost = |chunk: &Position| *chunk > ranges.start() && !ranges.contains(*chunk);
         let cut = index
             .messages
             .iter()

@@ -7,7 +7,7 @@ use super::permits::PermitCost;
 use super::reader::Source;
 use super::{Dispatcher, TopicView};
 use crate::context::Context;
-use hulse_chunks::{ChunkedMessage, State as Chunks};
+use hulse_chunks::{Chunk, ChunkedMessage, State as Chunks};
 use hulse_model::Position;
 
 impl Dispatcher {
@@ -71,6 +71,13 @@ impl Dispatcher {
             return false;
         };
         let (row, is_last) = (self.outstanding.get(begun.first), position == message.end());
+        let chunk_id = Chunk::of(&entry.body).map_or(0, |it| it.id());
+        // A resent chunk is stored again if the index lacks it. Some clients would drop the message.
+        if chunk_id <= begun.chunk_id && !is_last {
+            self.outstanding.set_begun(previous, None);
+            self.outstanding.set_begun(position, Some(begun));
+            return true;
+        }
         let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
         let cost = PermitCost {
             is_chunk: true,
@@ -101,6 +108,7 @@ impl Dispatcher {
             .iter_mut()
             .for_each(|it| it.on_chunk_sent(ctx.now.instant));
         let begun = Begun {
+            chunk_id,
             bytes,
             sent_at: ctx.now.instant,
             ..begun

@@ -336,6 +336,7 @@ impl Dispatcher {
             let begun = Begun {
                 consumer,
                 first: position,
+                chunk_id: 0,
                 bytes: row.bytes,
                 sent_at: ctx.now.instant,
             };

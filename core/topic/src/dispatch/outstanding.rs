@@ -121,7 +121,8 @@ pub(super) struct Begun {
     pub consumer: ClientKey,
     /// The position of its row.
     pub first: Position,
-    /// The size of the chunk that was sent last, and when that was.
+    /// The id and size of the chunk that was sent last, and when that was.
+    pub chunk_id: u32,
     pub bytes: u32,
     pub sent_at: Instant,
 }

@@ -69,7 +69,8 @@ impl LoadedTopic {
             return self.abort_open(&text, ctx);
         }
         if let Some(saved) = chunks {
-            let index = hulse_chunks::ChunkIndex::restore(&saved, self.ledgers.entry_ranges(), ctx);
+            let (ranges, horizon) = (self.ledgers.entry_ranges(), self.ledgers.horizon());
+            let index = hulse_chunks::ChunkIndex::restore(&saved, ranges, horizon, ctx);
             self.ledgers.set_chunks(index);
         }
         retained.restore_subscription_stats(&mut self.subscriptions, &mut ctx.shared.totals);

@@ -1,6 +1,7 @@
 //! An in-memory topic log. The test controls when requests complete and whether they fail.
 
 use bytes::Bytes;
+use hulse_events::compaction::CompactedLedger;
 use hulse_events::log::{BucketId, CursorRecord, SavedBucket, TopicExistence};
 use hulse_events::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::Position;
@@ -30,6 +31,7 @@ pub struct MemoryLog {
     pub trims: Vec<Position>,
     /// Whether the last trim was requested because the topic has no subscription.
     pub trims_without_subscription: bool,
+    pub compacted: Option<CompactedLedger>,
     pub terminated: Option<Position>,
     pub saves: u64,
     pub entries_per_ledger: i64,
@@ -72,6 +74,7 @@ impl MemoryLog {
             unreadable: BTreeSet::new(),
             trims: Vec::new(),
             trims_without_subscription: false,
+            compacted: None,
             terminated: None,
             saves: 0,
             entries_per_ledger: i64::MAX,
@@ -302,7 +305,7 @@ impl MemoryLog {
             sealed: self.sealed.clone(),
             cursors: self.cursors.values().cloned().collect(),
             buckets: self.saved_buckets(),
-            compacted: None,
+            compacted: self.compacted.map(Box::new),
             properties: self.properties.clone().into_iter().collect(),
             terminated: self.terminated,
         }

@@ -7,6 +7,7 @@ use super::subscription_control::{redrive, returned};
 use bytes::Bytes;
 use hulse_events::AckKind::{Cumulative, Individual};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::compaction::{CompactedLedger, CompactedSummary};
 use hulse_events::dead_letter::COPY_UUID_PREFIX;
 use hulse_events::{
     AddConsumer, AdminOp, BacklogQuota, BacklogQuotaPolicy, Control, ErrorCode, Expiry, SeekTarget,
@@ -530,6 +531,76 @@ fn a_replicated_message_is_waited_for_until_its_source_has_moved_on() {
     );
 }
 
+/// An entry's producer name, `replicated_from` and the source that the edge link has noted.
+type Route = (&'static str, Option<&'static str>, Option<&'static str>);
+
+/// Whether a message is abandoned after much later ones have come by another route.
+fn is_given_up(own: Route, later: Route) -> bool {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Shared);
+    fixture.publish_many(0);
+    let others = [2, 700_000].map(|time_ms| (super::fixture::entry(time_ms, 1), later, time_ms));
+    let all = [(chunk_entry("A", 0, 2), own, 1)].into_iter().chain(others);
+    for (entry, (producer, cluster, source), time_ms) in all {
+        let entry = changed(&entry, |it| {
+            (it.producer_name, it.publish_time) = (Some(producer.to_owned()), Some(time_ms));
+            it.replicated_from = cluster.map(str::to_owned);
+            it.properties.extend(source.map(|source| KeyValue {
+                key: Some("hulse.source".to_owned()),
+                value: Some(source.to_owned()),
+            }));
+        });
+        send(&mut fixture, entry).unwrap();
+    }
+    fixture.advance(300_000);
+    fixture.reason(0) == "abandoned"
+}
+
+#[test]
+fn an_edge_topic_that_was_created_again_is_the_same_source() {
+    let later = ["shop@2-0123abcd", "shop@1-0123ffff", "mall@1-0123abcd"];
+    let found = later.map(|it| is_given_up(("shop@1-0123abcd", None, None), (it, None, None)));
+    assert_eq!(found, [true, false, false]);
+}
+
+#[test]
+fn a_message_that_is_relayed_twice_waits_for_its_first_source() {
+    let replicated = |producer| (producer, Some("east"), None);
+    let pulled = |source| ("mall@persistent://a/b/c", Some("@edge"), source);
+    let routes = [
+        (replicated("shop@1-0123abcd"), replicated("p")),
+        (pulled(Some("west")), pulled(None)),
+    ];
+    let found = routes.map(|(own, other)| [own, other].map(|later| is_given_up(own, later)));
+    assert_eq!(found, [[true, false]; 2]);
+}
+
+#[test]
+fn a_restore_abandons_no_message_that_the_compacted_ledger_has() {
+    let is_abandoned = |horizon| {
+        let mut fixture = Fixture::new();
+        fixture.log.entries_per_ledger = 2;
+        let mut fixture = with_backlog(fixture, "A0 A1 B0 B1 C0 C1");
+        reload(&mut fixture, "unload");
+        fixture.log.entries.retain(|it, _| it.ledger != 2);
+        let summary = CompactedSummary {
+            horizon,
+            blocks: 1,
+            entries: 1,
+            bytes: 1,
+            last: None,
+        };
+        fixture.log.compacted = Some(CompactedLedger { ledger: 9, summary });
+        assert_eq!(drain(&mut fixture), [0, 1, 0, 1]);
+        fixture
+            .reports
+            .iter()
+            .any(|it| it.contains("at 2:0 is abandoned"))
+    };
+    let horizons = [0, 1].map(|entry| Position::new(2, entry));
+    assert_eq!(horizons.map(is_abandoned), [true, false]);
+}
+
 #[test]
 fn a_replicated_message_from_before_the_index_is_given_up_too() {
     let mut fixture = Fixture::new();
@@ -879,4 +950,25 @@ fn a_message_is_not_abandoned_because_a_load_could_not_read_its_last_chunk() {
     (0..3).for_each(|_| fixture.advance(300_000));
     fixture.log.unreadable.clear();
     assert_eq!(drain(&mut fixture), [0, 1]);
+}
+
+#[test]
+fn a_chunk_that_was_stored_twice_is_delivered_once() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        let mut fixture = with_backlog(Fixture::new(), "A0 A1");
+        let publish = |fixture: &mut Fixture, ids: [i32; 2]| {
+            ids.map(|id| send(fixture, chunk_entry("B", id, 3)).unwrap())
+        };
+        assert_eq!(publish(&mut fixture, [0, 1]), [2, 3]);
+        fixture.log.unreadable = [at(0)].into();
+        reload(&mut fixture, "crash");
+        fixture.publish_many(0);
+        assert_eq!(publish(&mut fixture, [1, 2]), [0, 1]);
+        fixture.log.unreadable.clear();
+        fixture.consumer(1, 1, kind);
+        fixture.flow(1, 1, 100);
+        assert_eq!(fixture.take_entry_ids(1).len(), 5, "{kind:?}");
+        fixture.ack(1, 1, &[at(1), Position::new(2, 1)]);
+        assert_eq!(fixture.backlog(), 0, "{kind:?}");
+    }
 }
