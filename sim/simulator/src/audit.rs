@@ -90,9 +90,21 @@ fn explain(world: &World, text: &str) -> Option<Known> {
         || is_edge_terminated && text.contains("producers are rejected until subscription 'edge'")
     {
         Some(Known::TerminatedDestination)
+    } else if awaits_terminated_region(world, text) {
+        Some(Known::TerminatedRegion)
     } else {
         None
     }
+}
+
+/// Whether a replicated subscription fills a quota while its topic is terminated in a region.
+fn awaits_terminated_region(world: &World, text: &str) -> bool {
+    let all = world.model(|it| it.subscriptions());
+    all.iter().filter(|it| it.is_replicated).any(|one| {
+        let mut regions = 0..world.plan.regions();
+        text.contains(&format!("rejected until subscription '{}'", one.name))
+            && regions.any(|site| world.model(|it| it.may_be_terminated(site, one.topic)))
+    })
 }
 
 fn all_topics(world: &World) -> impl Iterator<Item = (usize, usize)> + use<> {

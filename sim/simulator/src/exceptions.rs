@@ -38,6 +38,8 @@ known! {
     "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them."
     TerminatedDestination
     "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota."
+    TerminatedRegion
+    "A terminated topic takes no markers, so a replicated subscription stays behind in the regions without its consumer, and fills their quota."
     RelayedIncomplete
     "Only later messages of its source show that a relayed chunked message will not be continued. A terminated topic has none."
     UnsavedAcks

@@ -203,7 +203,7 @@ async fn decommission(world: &'static World, site: &Site, bookie: &Machine) -> O
         let is_named = keys.any(|(path, value)| {
             matches!(path_kind(&path), PathKind::Ledger(_)) && metadata::names(&value, &bookie.name)
         });
-        is_named || left.count() > 2
+        is_named || left.count() > quorum(&world.plan).ensemble as usize
     };
     is_safe_to_ask().then_some(())?;
     held.iter().for_each(|_| bookie.kill());
