@@ -960,6 +960,7 @@ fn a_chunk_that_was_stored_twice_is_delivered_once() {
             ids.map(|id| send(fixture, chunk_entry("B", id, 3)).unwrap())
         };
         assert_eq!(publish(&mut fixture, [0, 1]), [2, 3]);
+        fixture.advance(1_000);
         fixture.log.unreadable = [at(0)].into();
         reload(&mut fixture, "crash");
         fixture.publish_many(0);
