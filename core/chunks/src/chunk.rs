@@ -9,7 +9,7 @@ use hulse_pulsar_wire::lenient::message_metadata;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::replication::{is_edge_link, origin};
 
-/// The property in which the edge link keeps the [`relay_source`] of an entry that it pulls.
+/// The property in which the edge link keeps the [`relay_source`] of an entry that it passes on.
 pub const SOURCE_PROPERTY: &str = "hulse.source";
 
 /// One part of a chunked message.
@@ -62,7 +62,7 @@ impl Chunk {
                 _ => 0,
             },
             sender: if let Some(source) = relay_source(headers.metadata, metadata.producer_name) {
-                Sender::Relay(hash(&source))
+                Sender::Relay(source)
             } else if uuid.starts_with(COPY_UUID_PREFIX) {
                 Sender::Broker
             } else {
@@ -101,26 +101,28 @@ pub(crate) fn as_relayed(entry: &[u8]) -> Option<(Sender, u64)> {
     let encoded = EntryHeaders::parse(entry).ok()?.metadata;
     let metadata = peek(encoded).ok()?;
     let source = relay_source(encoded, metadata.producer_name)?;
-    Some((Sender::Relay(hash(&source)), metadata.publish_time_ms))
+    Some((Sender::Relay(source), metadata.publish_time_ms))
 }
 
-/// The cluster or the edge broker's topic in which a relayed entry was first published. A site in
-/// between does not count, because it goes on sending while that source is away.
+/// Identifies the whole route of a relayed entry, along which entries keep their order. The last link
+/// alone does not, because it goes on sending while an earlier one is cut.
 #[must_use]
-pub fn relay_source(metadata: &[u8], producer_name: &str) -> Option<String> {
+pub fn relay_source(metadata: &[u8], producer_name: &str) -> Option<u64> {
     let cluster = origin(metadata).cluster;
-    if cluster == Some(EDGE_REMOTE) {
-        let properties = message_metadata(metadata).unwrap_or_default().properties;
-        let source = properties.iter().find(|it| it.key() == SOURCE_PROPERTY);
-        Some(source.map_or(EDGE_REMOTE, |it| it.value()).to_owned())
+    let link = if cluster == Some(EDGE_REMOTE) {
+        producer_name.to_owned()
     } else if is_edge_link(producer_name) {
         // The number between these changes when the edge broker's topic is created again.
         let (edge, rest) = producer_name.rsplit_once('@')?;
         let (_, topic) = rest.split_once('-')?;
-        Some(format!("{edge}@{topic}"))
+        format!("{edge}@{topic}")
     } else {
-        cluster.map(str::to_owned)
-    }
+        return cluster.map(hash);
+    };
+    let properties = message_metadata(metadata).unwrap_or_default().properties;
+    let earlier = properties.iter().find(|it| it.key() == SOURCE_PROPERTY);
+    let earlier = earlier.map_or("", |it| it.value());
+    Some(hash(&format!("{link}\0{earlier}")))
 }
 
 /// Stored, so it must never change.

@@ -5,7 +5,6 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hulse_chunks::{SOURCE_PROPERTY, relay_source};
-use hulse_events::replication::EDGE_REMOTE;
 use hulse_model::Position;
 use hulse_pulsar_wire::checksum::crc32c;
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -101,19 +100,19 @@ impl<'a> Entry<'a> {
                 value: added.producer_name.clone(),
             });
         }
-        // Pulling replaces the fields that tell where an entry was first published.
-        let is_pulled = changes.replicated_from == Some(EDGE_REMOTE);
-        if is_pulled
+        // A new producer name hides the route by which the entry has come here.
+        let is_renamed = changes.producer.is_some();
+        if is_renamed
             && let Some(source) = relay_source(self.headers.metadata, self.metadata.producer_name)
         {
             added.properties.push(KeyValue {
                 key: Some(SOURCE_PROPERTY.to_owned()),
-                value: Some(source),
+                value: Some(format!("{source:016x}")),
             });
         }
         let is_replaced = |key: &[u8]| {
             key == SOURCE_POSITION_PROPERTY.as_bytes()
-                || is_pulled && key == SOURCE_PROPERTY.as_bytes()
+                || is_renamed && key == SOURCE_PROPERTY.as_bytes()
         };
         let is_removed = |field: &Field<'_>| match field.number {
             PRODUCER_NAME | SEQUENCE_ID | HIGHEST_SEQUENCE_ID => added.producer_name.is_some(),

@@ -18,7 +18,7 @@ use hulse_pulsar_wire::lenient::message_metadata;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
 use hulse_pulsar_wire::proto::{self, CommandSend, KeyValue, MessageMetadata, ServerError};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 const START_MS: u64 = 1_000_000;
@@ -461,28 +461,48 @@ fn partitions_are_not_sent_to_a_plain_topic_that_won_the_creation() {
 }
 
 #[test]
-fn a_pulled_entry_names_its_first_source() {
-    let sources = |producer: &str, cluster: Option<&str>| {
+fn each_route_of_an_entry_is_a_source_of_its_own() {
+    let source = |route: &[(Option<&str>, Option<&str>)], copied: &str| {
         let metadata = MessageMetadata {
-            producer_name: Some(producer.to_owned()),
+            producer_name: Some("p".to_owned()),
             sequence_id: Some(0),
             publish_time: Some(1),
-            replicated_from: cluster.map(str::to_owned),
             properties: vec![KeyValue {
                 key: Some("hulse.source".to_owned()),
-                value: Some("copied by an application".to_owned()),
+                value: Some(copied.to_owned()),
             }],
             ..MessageMetadata::default()
         };
-        let entry = encode_entry(&metadata, b"x");
-        let pulled = Entry::parse(&entry).unwrap().rewrite(Changes {
-            replicated_from: Some(EDGE_REMOTE),
-            ..Changes::default()
-        });
-        let metadata = message_metadata(EntryHeaders::parse(&pulled).unwrap().metadata).unwrap();
-        Vec::from_iter(metadata.properties.into_iter().filter_map(|it| it.value))
+        let mut entry = encode_entry(&metadata, b"x");
+        for &(name, replicated_from) in route {
+            let changes = Changes {
+                replicated_from,
+                producer: name.map(|name| (name, 0)),
+                ..Changes::default()
+            };
+            entry = Entry::parse(&entry).unwrap().rewrite(changes);
+        }
+        let encoded = EntryHeaders::parse(&entry).unwrap().metadata;
+        hulse_chunks::relay_source(encoded, message_metadata(encoded).unwrap().producer_name())
+            .unwrap()
     };
-    assert_eq!(sources("p", Some("west")), ["west"]);
-    assert_eq!(sources("shop@7-0123abcd", Some("west")), ["shop@0123abcd"]);
-    assert!(sources("p", None).is_empty());
+    let replicate = (None, Some("west"));
+    let [shop, mall] = ["shop@7-0123abcd", "mall@7-0123abcd"].map(|it| (Some(it), None));
+    let pullers = ["e@persistent://a/b/c", "e@persistent://a/b/d"];
+    let [pull, other] = pullers.map(|it| (Some(it), Some(EDGE_REMOTE)));
+    let routes: [&[_]; 9] = [
+        &[replicate],
+        &[shop, replicate],
+        &[mall],
+        &[shop, mall],
+        &[pull],
+        &[shop, pull],
+        &[other, pull],
+        &[replicate, pull],
+        &[replicate, other],
+    ];
+    let sources = routes.map(|route| source(route, "a"));
+    assert_eq!(BTreeSet::from(sources).len(), routes.len());
+    // An application may copy the property from a message that it has consumed.
+    assert_eq!(sources, routes.map(|route| source(route, "b")));
 }
