@@ -74,15 +74,20 @@ impl BacklogView<'_> {
         }
     }
 
-    /// Like [`Self::quota_status`], for the entries of another site. A backlog that only other sites
-    /// may drain does not count, or two of them could refuse each other for good. Neither does one
-    /// that begins with a message which they must finish: later ones with its key can wait for it.
-    pub(crate) fn quota_status_for_relay(&self, now: WallTime) -> QuotaStatus {
+    /// Whether the backlog begins with a message that another site must finish. Later ones with its
+    /// key can wait for it, so the quota must not keep that site out.
+    pub(crate) fn awaits_relay(&self) -> bool {
         let first = self
             .backlog_start()
             .and_then(|it| self.ledgers.entry_ranges().next_valid(it));
         let message = first.and_then(|first| self.ledgers.chunks()?.message(first));
-        if message.is_some_and(|it| it.awaits_relay()) {
+        message.is_some_and(|it| it.awaits_relay())
+    }
+
+    /// Like [`Self::quota_status`], for the entries of another site. A backlog that only other sites
+    /// may drain does not count, or two of them could refuse each other for good.
+    pub(crate) fn quota_status_for_relay(&self, now: WallTime) -> QuotaStatus {
+        if self.awaits_relay() {
             return QuotaStatus::Within;
         }
         let (local, quota) = (

@@ -4,6 +4,7 @@ use super::LoadedTopic;
 use crate::admission_queue::{
     AdmissionRequest, PendingAdmission, WaitsFor, enqueue_admission, wait_for_probe,
 };
+use crate::backlog::quota::QuotaStatus;
 use crate::context::{ClientKey, Context};
 use crate::lifecycle::migration::{redirect, redirect_pending_producers};
 use crate::lifecycle::termination::{TERMINATED_MESSAGE, reject_producers_as_terminated};
@@ -13,6 +14,7 @@ use crate::publish::failure::check_writes;
 use crate::publish::inbound::{is_puller, is_replicator};
 use hulse_events::{AddProducer, ErrorCode, InitialPosition, LogError, Publish, SessionEvent};
 use hulse_model::{Position, RequestId, SessionId};
+use hulse_pulsar_wire::replication::is_edge_link;
 
 impl LoadedTopic {
     /// `live_session` has just passed a liveness probe, so a conflict with one of its producers is
@@ -46,11 +48,13 @@ impl LoadedTopic {
             enqueue_admission(session, request, WaitsFor::Subscription(name), ctx);
             return;
         }
-        let quota = match is_replicator(&add) || add.name.as_deref().is_some_and(is_puller) {
-            true => self
-                .backlog(ctx.config)
-                .quota_status_for_relay(ctx.now.wall),
-            false => self.backlog(ctx.config).quota_status(ctx.now.wall),
+        let backlog = self.backlog(ctx.config);
+        let quota = if is_replicator(&add) || add.name.as_deref().is_some_and(is_puller) {
+            backlog.quota_status_for_relay(ctx.now.wall)
+        } else if add.name.as_deref().is_some_and(is_edge_link) && backlog.awaits_relay() {
+            QuotaStatus::Within
+        } else {
+            backlog.quota_status(ctx.now.wall)
         };
         match self.publisher.evaluate_producer(
             &self.subscriptions,

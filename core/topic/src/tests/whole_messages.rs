@@ -284,6 +284,17 @@ fn a_full_quota_admits_the_replicator_of_an_incomplete_message_that_is_next() {
         Some(ErrorCode::ProducerBlockedQuotaExceededException)
     );
     connect_replicator(&mut fixture, 901, "east", false);
+    let mut edge_error = |session, chunk| {
+        let entry = changed(&chunk_entry("A", chunk, 2), |it| {
+            it.replicated_from = Some("east".to_owned())
+        });
+        fixture.publish_entry(901, 1, 0, entry);
+        fixture.producer(session, 1, Some(&format!("shop@{session}-0123abcd")));
+        code(&fixture.take_events_for(session)[0])
+    };
+    // An edge broker is admitted too, but only until the message is complete.
+    let blocked = Some(ErrorCode::ProducerBlockedQuotaExceededException);
+    assert_eq!([edge_error(4, 0), edge_error(5, 1)], [None, blocked]);
 }
 
 #[test]
