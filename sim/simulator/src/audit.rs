@@ -97,12 +97,18 @@ fn explain(world: &World, text: &str) -> Option<Known> {
     }
 }
 
-/// Whether a replicated subscription fills a quota while its topic is terminated in a region.
+/// Whether a replicated subscription fills the quota of a log where it has no consumer, while its topic
+/// is terminated in a region.
 fn awaits_terminated_region(world: &World, text: &str) -> bool {
+    let reasons = || text.split("; ").filter_map(|it| it.split_once(", "));
     let all = world.model(|it| it.subscriptions());
     all.iter().filter(|it| it.is_replicated).any(|one| {
+        let name = format!("subscription '{}'", one.name);
+        let is_unused =
+            |why: &str| why.starts_with(&name) && why.ends_with("no consumer is connected");
+        let mut blocked = reasons().filter(|it| it.1.contains(&format!("rejected until {name}")));
         let mut regions = 0..world.plan.regions();
-        text.contains(&format!("rejected until subscription '{}'", one.name))
+        blocked.any(|(log, _)| reasons().any(|it| it.0 == log && is_unused(it.1)))
             && regions.any(|site| world.model(|it| it.may_be_terminated(site, one.topic)))
     })
 }
