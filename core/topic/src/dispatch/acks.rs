@@ -316,8 +316,14 @@ impl Dispatcher {
         cut: Cut,
         view: &TopicView<'_>,
     ) -> Result<(), AckError> {
-        if up_to > self.cursor().mark_delete() {
+        let after = self.cursor().mark_delete();
+        if up_to > after {
             self.advance(up_to, None, cut, view)?;
+            if cut == Cut::Take {
+                // No client sees a discard. The simulator reads this line, and checks its cause.
+                let (topic, subscription) = (view.topic, &self.name);
+                tracing::debug!(%topic, %subscription, %after, %up_to, "discarded entries");
+            }
             ResumePoint::store(None, self.cursor.get_mut());
         }
         Ok(())
