@@ -15,11 +15,25 @@ pub use topic_list::check_topic_list;
 pub use topics::{check_drain, check_statistics, check_topics};
 
 use crate::client::{Transaction, admin, coordinator_topic};
-use crate::exceptions::Known;
-use crate::model::{TOPICS, topic_name};
 use crate::outcome;
 use crate::switches::Switch;
 use crate::world::{Activity, World};
+use hulse_reference_model::{Known, TOPICS, topic_name};
+
+const TERMINATED_DESTINATION: Known = Known::exception(
+    "TerminatedDestination",
+    "A terminated topic refuses the messages of other sites. Their backlog stays there, and counts towards a quota.",
+);
+
+const TERMINATED_REGION: Known = Known::exception(
+    "TerminatedRegion",
+    "A terminated topic takes no markers, so a replicated subscription stays behind in the regions without its consumer, and fills their quota.",
+);
+
+const RELAYED_INCOMPLETE: Known = Known::exception(
+    "RelayedIncomplete",
+    "Only later messages of its source show that a relayed chunked message will not be continued. A terminated topic has none.",
+);
 
 /// Fails with what is still under way.
 pub fn is_done(world: &World, activity: Activity) -> Result<(), String> {
@@ -84,14 +98,14 @@ fn explain(world: &World, text: &str) -> Option<Known> {
         && all_topics(world)
             .any(|(site, topic)| world.model(|it| it.may_be_terminated(site, topic)))
     {
-        Some(Known::RelayedIncomplete)
+        Some(RELAYED_INCOMPLETE)
     } else if text.contains("the remote refused the producer: Topic was already terminated")
         && (text.contains("producers are rejected until") || text.contains("entries to replay"))
         || is_edge_terminated && text.contains("producers are rejected until subscription 'edge'")
     {
-        Some(Known::TerminatedDestination)
+        Some(TERMINATED_DESTINATION)
     } else if awaits_terminated_region(world, text) {
-        Some(Known::TerminatedRegion)
+        Some(TERMINATED_REGION)
     } else {
         None
     }

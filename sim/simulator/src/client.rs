@@ -17,9 +17,9 @@ pub use reader::read_all;
 pub use transaction::{Transaction, coordinator_topic};
 
 use crate::dice;
-use crate::model::{Log, Subscription, SubscriptionKind, TOPICS};
 use crate::switches::Switch;
 use crate::world::{Phase, World};
+use hulse_reference_model::{Log, Subscription, SubscriptionKind, TOPICS};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::task::{JoinHandle, spawn_local};

@@ -101,10 +101,7 @@ impl Options {
             .chain(&self.with)
             .copied()
             .chain(flags);
-        named
-            .flat_map(|it| [Some(it), it.needs()])
-            .flatten()
-            .collect()
+        named.flat_map(Switch::with_needed).collect()
     }
 
     fn plan(&self, seed: u64) -> Plan {

@@ -2,7 +2,6 @@
 //! requests. Each ends by itself.
 
 use crate::deployment::{BINARY_PORT, BUCKET_HOST, CLIENT_HOST, DISK_BYTES, Machine, Role, Site};
-use crate::model::{Answer, Effect, Scope};
 use crate::plan::CLOCK_OFFSET_MAX;
 use crate::power_cuts::Cut;
 use crate::switches::{Kind, Switch};
@@ -10,6 +9,7 @@ use crate::world::{Activity, Phase, World};
 use crate::{dice, operator, outcome};
 use futures_util::future::join_all;
 use hulse_io::Disk;
+use hulse_reference_model::{Answer, Effect, Scope};
 use hulse_sim_os::network::{self, Connection};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -61,7 +61,7 @@ fn switched_on(world: &World) -> Vec<Switch> {
 }
 
 async fn inject(world: &'static World, site: &'static Site, fault: Switch) {
-    let _busy = world.busy(Activity::Disturbance, fault);
+    let _busy = world.disturb(fault);
     if fault.needs() == Some(Switch::Cluster) && site.metadata.is_none() {
         return;
     }
@@ -113,6 +113,7 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
             sleep(duration + Duration::from_secs(1)).await;
             network::set_jitter(Duration::ZERO);
         }
+        Switch::SlowLink => return None,
         Switch::NetworkPartitions => {
             let _delay = world.busy(Activity::Delay, fault);
             let hosts = world

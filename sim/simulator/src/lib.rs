@@ -2,7 +2,7 @@
 //!
 //! A seed makes a `plan`. A `run` starts the production servers of that plan (`deployment`) on a
 //! simulated kernel, and lets `client`s, an `operator` and `faults` act on them. What clients and the
-//! operator see goes to the `model`, and `audit` has the remaining checks. `commands` runs many seeds,
+//! operator see goes to `hulse_reference_model`, and `audit` has the remaining checks. `commands` runs many seeds,
 //! each as a process of its own. Start with `run`.
 
 #![cfg(target_os = "linux")]
@@ -17,7 +17,6 @@ mod deployment;
 mod dice;
 mod exceptions;
 mod faults;
-mod model;
 mod operator;
 mod outcome;
 mod plan;

@@ -13,7 +13,7 @@ pub use servers::{check_ledgers, flip_bit, replace_damaged_disks};
 pub use takeover::finish as finish_takeover;
 
 use crate::switches::{Kind, Switch};
-use crate::world::{Activity, Phase, World};
+use crate::world::{Phase, World};
 use crate::{dice, outcome};
 use tokio::task::spawn_local;
 
@@ -47,7 +47,7 @@ pub fn start(world: &'static World) {
         spawn_local(async move {
             dice::pause(interval).await;
             while world.phase() == Phase::Faults {
-                let busy = world.busy(Activity::Disturbance, action);
+                let busy = world.disturb(action);
                 let site = if dice::one_in(2) {
                     0
                 } else {
@@ -61,6 +61,7 @@ pub fn start(world: &'static World) {
                 trace!("action {action} in site {}", site.number);
                 let done = match action {
                     Switch::Restore => restore::run(world, site).await,
+                    Switch::LostBookies | Switch::EdgeRestore => None,
                     Switch::Takeover => takeover::run(world, site).await,
                     _ if action.kind() == Kind::Operation => {
                         servers::act(world, site, action).await

@@ -1,7 +1,7 @@
 //! The result of a run. Each run is a process of its own, which prints this and exits.
 
-use crate::exceptions::Known;
 use crate::switches::{Switch, Switches};
+use hulse_reference_model::Known;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -15,11 +15,19 @@ pub struct Violation {
     pub text: String,
 }
 
+/// The violations of a run that one exception or pin explains.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Explained {
+    pub cause: String,
+    pub is_pinned: bool,
+    pub first: Violation,
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
     pub violation: Option<Violation>,
-    /// The first violation of each known kind.
-    pub known: BTreeMap<Known, Violation>,
+    /// By the name of the exception or pin.
+    pub known: BTreeMap<String, Explained>,
     /// The switches that had a visible effect.
     pub exercised: Switches,
     /// Receipts, deliveries and other things that are worth counting.
@@ -53,7 +61,15 @@ pub fn violated(check: &str, text: String, known: Option<Known>) {
         Some(known) => {
             trace!("known ({known}): {check}: {text}");
             let check = check.to_owned();
-            (current().known.entry(known)).or_insert(Violation { check, text });
+            let explained = Explained {
+                cause: known.cause.to_owned(),
+                is_pinned: known.is_pinned,
+                first: Violation { check, text },
+            };
+            current()
+                .known
+                .entry(known.name.to_owned())
+                .or_insert(explained);
         }
         None => fail(check, text),
     }

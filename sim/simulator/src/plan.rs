@@ -3,6 +3,7 @@
 use crate::exceptions::NOT_WITH_APACHE_BOOKIES;
 use crate::switches::{Kind, Switch, Switches};
 use hulse_io::Rng;
+use hulse_reference_model::Topology;
 use hulse_sim_io::SimRng;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -33,6 +34,8 @@ impl Plan {
             (
                 Switch::ReplicatedSubscriptions
                 | Switch::PartitionGrowth
+                | Switch::EdgeRestore
+                | Switch::LostBookies
                 | Switch::Force
                 | Switch::Redrive,
                 _,
@@ -50,7 +53,7 @@ impl Plan {
     /// Leaves out the switches that cannot run with the others.
     pub fn with(seed: u64, mut switches: Switches) -> Plan {
         let asked = switches.clone();
-        switches.retain(|it| it.needs().is_none_or(|needed| asked.contains(&needed)));
+        switches.retain(|it| it.with_needed().all(|needed| asked.contains(&needed)));
         if switches.contains(&Switch::ApacheBookies) {
             switches.retain(|it| !NOT_WITH_APACHE_BOOKIES.contains(it));
         }
@@ -178,27 +181,18 @@ impl Plan {
     }
 
     pub fn edge(&self) -> Option<usize> {
-        self.has(Switch::EdgeLink).then(|| self.regions())
+        self.topology().edge()
     }
 
     pub fn sites(&self) -> usize {
-        self.regions() + usize::from(self.has(Switch::EdgeLink))
+        self.topology().sites()
     }
 
-    /// Whether a topic's messages travel from one site to another. The edge broker forwards the
-    /// first topic to the first region, and pulls the second.
-    pub fn flows(&self, topic: usize, from: usize, to: usize) -> bool {
-        match self.edge() {
-            _ if from == to => true,
-            Some(edge) if from == edge => topic == 0,
-            Some(edge) if to == edge => topic == 1 && from == 0,
-            _ => true,
+    pub fn topology(&self) -> Topology {
+        Topology {
+            regions: self.regions(),
+            has_edge: self.has(Switch::EdgeLink),
         }
-    }
-
-    /// Whether a topic can get messages from another site.
-    pub fn has_inflow(&self, site: usize, topic: usize) -> bool {
-        (0..self.sites()).any(|from| from != site && self.flows(topic, from, site))
     }
 }
 

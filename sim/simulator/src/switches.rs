@@ -52,7 +52,7 @@ switches! {
         ProducerChurn, Bursts,
     }
     Fault {
-        ConnectionResets, HalfOpenConnections, PartialWrites, Latency, NetworkPartitions, ClockJumps,
+        ConnectionResets, HalfOpenConnections, PartialWrites, Latency, SlowLink, NetworkPartitions, ClockJumps,
         BrokerKills, BrokerPauses, PowerCuts, DiskStalls, FullDisks, BitFlips, BookieKills: Cluster,
         UnreachableBookies: Cluster, StaleHostNames: Cluster,
         MetadataTimeouts: Cluster, MetadataPartitions: Cluster, MetadataStalls: Cluster,
@@ -61,6 +61,14 @@ switches! {
     Operation {
         Unloads, BrokerRestarts, BundleMoves: Cluster, BundleSplits: Cluster, AddressSwaps: Cluster,
         DiskReplacement: Cluster, Decommissioning: Cluster, Restore: Cluster, Takeover: Cluster,
+        LostBookies: Restore, EdgeRestore: EdgeLink,
+    }
+}
+
+impl Switch {
+    /// This switch and all that it needs.
+    pub fn with_needed(self) -> impl Iterator<Item = Switch> {
+        std::iter::successors(Some(self), |switch| switch.needs())
     }
 }
 

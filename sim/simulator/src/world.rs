@@ -2,10 +2,10 @@
 
 use crate::audit::Inherited;
 use crate::deployment::{Bucket, Machine, Site};
-use crate::model::{Answer, Log, Model, TOPICS};
 use crate::plan::Plan;
-use crate::switches::Switch;
+use crate::switches::{Kind, Switch};
 use crate::{dice, outcome};
+use hulse_reference_model::{Answer, Disturbance, Log, Model, Settings, TOPICS};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -89,6 +89,18 @@ impl World {
             true => plan.choose(&format!("partitions {topic}"), &[1, 2, 3]),
             false => 0,
         };
+        let mut model = Model::new(Settings {
+            topology: plan.topology(),
+            deduplicates: plan.has(Switch::Deduplication),
+            retains_all: plan.retention().is_none(),
+            clock_skew: plan.clock_skew(),
+            has_apache_bookies: plan.has(Switch::ApacheBookies),
+            ttl: plan.ttl(),
+            evicts: plan.quota_policy() == Some("consumer_backlog_eviction"),
+        });
+        if plan.cuts.is_some() {
+            model.disturb(Disturbance::Fault);
+        }
         Box::leak(Box::new(World {
             sites: (0..plan.sites()).map(|it| Site::new(&plan, it)).collect(),
             bucket: plan.has(Switch::Offload).then(Bucket::start),
@@ -97,7 +109,7 @@ impl World {
             ended: RefCell::default(),
             may_begin_transactions: Cell::new(true),
             inherited: RefCell::default(),
-            model: RefCell::new(Model::new(plan.clone())),
+            model: RefCell::new(model),
             orders: watch::Sender::new(Orders {
                 phase: Phase::Setup,
                 away: BTreeMap::new(),
@@ -176,6 +188,23 @@ impl World {
         let name = name.to_string();
         self.activities.borrow_mut().push((activity, name.clone()));
         Busy(self, activity, name)
+    }
+
+    /// A fault or an operator's action begins.
+    pub fn disturb(&'static self, switch: Switch) -> Busy {
+        let disturbance = match (switch, switch.kind()) {
+            (_, Kind::Feature | Kind::Habit) | (Switch::PartialWrites, _) => None,
+            (Switch::Latency, _) => Some(Disturbance::Latency),
+            (Switch::Unloads, _) => Some(Disturbance::Unload),
+            _ => Some(Disturbance::Fault),
+        };
+        if let Some(disturbance) = disturbance {
+            self.model(|model| model.disturb(disturbance));
+        }
+        if crate::exceptions::BOOKIE_OUTAGES.contains(&switch) {
+            self.model(Model::see_bookie_outage);
+        }
+        self.busy(Activity::Disturbance, switch)
     }
 
     /// Counts a transaction as work.

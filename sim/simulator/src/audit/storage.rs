@@ -4,7 +4,7 @@
 use super::stuck;
 use crate::client::admin::{self, call};
 use crate::deployment::Site;
-use crate::exceptions::Known;
+use crate::exceptions;
 use crate::operator::{self, IDLE_NAMESPACE, NAMESPACE};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
@@ -13,6 +13,7 @@ use hulse_bookkeeper_wire::metadata;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::paths::MANAGED_LEDGERS;
 use hulse_model::paths::ledgers::{PathKind, path_kind};
+use hulse_reference_model::Known;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -42,7 +43,7 @@ pub async fn check_trimming(world: &'static World) {
     {
         let is_unsaved =
             !topic.starts_with(IDLE_NAMESPACE) && has_lost_acks(world, site, &topic).await;
-        let known = is_unsaved.then_some(Known::UnsavedAcks);
+        let known = is_unsaved.then_some(exceptions::UNSAVED_ACKS);
         outcome::violated(
             "not trimmed",
             text,
@@ -92,7 +93,7 @@ fn find_untrimmed(world: &World, site: &Site) -> Result<(), (usize, String, Stri
             && site.number < world.plan.regions()
             && NAMESPACE.ends_with(namespace)
         {
-            outcome::violated("not trimmed", path, Some(Known::MarkersKeepLedger));
+            outcome::violated("not trimmed", path, Some(exceptions::MARKERS_KEEP_LEDGER));
             continue;
         }
         let has_entries = !kept.is_empty();
@@ -197,7 +198,7 @@ async fn find_leak(world: &World, site: &Site) -> Result<(), (String, Option<Kno
             world.model(|it| it.was_restored(site.number)) && world.plan.has_any(&creates_topics);
         return Err((
             format!("the object {object:?}"),
-            may_be_lost.then_some(Known::ObjectOfLostTopic),
+            may_be_lost.then_some(exceptions::OBJECT_OF_LOST_TOPIC),
         ));
     }
     if site.metadata.is_some() {
@@ -212,7 +213,10 @@ async fn find_leak(world: &World, site: &Site) -> Result<(), (String, Option<Kno
     ledger.map_or(Ok(()), |text| {
         Err((
             text,
-            world.plan.is_disturbed().then_some(Known::OrphanLedger),
+            world
+                .plan
+                .is_disturbed()
+                .then_some(exceptions::ORPHAN_LEDGER),
         ))
     })
 }

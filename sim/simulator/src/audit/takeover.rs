@@ -1,7 +1,7 @@
 //! A takeover keeps all inherited data until it is finished, and leaves no ledger over afterwards.
 
 use crate::deployment::Site;
-use crate::exceptions::Known;
+use crate::exceptions;
 use crate::outcome;
 use crate::world::World;
 use hulse_bookkeeper_wire::metadata;
@@ -9,6 +9,7 @@ use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::paths::ledgers::{PathKind, path_kind};
 use hulse_model::paths::{MANAGED_LEDGERS, topic_of_log};
+use hulse_reference_model::Known;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -68,8 +69,9 @@ pub(super) fn find_leftovers(world: &World, site: &Site) -> Vec<(String, Option<
         let is_replaced = site.number == 0 && inherited.replaced.contains(&id);
         let is_left = (is_replaced || label.starts_with("takeover ")) && !used.contains(&id);
         // A restore brings such a ledger back into use, and may then drop its cursor.
-        let known = (is_restored && inherited.used.contains(&id)).then_some(Known::OrphanLedger);
-        let known = known.or(lacks_journal.then_some(Known::LeftoverAfterRestore));
+        let known =
+            (is_restored && inherited.used.contains(&id)).then_some(exceptions::ORPHAN_LEDGER);
+        let known = known.or(lacks_journal.then_some(exceptions::LEFTOVER_AFTER_RESTORE));
         is_left.then(|| {
             (
                 format!("the ledger {id} ({label}), left over by a conversion"),

@@ -3,11 +3,11 @@
 use super::brokers::check_idle;
 use super::{all_topics, is_done, stuck};
 use crate::client::{self, Client, Transaction, admin};
-use crate::model::{Log, SubscriptionKind};
 use crate::switches::Switch;
 use crate::world::{Activity, World, eventually};
 use crate::{operator, outcome};
 use futures_util::future::{join_all, try_join_all};
+use hulse_reference_model::{Log, SubscriptionKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -314,7 +314,7 @@ async fn read_again(client: &Client, log: Log) {
         }
     };
     let subscriptions = world.model(|it| it.subscriptions());
-    let is_table = |it: &crate::model::Subscription| {
+    let is_table = |it: &hulse_reference_model::Subscription| {
         (it.site, it.topic, it.kind) == (log.site, log.topic, SubscriptionKind::Table)
     };
     if let Some(table) = subscriptions.iter().position(is_table) {

@@ -2,13 +2,13 @@
 
 use crate::deployment::{BINARY_PORT, Role};
 use crate::dice;
-use crate::model::{Log, topic_name};
 use crate::world::World;
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{self, Frame};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
 use hulse_pulsar_wire::proto::*;
+use hulse_reference_model::{Log, topic_name};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};

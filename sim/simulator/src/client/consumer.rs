@@ -4,9 +4,6 @@ use super::connection::{Client, Failure, Result};
 use super::entries::property;
 use super::receiver::{Received, Receiver, message_id};
 use super::transaction::{Part, Pool, Transaction};
-use crate::model::{
-    Answer, Effect, Log, Position, Scope, Session, Subscription, SubscriptionKind, acks_in_order,
-};
 use crate::switches::Switch;
 use crate::world::{Activity, Phase, World};
 use crate::{dice, outcome};
@@ -17,6 +14,9 @@ use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::{
     CommandAck, CommandAckResponse, CommandRedeliverUnacknowledgedMessages, CommandSeek,
     CommandSubscribe, CommandUnsubscribe, KeyLongValue, MessageIdData, ServerError,
+};
+use hulse_reference_model::{
+    Answer, Effect, Log, Position, Scope, Session, Subscription, SubscriptionKind, acks_in_order,
 };
 use std::collections::BTreeMap;
 use std::rc::Rc;

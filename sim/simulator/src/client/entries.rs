@@ -1,10 +1,10 @@
 //! The bytes of the messages. A property has a message's id, from which its payload follows.
 
-use crate::model::{Content, MessageId};
 use bytes::Bytes;
 use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata, Schema, SingleMessageMetadata, schema};
+use hulse_reference_model::{Content, MessageId};
 
 /// Each payload repeats this with its id, so that it can be found on a disk.
 pub const MARKER: &str = "<payload ";

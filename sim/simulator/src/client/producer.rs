@@ -3,7 +3,6 @@
 use super::connection::{Client, Failure, Result, Route};
 use super::entries::{self, CHUNK_BYTES};
 use super::transaction::{Part, Pool};
-use crate::model::{Content, Log, MessageId, Receipt};
 use crate::switches::Switch;
 use crate::world::{Activity, Phase, World};
 use crate::{dice, outcome};
@@ -11,6 +10,7 @@ use bytes::Bytes;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
+use hulse_reference_model::{Content, Log, MessageId, Receipt};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -55,7 +55,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
     // A connected replicator keeps an exclusive producer out.
     let is_late = world.phase() == Phase::Draining;
     let is_exclusive = world.has(Switch::ExclusiveProducers) && log.topic == 1 && !is_late;
-    let modes = match world.plan.has_inflow(log.site, log.topic) {
+    let modes = match world.plan.topology().has_inflow(log.site, log.topic) {
         true => &[Exclusive, ExclusiveWithFencing][..],
         false => &[Exclusive, ExclusiveWithFencing, WaitForExclusive],
     };

@@ -3,7 +3,6 @@
 use super::connection::{Client, Failure, Result};
 use super::receiver::{Received, Receiver, message_id};
 use super::{DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC, admin};
-use crate::model::{Delivery, Log, Position, Subscription};
 use crate::switches::Switch;
 use crate::world::Phase;
 use crate::{dice, outcome};
@@ -11,6 +10,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::{CommandAck, CommandSubscribe, ServerError};
+use hulse_reference_model::{Delivery, Log, Position, Subscription};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -2,7 +2,6 @@
 
 use super::connection::{Client, Result, Route};
 use super::entries::{self, CHUNK_BYTES, find_property};
-use crate::model::{Delivery, Log, MessageId, Position, Session};
 use crate::outcome;
 use crate::switches::Switch;
 use crate::world::World;
@@ -13,6 +12,7 @@ use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
+use hulse_reference_model::{Delivery, Log, MessageId, Position, Session};
 use std::collections::BTreeMap;
 
 /// A whole message.
@@ -37,6 +37,7 @@ pub struct Receiver {
     pub epoch: u64,
     pub is_leaving: bool,
     world: &'static World,
+    site: usize,
     name: String,
     permits: i64,
     /// The schemas that were found, by version.
@@ -85,6 +86,7 @@ impl Receiver {
             epoch: 0,
             is_leaving: false,
             world,
+            site,
             name,
             permits: 0,
             schemas: BTreeMap::new(),
@@ -280,8 +282,9 @@ impl Receiver {
                 "{} gets chunk {chunk} of {id} at {position:?} after {positions:?}",
                 self.name
             );
-            self.world
-                .model(|it| it.deliver_part(self.session.as_ref().map(|it| it.0), text));
+            self.world.model(|it| {
+                it.deliver_part(id, self.site, self.session.as_ref().map(|it| it.0), text)
+            });
             self.acknowledge(position);
             return None;
         }

@@ -2,12 +2,12 @@
 //! so that each spans several topics and subscriptions.
 
 use super::connection::{Client, Failure, Result};
-use crate::model::Log;
 use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, outcome};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
+use hulse_reference_model::Log;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;

@@ -41,11 +41,7 @@ fn pairs(sorted: &[Switch]) -> impl Iterator<Item = (Switch, Switch)> {
 }
 
 fn is_possible(&(a, b): &(Switch, Switch)) -> bool {
-    let asked = Switches::from_iter(
-        [Some(a), Some(b), a.needs(), b.needs()]
-            .into_iter()
-            .flatten(),
-    );
+    let asked = Switches::from_iter(a.with_needed().chain(b.with_needed()));
     Plan::with(0, asked.clone()).switches == asked
 }
 

@@ -3,7 +3,6 @@
 use super::coverage::Coverage;
 use super::state::State;
 use super::{Options, runner};
-use crate::exceptions::Known;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::power_cuts::Syncs;
@@ -21,7 +20,7 @@ struct Summary {
     failures: u64,
     counts: BTreeMap<String, u64>,
     /// The first seed that has met each, and the number of seeds.
-    known: BTreeMap<Known, (u64, u64)>,
+    known: BTreeMap<String, (u64, u64)>,
     coverage: Coverage,
     syncs: BTreeSet<String>,
 }
@@ -57,8 +56,8 @@ pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result
         if options.seed.is_some() {
             let (seed, switches) = (plan.seed, switches::list(&plan.switches));
             println!("seed {seed} (digest {:016x}): {switches}", outcome.digest);
-            for (known, violation) in &outcome.known {
-                println!("  {known}: {violation}\n    {}", known.cause());
+            for (name, explained) in &outcome.known {
+                println!("  {name}: {}\n    {}", explained.first, explained.cause);
             }
         }
         let Some(violation) = outcome.violation else {
@@ -162,8 +161,16 @@ impl Summary {
         for (what, count) in &outcome.counts {
             *self.counts.entry(what.clone()).or_default() += count;
         }
-        for known in outcome.known.keys() {
-            let (first, count) = self.known.entry(*known).or_insert((seed, 0));
+        for (name, explained) in &outcome.known {
+            let kind = if explained.is_pinned {
+                "pin"
+            } else {
+                "exception"
+            };
+            let (first, count) = self
+                .known
+                .entry(format!("{kind} {name}"))
+                .or_insert((seed, 0));
             (*first, *count) = (seed.min(*first), *count + 1);
         }
         if outcome.violation.is_none() {
@@ -184,7 +191,7 @@ impl Summary {
             counts.join(", ")
         );
         for (known, (first, count)) in &self.known {
-            println!("  exception {known:36} in {count} seeds, first in seed {first}");
+            println!("  {known:46} in {count} seeds, first in seed {first}");
         }
         if has_coverage {
             print!("{}", self.coverage.report(Switch::ALL));

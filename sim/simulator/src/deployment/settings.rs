@@ -2,7 +2,6 @@
 //! kilobytes, so that a short run has many rollovers, snapshots and compactions.
 
 use super::{BUCKET_HOST, Machine, Site};
-use crate::model::{DELAY_TICK, topic_name};
 use crate::plan::Plan;
 use crate::switches::Switch;
 use hulse_bookie_server::node::NodeSettings;
@@ -10,6 +9,7 @@ use hulse_bookkeeper_wire::registration::Address;
 use hulse_broker::{BrokerSettings, EntryMetadata};
 use hulse_model::TopicName;
 use hulse_model::ledger::Quorum;
+use hulse_reference_model::{DELAY_TICK, topic_name};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ fn set_topics(plan: &Plan, all: &mut BrokerSettings) {
     topics.compaction.check_interval = SECOND;
     topics.compaction.block_bytes = plan.limit("compacted block", 500, 4000);
     topics.delayed_delivery.tick = DELAY_TICK;
-    topics.chunked_message_timeout = crate::model::CHUNK_TIMEOUT;
+    topics.chunked_message_timeout = hulse_reference_model::CHUNK_TIMEOUT;
     topics.expiry_check_interval = SECOND;
     topics.failover_delay = plan.choose("failover delay", &[Duration::ZERO, SECOND / 5]);
     topics.idle_timeout = 2 * SECOND;

@@ -5,9 +5,9 @@ use super::topics::change;
 use crate::client::DEAD_LETTER_TOPIC;
 use crate::client::admin::{self, call};
 use crate::dice;
-use crate::model::{Effect, Log, Scope};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
+use hulse_reference_model::{Effect, Log, Scope};
 use serde_json::Value;
 
 fn request(world: &World, log: Log, subscription: usize, route: &str) -> String {

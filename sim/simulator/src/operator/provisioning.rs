@@ -3,11 +3,12 @@
 use crate::client::admin::{self, call};
 use crate::client::{self, Client, DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC};
 use crate::deployment::Role;
-use crate::exceptions::Known;
-use crate::model::{Log, Scope, Subscription, SubscriptionKind, TOPICS, topic_name};
 use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, outcome};
+use hulse_reference_model::{
+    Known, Log, Scope, Subscription, SubscriptionKind, TOPICS, topic_name,
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -18,6 +19,11 @@ pub const NAMESPACE: &str = "sim/ns";
 pub const IDLE_NAMESPACE: &str = "sim/idle";
 
 const IDLE_TOPICS: usize = 6;
+
+const PROPERTIES_NOT_REPLICATED: Known = Known::exception(
+    "PropertiesNotReplicated",
+    "The markers that create a replicated subscription in another region have no field for its properties.",
+);
 
 /// Creates everything, and starts the tasks that keep it.
 pub async fn set_up(world: &'static World) {
@@ -185,7 +191,7 @@ pub async fn provision(world: &World, site: usize, topic: usize) -> Result<(), S
     {
         let known = subscription
             .is_replicated
-            .then_some(Known::PropertiesNotReplicated);
+            .then_some(PROPERTIES_NOT_REPLICATED);
         if world.plan.edge() != Some(site) || !subscription.is_replicated {
             restore_properties(world, site, &subscription, known).await?;
         }

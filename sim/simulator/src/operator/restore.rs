@@ -2,8 +2,7 @@
 
 use super::servers::end;
 use crate::deployment::{Role, Site};
-use crate::exceptions::Known;
-use crate::model::{Answer, Effect, Scope};
+use crate::exceptions;
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
@@ -12,6 +11,7 @@ use hulse_auto_recovery::restore;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_cluster::restore::Options;
 use hulse_model::paths::ledgers::ROOT;
+use hulse_reference_model::{Answer, Effect, Scope};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,7 +79,7 @@ pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
             .is_ok();
     if must_notice && !is_noticed {
         let text = "bookies have newer entries".to_owned();
-        let known = is_unrecorded.then_some(Known::UnnoticedRestore);
+        let known = is_unrecorded.then_some(exceptions::UNNOTICED_RESTORE);
         outcome::violated("restore not noticed", text, known);
     }
     if !is_noticed {

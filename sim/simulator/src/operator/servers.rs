@@ -3,8 +3,7 @@
 use super::provisioning::{IDLE_NAMESPACE, NAMESPACE};
 use crate::client::admin::{self, call};
 use crate::deployment::{Machine, Role, Site, WEB_PORT, quorum};
-use crate::exceptions::Known;
-use crate::model::{TOPICS, topic_name};
+use crate::exceptions;
 use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, faults, outcome};
@@ -14,6 +13,7 @@ use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_io::Disk;
 use hulse_model::paths::ledgers::ROOT;
 use hulse_model::paths::ledgers::{PathKind, path_kind};
+use hulse_reference_model::{TOPICS, topic_name};
 use hulse_sim_io::SimDisk;
 use serde_json::Value;
 use std::time::Duration;
@@ -331,7 +331,7 @@ pub async fn check_ledgers(world: &World, site: &Site, repairs: bool) -> Result<
                 text,
                 world
                     .has(Switch::ApacheBookies)
-                    .then_some(Known::MissingCopyOnApache),
+                    .then_some(exceptions::MISSING_COPY_ON_APACHE),
             );
         }
     }

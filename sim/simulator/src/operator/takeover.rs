@@ -3,7 +3,6 @@
 
 use super::servers::end;
 use crate::deployment::{Role, Site, TakeoverProcess};
-use crate::model::{Answer, Effect, Scope};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{audit, dice, faults, outcome};
@@ -11,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use hulse_model::paths::cluster::BROKERS;
 use hulse_model::paths::{self, TAKEOVER};
+use hulse_reference_model::{Answer, Effect, Scope};
 use hulse_resources::takeover::Phase;
 use hulse_takeover::{Command, FindingKind};
 use std::collections::BTreeMap;

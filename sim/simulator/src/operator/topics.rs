@@ -3,10 +3,10 @@
 use super::control;
 use super::provisioning::{NAMESPACE, logs};
 use crate::client::admin::{self, NOT_SENT, call};
-use crate::model::{Answer, Effect, Scope, Subscription, TOPICS, topic_name};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{dice, faults, outcome};
+use hulse_reference_model::{Answer, Effect, Scope, Subscription, TOPICS, topic_name};
 use serde_json::{Value, json};
 
 /// Returns `None` if the action was refused, or found nothing to do.

@@ -1,7 +1,6 @@
 //! What a new consumer of a topic's name finds at the end: the partitions, and the compacted view.
 
-use super::{Delivery, Log, MessageId, Model, Place, Subscription, SubscriptionKind};
-use crate::exceptions::Known;
+use crate::{Delivery, Known, Log, MessageId, Model, Place, Subscription, SubscriptionKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Model {
@@ -12,7 +11,7 @@ impl Model {
             (message.log.site, message.log.topic) == (site, topic)
                 && message.confirmed_at.is_some()
                 && !logs.contains(&message.log)
-                && self.may_be_gone(*id, site).is_none()
+                && self.removal_from_topic(*id, site).is_none()
         };
         if let Some(id) = (0..self.messages.len()).find(is_hidden) {
             let log = self.messages[id].log;
@@ -47,18 +46,19 @@ impl Model {
         let unread = (0..self.messages.len())
             .filter(|id| !read.contains(id))
             .filter(is_stored);
-        for (id, known) in
-            Vec::from_iter(unread.filter_map(|id| Some((id, self.owes(reader, id)?))))
-        {
-            let text = self.describe(reader, id);
-            self.find("retained message lost", text, known);
+        for id in Vec::from_iter(unread) {
+            let duty = self.duty(reader, id);
+            if duty.is_owed() {
+                self.find_for("retained message lost", reader, id, "", duty.known());
+            }
         }
     }
 
     /// Whether a topic may have a backlog that nobody drains.
     pub fn may_keep_backlog(&self, topic: usize) -> bool {
-        let is_blocked = |site| self.plan.sites() > 1 && self.may_be_terminated(site, topic);
-        (0..self.plan.sites()).any(is_blocked)
+        let is_blocked =
+            |site| self.settings.topology.sites() > 1 && self.may_be_terminated(site, topic);
+        (0..self.settings.topology.sites()).any(is_blocked)
     }
 
     /// A reader of the compacted view has got `read`, in this order. The last value of each key must
@@ -67,8 +67,11 @@ impl Model {
         let key = |id: MessageId| self.messages[id].content.key;
         let found = BTreeMap::from_iter(read.iter().map(|it| (key(it.id), *it)));
         let copies = self.logs.get(&log).into_iter().flat_map(|it| &it.copies);
-        let owed = copies
-            .filter_map(|(place, id)| Some((key(*id), (*place, *id, self.owes(table, *id)?))));
+        let owed = copies.filter_map(|(place, id)| {
+            let duty = self.duty(table, *id);
+            duty.is_owed()
+                .then(|| (key(*id), (*place, *id, duty.known())))
+        });
         let latest: BTreeMap<u8, (Place, MessageId, Option<Known>)> = owed.collect();
         for (key, (place, id, known)) in latest {
             // A tombstone whose place is unknown may be the latest.

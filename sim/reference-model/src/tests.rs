@@ -1,7 +1,6 @@
 //! Each check fails on a short history, and not on its nearest correct one.
 
 use super::*;
-use crate::switches::Switch;
 use std::net::Ipv4Addr;
 
 const LOG: Log = Log {
@@ -24,17 +23,14 @@ const PLAIN: Content = Content {
 struct History(Model);
 
 impl History {
-    fn new(kind: SubscriptionKind, switches: &[Switch]) -> History {
-        let mut history = History(Model::new(Plan::with(
-            1,
-            switches.iter().copied().collect(),
-        )));
+    fn new(kind: SubscriptionKind) -> History {
+        let mut history = History(Model::new(Settings::default()));
         history.next().add_subscription(Subscription {
             site: 0,
             topic: 0,
             name: "s".to_owned(),
             kind,
-            has_filter: switches.contains(&Switch::Filters),
+            has_filter: false,
             has_dead_letters: false,
             has_backoff: false,
             is_replicated: false,
@@ -115,7 +111,7 @@ const DELETION: Effect = Effect::Deletion { is_forced: true };
 
 #[test]
 fn a_message_is_owed_until_it_is_acknowledged() {
-    let mut history = History::new(SubscriptionKind::Shared, &[]);
+    let mut history = History::new(SubscriptionKind::Shared);
     let (message, mut session) = (history.store(PLAIN), history.attach());
     history.deliver(&mut session, message);
     assert_eq!(history.losses(), ["message lost"]);
@@ -144,7 +140,7 @@ fn a_change_excuses_only_what_it_can_have_removed() {
             3,
         ),
     ] {
-        let mut history = History::new(SubscriptionKind::Shared, &[]);
+        let mut history = History::new(SubscriptionKind::Shared);
         history.store(PLAIN);
         history.store(PLAIN);
         history.change(Scope::log(LOG), effect, answer);
@@ -163,7 +159,7 @@ fn order_holds_for_all_messages_or_for_each_key() {
         (SubscriptionKind::KeyShared, 1, false),
         (SubscriptionKind::Shared, 0, false),
     ] {
-        let mut history = History::new(kind, &[]);
+        let mut history = History::new(kind);
         let messages = [0, second_key].map(|key| history.store(Content { key, ..PLAIN }));
         let mut sessions = [history.attach(), history.attach()];
         assert_eq!(history.deliver(&mut sessions[0], messages[0]), NONE);
@@ -175,12 +171,13 @@ fn order_holds_for_all_messages_or_for_each_key() {
 
 #[test]
 fn only_a_resent_message_without_deduplication_is_stored_twice() {
-    for (switches, is_resent, is_wrong) in [
-        (&[][..], true, false),
-        (&[], false, true),
-        (&[Switch::Deduplication], true, true),
+    for (deduplicates, is_resent, is_wrong) in [
+        (false, true, false),
+        (false, false, true),
+        (true, true, true),
     ] {
-        let mut history = History::new(SubscriptionKind::Shared, switches);
+        let mut history = History::new(SubscriptionKind::Shared);
+        history.0.settings.deduplicates = deduplicates;
         let (message, mut session) = (history.store(PLAIN), history.attach());
         is_resent.then(|| history.next().resend(message.id));
         let found = history.deliver(
@@ -196,7 +193,8 @@ fn only_a_resent_message_without_deduplication_is_stored_twice() {
 
 #[test]
 fn filtered_delayed_and_deleted_messages_do_not_come() {
-    let mut history = History::new(SubscriptionKind::Shared, &[Switch::Filters]);
+    let mut history = History::new(SubscriptionKind::Shared);
+    history.0.subscriptions[0].settings.has_filter = true;
     let filtered = history.store(Content {
         passes_filter: false,
         ..PLAIN
@@ -226,7 +224,7 @@ fn filtered_delayed_and_deleted_messages_do_not_come() {
 #[test]
 fn a_transaction_hides_its_messages_and_later_ones_until_it_commits() {
     for commits in [true, false] {
-        let mut history = History::new(SubscriptionKind::Shared, &[]);
+        let mut history = History::new(SubscriptionKind::Shared);
         let (transaction, mut session) = (history.begin(1), history.attach());
         let own = history.store(Content {
             transaction: Some(transaction),
@@ -248,7 +246,7 @@ fn a_transaction_hides_its_messages_and_later_ones_until_it_commits() {
 
 #[test]
 fn one_committed_transaction_acknowledges_a_message() {
-    let mut history = History::new(SubscriptionKind::Shared, &[]);
+    let mut history = History::new(SubscriptionKind::Shared);
     let (message, session) = (history.store(PLAIN), history.attach());
     for (id, commits, found) in [
         (1, false, &["message lost"][..]),
@@ -264,7 +262,7 @@ fn one_committed_transaction_acknowledges_a_message() {
 
 #[test]
 fn a_table_has_the_latest_value_of_each_key() {
-    let mut history = History::new(SubscriptionKind::Table, &[]);
+    let mut history = History::new(SubscriptionKind::Table);
     let [old, new] = [PLAIN; 2].map(|it| history.store(it));
     for (read, is_right) in [
         (&[new][..], true),
@@ -284,7 +282,7 @@ fn a_table_has_the_latest_value_of_each_key() {
 
 #[test]
 fn a_receipt_comes_from_a_log_that_the_name_leads_to() {
-    let mut history = History::new(SubscriptionKind::Shared, &[]);
+    let mut history = History::new(SubscriptionKind::Shared);
     history.store(PLAIN);
     history.next().see_partitions(0, 0, &[LOG]);
     assert_eq!(history.found(), NONE);
@@ -301,7 +299,7 @@ fn a_receipt_comes_from_a_log_that_the_name_leads_to() {
 
 #[test]
 fn a_terminated_topic_stores_nothing_and_ends_after_its_backlog() {
-    let mut history = History::new(SubscriptionKind::Shared, &[]);
+    let mut history = History::new(SubscriptionKind::Shared);
     let (message, session) = (history.store(PLAIN), history.attach());
     history.change(Scope::log(LOG), Effect::Termination, Answer::Done);
     history.next().see_end(&session);
@@ -320,7 +318,7 @@ fn only_force_deletes_what_a_consumer_uses() {
         (false, true, false),
         (true, false, false),
     ] {
-        let mut history = History::new(SubscriptionKind::Shared, &[]);
+        let mut history = History::new(SubscriptionKind::Shared);
         let session = history.attach();
         has_left.then(|| history.next().detach(&session, true));
         history.change(
@@ -334,7 +332,7 @@ fn only_force_deletes_what_a_consumer_uses() {
 
 #[test]
 fn exclusive_producers_write_in_the_order_of_their_epochs() {
-    let mut history = History::new(SubscriptionKind::Shared, &[]);
+    let mut history = History::new(SubscriptionKind::Shared);
     for (entry, epoch, found) in [
         (0, 0, &[][..]),
         (1, 1, &[]),
@@ -358,11 +356,9 @@ fn exclusive_producers_write_in_the_order_of_their_epochs() {
 
 #[test]
 fn a_seek_makes_messages_owed_again_unless_something_later_covers_them() {
-    let mut plans = (1..).map(|seed| Plan::with(seed, [Switch::Retention].into()));
-    let unlimited = plans.find(|it| it.retention().is_none());
     let history = || {
-        let mut history = History::new(SubscriptionKind::Failover, &[]);
-        history.0.plan = unlimited.clone().unwrap();
+        let mut history = History::new(SubscriptionKind::Failover);
+        history.0.settings.retains_all = true;
         let (messages, session) = ([PLAIN; 2].map(|it| history.store(it)), history.attach());
         history.acknowledge(&session, messages[0], None);
         (history, session, messages[1])

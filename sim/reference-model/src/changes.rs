@@ -1,26 +1,35 @@
 //! Requests that take messages or acknowledgements away. Each acts at some time between its start
 //! and its end.
 
-use super::{Delivery, Log, MessageId, Model, Position};
-use crate::exceptions::Known;
+use crate::duty::Event;
+use crate::{Delivery, Log, MessageId, Model, Position};
 use std::time::Duration;
 
+/// What a change does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Of a subscription, a topic or all topics.
     Deletion {
+        /// Whether it disconnects clients.
         is_forced: bool,
     },
+    /// A cursor moves forward.
     Skip,
+    /// One message is acknowledged for a subscription.
     SkipMessage(Delivery),
+    /// A cursor moves to just before this entry.
     Seek(Position),
+    /// Dispatch stops.
     Pause,
+    /// A pause ends.
     Resume,
     /// Of the messages in an entry, or of all.
     Release(Option<Position>),
+    /// A log takes no more messages.
     Termination,
     /// The metadata store returns to its state at this time. It ends with the acceptance.
     Restore {
+        /// When the backup was taken.
         backup: Duration,
     },
     /// It ends pauses, and coordinators forget the outcomes of finished transactions.
@@ -29,16 +38,32 @@ pub enum Effect {
     LeaseLoss,
 }
 
+/// Something that interrupts work, but must lose nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Disturbance {
+    /// The network delays segments.
+    Latency,
+    /// A topic is closed cleanly.
+    Unload,
+    /// Any other fault or operation that can take a topic from its clients.
+    Fault,
+}
+
 /// What a change applies to. `None` is all.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope {
+    /// The site's number.
     pub site: usize,
+    /// The topic's number.
     pub topic: Option<usize>,
+    /// One of that topic's logs.
     pub log: Option<Log>,
+    /// The subscription's number.
     pub subscription: Option<usize>,
 }
 
 impl Scope {
+    /// Everything in a site.
     pub fn site(site: usize) -> Scope {
         Scope {
             site,
@@ -48,6 +73,7 @@ impl Scope {
         }
     }
 
+    /// All logs of a topic.
     pub fn topic(site: usize, topic: usize) -> Scope {
         Scope {
             topic: Some(topic),
@@ -55,6 +81,7 @@ impl Scope {
         }
     }
 
+    /// One log.
     pub fn log(log: Log) -> Scope {
         Scope {
             log: Some(log),
@@ -62,6 +89,7 @@ impl Scope {
         }
     }
 
+    /// Narrows it to one subscription.
     pub fn of(self, subscription: usize) -> Scope {
         Scope {
             subscription: Some(subscription),
@@ -82,14 +110,18 @@ impl Scope {
     }
 }
 
+/// How a request has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
+    /// It has taken effect.
     Done,
+    /// It has had no effect.
     Refused,
+    /// It may have taken effect, also in part.
     Unknown,
 }
 
-pub(super) struct Change {
+pub(crate) struct Change {
     pub scope: Scope,
     pub effect: Effect,
     pub started: Duration,
@@ -99,6 +131,24 @@ pub(super) struct Change {
 }
 
 impl Change {
+    pub fn event(&self) -> Event {
+        let name = match self.effect {
+            Effect::Deletion { .. } => "deletion",
+            Effect::Skip | Effect::SkipMessage(_) => "skip",
+            Effect::Seek(_) => "seek",
+            Effect::Pause | Effect::Resume => "pause",
+            Effect::Release(_) => "release",
+            Effect::Termination => "termination",
+            Effect::Restore { .. } => "restore",
+            Effect::HandBack => "hand-back",
+            Effect::LeaseLoss => "lease loss",
+        };
+        Event {
+            name,
+            at: self.started,
+        }
+    }
+
     pub fn is_deletion(&self) -> bool {
         matches!(self.effect, Effect::Deletion { .. })
     }
@@ -121,6 +171,17 @@ impl Change {
 }
 
 impl Model {
+    /// A disturbance begins. Nobody sees when its last effect ends.
+    pub fn disturb(&mut self, disturbance: Disturbance) {
+        self.disturbances.insert(disturbance);
+    }
+
+    /// Whether something may have taken a topic from its clients by now.
+    pub(crate) fn is_disturbed(&self) -> bool {
+        self.disturbances.contains(&Disturbance::Unload)
+            || self.disturbances.contains(&Disturbance::Fault)
+    }
+
     /// Returns the number for [`Model::end_change`].
     pub fn begin_change(&mut self, scope: Scope, effect: Effect) -> usize {
         self.changes.push(Change {
@@ -151,7 +212,7 @@ impl Model {
     }
 
     /// The changes that may have taken effect on a scope.
-    pub(super) fn changes_of(&self, scope: Scope) -> impl Iterator<Item = &Change> {
+    pub(crate) fn changes_of(&self, scope: Scope) -> impl Iterator<Item = &Change> {
         let all = self.changes.iter();
         all.filter(move |it| it.answer != Answer::Refused && it.scope.touches(&scope))
     }
@@ -166,48 +227,17 @@ impl Model {
         (self.changes_of(scope)).any(|it| it.ended > time && (it.is_deletion() || it.is_restore()))
     }
 
-    pub fn was_restored(&self, site: usize) -> bool {
-        self.changes_of(Scope::site(site)).any(Change::is_restore)
-    }
-
-    /// Whether a backup may lack the topic, because no receipt of it is older.
-    pub(super) fn is_newer_than_backup(&self, log: Log) -> bool {
-        let own = self
-            .messages
-            .iter()
-            .filter(|it| (it.log.site, it.log.topic) == (log.site, log.topic));
-        let first = own
-            .filter_map(|it| it.confirmed_at)
-            .min()
-            .unwrap_or(Duration::MAX);
-        self.changes_of(Scope::site(log.site))
-            .any(|it| it.undoes(first))
-    }
-
     /// Whether a topic has been deleted in any site.
     pub fn was_deleted(&self, topic: usize) -> bool {
-        let mut sites = 0..self.plan.sites();
+        let mut sites = 0..self.settings.topology.sites();
         sites.any(|site| {
             self.changes_of(Scope::topic(site, topic))
                 .any(Change::is_deletion)
         })
     }
 
-    pub fn was_restored_since(&self, site: usize, time: Duration) -> bool {
-        (self.changes_of(Scope::site(site))).any(|it| it.is_restore() && it.ended > time)
-    }
-
-    /// Whether a restore has taken back what happened at `time`.
-    pub fn was_rolled_back(&self, site: usize, time: Duration) -> bool {
-        (self.changes_of(Scope::site(site))).any(|it| it.undoes(time) && time < it.started)
-    }
-
-    pub fn is_restore_pending(&self, site: usize) -> bool {
-        self.was_restored_since(site, self.now)
-    }
-
     /// Whether a log's counters may have started again.
-    pub(super) fn was_reset(&self, log: Log) -> bool {
+    pub(crate) fn was_reset(&self, log: Log) -> bool {
         self.may_have_removed(Scope::log(log), Duration::ZERO)
     }
 
@@ -230,63 +260,16 @@ impl Model {
     }
 
     /// Whether deduplication may have lost its memory of a message on its way to `log`.
-    pub(super) fn may_have_forgotten(&self, id: MessageId, log: Log) -> bool {
+    pub(crate) fn may_have_forgotten(&self, id: MessageId, log: Log) -> bool {
         self.may_have_forgotten_since(self.messages[id].sent_at, id, log)
     }
 
     /// Whether a topic on that way may have lost what it knew at `time`.
-    pub(super) fn may_have_forgotten_since(&self, time: Duration, id: MessageId, log: Log) -> bool {
-        let mut sites = self.route(self.messages[id].log.site, log.site);
+    pub(crate) fn may_have_forgotten_since(&self, time: Duration, id: MessageId, log: Log) -> bool {
+        let mut sites = self
+            .settings
+            .topology
+            .route(self.messages[id].log.site, log.site);
         sites.any(|site| self.may_have_removed(Scope::topic(site, log.topic), time))
-    }
-
-    /// Whether a restore keeps a message that is newer than its backup: that must know the log.
-    fn is_kept_by(&self, change: &Change, log: Log, stored_at: Duration) -> bool {
-        let is_in_backup = |at: Duration| !change.undoes(at);
-        let mut messages = self.messages.iter().filter(|it| it.log == log);
-        change.is_restore()
-            && stored_at < change.started
-            && !self.plan.has(crate::switches::Switch::ApacheBookies)
-            && !self.was_deleted(log.topic)
-            && messages.any(|it| it.confirmed_at.is_some_and(is_in_backup))
-    }
-
-    /// Why a confirmed message need not be in its topic at `site`, if there is a reason. The reason
-    /// is `None` where that is as intended.
-    pub(super) fn may_be_gone(&self, id: MessageId, site: usize) -> Option<Option<Known>> {
-        let message = &self.messages[id];
-        let (origin, topic) = (message.log.site, message.log.topic);
-        let mut known = None;
-        for passed in self.route(origin, site) {
-            // Clients do not see when it reaches another site.
-            let stored_at = message.confirmed_at.filter(|_| passed == origin);
-            let removes = |change: &Change| match change.effect {
-                Effect::Termination => passed != origin,
-                _ if change.ended < message.sent_at => false,
-                _ if stored_at.is_some_and(|at| self.is_kept_by(change, message.log, at)) => false,
-                _ => change.is_deletion() || change.undoes(stored_at.unwrap_or(Duration::MAX)),
-            };
-            let scope = Scope::topic(passed, topic);
-            if self.changes_of(scope).any(removes) {
-                return Some(None);
-            }
-        }
-        if origin != site && self.may_have_expired(id) {
-            return Some(None);
-        }
-        if origin != site && self.evicts() {
-            known = Some(Known::Eviction);
-        }
-        known.map(Some)
-    }
-
-    pub(super) fn evicts(&self) -> bool {
-        self.plan.quota_policy() == Some("consumer_backlog_eviction")
-    }
-
-    /// The sites that a message passes. The edge broker is linked to the first region.
-    fn route(&self, from: usize, to: usize) -> impl Iterator<Item = usize> + use<> {
-        let is_indirect = from != to && [Some(from), Some(to)].contains(&self.plan.edge());
-        [from, to].into_iter().chain(is_indirect.then_some(0))
     }
 }

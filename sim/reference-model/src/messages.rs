@@ -1,8 +1,6 @@
 //! What producers have sent, and where it is stored.
 
-use super::{Delivery, Model};
-use crate::exceptions::Known;
-use crate::switches::Switch;
+use crate::{Delivery, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -22,8 +20,11 @@ pub type Place = (Position, u32);
 /// A partition, or a topic without partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Log {
+    /// The site's number.
     pub site: usize,
+    /// The topic's number.
     pub topic: usize,
+    /// `None` for a topic without partitions.
     pub partition: Option<u32>,
 }
 
@@ -49,19 +50,25 @@ impl std::fmt::Display for Log {
 /// What a producer puts into a message.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Content {
+    /// Its partition key.
     pub key: u8,
     /// An empty payload deletes the key from a table.
     pub bytes: usize,
+    /// The number of its entries, which is 1 unless it is chunked.
     pub chunks: usize,
+    /// Whether subscriptions with a filter want it.
     pub passes_filter: bool,
+    /// How long after its first send it is due.
     pub delay: Option<Duration>,
+    /// The number of its transaction.
     pub transaction: Option<usize>,
+    /// Identifies the schema that it is written with.
     pub schema: Option<usize>,
     /// When its producer asked for the version of that schema.
     pub schema_asked_at: Duration,
 }
 
-pub(super) struct Message {
+pub(crate) struct Message {
     pub log: Log,
     pub content: Content,
     /// The same producer's message before it.
@@ -74,7 +81,7 @@ pub(super) struct Message {
 }
 
 #[derive(Default)]
-pub(super) struct LogState {
+pub(crate) struct LogState {
     /// The copies of messages that receipts and deliveries have shown.
     pub copies: BTreeMap<Place, MessageId>,
     /// The indexes of entry metadata.
@@ -119,6 +126,7 @@ impl Model {
         self.messages[id].resent_at = self.now;
     }
 
+    /// `None` if no such message was sent.
     pub fn content(&self, id: MessageId) -> Option<Content> {
         Some(self.messages.get(id)?.content)
     }
@@ -139,19 +147,20 @@ impl Model {
         Some(self.logs.get(&log)?.copies.last_key_value()?.0.0)
     }
 
+    /// A message gets its receipt.
     pub fn confirm(&mut self, id: MessageId, receipt: Receipt) {
         let message = &mut self.messages[id];
         message.confirmed_at = Some(self.now);
         let (log, sent_at, is_resent) = (message.log, message.sent_at, message.sends > 1);
         if self.is_terminated(log, sent_at) && receipt.place.is_some() {
             let text = format!("{log} has confirmed message {id}");
-            self.find("publish after termination", text, None);
+            self.find_stored("publish after termination", id, text, None);
         }
         let Some(place) = receipt.place else {
             let is_dropped = self.messages[id].content.transaction.is_some();
             if !is_resent && !is_dropped {
                 let text = format!("message {id} was sent once, and {log} calls it a duplicate");
-                self.find("false duplicate", text, None);
+                self.find_stored("false duplicate", id, text, None);
             }
             return;
         };
@@ -160,7 +169,7 @@ impl Model {
             let epochs = &mut self.logs.entry(log).or_default().epochs;
             if !insert_in_order(epochs, place.0, epoch, |a, b| a <= b) {
                 let text = format!("{log} has stored message {id} of epoch {epoch} out of turn");
-                self.find("fenced producer stores", text, None);
+                self.find_stored("fenced producer stores", id, text, None);
             }
         }
     }
@@ -197,7 +206,7 @@ impl Model {
             other.filter(|it| *it != position && self.is_stored_once(id, log) && !may_restart)
         {
             let text = format!("{log} has chunk {chunk} of {id} at {other:?} and {position:?}");
-            self.find("stored twice", text, None);
+            self.find_stored("stored twice", id, text, None);
         }
     }
 
@@ -211,7 +220,7 @@ impl Model {
     }
 
     /// Where a delivered message begins.
-    pub(super) fn first_place(&self, delivery: Delivery, log: Log) -> Place {
+    pub(crate) fn first_place(&self, delivery: Delivery, log: Log) -> Place {
         let first = self.logs[&log].chunks.get(&(delivery.id, 0));
         first.map_or(delivery.place, |position| {
             delivery.place.min((*position, 0))
@@ -244,19 +253,19 @@ impl Model {
     }
 
     /// Where the first copy of a message ends, as far as that is known.
-    pub(super) fn end_position(&self, id: MessageId, log: Log) -> Option<Position> {
+    pub(crate) fn end_position(&self, id: MessageId, log: Log) -> Option<Position> {
         let places = self.messages[id].places.iter().filter(|(of, _)| *of == log);
         places.map(|(_, place)| place.0).min()
     }
 
     /// Notes a copy, and checks it against the others.
-    pub(super) fn locate(&mut self, id: MessageId, log: Log, place: Place) {
+    pub(crate) fn locate(&mut self, id: MessageId, log: Log, place: Place) {
         let state = self.logs.entry(log).or_default();
         match state.copies.insert(place, id) {
             Some(other) if other == id => return,
             Some(other) if !self.is_restore_pending(log.site) => {
                 let text = format!("{log} has the messages {other} and {id} at {place:?}");
-                return self.find("message id reused", text, None);
+                return self.find_stored("message id reused", id, text, None);
             }
             _ => {}
         }
@@ -274,27 +283,27 @@ impl Model {
         };
         if let Some(other) = place_of(id) {
             let text = format!("{log} has message {id} at {other:?} and {place:?}");
-            self.find("stored twice", text, None);
+            self.find_stored("stored twice", id, text, None);
         } else if let Some(other) = message.previous.and_then(place_of).filter(|it| *it > place) {
             let text = format!("{log} has message {id} at {place:?}, its predecessor at {other:?}");
-            let known = self
-                .is_restore_pending(log.site)
-                .then_some(Known::DuringRestore);
-            self.find("stored out of order", text, known);
+            let known = self.during_restore(log);
+            self.find_stored("stored out of order", id, text, known);
         }
         self.messages[id].places.push((log, place));
     }
 
-    pub(super) fn may_have_expired(&self, id: MessageId) -> bool {
+    pub(crate) fn may_have_expired(&self, id: MessageId) -> bool {
         // Brokers count whole milliseconds.
-        let latest = self.now + self.plan.clock_skew() + Duration::from_millis(1);
-        (self.plan.ttl()).is_some_and(|ttl| self.messages[id].sent_at + ttl <= latest)
+        let latest = self.now + self.settings.clock_skew + Duration::from_millis(1);
+        self.settings
+            .ttl
+            .is_some_and(|ttl| self.messages[id].sent_at + ttl <= latest)
     }
 
     /// Whether a message cannot have been repeated on its way to a log.
-    pub(super) fn is_stored_once(&self, id: MessageId, log: Log) -> bool {
+    pub(crate) fn is_stored_once(&self, id: MessageId, log: Log) -> bool {
         let message = &self.messages[id];
-        match self.plan.has(Switch::Deduplication) {
+        match self.settings.deduplicates {
             true => !self.may_have_forgotten(id, log),
             false => message.sends == 1 && message.log == log,
         }

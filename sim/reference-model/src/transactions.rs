@@ -1,37 +1,25 @@
 //! The outcome of each transaction. Replies and deliveries must agree on it, and a request or the
 //! timeout must have caused it.
 
-use super::{Effect, Model, Scope};
-use crate::exceptions::Known;
-use crate::switches::Switch;
+use crate::{Effect, Model, Scope};
 use std::time::Duration;
-
-/// Faults under which no ledger may be writable.
-const BOOKIE_OUTAGES: [Switch; 6] = [
-    Switch::FullDisks,
-    Switch::BookieKills,
-    Switch::PowerCuts,
-    Switch::UnreachableBookies,
-    Switch::NetworkPartitions,
-    Switch::DiskReplacement,
-];
 
 /// Half of the transactions mark their acks as `hulse-client` marks its cumulative ones.
 pub fn acks_in_order(transaction: usize) -> bool {
     transaction.is_multiple_of(2)
 }
 
-pub(super) struct Transaction {
-    site: usize,
+pub(crate) struct Transaction {
+    pub site: usize,
     id: (u64, u64),
-    begun_at: Duration,
+    pub begun_at: Duration,
     /// It cannot time out before this.
     expires_at: Duration,
     /// When its client first asked for a commit.
-    commit_asked_at: Option<Duration>,
+    pub commit_asked_at: Option<Duration>,
     asks_abort: bool,
     /// Whether it is committed, and since when that is known.
-    outcome: Option<(bool, Duration)>,
+    pub outcome: Option<(bool, Duration)>,
 }
 
 impl Model {
@@ -47,7 +35,7 @@ impl Model {
             self.find("transaction id reused", format!("{id:?}"), None);
         }
         // Coordinators count whole milliseconds.
-        let slack = self.plan.clock_skew() + Duration::from_millis(1);
+        let slack = self.settings.clock_skew + Duration::from_millis(1);
         self.transactions.push(Transaction {
             site,
             id,
@@ -84,7 +72,7 @@ impl Model {
         self.settle(number, is_committed, "wrong transaction outcome", evidence);
     }
 
-    pub(super) fn settle(
+    pub(crate) fn settle(
         &mut self,
         number: usize,
         is_committed: bool,
@@ -105,27 +93,27 @@ impl Model {
         self.find(check, text, self.restore_fault(number));
     }
 
-    pub(super) fn is_committed(&self, number: usize) -> bool {
+    pub(crate) fn is_committed(&self, number: usize) -> bool {
         matches!(self.transactions[number].outcome, Some((true, _)))
     }
 
     /// Whether its outcome was known before `time`.
-    pub(super) fn has_ended(&self, number: usize, time: Duration) -> bool {
+    pub(crate) fn has_ended(&self, number: usize, time: Duration) -> bool {
         self.transactions[number]
             .outcome
             .is_some_and(|it| it.1 < time)
     }
 
-    pub(super) fn may_commit(&self, number: usize) -> bool {
+    pub(crate) fn may_commit(&self, number: usize) -> bool {
         let transaction = &self.transactions[number];
         transaction.commit_asked_at.is_some() && !matches!(transaction.outcome, Some((false, _)))
     }
 
-    pub(super) fn is_open(&self, number: usize) -> bool {
+    pub(crate) fn is_open(&self, number: usize) -> bool {
         self.transactions[number].commit_asked_at.is_none() && self.cannot_have_aborted(number)
     }
 
-    pub(super) fn cannot_have_aborted(&self, number: usize) -> bool {
+    pub(crate) fn cannot_have_aborted(&self, number: usize) -> bool {
         let transaction = &self.transactions[number];
         let mut changes = self.changes_of(Scope::site(transaction.site));
         // A coordinator's first record is in the metadata store.
@@ -133,21 +121,5 @@ impl Model {
             it.is_restore() && it.undoes(transaction.begun_at) && it.ended > transaction.begun_at
         });
         !transaction.asks_abort && self.now < transaction.expires_at && !is_forgotten
-    }
-
-    /// The exception by which a restore breaks a transaction.
-    pub(super) fn restore_fault(&self, number: usize) -> Option<Known> {
-        let transaction = &self.transactions[number];
-        let mut changes = self.changes_of(Scope::site(transaction.site));
-        let restore = changes.find(|it| it.is_restore() && it.ended > transaction.begun_at)?;
-        match transaction.outcome {
-            Some((_, at)) if !restore.undoes(at) && at < restore.started => None,
-            _ if self.plan.has(Switch::ApacheBookies) => Some(Known::NewerLostOnApache),
-            Some((false, _)) => None,
-            _ => self
-                .plan
-                .has_any(&BOOKIE_OUTAGES)
-                .then_some(Known::CommitWithoutBookies),
-        }
     }
 }

@@ -6,64 +6,85 @@
 //! | File | Knows |
 //! | --- | --- |
 //! | `messages` | What was sent and confirmed, and where it is stored |
-//! | `subscriptions` | What was acknowledged, and what is therefore still *owed* |
+//! | `subscriptions` | What was acknowledged, and what is missing |
+//! | `duty` | Which messages a subscription is *owed*, and which events excuse their loss |
 //! | `deliveries` | Whether a delivery is allowed |
 //! | `changes` | Deletions, seeks, restores and other requests that take something away |
+//! | `restores` | What a restore keeps, and what it can break |
 //! | `control` | What a pause, a skip, a release and a redrive must do |
 //! | `transactions` | The outcome of each |
 //! | `table` | What a compacted view holds |
 
+mod applications;
 mod changes;
 mod control;
 mod deliveries;
+mod duty;
+mod known;
 mod messages;
+mod restores;
+mod settings;
 mod subscriptions;
 mod table;
 mod transactions;
 
-pub use changes::{Answer, Effect, Scope};
+pub use changes::{Answer, Disturbance, Effect, Scope};
 pub use deliveries::{DELAY_TICK, Delivery, Session};
+pub use duty::Tally;
+pub use known::Known;
 pub use messages::{
     CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
 };
+pub use settings::{Settings, Topology};
 pub use subscriptions::{Subscription, SubscriptionKind};
 pub use transactions::acks_in_order;
 
-use crate::exceptions::Known;
-use crate::plan::Plan;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A violation, with the exception that explains it.
 #[derive(Debug, PartialEq)]
 pub struct Finding {
+    /// The invariant's name.
     pub check: &'static str,
+    /// What was seen.
     pub text: String,
+    /// `None` fails the run.
     pub known: Option<Known>,
+    /// The message that it is about.
+    pub message: Option<MessageId>,
+    /// The subscription that it is about.
+    pub subscription: Option<usize>,
 }
 
+/// Everything that has been observed in a run.
 pub struct Model {
-    plan: Plan,
+    settings: Settings,
     now: Duration,
     messages: Vec<messages::Message>,
     logs: BTreeMap<Log, messages::LogState>,
     subscriptions: Vec<subscriptions::SubscriptionState>,
     changes: Vec<changes::Change>,
     transactions: Vec<transactions::Transaction>,
+    restores: restores::Restores,
+    disturbances: BTreeSet<Disturbance>,
     has_redriven: bool,
     findings: Vec<Finding>,
 }
 
 impl Model {
-    pub fn new(plan: Plan) -> Model {
+    /// A model that has seen nothing.
+    pub fn new(settings: Settings) -> Model {
         Model {
-            plan,
+            settings,
             now: Duration::ZERO,
             messages: Vec::new(),
             logs: BTreeMap::new(),
             subscriptions: Vec::new(),
             changes: Vec::new(),
             transactions: Vec::new(),
+            restores: restores::Restores::default(),
+            disturbances: BTreeSet::new(),
             has_redriven: false,
             findings: Vec::new(),
         }
@@ -75,16 +96,60 @@ impl Model {
         self.now
     }
 
+    /// The time of the latest observation.
     pub fn now(&self) -> Duration {
         self.now
     }
 
+    /// The findings since the last call.
     pub fn take_findings(&mut self) -> Vec<Finding> {
         std::mem::take(&mut self.findings)
     }
 
     fn find(&mut self, check: &'static str, text: String, known: Option<Known>) {
-        self.findings.push(Finding { check, text, known });
+        self.findings.push(Finding {
+            check,
+            text,
+            known,
+            message: None,
+            subscription: None,
+        });
+    }
+
+    /// Adds a finding about how a message is stored.
+    fn find_stored(
+        &mut self,
+        check: &'static str,
+        id: MessageId,
+        text: String,
+        known: Option<Known>,
+    ) {
+        self.findings.push(Finding {
+            check,
+            text,
+            known,
+            message: Some(id),
+            subscription: None,
+        });
+    }
+
+    /// Adds a finding about a subscription's message. `detail` follows their description.
+    fn find_for(
+        &mut self,
+        check: &'static str,
+        subscription: usize,
+        id: MessageId,
+        detail: &str,
+        known: Option<Known>,
+    ) {
+        let text = self.describe(subscription, id) + detail;
+        self.findings.push(Finding {
+            check,
+            text,
+            known,
+            message: Some(id),
+            subscription: Some(subscription),
+        });
     }
 }
 

@@ -1,10 +1,13 @@
 //! Whether a delivery is allowed.
 
-use super::changes::Change;
-use super::subscriptions::{Ack, Attachment};
-use super::{Answer, Effect, Log, MessageId, Model, Place, Scope, SubscriptionKind, acks_in_order};
-use crate::exceptions::Known;
-use crate::switches::Switch;
+use crate::changes::Change;
+use crate::duty::Duty;
+use crate::known::FORMER_OWNER;
+use crate::subscriptions::{Ack, Attachment};
+use crate::{
+    Answer, Disturbance, Effect, Known, Log, MessageId, Model, Place, Scope, SubscriptionKind,
+    acks_in_order,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -14,11 +17,11 @@ pub const DELAY_TICK: Duration = Duration::from_millis(50);
 
 /// One consumer on one connection.
 pub struct Session {
-    pub(super) subscription: usize,
-    pub(super) log: Log,
-    pub(super) broker: Ipv4Addr,
+    pub(crate) subscription: usize,
+    pub(crate) log: Log,
+    pub(crate) broker: Ipv4Addr,
     /// When it asked to subscribe. This also identifies it.
-    pub(super) started: Duration,
+    pub(crate) started: Duration,
     seen: BTreeSet<MessageId>,
     /// How far the order is checked, for each key or for all.
     checked: BTreeMap<Option<u8>, Place>,
@@ -35,7 +38,9 @@ impl Session {
 /// A whole message that a consumer has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivery {
+    /// The message.
     pub id: MessageId,
+    /// Where this copy of it is stored.
     pub place: Place,
 }
 
@@ -77,6 +82,7 @@ impl Model {
         }
     }
 
+    /// A consumer has got a whole message.
     pub fn deliver(&mut self, session: &mut Session, delivery: Delivery) {
         let Delivery { id, place } = delivery;
         self.check_origin(session, id);
@@ -94,17 +100,27 @@ impl Model {
         let settings = &self.subscriptions[session.subscription].settings;
         let (kind, is_filtered) = (settings.kind, settings.has_filter && !content.passes_filter);
         let due = content.delay.map(|delay| self.messages[id].sent_at + delay);
-        let latest = self.now + self.plan.clock_skew() + DELAY_TICK + Duration::from_millis(2);
+        let latest = self.now + self.settings.clock_skew + DELAY_TICK + Duration::from_millis(2);
         if !kind.is_ordered()
             && due.is_some_and(|due| due > latest)
             && !self.may_be_released(session, delivery)
         {
-            let text = self.describe(session.subscription, id);
-            self.find("delayed message came early", text, None);
+            self.find_for(
+                "delayed message came early",
+                session.subscription,
+                id,
+                "",
+                None,
+            );
         }
         if is_filtered {
-            let text = self.describe(session.subscription, id);
-            self.find("filtered message delivered", text, None);
+            self.find_for(
+                "filtered message delivered",
+                session.subscription,
+                id,
+                "",
+                None,
+            );
         }
         self.check_open_transactions(session.log, delivery);
         self.check_acks(session, delivery);
@@ -118,17 +134,11 @@ impl Model {
     }
 
     /// A consumer has got a chunk out of turn. `log` is `None` for the dead letters.
-    pub fn deliver_part(&mut self, log: Option<Log>, text: String) {
-        let is_restored = log.map_or(self.plan.has(Switch::Restore), |log| {
-            self.was_restored(log.site)
-        });
+    pub fn deliver_part(&mut self, id: MessageId, site: usize, log: Option<Log>, text: String) {
+        let known = self.chunks_after_restore(id, site);
         // A topic that was deleted has lost the first ones.
-        if !log.is_some_and(|log| !is_restored && self.was_reset(log)) {
-            self.find(
-                "half a message delivered",
-                text,
-                is_restored.then_some(Known::ChunksAfterRestore),
-            );
+        if known.is_some() || !log.is_some_and(|log| self.was_reset(log)) {
+            self.find_stored("half a message delivered", id, text, known);
         }
     }
 
@@ -141,7 +151,7 @@ impl Model {
                 .messages
                 .get(id)
                 .is_none_or(|it| it.acks.is_empty() && !it.is_rejected)
-                && self.owes(subscription, **id) == Some(None)
+                && self.duty(subscription, **id) == Duty::Owed
         };
         let open = self
             .logs
@@ -149,18 +159,17 @@ impl Model {
             .and_then(|it| it.copies.values().find(is_open));
         if open.is_some() || !self.may_be_terminated(log.site, log.topic) {
             let text = format!("{log} for {}, before {open:?}", state.settings.name);
-            let known = self
-                .is_restore_pending(log.site)
-                .then_some(Known::DuringRestore);
+            let known = self.during_restore(log);
             self.find("early end of topic", text, known);
         }
     }
 
     /// An unload that was asked for at `asked_at` has ended. It has stored the acks that had arrived.
     pub fn see_unload(&mut self, site: usize, topic: usize, asked_at: Duration) {
-        let mut others = self.plan.clone();
-        others.switches.remove(&Switch::Unloads);
-        let travel = Duration::from_millis(if self.plan.has(Switch::Latency) {
+        if self.disturbances.contains(&Disturbance::Fault) {
+            return;
+        }
+        let travel = Duration::from_millis(if self.disturbances.contains(&Disturbance::Latency) {
             200
         } else {
             5
@@ -168,7 +177,7 @@ impl Model {
         for state in self
             .subscriptions
             .iter_mut()
-            .filter(|it| !others.is_disturbed() && it.settings.kind != SubscriptionKind::Reader)
+            .filter(|it| it.settings.kind != SubscriptionKind::Reader)
         {
             for ack in state.messages.values_mut().flat_map(|it| &mut it.acks) {
                 let is_attached = state
@@ -188,24 +197,14 @@ impl Model {
     /// intended if the schemas have been deleted since the producer got the version.
     pub fn see_wrong_schema(&mut self, id: MessageId, log: Log, text: String) {
         let asked_at = self.messages[id].content.schema_asked_at;
-        let known = match (
-            self.was_deleted(log.topic),
-            self.may_have_forgotten_since(asked_at, id, log),
-        ) {
-            (true, true) => return,
-            (false, true)
-                if self.plan.has(Switch::ApacheBookies) || self.is_newer_than_backup(log) =>
-            {
-                Some(Known::SchemaAfterRestore)
-            }
-            (false, _) if self.is_restore_pending(log.site) => Some(Known::DuringRestore),
-            _ => None,
-        };
-        self.find("wrong schema", text, known);
+        if self.was_deleted(log.topic) && self.may_have_forgotten_since(asked_at, id, log) {
+            return;
+        }
+        self.find_stored("wrong schema", id, text, self.schema_after_restore(id, log));
     }
 
     /// Nothing without force deletes what a consumer uses.
-    pub(super) fn check_unused(&mut self, number: usize) {
+    pub(crate) fn check_unused(&mut self, number: usize) {
         let Change { scope, started, .. } = self.changes[number];
         for (subscription, state) in self.subscriptions.iter().enumerate() {
             let applies = scope.subscription.is_none_or(|it| it == subscription);
@@ -226,7 +225,7 @@ impl Model {
                     && *detached > started
                     && !self.was_reset_before(*log, started)
             };
-            if applies && !self.plan.is_disturbed() && state.sessions.values().any(was_in_use) {
+            if applies && !self.is_disturbed() && state.sessions.values().any(was_in_use) {
                 let text = format!(
                     "{scope:?} was deleted under a consumer of {}",
                     state.settings.name
@@ -268,7 +267,7 @@ impl Model {
         let first = self.first_place(delivery, log);
         let mut transactions = self.logs[&log].transactions.iter();
         let holds = |it: &(&usize, &_)| *it.1 < first.0 && self.is_open(*it.0);
-        let may_remove = self.plan.ttl().is_some() || self.evicts() || self.was_reset(log);
+        let may_remove = self.settings.ttl.is_some() || self.settings.evicts || self.was_reset(log);
         if let Some((&number, first)) = transactions.find(holds).filter(|_| !may_remove) {
             let text =
                 format!("{log} delivers {delivery:?} after {first:?} of transaction {number}");
@@ -292,13 +291,17 @@ impl Model {
         if let Some(ack) = progress.and_then(|it| it.acks.iter().find(forbids)) {
             let known = self.former_owner(session.log, session.started);
             let known = known.filter(|_| ack.broker != session.broker);
-            let text = format!(
-                "{}, after an ack of {:?} (transaction {:?})",
-                self.describe(subscription, id),
-                ack.sent_at,
-                ack.transaction
+            let detail = format!(
+                ", after an ack of {:?} (transaction {:?})",
+                ack.sent_at, ack.transaction
             );
-            self.find("acknowledged message delivered", text, known);
+            self.find_for(
+                "acknowledged message delivered",
+                subscription,
+                id,
+                &detail,
+                known,
+            );
         }
     }
 
@@ -315,7 +318,7 @@ impl Model {
         let from = std::mem::replace(from, place.max(*from)).min(place);
         let copies = self.logs[&session.log].copies.range(from..place);
         let previous = message.previous.filter(|it| {
-            let edge = self.plan.edge();
+            let edge = self.settings.topology.edge();
             let is_direct = edge != Some(message.log.site) && edge != Some(session.log.site);
             message.log == session.log
                 || is_direct
@@ -337,16 +340,23 @@ impl Model {
                 && !session.seen.contains(id)
                 && progress.is_none_or(|it| it.acks.is_empty() && !(may_be_moved && it.is_rejected))
         };
-        let mut earlier = copies.map(|(_, id)| *id).chain(previous).filter(is_missing);
-        let owed = |id| Some((id, self.owes(subscription, id)?));
-        if let Some((id, known)) = earlier.by_ref().filter_map(owed).min_by_key(|it| it.1) {
-            let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
-            self.find("message overtaken or lost", text, known);
+        let earlier = copies.map(|(_, id)| *id).chain(previous);
+        let detail = || format!(", before {delivery:?}");
+        for id in BTreeSet::from_iter(earlier.filter(is_missing)) {
+            let duty = self.duty(subscription, id);
+            if duty.is_owed() {
+                self.find_for(
+                    "message overtaken or lost",
+                    subscription,
+                    id,
+                    &detail(),
+                    duty.known(),
+                );
+            }
         }
         if let Some(id) = pending {
-            let text = format!("{delivery:?} overtakes {}", self.describe(subscription, id));
             let known = self.former_owner(session.log, session.started);
-            self.find("pending ack overtaken", text, known);
+            self.find_for("pending ack overtaken", subscription, id, &detail(), known);
         }
     }
 
@@ -366,12 +376,12 @@ impl Model {
         let may_count = |ack: &Ack| ack.transaction.is_none_or(|it| self.may_commit(it));
         acks.iter().any(stops)
             && !acks.iter().any(may_count)
-            && self.owes(subscription, id) == Some(None)
+            && self.duty(subscription, id) == Duty::Owed
     }
 
-    pub(super) fn former_owner(&self, log: Log, since: Duration) -> Option<Known> {
+    pub(crate) fn former_owner(&self, log: Log, since: Duration) -> Option<Known> {
         let mut changes = self.changes_of(Scope::log(log));
         let found = changes.any(|it| it.effect == Effect::LeaseLoss && it.ended > since);
-        found.then_some(Known::FormerOwner)
+        found.then_some(FORMER_OWNER)
     }
 }

@@ -1,18 +1,25 @@
 //! What subscriptions have acknowledged, and what they are still owed.
 
-use super::changes::Change;
-use super::{Answer, Delivery, Effect, Log, MessageId, Model, Place, Position, Scope, Session};
-use crate::exceptions::Known;
-use crate::switches::Switch;
+use crate::changes::Change;
+use crate::duty::Duty;
+use crate::{
+    Answer, Delivery, Effect, Known, Log, MessageId, Model, Place, Position, Scope, Session,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A subscription's type, or what else keeps a position in a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SubscriptionKind {
+    /// One consumer.
+    #[default]
     Exclusive,
+    /// One active consumer, and others that stand by.
     Failover,
+    /// Any consumer gets any message.
     Shared,
+    /// One consumer at a time gets a key's messages.
     KeyShared,
     /// It is not durable, and has acknowledged what it has read.
     Reader,
@@ -28,26 +35,35 @@ impl SubscriptionKind {
         !matches!(self, SubscriptionKind::Shared | SubscriptionKind::KeyShared)
     }
 
+    /// Whether it is an application's durable subscription.
     pub fn has_consumers(self) -> bool {
         use SubscriptionKind::{Edge, Reader, Table};
         !matches!(self, Reader | Table | Edge)
     }
 }
 
-#[derive(Clone, Debug)]
+/// The settings of a subscription.
+#[derive(Clone, Debug, Default)]
 pub struct Subscription {
+    /// The site's number.
     pub site: usize,
+    /// The topic's number.
     pub topic: usize,
+    /// Its name at the broker.
     pub name: String,
+    /// Its type.
     pub kind: SubscriptionKind,
+    /// Whether it gets only the messages that pass the filter.
     pub has_filter: bool,
+    /// Whether rejected messages can become dead letters.
     pub has_dead_letters: bool,
+    /// Whether the broker delays redeliveries.
     pub has_backoff: bool,
     /// Its consumers move between the regions.
     pub is_replicated: bool,
 }
 
-pub(super) struct SubscriptionState {
+pub(crate) struct SubscriptionState {
     pub settings: Subscription,
     /// When requests that created or found it on all partitions were sent and answered.
     existed: Vec<(Duration, Duration)>,
@@ -56,7 +72,7 @@ pub(super) struct SubscriptionState {
     pub sessions: BTreeMap<Duration, Attachment>,
 }
 
-pub(super) struct Attachment {
+pub(crate) struct Attachment {
     pub log: Log,
     pub attached: Duration,
     /// [`Duration::MAX`] while it lasts.
@@ -65,7 +81,7 @@ pub(super) struct Attachment {
 
 /// What a subscription has done with a message.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     pub acks: Vec<Ack>,
     pub is_rejected: bool,
     pub dead_letters: usize,
@@ -78,7 +94,7 @@ pub(super) struct Progress {
     rewound_at: Duration,
 }
 
-pub(super) struct Ack {
+pub(crate) struct Ack {
     pub copy: (Log, Place),
     pub session: Duration,
     pub broker: std::net::Ipv4Addr,
@@ -89,6 +105,7 @@ pub(super) struct Ack {
 }
 
 impl Model {
+    /// Returns the subscription's number.
     pub fn add_subscription(&mut self, settings: Subscription) -> usize {
         self.subscriptions.push(SubscriptionState {
             settings,
@@ -99,10 +116,12 @@ impl Model {
         self.subscriptions.len() - 1
     }
 
+    /// All of them, by number.
     pub fn subscriptions(&self) -> Vec<Subscription> {
         Vec::from_iter(self.subscriptions.iter().map(|it| it.settings.clone()))
     }
 
+    /// Whether any subscription is of that type.
     pub fn has_key_shared(&self) -> bool {
         (self.subscriptions.iter()).any(|it| it.settings.kind == SubscriptionKind::KeyShared)
     }
@@ -165,6 +184,7 @@ impl Model {
         self.now
     }
 
+    /// The ack of `sent_at` gets its receipt.
     pub fn confirm_ack(&mut self, session: &Session, ids: &[MessageId], sent_at: Duration) {
         let now = self.now;
         for id in ids {
@@ -191,16 +211,16 @@ impl Model {
         let mut changes = self
             .changes_of_subscription(subscription)
             .filter(|it| it.moves_cursor());
-        let may_repeat = self.plan.is_disturbed() || !is_single || changes.next().is_some();
+        let may_repeat = self.is_disturbed() || !is_single || changes.next().is_some();
         drop(changes);
         let progress = self.progress(subscription, id);
         progress.dead_letters += 1;
         progress.dead_lettered.get_or_insert((now, site));
-        let text = format!("message {id} of {}", settings.name);
+
         if !progress.is_rejected {
-            self.find("dead letter without a cause", text, None);
+            self.find_for("dead letter without a cause", subscription, id, "", None);
         } else if progress.dead_letters > 1 && !may_repeat && !settings.is_replicated {
-            self.find("dead letter stored twice", text, None);
+            self.find_for("dead letter stored twice", subscription, id, "", None);
         }
     }
 
@@ -226,7 +246,7 @@ impl Model {
             });
             let is_stored = message.confirmed_at.is_some_and(|at| at < asked_at);
             let is_certain = is_stored && is_untouched && !state.settings.is_replicated;
-            least += usize::from(is_certain && self.owes(subscription, id) == Some(None));
+            least += usize::from(is_certain && self.duty(subscription, id) == Duty::Owed);
             let acks = progress.iter().flat_map(|it| &it.acks);
             let mut acks = acks.filter(|it| it.confirmed_at.is_some_and(|at| at < asked_at));
             let is_gone = self.is_stored_once(id, log)
@@ -235,13 +255,13 @@ impl Model {
             most += usize::from(!is_gone) * message.sends * message.content.chunks;
         }
         // A cursor that starts or falls back before the marker of a commit counts it until it gets there.
-        if self.plan.is_disturbed() || self.changes_of_subscription(subscription).next().is_some() {
+        if self.is_disturbed() || self.changes_of_subscription(subscription).next().is_some() {
             let transactions = self.messages.iter().filter(|it| it.log == log);
             let transactions = transactions.filter_map(|it| it.content.transaction);
             most += BTreeSet::from_iter(transactions.filter(|it| self.may_commit(*it))).len();
         }
-        match self.plan.has_inflow(log.site, log.topic)
-            || self.plan.regions() > 1
+        match self.settings.topology.has_inflow(log.site, log.topic)
+            || self.settings.topology.regions > 1
             || self.has_redriven
         {
             true => least..=usize::MAX,
@@ -259,8 +279,7 @@ impl Model {
     /// To be called when no backlog is left.
     pub fn check_losses(&mut self) {
         for (subscription, id, known) in self.outstanding() {
-            let text = self.describe(subscription, id);
-            self.find("message lost", text, known);
+            self.find_for("message lost", subscription, id, "", known);
         }
         for subscription in 0..self.subscriptions.len() {
             self.check_exactly_once(subscription);
@@ -285,9 +304,12 @@ impl Model {
                 SubscriptionKind::Table | SubscriptionKind::Edge
             ) {
                 let open = (0..self.messages.len()).filter(|id| !is_done(id));
-                found.extend(
-                    open.filter_map(|id| Some((subscription, id, self.owes(subscription, id)?))),
-                );
+                for id in open {
+                    let duty = self.duty(subscription, id);
+                    if duty.is_owed() {
+                        found.push((subscription, id, duty.known()));
+                    }
+                }
             }
         }
         found
@@ -308,66 +330,19 @@ impl Model {
             found.extend(pair.map(|it| (*id, it[0].transaction, it[1].transaction)));
         }
         for (id, first, second) in found {
-            let text = format!(
-                "{}: by {first:?} and {second:?}",
-                self.describe(subscription, id)
+            let detail = format!(": by {first:?} and {second:?}");
+            self.find_for(
+                "acknowledged in two transactions",
+                subscription,
+                id,
+                &detail,
+                None,
             );
-            self.find("acknowledged in two transactions", text, None);
         }
-    }
-
-    /// Whether a subscription must get a message. If so, also the exception that may have lost it.
-    pub(super) fn owes(&self, subscription: usize, id: MessageId) -> Option<Option<Known>> {
-        let (state, message) = (&self.subscriptions[subscription], &self.messages[id]);
-        let (settings, content, origin) = (&state.settings, message.content, message.log);
-        // A subscription starts at the earliest message.
-        let is_retained = self.plan.retention().is_none() && !settings.is_replicated;
-        let applies = origin.topic == settings.topic
-            && message.confirmed_at.is_some()
-            && (content.passes_filter || !settings.has_filter)
-            && content.transaction.is_none_or(|it| self.is_committed(it))
-            && self.plan.flows(origin.topic, origin.site, settings.site)
-            && (self.exists_since(subscription)? < message.sent_at || is_retained);
-        if !applies || self.is_passed(subscription, id) {
-            return None;
-        }
-        let mut known = None;
-        for site in self.sites_of(subscription) {
-            known = self
-                .may_be_gone(id, site)
-                .map_or(Some(known), |it| it.map(Some))?;
-        }
-        if origin.site != settings.site && self.plan.edge() == Some(settings.site) {
-            let mut all = self.subscriptions.iter();
-            let pulling = all.position(|it| it.settings.kind == SubscriptionKind::Edge)?;
-            known = known.or(self.owes(pulling, id)?);
-        }
-        let is_table = settings.kind == SubscriptionKind::Table;
-        if !is_table && self.may_have_expired(id) {
-            return None;
-        }
-        let is_restored = |site| {
-            (self.changes_of(Scope::site(site)))
-                .any(|it| it.is_restore() && it.ended > message.sent_at)
-        };
-        let is_restored = is_restored(origin.site) || is_restored(settings.site);
-        let is_on_apache = self.plan.has(Switch::ApacheBookies);
-        let possible = [
-            (!is_table && self.evicts(), Known::Eviction),
-            (
-                is_restored && is_table && is_on_apache,
-                Known::NewerLostOnApache,
-            ),
-        ];
-        Some(
-            known
-                .or(content.transaction.and_then(|it| self.restore_fault(it)))
-                .or(possible.into_iter().find(|it| it.0).map(|it| it.1)),
-        )
     }
 
     /// Whether a skip, a seek or the restore of a state before a seek may have moved the cursor past a message.
-    pub(super) fn is_passed(&self, subscription: usize, id: MessageId) -> bool {
+    pub(crate) fn is_passed(&self, subscription: usize, id: MessageId) -> bool {
         let message = &self.messages[id];
         let is_replicated = self.subscriptions[subscription].settings.is_replicated;
         let progress = self.subscriptions[subscription].messages.get(&id);
@@ -387,7 +362,7 @@ impl Model {
     }
 
     /// Whether nothing can have taken a confirmed ack back.
-    pub(super) fn ack_holds(&self, subscription: usize, id: MessageId, ack: &Ack) -> bool {
+    pub(crate) fn ack_holds(&self, subscription: usize, id: MessageId, ack: &Ack) -> bool {
         let scope = Scope::log(ack.copy.0).of(subscription);
         let takes_back = |it: &Change| match it.effect {
             Effect::Seek(target) => it.ended > ack.sent_at && target <= ack.copy.1.0,
@@ -404,7 +379,7 @@ impl Model {
     }
 
     /// After a seek, or the deletion of a subscription, retained messages are owed again.
-    pub(super) fn rewind(&mut self, scope: Scope, target: Position, started: Duration) {
+    pub(crate) fn rewind(&mut self, scope: Scope, target: Position, started: Duration) {
         let Some(subscription) = scope.subscription else {
             return;
         };
@@ -416,7 +391,7 @@ impl Model {
             .count()
             == 1;
         let state = &self.subscriptions[subscription];
-        if self.plan.retention().is_some() || !is_alone || state.settings.is_replicated {
+        if !self.settings.retains_all || !is_alone || state.settings.is_replicated {
             return;
         }
         // A cumulative ack that is sent or committed later covers everything before it again.
@@ -443,12 +418,12 @@ impl Model {
         }
     }
 
-    pub(super) fn progress(&mut self, subscription: usize, id: MessageId) -> &mut Progress {
+    pub(crate) fn progress(&mut self, subscription: usize, id: MessageId) -> &mut Progress {
         let messages = &mut self.subscriptions[subscription].messages;
         messages.entry(id).or_default()
     }
 
-    pub(super) fn describe(&self, subscription: usize, id: MessageId) -> String {
+    pub(crate) fn describe(&self, subscription: usize, id: MessageId) -> String {
         let (settings, message) = (
             &self.subscriptions[subscription].settings,
             &self.messages[id],
@@ -465,7 +440,7 @@ impl Model {
         )
     }
 
-    pub(super) fn changes_of_subscription(
+    pub(crate) fn changes_of_subscription(
         &self,
         subscription: usize,
     ) -> impl Iterator<Item = &Change> {
@@ -478,7 +453,7 @@ impl Model {
     pub fn sites_of(&self, subscription: usize) -> std::ops::Range<usize> {
         let settings = &self.subscriptions[subscription].settings;
         match settings.is_replicated {
-            true => 0..self.plan.regions(),
+            true => 0..self.settings.topology.regions,
             false => settings.site..settings.site + 1,
         }
     }

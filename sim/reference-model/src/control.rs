@@ -1,7 +1,7 @@
 //! What a pause, the skip of a message, a release and a redrive must do.
 
-use super::changes::Change;
-use super::{Answer, Delivery, Effect, MessageId, Model, Scope, Session};
+use crate::changes::Change;
+use crate::{Answer, Delivery, Effect, MessageId, Model, Scope, Session};
 use std::time::Duration;
 
 impl Model {
@@ -9,7 +9,7 @@ impl Model {
         self.changes_of(Scope::log(session.log).of(session.subscription))
     }
 
-    pub(super) fn may_be_released(&self, session: &Session, delivery: Delivery) -> bool {
+    pub(crate) fn may_be_released(&self, session: &Session, delivery: Delivery) -> bool {
         self.changes_for(session).any(|it| match it.effect {
             Effect::Release(Some(position)) => position == delivery.place.0,
             Effect::Release(None) => it.ended > self.messages[delivery.id].sent_at,
@@ -18,13 +18,13 @@ impl Model {
     }
 
     /// Nothing is dispatched while a subscription is paused, and no message after it was skipped.
-    pub(super) fn check_control(&mut self, session: &Session, delivery: Delivery) {
+    pub(crate) fn check_control(&mut self, session: &Session, delivery: Delivery) {
         let is_ordered = self.subscriptions[session.subscription]
             .settings
             .kind
             .is_ordered();
         // The rest of a chunked message comes first, and for a single consumer what is between.
-        let may_finish = self.plan.has(crate::switches::Switch::Chunks) && is_ordered;
+        let may_finish = is_ordered && !self.logs[&session.log].chunks.is_empty();
         let dispatched_after = session.started.max(if may_finish {
             Duration::ZERO
         } else {
@@ -75,9 +75,9 @@ impl Model {
     }
 
     /// Whether a dead letter that has returned may have been acknowledged without a delivery.
-    pub(super) fn may_skip_returned(&self, subscription: usize) -> bool {
+    pub(crate) fn may_skip_returned(&self, subscription: usize) -> bool {
         let settings = &self.subscriptions[subscription].settings;
-        self.plan.ttl().is_some()
+        self.settings.ttl.is_some()
             || settings.is_replicated
             || self.changes_of_subscription(subscription).any(|it| {
                 it.effect == Effect::Skip

@@ -1,0 +1,1 @@
+//! What only an application above a real client library can observe.
