@@ -96,6 +96,17 @@ pub(crate) struct LogState {
     pub transactions: BTreeMap<usize, Position>,
 }
 
+impl LogState {
+    /// Forgets what was stored from `first` on, because those positions will be used again.
+    pub fn forget_from(&mut self, first: Position) {
+        self.copies.split_off(&(first, 0));
+        self.indexes.split_off(&first);
+        self.epochs.split_off(&first);
+        self.chunks.retain(|_, position| *position < first);
+        self.transactions.retain(|_, position| *position < first);
+    }
+}
+
 /// A receipt for a whole message.
 pub struct Receipt {
     /// A duplicate has none.

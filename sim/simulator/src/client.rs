@@ -128,23 +128,25 @@ pub fn send_one(client: &Rc<Client>, log: Log) {
 /// Starts all applications.
 pub fn start(world: &'static World) {
     for site in 0..world.sites.len() {
-        let transactions = Rc::new(transaction::Pool::default());
-        if world.has(Switch::Transactions) {
-            spawn_local(Rc::clone(&transactions).run(Client::new(world), site));
-        }
-        if world.has(Switch::DeadLetters) {
-            spawn_local(reader::collect_dead_letters(Client::new(world), site));
-        }
-        // Producers and consumers of several topics share each client's connections.
-        let clients = [(); 2].map(|()| Client::new(world));
-        for topic in 0..TOPICS {
-            spawn_local(follow_partitions(
-                clients.clone(),
-                Rc::clone(&transactions),
-                site,
-                topic,
-            ));
-        }
+        start_site(world, site);
+    }
+}
+
+pub fn start_site(world: &'static World, site: usize) {
+    let transactions = Rc::new(transaction::Pool::default());
+    if world.has(Switch::Transactions) {
+        world.spawn_application(site, Rc::clone(&transactions).run(Client::new(world), site));
+    }
+    if world.has(Switch::DeadLetters) {
+        world.spawn_application(site, reader::collect_dead_letters(Client::new(world), site));
+    }
+    // Producers and consumers of several topics share each client's connections.
+    let clients = [(); 2].map(|()| Client::new(world));
+    for topic in 0..TOPICS {
+        world.spawn_application(
+            site,
+            follow_partitions(clients.clone(), Rc::clone(&transactions), site, topic),
+        );
     }
 }
 
@@ -197,12 +199,14 @@ async fn follow_partitions(
             let (client, pool) = (Rc::clone(&clients[at % 2]), Rc::clone(&transactions));
             let task = match users[at].clone() {
                 (None, _) if world.phase() != Phase::Faults => continue,
-                (None, number) => spawn_local(producer::run(client, pool, log, number)),
+                (None, number) => {
+                    world.spawn_application(site, producer::run(client, pool, log, number))
+                }
                 (Some((number, it)), _) if it.kind == SubscriptionKind::Reader => {
-                    spawn_local(reader::run(client, number, it, log))
+                    world.spawn_application(site, reader::run(client, number, it, log))
                 }
                 (Some((number, it)), _) => {
-                    spawn_local(consumer::run(client, pool, number, it, log))
+                    world.spawn_application(site, consumer::run(client, pool, number, it, log))
                 }
             };
             tasks.insert((log, at), task);

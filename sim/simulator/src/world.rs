@@ -10,6 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinHandle, spawn_local};
 use tokio::time::sleep;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,6 +79,8 @@ pub struct World {
     /// Cleared while the operator prepares a hand-back of the first site.
     pub may_begin_transactions: Cell<bool>,
     pub inherited: RefCell<Inherited>,
+    /// The tasks of the applications, by site.
+    applications: RefCell<BTreeMap<usize, Vec<AbortHandle>>>,
     model: RefCell<Model>,
     orders: watch::Sender<Orders>,
     activities: RefCell<Vec<(Activity, String)>>,
@@ -115,6 +118,7 @@ impl World {
                 away: BTreeMap::new(),
             }),
             activities: RefCell::default(),
+            applications: RefCell::default(),
             plan,
         }))
     }
@@ -174,6 +178,28 @@ impl World {
 
     pub fn orders(&self) -> watch::Receiver<Orders> {
         self.orders.subscribe()
+    }
+
+    /// Starts a task of a site's applications.
+    pub fn spawn_application(
+        &self,
+        site: usize,
+        task: impl Future<Output = ()> + 'static,
+    ) -> JoinHandle<()> {
+        let task = spawn_local(task);
+        let mut applications = self.applications.borrow_mut();
+        applications
+            .entry(site)
+            .or_default()
+            .push(task.abort_handle());
+        task
+    }
+
+    /// Kills a site's applications with all that they hold, and starts new ones.
+    pub fn restart_applications(&'static self, site: usize) {
+        let tasks = self.applications.borrow_mut().remove(&site);
+        tasks.iter().flatten().for_each(AbortHandle::abort);
+        crate::client::start_site(self, site);
     }
 
     /// Clients leave a topic, or may return.

@@ -11,7 +11,6 @@ use hulse_reference_model::Log;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 /// The transactions that can be joined.
@@ -55,7 +54,9 @@ impl Pool {
     pub async fn run(self: Rc<Self>, client: Rc<Client>, site: usize) {
         while client.world.phase() <= Phase::Faults {
             if site > 0 || client.world.may_begin_transactions.get() {
-                spawn_local(Rc::clone(&self).run_one(Rc::clone(&client), site));
+                client
+                    .world
+                    .spawn_application(site, Rc::clone(&self).run_one(Rc::clone(&client), site));
             }
             dice::pause(
                 client
