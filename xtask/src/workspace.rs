@@ -3,6 +3,7 @@
 use crate::artifacts::Artifacts;
 use crate::cli::Arguments;
 use crate::run::{LONG_TIMEOUT, cargo, run_cargo, run_checked};
+use crate::simulator;
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -24,8 +25,8 @@ pub struct Workspace {
     /// The binary of `--hulse`.
     pub given_hulse: Option<PathBuf>,
     test_build: OnceLock<Result<Artifacts>>,
-    /// The programs whose release build is known to be current.
-    released: Mutex<BTreeSet<String>>,
+    /// The programs that were built one by one, and are known to be current.
+    built: Mutex<BTreeSet<String>>,
 }
 
 impl Workspace {
@@ -50,7 +51,7 @@ impl Workspace {
                 .map(std::path::absolute)
                 .transpose()?,
             test_build: OnceLock::new(),
-            released: Mutex::default(),
+            built: Mutex::default(),
         })
     }
 
@@ -75,22 +76,26 @@ impl Workspace {
         self.test_build.get()?.as_ref().ok()
     }
 
-    /// The program of a package of the same name, built on the first call.
+    /// The program of a package of the same name, built on the first call. The simulator is never a
+    /// release build, because debug assertions and overflow checks are among its invariants.
     pub fn program(&self, name: &str) -> Result<PathBuf> {
-        if self.uses_test_build {
+        let is_simulator = name == simulator::PROGRAM;
+        if self.uses_test_build || is_simulator && self.finished_test_build().is_some() {
             self.test_build()?;
             return Ok(self.target.join("debug").join(name));
         }
-        let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
-        if !released.contains(name) {
-            run_cargo(
-                self,
-                &["build", "--locked", "--release", "--package", name],
-                &[],
-            )?;
-            released.insert(name.to_owned());
+        let (folder, option) = if is_simulator {
+            // With its test, the dependencies get the features of the test build, and are shared.
+            ("debug", "--test=it")
+        } else {
+            ("release", "--release")
+        };
+        let mut built = self.built.lock().unwrap_or_else(PoisonError::into_inner);
+        if !built.contains(name) {
+            run_cargo(self, &["build", "--locked", option, "--package", name], &[])?;
+            built.insert(name.to_owned());
         }
-        Ok(self.target.join("release").join(name))
+        Ok(self.target.join(folder).join(name))
     }
 
     /// The absolute path of the `hulse` that the user gave, or else of a newly built one.
