@@ -1,12 +1,16 @@
 //! The network between the hosts, and its faults. Segments are delayed but never lost or reordered,
 //! as TCP guarantees.
 
+mod bottleneck;
 mod descriptors;
 mod tcp;
 
 pub(crate) use descriptors::{Descriptors, FIRST_DESCRIPTOR};
 
+use crate::clock;
 use crate::kernel::kernel;
+use crate::scheduler::{self, Channel};
+use bottleneck::Bottleneck;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -18,6 +22,7 @@ pub(crate) type Result<T> = std::result::Result<T, i32>;
 pub(crate) struct Links {
     /// How many faults block each direction.
     blocked: BTreeMap<(Ipv4Addr, Ipv4Addr), u32>,
+    bottlenecks: BTreeMap<(Ipv4Addr, Ipv4Addr), Bottleneck>,
     redirects: BTreeMap<Ipv4Addr, Ipv4Addr>,
     jitter: Duration,
     splits_writes: bool,
@@ -45,6 +50,20 @@ pub fn is_blocked(from: Ipv4Addr, to: Ipv4Addr) -> bool {
     kernel().links.blocked.contains_key(&(from, to))
 }
 
+/// Limits what all connections together carry from `from` to `to`. `None` lifts the limit, also for
+/// the bytes that are waiting.
+///
+/// # Panics
+/// The limit is zero. [`block`] stops a link.
+pub fn set_bandwidth(from: Ipv4Addr, to: Ipv4Addr, bytes_per_second: Option<u64>) {
+    assert_ne!(bytes_per_second, Some(0));
+    let bottlenecks = &mut kernel().links.bottlenecks;
+    match bytes_per_second {
+        Some(limit) => bottlenecks.insert((from, to), Bottleneck::new(limit)),
+        None => bottlenecks.remove(&(from, to)),
+    };
+}
+
 /// New connections to `address` reach `host`, as with a stale host name.
 pub fn redirect(address: Ipv4Addr, host: Ipv4Addr) {
     kernel().links.redirects.insert(address, host);
@@ -58,6 +77,13 @@ pub fn set_jitter(jitter: Duration) {
 /// Whether writes may be partial.
 pub fn set_partial_writes(is_enabled: bool) {
     kernel().links.splits_writes = is_enabled;
+}
+
+/// Blocks the calling thread until data reaches a socket of `host`. Returns false after `limit`.
+#[must_use]
+pub fn wait_for_data(host: Ipv4Addr, limit: Duration) -> bool {
+    let deadline = clock::now() + limit.as_nanos() as u64;
+    scheduler::wait(kernel(), Channel::Data(host), Some(deadline))
 }
 
 /// An open TCP connection.

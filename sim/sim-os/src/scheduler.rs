@@ -46,6 +46,8 @@ pub(crate) enum Channel {
     Futex(usize),
     Epoll(i32),
     End(usize),
+    /// Data reaches a socket of this host.
+    Data(Ipv4Addr),
 }
 
 #[derive(Default)]

@@ -168,6 +168,44 @@ fn pauses_and_partitions_delay_and_lose_nothing() {
 }
 
 #[test]
+fn connections_share_a_slow_link_until_its_limit_is_lifted() {
+    simulate(&[1], async || {
+        let mut first = echo().await.1;
+        let mut second = TcpStream::connect((SERVER, 7)).await.unwrap();
+        network::set_bandwidth(SERVER, CLIENT, Some(1000));
+        let sent = Vec::from_iter((0..50_000_u32).map(|it| (it % 251) as u8));
+        let mut received = vec![0; sent.len()];
+        let started = Instant::now();
+        first.write_all(&sent).await.unwrap();
+        first.read_exact(&mut received[..3500]).await.unwrap();
+        assert_eq!(started.elapsed().as_secs(), 3);
+
+        second.write_all(&[0; 2000]).await.unwrap();
+        second.read_exact(&mut [0; 2000]).await.unwrap();
+        assert_eq!(started.elapsed().as_secs(), 3 + 4);
+
+        network::set_bandwidth(SERVER, CLIENT, None);
+        first.read_exact(&mut received[3500..]).await.unwrap();
+        assert_eq!(started.elapsed().as_secs(), 3 + 4);
+        assert!(sent == received);
+        String::new()
+    });
+}
+
+#[test]
+fn a_thread_is_woken_when_data_reaches_a_host() {
+    simulate(&[1], async || {
+        let mut socket = echo().await.1;
+        socket.write_all(b"x").await.unwrap();
+        assert!(network::wait_for_data(SERVER, HOUR));
+        assert_eq!(elapsed().as_secs(), 0);
+        // The echo reaches another host.
+        assert!(!network::wait_for_data(SERVER, HOUR));
+        String::new()
+    });
+}
+
+#[test]
 fn peers_see_a_kill_at_once_and_a_power_cut_when_they_send() {
     simulate(&[1], async || {
         let (process, mut socket) = echo().await;

@@ -4,6 +4,7 @@ use super::descriptors::Object;
 use super::{Connection, Result};
 use crate::clock;
 use crate::kernel::{Kernel, Timer};
+use crate::scheduler::Channel;
 use hulse_io::Rng;
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -19,6 +20,8 @@ enum Segment {
     Connect,
     Accepted,
     Data(Vec<u8>),
+    /// Data whose time of arrival includes its wait at a bottleneck.
+    Packet(Vec<u8>),
     End,
     Reset,
 }
@@ -276,17 +279,36 @@ impl Kernel {
             if *at > clock::now() || socket.is_silent || self.links.blocked.contains_key(&link) {
                 return;
             }
-            let Some((_, segment)) = socket.in_flight.pop_front() else {
+            let Some((at, segment)) = socket.in_flight.pop_front() else {
                 return;
             };
+            if let Some(bottleneck) = self.links.bottlenecks.get_mut(&link)
+                && socket.state == State::Open
+                && let Segment::Data(mut packet) = segment
+            {
+                if packet.len() > bottleneck.packet_bytes() {
+                    let rest = packet.split_off(bottleneck.packet_bytes());
+                    socket.in_flight.push_front((at, Segment::Data(rest)));
+                }
+                let arrival = bottleneck.enqueue(packet.len(), clock::now());
+                socket
+                    .in_flight
+                    .push_front((arrival, Segment::Packet(packet)));
+                self.set_timer(arrival, Timer::Arrival(fd));
+                return;
+            }
             match (segment, &socket.state, socket.peer) {
-                (Segment::Data(_), State::Closed, Some(peer)) => {
+                (Segment::Data(_) | Segment::Packet(_), State::Closed, Some(peer)) => {
                     self.send_segment(peer, Segment::Reset);
                 }
                 (_, State::Closed | State::Failed(_), _) => {}
                 (Segment::Connect, ..) => self.answer_connect(fd),
                 (Segment::Accepted, ..) => socket.state = State::Open,
-                (Segment::Data(bytes), ..) => socket.received.extend(bytes),
+                (Segment::Data(bytes) | Segment::Packet(bytes), ..) => {
+                    socket.received.extend(bytes);
+                    self.scheduler
+                        .notify(Channel::Data(*socket.local.ip()), usize::MAX);
+                }
                 (Segment::End, ..) => socket.has_end = true,
                 (Segment::Reset, State::Connecting, _) => {
                     socket.state = State::Failed(libc::ECONNREFUSED);
