@@ -2,6 +2,7 @@
 
 mod brokers;
 mod health;
+mod slow_link;
 mod storage;
 mod takeover;
 mod topic_list;
@@ -9,6 +10,7 @@ mod topics;
 
 pub use brokers::watch_brokers;
 pub use health::check_health;
+pub use slow_link::check_slow_link;
 pub use storage::{check_leaks, check_trimming};
 pub use takeover::{Inherited, check_hold, see_takeover, used_ledgers};
 pub use topic_list::check_topic_list;

@@ -12,7 +12,7 @@ mod transaction;
 
 pub use connection::Client;
 pub use entries::MARKER;
-pub use producer::publish;
+pub use producer::{publish, publish_payload};
 pub use reader::read_all;
 pub use transaction::{Transaction, coordinator_topic};
 

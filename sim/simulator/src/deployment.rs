@@ -14,7 +14,10 @@ pub use disk::DISK_BYTES;
 pub use machine::{Machine, Role};
 pub use metadata_server::MetadataServer;
 pub use object_store::Bucket;
-pub use settings::{BINARY_PORT, EDGE_NAME, WEB_PORT, cache_bytes, quorum, unwritten_bytes_max};
+pub use settings::{
+    BINARY_PORT, EDGE_NAME, FORWARDED_PROBE, KEEP_ALIVE_INTERVAL, PULLED_PROBE, WEB_PORT,
+    cache_bytes, quorum, unwritten_bytes_max,
+};
 pub use takeover::TakeoverProcess;
 
 use crate::plan::Plan;

@@ -1,97 +1,82 @@
-//! Injects the faults that are switched on, at random times and into the middle of an operator's
-//! requests. Each ends by itself.
+//! What each fault does. It ends by itself.
 
-use crate::deployment::{BINARY_PORT, BUCKET_HOST, CLIENT_HOST, DISK_BYTES, Machine, Role, Site};
+mod schedule;
+
+pub use schedule::{provoke, start};
+
+use crate::deployment::{
+    BINARY_PORT, BUCKET_HOST, CLIENT_HOST, DISK_BYTES, KEEP_ALIVE_INTERVAL, Machine, Role, Site,
+};
 use crate::plan::CLOCK_OFFSET_MAX;
 use crate::power_cuts::Cut;
-use crate::switches::{Kind, Switch};
-use crate::world::{Activity, Phase, World};
+use crate::switches::Switch;
+use crate::world::{Activity, World};
 use crate::{dice, operator, outcome};
 use futures_util::future::join_all;
 use hulse_io::Disk;
 use hulse_reference_model::{Answer, Effect, Scope};
 use hulse_sim_os::network::{self, Connection};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-/// Starts a task for each fault.
-pub fn start(world: &'static World) {
-    for fault in switched_on(world) {
-        let interval =
-            world.plan.fault_millis() / world.plan.choose(&fault.to_string(), &[1, 1, 2, 3]);
-        spawn_local(async move {
-            dice::pause(interval).await;
-            while world.phase() == Phase::Faults {
-                let site = if dice::one_in(2) {
-                    0
-                } else {
-                    dice::below(world.sites.len())
-                };
-                inject(world, &world.sites[site], fault).await;
-                dice::pause(interval).await;
-            }
-        });
-    }
+/// The outcome counts the requests that the stores have failed under these names.
+pub const METADATA_TIMEOUTS: &str = "metadata timeouts";
+pub const OBJECT_STORE_ERRORS: &str = "object store errors";
+
+/// The longest brief fault.
+const BRIEF_MILLIS: usize = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Length {
+    /// It fails or reorders the requests under way, and is over before any timeout.
+    Brief,
+    /// It can outlast timeouts and metadata sessions.
+    Long,
 }
 
-/// Often lets a fault hit within the next milliseconds.
-pub fn provoke(world: &'static World, site: usize) {
-    let faults = switched_on(world);
-    if world.phase() == Phase::Faults && !faults.is_empty() && dice::one_in(2) {
-        let busy = world.busy(Activity::Disturbance, "a provoked fault");
-        spawn_local(async move {
-            dice::pause(dice::pick(&[2, 10, 40])).await;
-            inject(world, &world.sites[site], dice::pick(&faults)).await;
-            drop(busy);
-        });
-    }
-}
-
-fn switched_on(world: &World) -> Vec<Switch> {
-    Vec::from_iter(
-        world
-            .plan
-            .switches
-            .iter()
-            .copied()
-            .filter(|it| it.kind() == Kind::Fault),
-    )
-}
-
-async fn inject(world: &'static World, site: &'static Site, fault: Switch) {
+/// A fault of a store or of the whole network hits the victim among others.
+async fn inject(world: &'static World, victim: &'static Machine, fault: Switch, length: Length) {
+    let site = &world.sites[victim.site];
     let _busy = world.disturb(fault);
-    if fault.needs() == Some(Switch::Cluster) && site.metadata.is_none() {
-        return;
-    }
-    trace!("fault {fault} in site {}", site.number);
-    // These are counted where they show.
-    let is_latent = matches!(fault, Switch::MetadataTimeouts | Switch::ObjectStoreErrors);
-    if cause(world, site, fault).await.is_some() && !is_latent {
+    trace!(
+        "fault {fault} in site {} ({length:?}, {})",
+        site.number, victim.name
+    );
+    if cause(world, victim, fault, length).await.is_some() {
         outcome::exercised(fault);
+        outcome::count("faults");
+        if length == Length::Brief {
+            outcome::count("faults that were brief");
+        }
     }
     trace!("fault {fault} in site {} is over", site.number);
 }
 
 /// Returns `None` if the fault has found nothing to hit.
-async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Option<()> {
-    // Shorter or longer than a metadata session.
-    let duration = dice::millis(dice::pick(&[
-        300,
-        1500,
-        2 * world.plan.session_timeout().as_millis() as usize,
-    ]));
-    let (broker, any) = (
-        dice::pick(&site.all(Role::Broker)),
-        &site.machines[dice::below(site.machines.len())],
-    );
-    let bookie = || dice::pick(&site.all(Role::Bookie));
+async fn cause(
+    world: &'static World,
+    victim: &'static Machine,
+    fault: Switch,
+    length: Length,
+) -> Option<()> {
+    let site = &world.sites[victim.site];
+    let session_millis = world.plan.session_timeout().as_millis() as usize;
+    let duration = match length {
+        Length::Brief => dice::millis(BRIEF_MILLIS),
+        Length::Long => dice::millis(dice::pick(&[300, 1500, 2 * session_millis])),
+    };
+    let longer_by = |more: Duration| match length {
+        Length::Brief => duration,
+        Length::Long => duration + more,
+    };
     match fault {
         Switch::ConnectionResets => {
             let all = Connection::all()
                 .into_iter()
-                .filter(|it| *it.server.ip() == any.host());
+                .filter(|it| *it.server.ip() == victim.host());
             let count = all
                 .filter(|_| !dice::one_in(3))
                 .map(Connection::reset)
@@ -100,20 +85,33 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
         }
         Switch::HalfOpenConnections => {
             let mut all = Connection::all();
-            all.retain(|it| it.server.port() == BINARY_PORT && *it.server.ip() == broker.host());
+            all.retain(|it| it.server.port() == BINARY_PORT && *it.server.ip() == victim.host());
             all.get(dice::below(all.len()))?.silence();
         }
         Switch::PartialWrites => {
             network::set_partial_writes(true);
-            sleep(duration + Duration::from_secs(1)).await;
+            sleep(longer_by(Duration::from_secs(1))).await;
             network::set_partial_writes(false);
         }
         Switch::Latency => {
             network::set_jitter(dice::millis(80));
-            sleep(duration + Duration::from_secs(1)).await;
+            sleep(longer_by(Duration::from_secs(1))).await;
             network::set_jitter(Duration::ZERO);
         }
-        Switch::SlowLink => return None,
+        Switch::SlowLink => {
+            let _delay = world.busy(Activity::Delay, fault);
+            let peers = peers_of(victim.host());
+            let peer = *peers.get(dice::below(peers.len()))?;
+            let (outward, inward) = ((victim.host(), peer), (peer, victim.host()));
+            let links = dice::pick(&[vec![outward], vec![inward], vec![outward, inward]]);
+            if dice::one_in(4) {
+                // An entry of a kilobyte takes more than two keep-alive intervals.
+                slow_down(&links, 100, sleep(3 * KEEP_ALIVE_INTERVAL)).await;
+            } else {
+                let end = sleep(longer_by(Duration::from_secs(1)));
+                slow_down(&links, dice::pick(&[2000, 10_000, 50_000]), end).await;
+            }
+        }
         Switch::NetworkPartitions => {
             let _delay = world.busy(Activity::Delay, fault);
             let hosts = world
@@ -121,26 +119,35 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
                 .map(Machine::host)
                 .chain([CLIENT_HOST, BUCKET_HOST])
                 .chain(world.has(Switch::Takeover).then(|| site.command_host()));
-            let others = hosts.filter(|it| *it != any.host() && dice::one_in(2));
-            partition(&[any.host()], &Vec::from_iter(others), sleep(duration)).await;
+            let others = Vec::from_iter(hosts.filter(|it| *it != victim.host() && dice::one_in(2)));
+            if others.is_empty() {
+                return None;
+            }
+            partition(&[victim.host()], &others, sleep(duration)).await;
         }
         Switch::UnreachableBookies => {
             let _delay = world.busy(Activity::Delay, fault);
             let brokers = Vec::from_iter(site.all(Role::Broker).into_iter().map(Machine::host));
-            partition(&[bookie().host()], &brokers, sleep(duration)).await;
+            partition(&[victim.host()], &brokers, sleep(duration)).await;
         }
         Switch::MetadataPartitions => {
-            let hosts = ([any.host()], [site.metadata.as_ref()?.host]);
-            risk_leases(world, site, partition(&hosts.0, &hosts.1, sleep(duration))).await;
+            let hosts = ([victim.host()], [site.metadata.as_ref()?.host]);
+            risk_leases(
+                world,
+                site,
+                length,
+                partition(&hosts.0, &hosts.1, sleep(duration)),
+            )
+            .await;
         }
         Switch::ClockJumps => {
             let limit = CLOCK_OFFSET_MAX.as_millis() as usize;
             hulse_sim_os::set_clock_offset(
-                any.host(),
+                victim.host(),
                 dice::below(2 * limit) as i64 - limit as i64,
             );
         }
-        Switch::BrokerKills => crash(site, broker, false).await?,
+        Switch::BrokerKills => crash(site, victim, false, length).await?,
         Switch::BookieKills if world.has(Switch::Racks) && dice::one_in(3) => {
             let racks = world.plan.racks();
             let rack = site
@@ -148,24 +155,27 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
                 .into_iter()
                 .skip(dice::below(racks))
                 .step_by(racks);
-            join_all(rack.map(|it| crash(site, it, false)))
+            join_all(rack.map(|it| crash(site, it, false, length)))
                 .await
                 .into_iter()
                 .max()??;
         }
-        Switch::BookieKills => crash(site, bookie(), false).await?,
-        Switch::PowerCuts => crash(site, any, true).await?,
+        Switch::BookieKills => crash(site, victim, false, length).await?,
+        Switch::PowerCuts => crash(site, victim, true, length).await?,
         Switch::BrokerPauses => {
-            let (_held, process) = (broker.try_hold()?, broker.process()?);
-            trace!("{} is paused", broker.name);
+            let (_held, process) = (victim.try_hold()?, victim.process()?);
+            trace!("{} is paused", victim.name);
             process.set_paused(true);
-            risk_leases(world, site, sleep(duration)).await;
+            risk_leases(world, site, length, sleep(duration)).await;
             process.set_paused(false);
         }
         Switch::DiskStalls => {
             let _delay = world.busy(Activity::Delay, fault);
-            let duration = dice::millis(3000);
-            dice::pick(&with_disks(site)).stall_disk(duration);
+            let duration = match length {
+                Length::Brief => duration,
+                Length::Long => dice::millis(3000),
+            };
+            victim.stall_disk(duration);
             sleep(duration).await;
         }
         Switch::FullDisks => {
@@ -176,15 +186,17 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
                     .get(spared)
                     .is_none_or(|spared| spared.name != it.name)
             });
-            fill_disks(
-                &machines,
-                dice::below(60_000) as u64,
-                sleep(duration + dice::millis(3000)),
-            )
-            .await;
+            if machines.is_empty() {
+                return None;
+            }
+            let free = match length {
+                Length::Brief => 0,
+                Length::Long => dice::below(60_000) as u64,
+            };
+            fill_disks(&machines, free, sleep(longer_by(dice::millis(3000)))).await;
         }
         Switch::StaleHostNames => {
-            let hosts = [bookie().host(), bookie().host()];
+            let hosts = [victim.host(), dice::pick(&site.all(Role::Bookie)).host()];
             (hosts[0] != hosts[1]).then_some(())?;
             (0..2).for_each(|it| network::redirect(hosts[it], hosts[1 - it]));
             let to_bookies = Connection::all()
@@ -198,9 +210,9 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
             let _delay = world.busy(Activity::Delay, fault);
             if world.has(Switch::BrokerKills) && dice::one_in(2) {
                 // The topics' loads meet the damage. The log's recovery would drop the entries for good.
-                crash(site, broker, false).await?;
+                crash(site, victim, false, length).await?;
                 let started = async {
-                    while !broker.is_ready() {
+                    while !victim.is_ready() {
                         sleep(Duration::from_millis(1)).await;
                     }
                 };
@@ -208,34 +220,76 @@ async fn cause(world: &'static World, site: &'static Site, fault: Switch) -> Opt
                     .await
                     .ok()?;
             }
-            let _held = broker.try_hold().filter(|_| broker.is_ready())?;
-            let count = flip_markers(broker, 0, || dice::one_in(4));
+            let _held = victim.try_hold().filter(|_| victim.is_ready())?;
+            let count = flip_markers(victim, 0, || dice::one_in(4));
             sleep(duration).await;
-            flip_markers(broker, 1, || true);
+            flip_markers(victim, 1, || true);
             (count > 0).then_some(())?;
         }
-        Switch::BitFlips => operator::flip_bit(world, site, bookie()).await?,
+        Switch::BitFlips => operator::flip_bit(world, site, victim).await?,
         Switch::MetadataTimeouts => {
             let server = site.metadata.as_ref()?;
-            server.set_faults(|it| it.timeouts = dice::pick(&[10, 50, 300]));
-            sleep(duration + Duration::from_secs(1)).await;
+            let per_thousand = match length {
+                Length::Brief => 500,
+                Length::Long => dice::pick(&[10, 50, 300]),
+            };
+            let before = counted(METADATA_TIMEOUTS);
+            server.set_faults(|it| it.timeouts = per_thousand);
+            sleep(longer_by(Duration::from_secs(1))).await;
             server.set_faults(|it| it.timeouts = 0);
+            (counted(METADATA_TIMEOUTS) > before).then_some(())?;
         }
         Switch::MetadataStalls => {
             let server = site.metadata.as_ref()?;
             server.set_faults(|it| it.stalls += 1);
-            risk_leases(world, site, sleep(duration + dice::millis(2000))).await;
+            risk_leases(world, site, length, sleep(longer_by(dice::millis(2000)))).await;
             server.set_faults(|it| it.stalls -= 1);
         }
         Switch::FullMetadataStore => fill_metadata_store(site, sleep(duration)).await,
         Switch::ObjectStoreErrors => {
+            let before = counted(OBJECT_STORE_ERRORS);
             world.bucket.as_ref()?.set_failing(true);
-            sleep(duration + Duration::from_secs(2)).await;
+            sleep(longer_by(Duration::from_secs(2))).await;
             world.bucket.as_ref()?.set_failing(false);
+            (counted(OBJECT_STORE_ERRORS) > before).then_some(())?;
         }
         _ => unreachable!("{fault} is not a fault"),
     }
     Some(())
+}
+
+fn counted(what: &str) -> u64 {
+    outcome::current().counts.get(what).copied().unwrap_or(0)
+}
+
+/// The other hosts with which a host has a connection.
+fn peers_of(host: Ipv4Addr) -> Vec<Ipv4Addr> {
+    let mut peers = BTreeSet::new();
+    for connection in Connection::all() {
+        let ends = [*connection.client.ip(), *connection.server.ip()];
+        if ends.contains(&host) {
+            peers.extend(ends);
+        }
+    }
+    peers.remove(&host);
+    Vec::from_iter(peers)
+}
+
+/// Limits the bandwidth from the first to the second host of each link until `end`.
+pub async fn slow_down<T>(
+    links: &[(Ipv4Addr, Ipv4Addr)],
+    bytes_per_second: u64,
+    end: impl Future<Output = T>,
+) -> T {
+    trace!("limited to {bytes_per_second} bytes/s: {links:?}");
+    for &(from, to) in links {
+        network::set_bandwidth(from, to, Some(bytes_per_second));
+    }
+    let result = end.await;
+    for &(from, to) in links {
+        network::set_bandwidth(from, to, None);
+    }
+    result
 }
 
 /// Flips a bit in chosen payloads of which it is intact (0) or flipped (1), and counts them. A standalone
@@ -257,10 +311,10 @@ fn flip_markers(broker: &Machine, state: u8, is_chosen: fn() -> bool) -> usize {
 
 /// Ends a program now, at one of its next disk operations, or after one of its next changes of
 /// metadata.
-async fn crash(site: &Site, machine: &Machine, is_power_cut: bool) -> Option<()> {
+async fn crash(site: &Site, machine: &Machine, is_power_cut: bool, length: Length) -> Option<()> {
     let (held, process) = (machine.try_hold()?, machine.process()?);
     match (&site.metadata, machine.role) {
-        _ if dice::one_in(3) => {}
+        _ if length == Length::Brief || dice::one_in(3) => {}
         (Some(server), Role::Broker) => {
             server.set_faults(|it| it.kill = Some((process, 1 + dice::below(8))));
             machine.wait_for_end(Duration::from_secs(1)).await;
@@ -277,7 +331,9 @@ async fn crash(site: &Site, machine: &Machine, is_power_cut: bool) -> Option<()>
         machine.disk().cut_when(Box::new(|_| false));
         machine.disk().kill();
     }
-    dice::pause(dice::pick(&[100, 1000, 6000])).await;
+    if length == Length::Long {
+        dice::pause(dice::pick(&[100, 1000, 6000])).await;
+    }
     drop(held);
     Some(())
 }
@@ -338,9 +394,17 @@ pub async fn fill_metadata_store<T>(site: &Site, end: impl Future<Output = T>) -
     result
 }
 
-/// During `fault`, and until they have noticed, brokers may lose their leases.
-async fn risk_leases(world: &'static World, site: &Site, fault: impl Future<Output = ()>) {
+/// During a long `fault`, and until they have noticed, brokers may lose their leases.
+async fn risk_leases(
+    world: &'static World,
+    site: &Site,
+    length: Length,
+    fault: impl Future<Output = ()>,
+) {
     let delay = world.busy(Activity::Delay, "a fault of the leases");
+    if length == Length::Brief {
+        return fault.await;
+    }
     let change = world.model(|it| it.begin_change(Scope::site(site.number), Effect::LeaseLoss));
     fault.await;
     spawn_local(async move {

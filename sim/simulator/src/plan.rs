@@ -12,6 +12,17 @@ use std::time::Duration;
 /// How far a host's clock may be off under [`Switch::ClockJumps`].
 pub const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(2);
 
+/// After these, a subscription is not owed every message.
+const DISCARDING: [Switch; 7] = [
+    Switch::Ttl,
+    Switch::Seek,
+    Switch::Skip,
+    Switch::SubscriptionDeletion,
+    Switch::TopicDeletion,
+    Switch::NamespaceDeletion,
+    Switch::Termination,
+];
+
 /// Everything that determines a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
@@ -26,6 +37,7 @@ impl Plan {
     pub fn random(seed: u64) -> Plan {
         let mut rng = SimRng::new(seed);
         let [features, faults] = [(); 2].map(|()| [10, 20, 35, 50][rng.below(4) as usize]);
+        let is_calm = Plan::with(seed, Switches::new()).is_calm();
         let percent = |switch: Switch| match (switch, switch.kind()) {
             (Switch::Cluster, _) => 50,
             (Switch::Regions | Switch::EdgeLink | Switch::ApacheBookies, _) => 15,
@@ -41,13 +53,23 @@ impl Plan {
                 _,
             ) => 50,
             (_, Kind::Feature | Kind::Habit) => features,
+            (_, Kind::Fault) if !is_calm => faults,
             (_, Kind::Fault | Kind::Operation) => faults * 2 / 3,
         };
         let all = Switch::ALL.iter().copied();
-        Plan::with(
+        let mut plan = Plan::with(
             seed,
             all.filter(|it| rng.chance(percent(*it), 100)).collect(),
-        )
+        );
+        if !plan.may_discard() {
+            plan.switches.retain(|switch| !DISCARDING.contains(switch));
+        }
+        plan
+    }
+
+    /// Half of the seeds discard no message, so that runs with many features are judged in full too.
+    fn may_discard(&self) -> bool {
+        self.choose("discards", &[false, true])
     }
 
     /// Leaves out the switches that cannot run with the others.
@@ -135,6 +157,26 @@ impl Plan {
         }
     }
 
+    /// A calm seed has fewer kinds of fault, and no brief faults.
+    fn is_calm(&self) -> bool {
+        self.brief_fault_pause_millis().is_none()
+    }
+
+    /// The longest pause between two long faults of a kind. With more kinds, each is rarer.
+    pub fn long_fault_pause_millis(&self, fault: Switch) -> usize {
+        let divisors = if self.is_calm() {
+            [1, 1, 2, 3]
+        } else {
+            [1, 1, 1, 2]
+        };
+        self.fault_millis() / self.choose(&fault.to_string(), &divisors)
+    }
+
+    /// The longest pause between two brief faults of the mildest kinds, if there are any.
+    pub fn brief_fault_pause_millis(&self) -> Option<usize> {
+        self.choose("brief faults", &[None, Some(200), Some(100), Some(60)])
+    }
+
     /// Whether standalone brokers start as with `--ephemeral`.
     pub fn is_ephemeral(&self) -> bool {
         self.choose("ephemeral", &[false, false, false, true])
@@ -155,11 +197,10 @@ impl Plan {
     }
 
     pub fn quota_policy(&self) -> Option<&'static str> {
-        let policies = [
-            "producer_request_hold",
-            "producer_exception",
-            "consumer_backlog_eviction",
-        ];
+        let mut policies = vec!["producer_request_hold", "producer_exception"];
+        if self.may_discard() {
+            policies.extend(["consumer_backlog_eviction"; 2]);
+        }
         (self.has(Switch::Quotas)).then(|| self.choose("quota", &policies))
     }
 

@@ -362,6 +362,16 @@ fn wall_millis(from_now: Duration) -> u64 {
 
 /// Stores one message in a topic that the model does not know.
 pub async fn publish(client: &Client, site: usize, topic: &str) -> Result<()> {
+    publish_payload(client, site, topic, b"single").await
+}
+
+/// Like [`publish`], with a given payload.
+pub async fn publish_payload(
+    client: &Client,
+    site: usize,
+    topic: &str,
+    payload: &[u8],
+) -> Result<()> {
     let connection = client.look_up(site, topic).await?;
     let mut route = connection.route();
     let attached = connection.request(|id| {
@@ -384,7 +394,7 @@ pub async fn publish(client: &Client, site: usize, topic: &str) -> Result<()> {
         sequence_id: Some(0),
         ..Default::default()
     };
-    connection.send_entry(command, &encode_entry(&metadata, b"single"));
+    connection.send_entry(command, &encode_entry(&metadata, payload));
     let response = route.response().await;
     drop(connection.request(|id| close_command(route.id, id)));
     match response? {

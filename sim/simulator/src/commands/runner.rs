@@ -30,6 +30,8 @@ fn run_child(plan: &Plan, is_traced: bool) -> Result<Outcome, Box<dyn std::error
     let output = command
         .env_clear()
         .envs(kept)
+        // A thread keeps the blocks that it frees, which saves the allocator sorting and merging them.
+        .env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=60000")
         .stderr(Stdio::inherit())
         .output()?;
     Ok(serde_json::from_slice(&output.stdout)

@@ -3,8 +3,7 @@
 //! breaks may have been applied.
 
 use super::metadata_server::{MetadataServer, State};
-use crate::outcome;
-use crate::switches::Switch;
+use crate::{faults, outcome};
 use hulse_cluster::broker::MetadataSessions;
 use hulse_io::Rng;
 use hulse_metadata_store::{
@@ -226,7 +225,7 @@ impl Connection {
             let times_out = state.rng.chance(state.faults.timeouts, 1000);
             if times_out {
                 trace!("the request for {} times out", batch.requests[at].path());
-                outcome::exercised(Switch::MetadataTimeouts);
+                outcome::count(faults::METADATA_TIMEOUTS);
             }
             if !times_out || state.rng.chance(2, 3) {
                 let reply = state.apply(&batch.requests[at], self.session?);

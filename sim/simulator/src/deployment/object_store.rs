@@ -2,7 +2,7 @@
 
 use super::{BUCKET_HOST, programs};
 use crate::switches::Switch;
-use crate::{dice, outcome};
+use crate::{dice, faults, outcome};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hulse_io::Rng;
@@ -132,7 +132,7 @@ impl Bucket {
             head.method
         );
         if fails {
-            outcome::exercised(Switch::ObjectStoreErrors);
+            outcome::count(faults::OBJECT_STORE_ERRORS);
         }
         let response = response
             .status(if fails { 503 } else { status })

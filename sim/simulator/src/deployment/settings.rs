@@ -20,6 +20,12 @@ const BOOKIE_PORT: u16 = 3181;
 /// `hulse.edge.name`.
 pub const EDGE_NAME: &str = "edge";
 
+/// Topics outside the model that the edge link copies under [`Switch::SlowLink`].
+pub const FORWARDED_PROBE: &str = "public/default/forwarded-probe";
+pub const PULLED_PROBE: &str = "public/default/pulled-probe";
+
+pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(4);
+
 const SECOND: Duration = Duration::from_secs(1);
 const KIB: u32 = 1024;
 
@@ -55,7 +61,7 @@ pub fn broker(plan: &Plan, sites: &[Site], machine: &Machine) -> BrokerSettings 
         segment_bytes: segment_bytes(plan).into(),
         message_size_max: 6 * KIB,
         tail_cache_bytes: cache_bytes(plan),
-        keep_alive_interval: 4 * SECOND,
+        keep_alive_interval: KEEP_ALIVE_INTERVAL,
         liveness_timeout: SECOND,
         shutdown_timeout: 10 * SECOND,
         pending_publishes_max: plan.limit("pending publishes", 4, 1000),
@@ -78,6 +84,13 @@ pub fn broker(plan: &Plan, sites: &[Site], machine: &Machine) -> BrokerSettings 
         all.replication.edge.name = EDGE_NAME.to_owned();
         all.replication.edge.pull_topics = Vec::from_iter(TopicName::parse(&name(1)));
         all.topics.replicators.edge_topics = vec![name(0)];
+        if plan.has(Switch::SlowLink) {
+            // Without the wildcard, the link would create the topic at its start.
+            let pulled = TopicName::parse(&format!("persistent://{PULLED_PROBE}*"));
+            all.replication.edge.pull_topics.extend(pulled);
+            let forwarded = format!("persistent://{FORWARDED_PROBE}");
+            all.topics.replicators.edge_topics.push(forwarded);
+        }
     }
     set_topics(plan, &mut all);
     set_ledgers(plan, &mut all);
