@@ -2,7 +2,7 @@
 //! and its end.
 
 use crate::duty::Event;
-use crate::{Delivery, Log, MessageId, Model, Position};
+use crate::{Delivery, Log, MessageId, Model, Policy, Position};
 use std::time::Duration;
 
 /// What a change does.
@@ -13,8 +13,12 @@ pub enum Effect {
         /// Whether it disconnects clients.
         is_forced: bool,
     },
-    /// A cursor moves forward.
-    Skip,
+    /// A subscription may discard this many entries.
+    Skip(usize),
+    /// A subscription may discard the messages of at least this age.
+    Expire(Duration),
+    /// A subscription may discard everything.
+    ClearBacklog,
     /// One message is acknowledged for a subscription.
     SkipMessage(Delivery),
     /// A cursor moves to just before this entry.
@@ -99,7 +103,7 @@ impl Scope {
 
     /// Whether it applies to all or a part of `other`. A change of one subscription does not apply
     /// to its topic.
-    fn touches(&self, other: &Scope) -> bool {
+    pub(crate) fn touches(&self, other: &Scope) -> bool {
         fn overlap<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
             a.is_none() || b.is_none() || a == b
         }
@@ -134,7 +138,9 @@ impl Change {
     pub fn event(&self) -> Event {
         let name = match self.effect {
             Effect::Deletion { .. } => "deletion",
-            Effect::Skip | Effect::SkipMessage(_) => "skip",
+            Effect::Skip(_) | Effect::Expire(_) | Effect::ClearBacklog | Effect::SkipMessage(_) => {
+                "skip"
+            }
             Effect::Seek(_) => "seek",
             Effect::Pause | Effect::Resume => "pause",
             Effect::Release(_) => "release",
@@ -151,6 +157,10 @@ impl Change {
 
     pub fn is_deletion(&self) -> bool {
         matches!(self.effect, Effect::Deletion { .. })
+    }
+
+    pub fn is_seek(&self) -> bool {
+        matches!(self.effect, Effect::Seek(_))
     }
 
     pub fn moves_cursor(&self) -> bool {
@@ -261,7 +271,16 @@ impl Model {
 
     /// Whether deduplication may have lost its memory of a message on its way to `log`.
     pub(crate) fn may_have_forgotten(&self, id: MessageId, log: Log) -> bool {
-        self.may_have_forgotten_since(self.messages[id].sent_at, id, log)
+        let message = &self.messages[id];
+        let mut sites = self.settings.topology.route(message.log.site, log.site);
+        let was_off = sites.any(|site| {
+            self.had_policy(
+                Scope::topic(site, log.topic),
+                Policy::NoDeduplication,
+                message.sent_at,
+            )
+        });
+        was_off || self.may_have_forgotten_since(message.sent_at, id, log)
     }
 
     /// Whether a topic on that way may have lost what it knew at `time`.

@@ -1,7 +1,8 @@
 //! What a pause, the skip of a message, a release and a redrive must do.
 
 use crate::changes::Change;
-use crate::{Answer, Delivery, Effect, MessageId, Model, Scope, Session};
+use crate::messages::Message;
+use crate::{Answer, Cursor, Delivery, Effect, Log, MessageId, Model, Policy, Scope, Session};
 use std::time::Duration;
 
 impl Model {
@@ -10,9 +11,13 @@ impl Model {
     }
 
     pub(crate) fn may_be_released(&self, session: &Session, delivery: Delivery) -> bool {
+        let sent_at = self.messages[delivery.id].sent_at;
+        if self.had_policy(Scope::log(session.log), Policy::NoDelays, sent_at) {
+            return true;
+        }
         self.changes_for(session).any(|it| match it.effect {
             Effect::Release(Some(position)) => position == delivery.place.0,
-            Effect::Release(None) => it.ended > self.messages[delivery.id].sent_at,
+            Effect::Release(None) => it.ended > sent_at,
             _ => false,
         })
     }
@@ -59,9 +64,39 @@ impl Model {
         }
     }
 
+    /// Whether a subscription may be waiting for this resume or release.
+    pub fn may_be_held(&self, subscription: usize, log: Log, lift: Effect) -> bool {
+        if lift != Effect::Resume {
+            let is_delayed = |message: &Message| {
+                message.log.topic == log.topic
+                    && message
+                        .content
+                        .delay
+                        .is_some_and(|delay| message.sent_at + delay > self.now)
+            };
+            return !self.subscriptions[subscription].settings.kind.is_ordered()
+                && self.messages.iter().any(is_delayed);
+        }
+        let resumes = self
+            .changes_of(Scope::log(log).of(subscription))
+            .filter(|change| {
+                change.effect == lift
+                    && change.answer == Answer::Done
+                    && change.scope.log.is_some() == log.partition.is_some()
+            });
+        let resumed_at = resumes
+            .map(|change| change.started)
+            .max()
+            .unwrap_or_default();
+        let mut changes = self.changes_of_subscription(subscription);
+        changes.any(|change| {
+            change.ended > resumed_at && (change.effect == Effect::Pause || change.is_restore())
+        })
+    }
+
     /// Returns the time, for [`Model::see_redrive`].
     pub fn begin_redrive(&mut self) -> Duration {
-        self.has_redriven = true;
+        self.redrives.push(self.now);
         self.now
     }
 
@@ -74,17 +109,26 @@ impl Model {
         }
     }
 
-    /// Whether a dead letter that has returned may have been acknowledged without a delivery.
-    pub(crate) fn may_skip_returned(&self, subscription: usize) -> bool {
-        let settings = &self.subscriptions[subscription].settings;
-        self.settings.ttl.is_some()
-            || settings.is_replicated
-            || self.changes_of_subscription(subscription).any(|it| {
-                it.effect == Effect::Skip
-                    || it.is_deletion()
-                    || it.is_restore()
-                    || matches!(it.effect, Effect::Seek(_))
-            })
+    /// Whether a redrive has returned a dead letter that the subscription has yet to get.
+    pub(crate) fn awaits_return(&self, subscription: usize, id: MessageId) -> bool {
+        let state = &self.subscriptions[subscription];
+        let progress = state.messages.get(&id);
+        let is_missing =
+            progress.is_some_and(|progress| progress.must_return && !progress.has_returned);
+        // The copy stays in its region, whose cursor follows that of the consumer's region.
+        if !is_missing || state.settings.is_replicated {
+            return false;
+        }
+        // Nobody has seen where the copy is stored, so any later move may have passed it.
+        let since = self.redrives[0].max(self.messages[id].sent_at);
+        let is_discarded = self.discards.iter().any(|discard| {
+            discard.cursor == Cursor::Subscription(subscription) && discard.at > since
+        });
+        let is_passed = self.changes_of_subscription(subscription).any(|change| {
+            change.ended > since
+                && (change.is_deletion() || change.is_restore() || change.is_seek())
+        });
+        !is_discarded && !is_passed
     }
 
     /// A consumer has got a dead letter that was returned to `addressee`.
@@ -92,7 +136,7 @@ impl Model {
         let is_own = self.subscriptions[session.subscription].settings.name == addressee;
         let progress = self.progress(session.subscription, id);
         progress.has_returned = true;
-        if !progress.is_rejected || !is_own || !self.has_redriven {
+        if !progress.is_rejected || !is_own || self.redrives.is_empty() {
             let text = format!(
                 "{} was returned to {addressee}",
                 self.describe(session.subscription, id)

@@ -5,8 +5,8 @@ use crate::duty::Duty;
 use crate::known::FORMER_OWNER;
 use crate::subscriptions::{Ack, Attachment};
 use crate::{
-    Answer, Disturbance, Effect, Known, Log, MessageId, Model, Place, Scope, SubscriptionKind,
-    acks_in_order,
+    Answer, Disturbance, Effect, Known, Log, MessageId, Model, Place, Position, Scope,
+    SubscriptionKind, acks_in_order,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -53,6 +53,7 @@ impl Model {
         broker: Ipv4Addr,
         started: Duration,
     ) -> Session {
+        self.see_subscription_on(subscription, log, started);
         let sessions = &mut self.subscriptions[subscription].sessions;
         sessions.insert(
             started,
@@ -137,7 +138,9 @@ impl Model {
     pub fn deliver_part(&mut self, id: MessageId, site: usize, log: Option<Log>, text: String) {
         let known = self.chunks_after_restore(id, site);
         // A topic that was deleted has lost the first ones.
-        if known.is_some() || !log.is_some_and(|log| self.was_reset(log)) {
+        let sent_at = self.messages[id].sent_at;
+        let is_deleted = log.is_some_and(|log| self.may_have_removed(Scope::log(log), sent_at));
+        if known.is_some() || !is_deleted {
             self.find_stored("half a message delivered", id, text, known);
         }
     }
@@ -266,9 +269,18 @@ impl Model {
     fn check_open_transactions(&mut self, log: Log, delivery: Delivery) {
         let first = self.first_place(delivery, log);
         let mut transactions = self.logs[&log].transactions.iter();
-        let holds = |it: &(&usize, &_)| *it.1 < first.0 && self.is_open(*it.0);
-        let may_remove = self.settings.ttl.is_some() || self.settings.evicts || self.was_reset(log);
-        if let Some((&number, first)) = transactions.find(holds).filter(|_| !may_remove) {
+        let holds = |&(&number, position): &(&usize, &Position)| {
+            let is_discarded = || {
+                self.discards
+                    .iter()
+                    .any(|discard| discard.log == log && discard.entries.contains(position))
+            };
+            *position < first.0
+                && self.is_open(number)
+                && !is_discarded()
+                && !self.may_have_removed(Scope::log(log), self.transactions[number].begun_at)
+        };
+        if let Some((&number, first)) = transactions.find(holds) {
             let text =
                 format!("{log} delivers {delivery:?} after {first:?} of transaction {number}");
             let known = self.former_owner(log, self.now);

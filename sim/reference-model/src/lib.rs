@@ -10,18 +10,23 @@
 //! | `duty` | Which messages a subscription is *owed*, and which events excuse their loss |
 //! | `deliveries` | Whether a delivery is allowed |
 //! | `changes` | Deletions, seeks, restores and other requests that take something away |
+//! | `policies`, `discards` | What a TTL, a quota or a skip has taken, and whether it was allowed to |
+//! | `backlogs` | What a cursor may have passed, and how large a backlog can be |
 //! | `restores` | What a restore keeps, and what it can break |
 //! | `control` | What a pause, a skip, a release and a redrive must do |
 //! | `transactions` | The outcome of each |
 //! | `table` | What a compacted view holds |
 
 mod applications;
+mod backlogs;
 mod changes;
 mod control;
 mod deliveries;
+mod discards;
 mod duty;
 mod known;
 mod messages;
+mod policies;
 mod restores;
 mod settings;
 mod subscriptions;
@@ -30,11 +35,13 @@ mod transactions;
 
 pub use changes::{Answer, Disturbance, Effect, Scope};
 pub use deliveries::{DELAY_TICK, Delivery, Session};
+pub use discards::{Cursor, Discard};
 pub use duty::Tally;
 pub use known::Known;
 pub use messages::{
     CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
 };
+pub use policies::Policy;
 pub use settings::{Settings, Topology};
 pub use subscriptions::{Subscription, SubscriptionKind};
 pub use transactions::acks_in_order;
@@ -68,7 +75,11 @@ pub struct Model {
     transactions: Vec<transactions::Transaction>,
     restores: restores::Restores,
     disturbances: BTreeSet<Disturbance>,
-    has_redriven: bool,
+    policies: Vec<policies::PolicyPeriod>,
+    /// Those that had a cause.
+    discards: Vec<Discard>,
+    /// When each redrive was asked for.
+    redrives: Vec<Duration>,
     findings: Vec<Finding>,
 }
 
@@ -85,7 +96,9 @@ impl Model {
             transactions: Vec::new(),
             restores: restores::Restores::default(),
             disturbances: BTreeSet::new(),
-            has_redriven: false,
+            policies: Vec::new(),
+            discards: Vec::new(),
+            redrives: Vec::new(),
             findings: Vec::new(),
         }
     }

@@ -1,6 +1,7 @@
 //! What producers have sent, and where it is stored.
 
-use crate::{Delivery, Model};
+use crate::duty::Event;
+use crate::{Cursor, Delivery, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -34,6 +35,21 @@ pub fn topic_name(topic: usize) -> String {
 }
 
 impl Log {
+    /// The log with this full topic name, if it is one of the model's.
+    pub fn parse(site: usize, name: &str) -> Option<Log> {
+        let name = name.strip_prefix("persistent://")?;
+        let (base, partition) = match name.split_once("-partition-") {
+            Some((base, index)) => (base, Some(index.parse().ok()?)),
+            None => (name, None),
+        };
+        let topic = (0..TOPICS).find(|topic| topic_name(*topic) == base)?;
+        Some(Log {
+            site,
+            topic,
+            partition,
+        })
+    }
+
     /// Its name after `persistent://`.
     pub fn name(&self) -> String {
         let suffix = self.partition.map(|index| format!("-partition-{index}"));
@@ -78,6 +94,8 @@ pub(crate) struct Message {
     resent_at: Duration,
     pub confirmed_at: Option<Duration>,
     pub places: Vec<(Log, Place)>,
+    /// The first discard that may have taken it, by site and cursor.
+    pub discarded: BTreeMap<(usize, Cursor), Event>,
 }
 
 #[derive(Default)]
@@ -127,6 +145,7 @@ impl Model {
             resent_at: self.now,
             confirmed_at: None,
             places: Vec::new(),
+            discarded: BTreeMap::new(),
         });
         self.messages.len() - 1
     }
@@ -221,6 +240,17 @@ impl Model {
         }
     }
 
+    /// Whether another site may have sent a log only some chunks of a message.
+    pub fn may_have_relayed_part(&self, log: Log) -> bool {
+        self.messages.iter().enumerate().any(|(id, message)| {
+            let is_relayed = message.log.topic == log.topic && message.log.site != log.site;
+            let is_whole = self.positions_of(id, log).next().is_some()
+                && self.is_stored_once(id, log)
+                && message.sends == 1;
+            is_relayed && message.content.chunks > 1 && !is_whole
+        })
+    }
+
     /// The logs of a topic that are known to have had messages.
     pub fn used_logs(&self, site: usize, topic: usize) -> BTreeSet<Log> {
         self.logs
@@ -263,10 +293,13 @@ impl Model {
         )
     }
 
-    /// Where the first copy of a message ends, as far as that is known.
-    pub(crate) fn end_position(&self, id: MessageId, log: Log) -> Option<Position> {
-        let places = self.messages[id].places.iter().filter(|(of, _)| *of == log);
-        places.map(|(_, place)| place.0).min()
+    /// Where the known copies of a message end in a log.
+    pub(crate) fn positions_of(&self, id: MessageId, log: Log) -> impl Iterator<Item = Position> {
+        let places = self.messages[id]
+            .places
+            .iter()
+            .filter(move |(of, _)| *of == log);
+        places.map(|(_, (position, _))| *position)
     }
 
     /// Notes a copy, and checks it against the others.
@@ -301,14 +334,6 @@ impl Model {
             self.find_stored("stored out of order", id, text, known);
         }
         self.messages[id].places.push((log, place));
-    }
-
-    pub(crate) fn may_have_expired(&self, id: MessageId) -> bool {
-        // Brokers count whole milliseconds.
-        let latest = self.now + self.settings.clock_skew + Duration::from_millis(1);
-        self.settings
-            .ttl
-            .is_some_and(|ttl| self.messages[id].sent_at + ttl <= latest)
     }
 
     /// Whether a message cannot have been repeated on its way to a log.

@@ -15,10 +15,6 @@ pub struct Settings {
     pub clock_skew: Duration,
     /// Whether the bookies are Apache's, which do not say whose ledgers they have.
     pub has_apache_bookies: bool,
-    /// The message TTL.
-    pub ttl: Option<Duration>,
-    /// Whether the backlog quota evicts.
-    pub evicts: bool,
 }
 
 /// The sites of a run. The regions are numbered from 0, and the edge broker follows them.

@@ -1,12 +1,10 @@
 //! What subscriptions have acknowledged, and what they are still owed.
 
 use crate::changes::Change;
-use crate::duty::Duty;
 use crate::{
     Answer, Delivery, Effect, Known, Log, MessageId, Model, Place, Position, Scope, Session,
 };
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A subscription's type, or what else keeps a position in a topic.
@@ -65,11 +63,18 @@ pub struct Subscription {
 
 pub(crate) struct SubscriptionState {
     pub settings: Subscription,
-    /// When requests that created or found it on all partitions were sent and answered.
-    existed: Vec<(Duration, Duration)>,
+    existed: Vec<Existence>,
     pub messages: BTreeMap<MessageId, Progress>,
     /// The sessions that have not left of their own accord.
     pub sessions: BTreeMap<Duration, Attachment>,
+}
+
+/// A request has created or found a subscription.
+struct Existence {
+    /// `None` stands for all partitions, in all its sites.
+    log: Option<Log>,
+    asked_at: Duration,
+    answered_at: Duration,
 }
 
 pub(crate) struct Attachment {
@@ -91,7 +96,9 @@ pub(crate) struct Progress {
     pub must_return: bool,
     pub has_returned: bool,
     /// When a seek or a deletion last took an ack back.
-    rewound_at: Duration,
+    pub rewound_at: Duration,
+    /// The cursor was seen past it while it was owed, and it had been processed.
+    pub is_judged: bool,
 }
 
 pub(crate) struct Ack {
@@ -121,6 +128,16 @@ impl Model {
         Vec::from_iter(self.subscriptions.iter().map(|it| it.settings.clone()))
     }
 
+    /// The number of the subscription that has this name on a log.
+    pub fn find_subscription(&self, log: Log, name: &str) -> Option<usize> {
+        (0..self.subscriptions.len()).find(|number| {
+            let settings = &self.subscriptions[*number].settings;
+            settings.name == name
+                && settings.topic == log.topic
+                && self.sites_of(*number).contains(&log.site)
+        })
+    }
+
     /// Whether any subscription is of that type.
     pub fn has_key_shared(&self) -> bool {
         (self.subscriptions.iter()).any(|it| it.settings.kind == SubscriptionKind::KeyShared)
@@ -129,18 +146,61 @@ impl Model {
     /// Requests that began at `asked_at` have found the subscription on all partitions.
     pub fn see_subscription(&mut self, subscription: usize, asked_at: Duration) {
         let existed = &mut self.subscriptions[subscription].existed;
-        existed.push((asked_at, self.now));
+        existed.push(Existence {
+            log: None,
+            asked_at,
+            answered_at: self.now,
+        });
     }
 
-    /// Since when it has certainly existed.
+    /// A consumer that asked at `asked_at` has subscribed to a log.
+    pub(crate) fn see_subscription_on(
+        &mut self,
+        subscription: usize,
+        log: Log,
+        asked_at: Duration,
+    ) {
+        let settings = &self.subscriptions[subscription].settings;
+        if settings.kind.has_consumers()
+            && !settings.is_replicated
+            && self.exists_on_since(subscription, Some(log)).is_none()
+        {
+            self.subscriptions[subscription].existed.push(Existence {
+                log: Some(log),
+                asked_at,
+                answered_at: self.now,
+            });
+        }
+    }
+
+    /// Since when it has certainly existed on all partitions.
     pub fn exists_since(&self, subscription: usize) -> Option<Duration> {
-        let state = &self.subscriptions[subscription];
-        let still_holds = |(asked_at, answered_at): &&(Duration, Duration)| {
-            let ends_it =
-                |it: &Change| it.ended > *asked_at && (it.is_deletion() || it.undoes(*answered_at));
-            !self.changes_of_subscription(subscription).any(ends_it)
+        self.exists_on_since(subscription, None)
+    }
+
+    /// Since when it has certainly existed on one log, or else on all.
+    pub(crate) fn exists_on_since(
+        &self,
+        subscription: usize,
+        log: Option<Log>,
+    ) -> Option<Duration> {
+        let still_holds = |seen: &&Existence| {
+            let ends_it = |change: &Change| {
+                let is_elsewhere = log
+                    .zip(change.scope.log)
+                    .is_some_and(|(own, other)| own.partition != other.partition);
+                !is_elsewhere
+                    && change.ended > seen.asked_at
+                    && (change.is_deletion() || change.undoes(seen.answered_at))
+            };
+            (seen.log.is_none() || seen.log == log)
+                && !self.changes_of_subscription(subscription).any(ends_it)
         };
-        state.existed.iter().find(still_holds).map(|it| it.1)
+        self.subscriptions[subscription]
+            .existed
+            .iter()
+            .find(still_holds)
+            .map(|seen| seen.answered_at)
     }
 
     /// An ack is sent. Returns the time, for [`Model::confirm_ack`].
@@ -224,51 +284,6 @@ impl Model {
         }
     }
 
-    /// The least and the most messages that a subscription's backlog on a log can hold, unless
-    /// something has changed since `asked_at`.
-    pub fn backlog(
-        &self,
-        subscription: usize,
-        log: Log,
-        asked_at: Duration,
-    ) -> RangeInclusive<usize> {
-        let state = &self.subscriptions[subscription];
-        let (mut least, mut most) = (0, 0);
-        for (id, message) in self
-            .messages
-            .iter()
-            .enumerate()
-            .filter(|it| it.1.log == log)
-        {
-            let progress = state.messages.get(&id);
-            let is_untouched = progress.is_none_or(|it| {
-                it.acks.is_empty() && !(it.is_rejected && state.settings.has_dead_letters)
-            });
-            let is_stored = message.confirmed_at.is_some_and(|at| at < asked_at);
-            let is_certain = is_stored && is_untouched && !state.settings.is_replicated;
-            least += usize::from(is_certain && self.duty(subscription, id) == Duty::Owed);
-            let acks = progress.iter().flat_map(|it| &it.acks);
-            let mut acks = acks.filter(|it| it.confirmed_at.is_some_and(|at| at < asked_at));
-            let is_gone = self.is_stored_once(id, log)
-                && message.content.chunks == 1
-                && acks.any(|it| it.transaction.is_none() && self.ack_holds(subscription, id, it));
-            most += usize::from(!is_gone) * message.sends * message.content.chunks;
-        }
-        // A cursor that starts or falls back before the marker of a commit counts it until it gets there.
-        if self.is_disturbed() || self.changes_of_subscription(subscription).next().is_some() {
-            let transactions = self.messages.iter().filter(|it| it.log == log);
-            let transactions = transactions.filter_map(|it| it.content.transaction);
-            most += BTreeSet::from_iter(transactions.filter(|it| self.may_commit(*it))).len();
-        }
-        match self.settings.topology.has_inflow(log.site, log.topic)
-            || self.settings.topology.regions > 1
-            || self.has_redriven
-        {
-            true => least..=usize::MAX,
-            false => least..=most,
-        }
-    }
-
     /// Whether [`Model::check_losses`] would find something that no exception explains.
     pub fn has_outstanding(&self) -> bool {
         self.outstanding()
@@ -286,18 +301,19 @@ impl Model {
         }
     }
 
+    /// Whether an application has acknowledged a message, or it has become a dead letter.
+    pub(crate) fn is_processed(&self, subscription: usize, id: MessageId) -> bool {
+        let counts = |ack: &Ack| ack.transaction.is_none_or(|number| self.may_commit(number));
+        let progress = self.subscriptions[subscription].messages.get(&id);
+        progress
+            .is_some_and(|progress| progress.dead_letters > 0 || progress.acks.iter().any(counts))
+    }
+
     fn outstanding(&self) -> Vec<(usize, MessageId, Option<Known>)> {
         let mut found = Vec::new();
         for (subscription, state) in self.subscriptions.iter().enumerate() {
             let is_done = |id: &MessageId| {
-                let progress = state.messages.get(id);
-                let counts = |it: &Ack| it.transaction.is_none_or(|it| self.may_commit(it));
-                progress.is_some_and(|it| {
-                    (it.dead_letters > 0 || it.acks.iter().any(counts))
-                        && (it.has_returned
-                            || !it.must_return
-                            || self.may_skip_returned(subscription))
-                })
+                self.is_processed(subscription, *id) && !self.awaits_return(subscription, *id)
             };
             if !matches!(
                 state.settings.kind,
@@ -339,26 +355,6 @@ impl Model {
                 None,
             );
         }
-    }
-
-    /// Whether a skip, a seek or the restore of a state before a seek may have moved the cursor past a message.
-    pub(crate) fn is_passed(&self, subscription: usize, id: MessageId) -> bool {
-        let message = &self.messages[id];
-        let is_replicated = self.subscriptions[subscription].settings.is_replicated;
-        let progress = self.subscriptions[subscription].messages.get(&id);
-        let mut changes = self.changes_of_subscription(subscription);
-        changes.any(|it| match (it.effect, it.scope.log) {
-            _ if it.ended < message.sent_at => false,
-            _ if progress.is_some_and(|progress| it.undoes(progress.rewound_at)) => true,
-            (_, Some(log)) if log.site == message.log.site && log != message.log => false,
-            (Effect::Seek(target), Some(log)) => {
-                is_replicated || self.end_position(id, log).is_none_or(|end| end < target)
-            }
-            (Effect::SkipMessage(skipped), _) => {
-                skipped.id == id || self.was_restored(it.scope.site)
-            }
-            (effect, _) => effect == Effect::Skip,
-        })
     }
 
     /// Whether nothing can have taken a confirmed ack back.
@@ -414,6 +410,7 @@ impl Model {
         for progress in self.subscriptions[subscription].messages.values_mut() {
             if progress.acks.extract_if(.., is_undone).count() > 0 {
                 progress.rewound_at = self.now;
+                progress.is_judged = false;
             }
         }
     }

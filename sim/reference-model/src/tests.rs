@@ -1,5 +1,7 @@
 //! Each check fails on a short history, and not on its nearest correct one.
 
+mod excuses;
+
 use super::*;
 use std::net::Ipv4Addr;
 
@@ -128,8 +130,8 @@ fn a_message_is_owed_until_it_is_acknowledged() {
 #[test]
 fn a_change_excuses_only_what_it_can_have_removed() {
     for (effect, answer, lost) in [
-        (Effect::Skip, Answer::Done, 1),
-        (Effect::Skip, Answer::Refused, 3),
+        (Effect::ClearBacklog, Answer::Done, 3),
+        (DELETION, Answer::Refused, 3),
         (Effect::Seek((1, 1)), Answer::Done, 2),
         (DELETION, Answer::Unknown, 1),
         (

@@ -129,6 +129,7 @@ pub fn send_one(client: &Rc<Client>, log: Log) {
 pub fn start(world: &'static World) {
     for site in 0..world.sites.len() {
         start_site(world, site);
+        spawn_local(crate::audit::watch_cursors(world, site));
     }
 }
 

@@ -5,6 +5,7 @@ mod proofs;
 mod runner;
 mod search;
 mod state;
+mod summary;
 
 use crate::exceptions::NOT_WITH_APACHE_BOOKIES;
 use crate::plan::Plan;
@@ -67,9 +68,18 @@ struct Options {
     /// Print the servers' logs and every event of one seed
     #[arg(long, requires = "seed", conflicts_with_all = ["seeds", "from", "state"])]
     trace: bool,
-    /// Print the pairs of switches that were exercised together, and list the others
+    /// Print the pairs of switches that were exercised on one topic, and list the others
     #[arg(long)]
     coverage: bool,
+    /// Treat these pins or exceptions as failures, so that the search finds and shrinks one
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    fail_on: Vec<String>,
+    /// Fail unless the search meets each of these pins or exceptions
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    expect: Vec<String>,
+    /// Fail unless this percentage of the confirmed messages is held to the full promise
+    #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u8).range(..=100))]
+    min_held: u8,
     /// Go on after a failure, and do not shrink it
     #[arg(long)]
     keep_going: bool,
@@ -140,7 +150,7 @@ pub fn main() -> ExitCode {
         }
         Command::Syncs(options) => Ok(proofs::syncs(&options)),
         Command::Child { plan, trace } => {
-            trace.then(crate::trace::enable);
+            crate::trace::read_logs(trace);
             let plan = serde_json::from_str(&plan).map_err(|error| error.to_string());
             plan.map(|plan| crate::run::run(plan))
         }

@@ -45,8 +45,25 @@ async fn inject(world: &'static World, victim: &'static Machine, fault: Switch, 
         "fault {fault} in site {} ({length:?}, {})",
         site.number, victim.name
     );
+    let hits_all = matches!(
+        fault,
+        Switch::PartialWrites
+            | Switch::Latency
+            | Switch::FullDisks
+            | Switch::MetadataTimeouts
+            | Switch::MetadataStalls
+            | Switch::FullMetadataStore
+            | Switch::ObjectStoreErrors
+    );
+    let logs = if hits_all {
+        world.logs_in(victim.site)
+    } else {
+        world.logs_at(victim)
+    };
     if cause(world, victim, fault, length).await.is_some() {
-        outcome::exercised(fault);
+        for log in logs {
+            outcome::exercised_on(log, fault);
+        }
         outcome::count("faults");
         if length == Length::Brief {
             outcome::count("faults that were brief");

@@ -15,6 +15,7 @@ mod client;
 mod commands;
 mod deployment;
 mod dice;
+mod discards;
 mod exceptions;
 mod faults;
 mod operator;

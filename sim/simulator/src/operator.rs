@@ -7,8 +7,8 @@ mod servers;
 mod takeover;
 mod topics;
 
-pub use control::lift_holds;
-pub use provisioning::{IDLE_NAMESPACE, NAMESPACE, provision, set_up};
+pub use control::{clear_backlog, lift_holds};
+pub use provisioning::{IDLE_NAMESPACE, NAMESPACE, initial_policies, provision, set_up};
 pub use servers::{check_ledgers, flip_bit, replace_damaged_disks};
 pub use takeover::finish as finish_takeover;
 

@@ -1,7 +1,7 @@
 //! The result of a run. Each run is a process of its own, which prints this and exits.
 
 use crate::switches::{Switch, Switches};
-use hulse_reference_model::Known;
+use hulse_reference_model::{Known, Log, TOPICS};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -28,13 +28,31 @@ pub struct Outcome {
     pub violation: Option<Violation>,
     /// By the name of the exception or pin.
     pub known: BTreeMap<String, Explained>,
-    /// The switches that had a visible effect.
-    pub exercised: Switches,
+    /// The switches that had a visible effect, for each topic of each site.
+    pub exercised: BTreeMap<usize, Switches>,
+    /// The confirmed messages whose loss would have failed the run.
+    pub held: u64,
+    /// The other confirmed messages, by what would have excused their loss.
+    pub excused: BTreeMap<String, u64>,
     /// Receipts, deliveries and other things that are worth counting.
     pub counts: BTreeMap<String, u64>,
     /// The kinds of sync that had something to write.
     pub syncs: BTreeSet<String>,
     pub digest: u64,
+}
+
+impl Outcome {
+    /// The violation that fails the run if the pins and exceptions in `fail_on` explain nothing.
+    pub fn failure(&self, fail_on: &[String]) -> Option<Violation> {
+        let known = fail_on.iter().find_map(|name| {
+            let text = self.known.get(name)?.first.to_string();
+            Some(Violation {
+                check: name.clone(),
+                text,
+            })
+        });
+        self.violation.clone().or(known)
+    }
 }
 
 static OUTCOME: LazyLock<Mutex<Outcome>> = LazyLock::new(Mutex::default);
@@ -43,8 +61,23 @@ pub fn current() -> MutexGuard<'static, Outcome> {
     OUTCOME.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A switch has had an effect on all topics of the first site.
 pub fn exercised(switch: Switch) {
-    current().exercised.insert(switch);
+    for topic in 0..TOPICS {
+        exercised_in(0, topic, switch);
+    }
+}
+
+pub fn exercised_on(log: Log, switch: Switch) {
+    exercised_in(log.site, log.topic, switch);
+}
+
+pub fn exercised_in(site: usize, topic: usize, switch: Switch) {
+    current()
+        .exercised
+        .entry(site * TOPICS + topic)
+        .or_default()
+        .insert(switch);
 }
 
 pub fn count(what: &str) {
@@ -80,13 +113,6 @@ pub fn fail(check: &str, text: String) -> ! {
     trace!("VIOLATION: {check}: {text}");
     let check = check.to_owned();
     current().violation = Some(Violation { check, text });
-    finish()
-}
-
-/// Ends the run after a violation that leaves nothing more to check.
-pub fn stuck(check: &str, text: String, known: Option<Known>) -> ! {
-    violated(check, text, known);
-    count("cut short");
     finish()
 }
 

@@ -1,6 +1,7 @@
 //! `--trace`: the servers' logs and what clients, operators and faults do, on standard error.
 //! Tracing does not change a run.
 
+use crate::discards;
 use std::fmt::{Arguments, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::field::Field;
@@ -16,8 +17,9 @@ macro_rules! trace {
     };
 }
 
-pub fn enable() {
-    IS_ENABLED.store(true, Ordering::Relaxed);
+/// Starts to read the servers' logs. Without a trace, only the lines about discards are kept.
+pub fn read_logs(is_traced: bool) {
+    IS_ENABLED.store(is_traced, Ordering::Relaxed);
     // It fails only if it is called twice.
     let _ = tracing::subscriber::set_global_default(Logs);
 }
@@ -39,12 +41,21 @@ struct Logs;
 
 impl Subscriber for Logs {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        if !is_enabled() {
+            return discards::is_discard(metadata);
+        }
         metadata.is_event()
             && metadata.target().starts_with("hulse")
             && *metadata.level() <= Level::DEBUG
     }
 
     fn event(&self, event: &Event<'_>) {
+        if discards::is_discard(event.metadata()) {
+            discards::record(event);
+        }
+        if !is_enabled() {
+            return;
+        }
         let mut text = String::new();
         event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
             let _ = match field.name() {

@@ -1,13 +1,14 @@
 //! What the tasks of clients, operators and faults share. They all run on one thread.
 
 use crate::audit::Inherited;
-use crate::deployment::{Bucket, Machine, Site};
+use crate::deployment::{Bucket, Machine, Role, Site};
 use crate::plan::Plan;
 use crate::switches::{Kind, Switch};
-use crate::{dice, outcome};
-use hulse_reference_model::{Answer, Disturbance, Log, Model, Settings, TOPICS};
+use crate::{dice, discards, operator, outcome};
+use hulse_reference_model::{Answer, Disturbance, Log, Model, Scope, Settings, TOPICS};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinHandle, spawn_local};
@@ -81,6 +82,8 @@ pub struct World {
     pub inherited: RefCell<Inherited>,
     /// The tasks of the applications, by site.
     applications: RefCell<BTreeMap<usize, Vec<AbortHandle>>>,
+    /// Where clients last found each log.
+    owners: RefCell<BTreeMap<Log, Ipv4Addr>>,
     model: RefCell<Model>,
     orders: watch::Sender<Orders>,
     activities: RefCell<Vec<(Activity, String)>>,
@@ -98,9 +101,12 @@ impl World {
             retains_all: plan.retention().is_none(),
             clock_skew: plan.clock_skew(),
             has_apache_bookies: plan.has(Switch::ApacheBookies),
-            ttl: plan.ttl(),
-            evicts: plan.quota_policy() == Some("consumer_backlog_eviction"),
         });
+        for site in 0..plan.sites() {
+            for policy in operator::initial_policies(&plan) {
+                model.begin_policy(Scope::site(site), policy);
+            }
+        }
         if plan.cuts.is_some() {
             model.disturb(Disturbance::Fault);
         }
@@ -118,6 +124,7 @@ impl World {
                 away: BTreeMap::new(),
             }),
             activities: RefCell::default(),
+            owners: RefCell::default(),
             applications: RefCell::default(),
             plan,
         }))
@@ -136,6 +143,7 @@ impl World {
     pub fn model<T>(&self, observe: impl FnOnce(&mut Model) -> T) -> T {
         let mut model = self.model.borrow_mut();
         model.advance(hulse_sim_os::elapsed());
+        discards::pass_on(self, &mut model);
         let result = observe(&mut model);
         for finding in model.take_findings() {
             outcome::violated(finding.check, finding.text, finding.known);
@@ -151,12 +159,50 @@ impl World {
     /// Ends a change of the model. A request that was not answered may still be on its way.
     pub async fn end_change(&self, change: usize, answer: Answer, is_in_flight: bool) {
         if is_in_flight {
-            while !self.activities(Activity::Delay).is_empty() {
-                sleep(Duration::from_millis(200)).await;
-            }
-            sleep(Duration::from_secs(1)).await;
+            self.let_requests_arrive().await;
         }
         self.model(|it| it.end_change(change, answer));
+    }
+
+    /// Waits until no fault can be holding back an earlier request.
+    pub async fn let_requests_arrive(&self) {
+        while !self.activities(Activity::Delay).is_empty() {
+            sleep(Duration::from_millis(200)).await;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+
+    /// The site to which the replicator for this cluster name sends.
+    pub fn remote_site(&self, remote: &str) -> usize {
+        // The edge link's remote has no site's name, and is the first site.
+        self.sites
+            .iter()
+            .position(|site| site.name() == remote)
+            .unwrap_or(0)
+    }
+
+    /// A lookup has led a client to this broker.
+    pub fn see_owner(&self, log: Log, broker: Ipv4Addr) {
+        self.owners.borrow_mut().insert(log, broker);
+    }
+
+    /// The logs that clients have found in a site.
+    pub fn logs_in(&self, site: usize) -> Vec<Log> {
+        self.owners
+            .borrow()
+            .keys()
+            .copied()
+            .filter(|log| log.site == site)
+            .collect()
+    }
+
+    /// The logs that a machine's fault meets: those that a broker serves, or all of a bookie's site.
+    pub fn logs_at(&self, machine: &Machine) -> Vec<Log> {
+        let mut logs = self.logs_in(machine.site);
+        if machine.role == Role::Broker {
+            logs.retain(|log| self.owners.borrow()[log] == machine.host());
+        }
+        logs
     }
 
     pub fn machines(&self) -> impl Iterator<Item = &Machine> {

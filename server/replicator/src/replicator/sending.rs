@@ -10,7 +10,9 @@ use crate::entry::{Changes, Entry, sequence_id_of};
 use crate::links::{Links, refused};
 use crate::schemas::SchemaVersions;
 use hulse_events::Delivery;
-use hulse_events::replication::{EDGE_REMOTE, ReplicatorProgress, ReplicatorUpdate};
+use hulse_events::replication::{
+    EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorProgress, ReplicatorUpdate,
+};
 use hulse_model::{Domain, Position};
 use hulse_pulsar_wire::client::{EncodedEntry, Origin};
 use hulse_pulsar_wire::frame::max_frame_size;
@@ -206,6 +208,14 @@ impl Replicator {
                     sending.done.bytes += bytes;
                 }
                 Disposition::Expired(messages) => {
+                    // The topic logs the same line for the entries that it discards.
+                    tracing::debug!(
+                        %topic,
+                        subscription = %format_args!("{REPLICATOR_PREFIX}{}", links.remote),
+                        after = %position.before(),
+                        up_to = %position,
+                        "discarded entries"
+                    );
                     sending.finish(position, bytes);
                     sending.done.messages_expired += u64::from(messages);
                 }

@@ -57,7 +57,7 @@ pub async fn check_idle(world: &World) -> Result<(), String> {
 }
 
 /// The answers of those shards that answer at once.
-async fn ask(machine: &Machine, request: fn(u64) -> ShardRequest) -> Vec<ShardResponse> {
+pub(super) async fn ask(machine: &Machine, request: fn(u64) -> ShardRequest) -> Vec<ShardResponse> {
     let mut responses = Vec::new();
     if let Some(context) = machine.context() {
         for inbox in &context.inboxes {

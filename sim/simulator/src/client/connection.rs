@@ -118,6 +118,9 @@ impl Client {
             (connection, is_authoritative) =
                 (self.connect(*address.ip()), response.authoritative());
             if response.response() == LookupType::Connect {
+                if let Some(log) = Log::parse(site, &format!("persistent://{topic}")) {
+                    self.world.see_owner(log, connection.broker);
+                }
                 return Ok(connection);
             }
         }

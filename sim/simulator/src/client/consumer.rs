@@ -145,7 +145,7 @@ impl Consumer<'_> {
             tokio::select! {
                 frame = self.receiver.route.next() => match frame.ok_or(Failure::NoAnswer)? {
                     (Cmd::Message(command), entry) => {
-                        outcome::exercised(switch);
+                        outcome::exercised_on(self.log, switch);
                         let received = self.receiver.receive(&command, &entry).await;
                         self.enqueue(received);
                     }
@@ -166,7 +166,7 @@ impl Consumer<'_> {
                     self.do_chores();
                     let moves = self.subscription.is_replicated && world.acts(Switch::ReplicatedSubscriptions, 3);
                     if moves || world.acts(Switch::ConsumerChurn, 3) {
-                        outcome::exercised(if moves { Switch::ReplicatedSubscriptions } else { Switch::ConsumerChurn });
+                        outcome::exercised_on(self.log, if moves { Switch::ReplicatedSubscriptions } else { Switch::ConsumerChurn });
                         break;
                     }
                 }
@@ -189,14 +189,15 @@ impl Consumer<'_> {
                 Switch::ManyConsumers,
             ),
         ];
-        (features.into_iter().filter(|it| it.0)).for_each(|it| outcome::exercised(it.1));
+        (features.into_iter().filter(|it| it.0))
+            .for_each(|it| outcome::exercised_on(self.log, it.1));
     }
 
     /// Acknowledges or rejects some of the queue.
     async fn work(&mut self, is_slow: bool) {
         let mut count = self.queue.len();
         if is_slow {
-            outcome::exercised(Switch::SlowConsumers);
+            outcome::exercised_on(self.log, Switch::SlowConsumers);
             count = dice::below(count + 1);
         }
         let mut accepted = Vec::new();
@@ -213,11 +214,14 @@ impl Consumer<'_> {
             } else if self.world.acts(Switch::NegativeAcks, 12)
                 || self.subscription.has_backoff && self.world.acts(Switch::Backoff, 12)
             {
-                outcome::exercised(if self.subscription.has_backoff {
-                    Switch::Backoff
-                } else {
-                    Switch::NegativeAcks
-                });
+                outcome::exercised_on(
+                    self.log,
+                    if self.subscription.has_backoff {
+                        Switch::Backoff
+                    } else {
+                        Switch::NegativeAcks
+                    },
+                );
                 rejected.push(message);
                 if self.subscription.kind.is_ordered() {
                     break;
@@ -258,7 +262,7 @@ impl Consumer<'_> {
         let (ids, kind) = match messages.last().cloned().filter(|_| self.is_cumulative) {
             None => (individual_ids(&messages), AckType::Individual),
             Some(last) => {
-                outcome::exercised(Switch::CumulativeAcks);
+                outcome::exercised_on(self.log, Switch::CumulativeAcks);
                 let (position, index) = last.delivery.place;
                 (
                     vec![batch_id(position, last.batch_size, |it| it <= index)],
@@ -295,7 +299,7 @@ impl Consumer<'_> {
                     },
                 )
             }
-            false => outcome::exercised(Switch::AcksWithoutReceipt),
+            false => outcome::exercised_on(self.log, Switch::AcksWithoutReceipt),
         }
     }
 
@@ -433,7 +437,7 @@ impl Consumer<'_> {
             route.connection.route(),
         );
         route.connection.send(command(request.id));
-        let consumer = route.id;
+        let (consumer, log) = (route.id, self.log);
         tokio::task::spawn_local(async move {
             let response = request.response().await;
             trace!("{effect:?} gets {response:?}");
@@ -443,7 +447,7 @@ impl Consumer<'_> {
                 Err(_) => Answer::Unknown,
             };
             if answer == Answer::Done {
-                outcome::exercised(switch);
+                outcome::exercised_on(log, switch);
             }
             if switch == Switch::SubscriptionDeletion && answer != Answer::Refused {
                 request.connection.end_route(consumer);

@@ -123,7 +123,7 @@ impl Producer {
                         if error.is(ProducerBlockedQuotaExceededError)
                             || error.is(ProducerBlockedQuotaExceededException)
                         {
-                            outcome::exercised(Switch::Quotas);
+                            outcome::exercised_on(self.log, Switch::Quotas);
                         }
                         return Err(error);
                     }
@@ -135,7 +135,7 @@ impl Producer {
                 .filter(|_| self.access != ProducerAccessMode::Shared)
                 && self.epoch.replace(epoch).is_none()
             {
-                outcome::exercised(Switch::ExclusiveProducers);
+                outcome::exercised_on(self.log, Switch::ExclusiveProducers);
                 self.world.model(|it| it.grant_epoch(self.log, epoch));
             }
             self.send_until_detached(&mut route).await
@@ -181,12 +181,12 @@ impl Producer {
                         }
                     }
                     if crashes {
-                        outcome::exercised(Switch::ProducerChurn);
+                        outcome::exercised_on(self.log, Switch::ProducerChurn);
                         // Or it has only lost its connection.
                         return Ok(dice::one_in(2));
                     }
                     if burst == 0 && world.acts(Switch::Bursts, 15) {
-                        outcome::exercised(Switch::Bursts);
+                        outcome::exercised_on(self.log, Switch::Bursts);
                         burst = dice::below(40);
                     }
                     due = Instant::now() + dice::millis(if burst > 0 { 0 } else { interval });
@@ -238,7 +238,7 @@ impl Producer {
         }
         let is_duplicate = position.1 == u64::MAX;
         if self.world.has(Switch::Deduplication) {
-            outcome::exercised(Switch::Deduplication);
+            outcome::exercised_on(self.log, Switch::Deduplication);
         }
         for (index, id) in (0..).zip(pending.ids).filter(|_| pending.is_complete) {
             let receipt = Receipt {

@@ -39,7 +39,7 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             receiver.is_leaving = true;
             while !world.acts(Switch::ConsumerChurn, 40) {
                 for message in receive(&mut receiver).await? {
-                    outcome::exercised(Switch::Readers);
+                    outcome::exercised_on(log, Switch::Readers);
                     next = Some(message.delivery.place.0);
                     if let Some((_, session)) = &receiver.session {
                         world.model(|it| it.acknowledge(session, &[message.delivery], None, true));
@@ -127,7 +127,7 @@ pub async fn collect_dead_letters(client: Rc<Client>, site: usize) {
                     let origin = origin.unwrap_or_else(|| {
                         outcome::fail("damaged message", format!("{message:?}"))
                     });
-                    outcome::exercised(Switch::DeadLetters);
+                    outcome::exercised_in(site, subscriptions[origin].topic, Switch::DeadLetters);
                     world.model(|it| it.see_dead_letter(origin, message.delivery.id, site));
                 }
             }

@@ -156,7 +156,7 @@ impl Receiver {
             }
         }
         if let (Some(index), Some((log, _))) = (broker_entry_metadata(entry).index, &self.session) {
-            outcome::exercised(Switch::EntryMetadata);
+            self.exercised(Switch::EntryMetadata);
             self.world.model(|it| it.index_entry(*log, position, index));
         }
         let mut received = Vec::new();
@@ -219,10 +219,11 @@ impl Receiver {
                 (content.chunks > 1, Switch::Chunks),
                 (batch_size.is_some(), Switch::Batches),
                 (content.delay.is_some(), Switch::Delays),
+                (content.transaction.is_some(), Switch::Transactions),
                 (metadata.replicated_from.is_some(), Switch::Regions),
                 (metadata.producer_name().contains('@'), Switch::EdgeLink),
             ];
-            (features.into_iter().filter(|it| it.0)).for_each(|it| outcome::exercised(it.1));
+            (features.into_iter().filter(|it| it.0)).for_each(|it| self.exercised(it.1));
             let origin = find_property(&properties, "REAL_SUBSCRIPTION").map(str::to_owned);
             received.push(Received {
                 delivery,
@@ -232,6 +233,12 @@ impl Receiver {
             });
         }
         received
+    }
+
+    fn exercised(&self, switch: Switch) {
+        if let Some((log, _)) = self.session {
+            outcome::exercised_on(log, switch);
+        }
     }
 
     /// For what the application never sees.
@@ -315,7 +322,7 @@ impl Receiver {
             };
             self.schemas.extend(found.map(|it| (version.clone(), it)));
         }
-        outcome::exercised(Switch::Schemas);
+        self.exercised(Switch::Schemas);
         let found = self.schemas.get(&version);
         if found != entries::schema(variant).schema_data.as_ref() {
             let text = format!(

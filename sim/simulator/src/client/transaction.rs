@@ -2,9 +2,8 @@
 //! so that each spans several topics and subscriptions.
 
 use super::connection::{Client, Failure, Result};
-use crate::switches::Switch;
+use crate::dice;
 use crate::world::{Phase, World, eventually};
-use crate::{dice, outcome};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use hulse_reference_model::Log;
@@ -141,9 +140,7 @@ impl Pool {
         let commits = is_whole && !is_hasty && !dice::one_in(5);
         let ended = eventually(60, async || transaction.end(commits).await).await;
         transaction.is_committed.set(Some(ended == Ok(true)));
-        if ended == Ok(true) {
-            outcome::exercised(Switch::Transactions);
-        }
+
         if ended.is_ok() && dice::one_in(5) {
             let _ = transaction.end(dice::one_in(2)).await;
         }

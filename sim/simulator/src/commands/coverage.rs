@@ -1,5 +1,6 @@
-//! Which pairs of switches have had an effect in the same run.
+//! Which pairs of switches have had an effect on the same topic in one run.
 
+use crate::outcome::Outcome;
 use crate::plan::Plan;
 use crate::switches::{Kind, Switch, Switches};
 use std::collections::BTreeSet;
@@ -8,9 +9,11 @@ use std::collections::BTreeSet;
 pub struct Coverage(BTreeSet<(Switch, Switch)>);
 
 impl Coverage {
-    pub fn add(&mut self, exercised: &Switches) {
-        self.0
-            .extend(pairs(&Vec::from_iter(exercised.iter().copied())));
+    pub fn add(&mut self, outcome: &Outcome) {
+        for on_one_topic in outcome.exercised.values() {
+            self.0
+                .extend(pairs(&Vec::from_iter(on_one_topic.iter().copied())));
+        }
     }
 
     /// Habits count as features, and operations as faults.

@@ -1,29 +1,18 @@
-//! Runs a range of seeds, shrinks the first that fails, and sums the outcomes up.
+//! Runs a range of seeds, and shrinks the first that fails.
 
-use super::coverage::Coverage;
 use super::state::State;
+use super::summary::Summary;
 use super::{Options, runner};
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::power_cuts::Syncs;
-use crate::switches::{self, Switch};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::switches;
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 /// A run without a switch differs in every later event, so shrinking also tries following seeds.
 const SEEDS_PER_ATTEMPT: u64 = 4;
-
-#[derive(Default)]
-struct Summary {
-    seeds: u64,
-    failures: u64,
-    counts: BTreeMap<String, u64>,
-    /// The first seed that has met each, and the number of seeds.
-    known: BTreeMap<String, (u64, u64)>,
-    coverage: Coverage,
-    syncs: BTreeSet<String>,
-}
 
 /// Returns whether every seed has passed.
 pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result<bool, String> {
@@ -35,7 +24,7 @@ pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result
     for (plan, outcome) in earlier
         .into_iter()
         .flatten()
-        .filter(|it| it.1.violation.is_none())
+        .filter(|(_, outcome)| outcome.failure(&options.fail_on).is_none())
     {
         if options.seeds().contains(&plan.seed)
             && plan == plan_of(plan.seed)
@@ -48,7 +37,8 @@ pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result
         println!("seeds that have passed before: {}", passed.len());
     }
 
-    let mut on_outcome = |plan: Plan, outcome: Outcome| {
+    let mut on_outcome = |plan: Plan, mut outcome: Outcome| {
+        outcome.violation = outcome.failure(&options.fail_on);
         summary.add(plan.seed, &outcome);
         if let Some(Err(error)) = state.as_mut().map(|it| it.add(&plan, &outcome)) {
             return ControlFlow::Break(Err(unusable(error)));
@@ -81,24 +71,24 @@ pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result
         false => runner::run_all(options.threads, plans, on_outcome),
     };
     if let Some((plan, violation)) = failure.transpose()? {
-        let (plan, violation) = shrink(options.threads, plan, violation);
+        let (plan, violation) = shrink(options, plan, violation);
         println!("shrunk to {} switches: {violation}", plan.switches.len());
         println!("to see that: {}", command_line(&plan));
     }
-    if let Some(Syncs::Without(name)) = plan_of(options.from).cuts.filter(|_| summary.failures == 0)
-        && !summary.syncs.contains(&name)
+    if let Some(Syncs::Without(name)) = plan_of(options.from).cuts
+        && !summary.has_failures()
+        && !summary.syncs().contains(&name)
     {
         return Err(format!(
             "no seed has made the sync '{name}', only {:#?}",
-            summary.syncs
+            summary.syncs()
         ));
     }
-    summary.print(options.coverage, started);
-    Ok(summary.failures == 0)
+    Ok(summary.print(options, started))
 }
 
 /// Removes switches for as long as the same check fails. First many at once, then one at a time.
-fn shrink(threads: u8, mut plan: Plan, mut violation: Violation) -> (Plan, Violation) {
+fn shrink(options: &Options, mut plan: Plan, mut violation: Violation) -> (Plan, Violation) {
     let mut size = plan.switches.len().div_ceil(2).max(1);
     loop {
         let before = plan.switches.len();
@@ -117,18 +107,13 @@ fn shrink(threads: u8, mut plan: Plan, mut violation: Violation) -> (Plan, Viola
                 seed: plan.seed.wrapping_add(it),
                 ..smaller.clone()
             });
-            let fails_alike = |it: &Outcome| {
-                it.violation
-                    .as_ref()
-                    .is_some_and(|it| it.check == violation.check)
+            let fails_alike = |outcome: &Outcome| {
+                outcome
+                    .failure(&options.fail_on)
+                    .is_some_and(|other| other.check == violation.check)
             };
-            if let Some((
-                found,
-                Outcome {
-                    violation: Some(same),
-                    ..
-                },
-            )) = runner::find(threads, plans, fails_alike)
+            if let Some((found, outcome)) = runner::find(options.threads, plans, fails_alike)
+                && let Some(same) = outcome.failure(&options.fail_on)
             {
                 (plan, violation) = (found, same);
             }
@@ -151,55 +136,4 @@ fn command_line(plan: &Plan) -> String {
         plan.seed,
         switches::list(&plan.switches)
     )
-}
-
-impl Summary {
-    fn add(&mut self, seed: u64, outcome: &Outcome) {
-        self.seeds += 1;
-        self.syncs.extend(outcome.syncs.iter().cloned());
-        self.failures += u64::from(outcome.violation.is_some());
-        for (what, count) in &outcome.counts {
-            *self.counts.entry(what.clone()).or_default() += count;
-        }
-        for (name, explained) in &outcome.known {
-            let kind = if explained.is_pinned {
-                "pin"
-            } else {
-                "exception"
-            };
-            let (first, count) = self
-                .known
-                .entry(format!("{kind} {name}"))
-                .or_insert((seed, 0));
-            (*first, *count) = (seed.min(*first), *count + 1);
-        }
-        if outcome.violation.is_none() {
-            self.coverage.add(&outcome.exercised);
-        }
-    }
-
-    fn print(&self, has_coverage: bool, started: Instant) {
-        let counts = Vec::from_iter(
-            self.counts
-                .iter()
-                .map(|(what, count)| format!("{count} {what}")),
-        );
-        println!(
-            "{} seeds in {:.0?}: {}",
-            self.seeds,
-            started.elapsed(),
-            counts.join(", ")
-        );
-        for (known, (first, count)) in &self.known {
-            println!("  {known:46} in {count} seeds, first in seed {first}");
-        }
-        if has_coverage {
-            print!("{}", self.coverage.report(Switch::ALL));
-        }
-        println!(
-            "simulator: {} passed, {} failed",
-            self.seeds - self.failures,
-            self.failures
-        );
-    }
 }

@@ -1,6 +1,5 @@
 //! An operator pauses subscriptions, skips and releases single messages, and returns dead letters.
 
-use super::provisioning::logs;
 use super::topics::change;
 use crate::client::DEAD_LETTER_TOPIC;
 use crate::client::admin::{self, call};
@@ -9,6 +8,7 @@ use crate::switches::Switch;
 use crate::world::{World, eventually};
 use hulse_reference_model::{Effect, Log, Scope};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 fn request(world: &World, log: Log, subscription: usize, route: &str) -> String {
     let name = &world.model(|it| it.subscriptions())[subscription].name;
@@ -54,6 +54,19 @@ pub async fn skip(world: &'static World, log: Log, subscription: usize) -> Optio
         &route,
     )
     .await
+}
+
+pub async fn clear_backlog(world: &'static World, log: Log, name: &str) {
+    let request = format!(
+        "POST persistent/{}/subscription/{name}/skip_all",
+        log.name()
+    );
+    if let Some(subscription) = world.model(|model| model.find_subscription(log, name)) {
+        let scope = Scope::log(log).of(subscription);
+        change(world, scope, Effect::ClearBacklog, &request, Value::Null).await;
+    } else {
+        call(world, log.site, &request, Value::Null).await;
+    }
 }
 
 pub async fn release(world: &'static World, log: Log, subscription: usize) -> Option<()> {
@@ -109,25 +122,28 @@ pub async fn redrive(world: &'static World, log: Log, subscription: usize) -> Op
 }
 
 /// Resumes all subscriptions, and releases what is delayed beyond the run.
-pub async fn lift_holds(world: &'static World) {
+pub async fn lift_holds(world: &'static World, logs: &[Log]) {
+    let actions = [
+        (Switch::Pause, Effect::Resume, "resume"),
+        (Switch::Release, Effect::Release(None), "release"),
+    ];
     for (number, subscription) in world.model(|it| it.subscriptions()).into_iter().enumerate() {
-        let actions = [
-            (Switch::Pause, Effect::Resume, "resume"),
-            (Switch::Release, Effect::Release(None), "release"),
-        ];
-        for (_, effect, route) in actions
-            .into_iter()
-            .filter(|it| world.has(it.0) && subscription.kind.has_consumers())
-        {
-            for site in world.model(|it| it.sites_of(number)) {
-                // Clients may be on partitions that the topic no longer has.
-                let mut all = world.model(|it| it.used_logs(site, subscription.topic));
-                all.extend(
-                    logs(world, site, subscription.topic)
-                        .await
-                        .unwrap_or_default(),
-                );
-                for log in all {
+        let mut all = BTreeSet::new();
+        for site in world.model(|it| it.sites_of(number)) {
+            // Clients may be on partitions that the topic no longer has.
+            all.extend(world.model(|it| it.used_logs(site, subscription.topic)));
+            all.extend(
+                logs.iter()
+                    .filter(|log| (log.site, log.topic) == (site, subscription.topic)),
+            );
+        }
+        for log in all {
+            for (switch, effect, route) in actions {
+                // A needless request could wake a dispatcher that has stalled.
+                if world.has(switch)
+                    && subscription.kind.has_consumers()
+                    && world.model(|model| model.may_be_held(number, log, effect))
+                {
                     control(world, log, number, effect, route).await;
                 }
             }

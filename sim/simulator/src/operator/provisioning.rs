@@ -3,11 +3,12 @@
 use crate::client::admin::{self, call};
 use crate::client::{self, Client, DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC};
 use crate::deployment::Role;
+use crate::plan::Plan;
 use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, outcome};
 use hulse_reference_model::{
-    Known, Log, Scope, Subscription, SubscriptionKind, TOPICS, topic_name,
+    Known, Log, Policy, Scope, Subscription, SubscriptionKind, TOPICS, topic_name,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -105,6 +106,19 @@ fn missing(world: &World, site: usize, topic: usize) -> Vec<(usize, Subscription
     all
 }
 
+fn quota_bytes(plan: &Plan) -> usize {
+    plan.choose("quota bytes", &[3000, 10_000])
+}
+
+/// Those of the namespace's policies that remove messages.
+pub fn initial_policies(plan: &Plan) -> Vec<Policy> {
+    let mut policies = Vec::from_iter(plan.ttl().map(Policy::Ttl));
+    if plan.quota_policy() == Some("consumer_backlog_eviction") {
+        policies.push(Policy::Eviction(quota_bytes(plan)));
+    }
+    policies
+}
+
 async fn create_namespace(world: &World, site: usize) -> Result<(), String> {
     let regions = if world.plan.edge() == Some(site) {
         site..site + 1
@@ -144,7 +158,7 @@ async fn create_namespace(world: &World, site: usize) -> Result<(), String> {
     let is_partitioned = plan.has(Switch::Partitions)
         && (plan.regions() > 1 || plan.choose("auto-created type", &[true, false]));
     let quota = plan.quota_policy().map(|policy| {
-        let limit = plan.choose("quota bytes", &[3000, 10_000]);
+        let limit = quota_bytes(plan);
         json!({"destination_storage": {"limitSize": limit, "limitTime": -1, "policy": policy}})
     });
     let policies = json!({
@@ -252,7 +266,7 @@ async fn create_topic(world: &World, site: usize, topic: usize) -> Result<(), St
         && world.has(Switch::AutoCreation)
         && world.model(|it| it.was_deleted(topic))
     {
-        outcome::exercised(Switch::AutoCreation);
+        outcome::exercised_in(site, topic, Switch::AutoCreation);
     }
     let status = created.status;
     created.accept(&[409])?;

@@ -5,13 +5,20 @@ use super::provisioning::{NAMESPACE, logs};
 use crate::client::admin::{self, NOT_SENT, call};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
-use crate::{dice, faults, outcome};
+use crate::{audit, dice, faults, outcome};
 use hulse_reference_model::{Answer, Effect, Scope, Subscription, TOPICS, topic_name};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Returns `None` if the action was refused, or found nothing to do.
 pub async fn act(world: &'static World, site: usize, action: Switch) -> Option<()> {
     let topic = dice::below(TOPICS);
+    act_on(world, site, topic, action).await?;
+    outcome::exercised_in(site, topic, action);
+    Some(())
+}
+
+async fn act_on(world: &'static World, site: usize, topic: usize, action: Switch) -> Option<()> {
     let mut subscriptions =
         Vec::from_iter(world.model(|it| it.subscriptions()).into_iter().enumerate());
     subscriptions.retain(|(_, it)| (it.site, it.topic) == (site, topic) && it.kind.has_consumers());
@@ -98,17 +105,17 @@ pub async fn act(world: &'static World, site: usize, action: Switch) -> Option<(
         Switch::Redrive => control::redrive(world, log, number).await,
         Switch::Skip if dice::one_in(2) => control::skip(world, log, number).await,
         Switch::Skip => {
-            let route = dice::pick(&[
-                "skip/1",
-                "skip/3",
-                "skip/10",
-                "skip_all",
-                "expireMessages/1",
+            let (route, effect) = dice::pick(&[
+                ("skip/1", Effect::Skip(1)),
+                ("skip/3", Effect::Skip(3)),
+                ("skip/10", Effect::Skip(10)),
+                ("skip_all", Effect::ClearBacklog),
+                ("expireMessages/1", Effect::Expire(Duration::from_secs(1))),
             ]);
             change(
                 world,
                 Scope::log(log).of(number),
-                Effect::Skip,
+                effect,
                 &format!("POST {of_log}/{route}"),
                 Value::Null,
             )
@@ -230,7 +237,7 @@ async fn without_clients(
     if is_forced || dice::one_in(4) {
         return delete.await.inspect(|()| {
             if is_forced {
-                outcome::exercised(Switch::Force);
+                outcome::exercised_in(scope.site, scope.topic.unwrap_or(0), Switch::Force);
             }
         });
     }
@@ -253,6 +260,9 @@ pub async fn change(
     request: &str,
     body: Value,
 ) -> Option<()> {
+    if matches!(effect, Effect::Deletion { .. } | Effect::Seek(_)) {
+        audit::check_cursors(world, scope.site).await;
+    }
     let change = world.model(|it| it.begin_change(scope, effect));
     // A deletion that has begun goes on without its caller.
     let seconds = if matches!(effect, Effect::Deletion { .. }) {

@@ -2,10 +2,12 @@ use super::*;
 use Switch::*;
 
 #[test]
-fn a_pair_counts_only_if_one_run_has_exercised_both() {
+fn a_pair_counts_only_if_both_have_met_on_one_topic() {
     let mut coverage = Coverage::default();
-    coverage.add(&[ApacheBookies, Chunks].into());
-    coverage.add(&[Ttl, BitFlips].into());
+    let mut outcome = Outcome::default();
+    outcome.exercised.insert(0, [ApacheBookies, Chunks].into());
+    outcome.exercised.insert(1, [Ttl, BitFlips].into());
+    coverage.add(&outcome);
     assert_eq!(
         coverage.report(&[ApacheBookies, Chunks, Ttl, BitFlips]),
         "(feature, feature): 1 of 3 pairs exercised (33.3%)\n  \

@@ -1,0 +1,123 @@
+//! What brokers say about a subscription's backlog: its start, and its size.
+
+use crate::duty::Duty;
+use crate::{Log, MessageId, Model, Position};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+impl Model {
+    /// At some time since `asked_at`, a subscription's cursor had passed every entry before `next`.
+    ///
+    /// This finds a loss when it happens, so that a later deletion or seek cannot excuse it.
+    pub fn see_cursor(
+        &mut self,
+        subscription: usize,
+        log: Log,
+        next: Position,
+        asked_at: Duration,
+    ) {
+        let Some(stored) = self.logs.get(&log) else {
+            return;
+        };
+        let settings = &self.subscriptions[subscription].settings;
+        if !settings.kind.has_consumers() || self.was_restored_since(log.site, asked_at) {
+            return;
+        }
+        let passed = Vec::from_iter(stored.copies.range(..(next, 0)).map(|(_, id)| *id));
+        let has_dead_letters = settings.has_dead_letters;
+        for id in passed {
+            if self.progress(subscription, id).is_judged {
+                continue;
+            }
+            let duty = self.duty(subscription, id);
+            if self.is_processed(subscription, id) {
+                self.progress(subscription, id).is_judged = duty == Duty::Owed;
+                continue;
+            }
+            // A dead letter is seen only later.
+            let may_be_moved = has_dead_letters && self.progress(subscription, id).is_rejected;
+            // The position may be from before a rewind, also that of a former owner.
+            let rewound_at = self.progress(subscription, id).rewound_at;
+            let is_outdated = rewound_at > asked_at
+                || (!rewound_at.is_zero() && self.former_owner(log, asked_at).is_some());
+            if duty.is_owed() && !may_be_moved && !is_outdated {
+                let detail = format!(", whose cursor is before {next:?}");
+                self.find_for("message lost", subscription, id, &detail, duty.known());
+            }
+        }
+    }
+
+    /// Whether nothing can have taken a message out of a subscription's backlog.
+    pub(crate) fn is_in_backlog(&self, subscription: usize, id: MessageId) -> bool {
+        let state = &self.subscriptions[subscription];
+        let is_untouched = state.messages.get(&id).is_none_or(|progress| {
+            let may_be_moved = progress.is_rejected && state.settings.has_dead_letters;
+            progress.acks.is_empty() && !may_be_moved
+        });
+        is_untouched && self.duty(subscription, id) == Duty::Owed
+    }
+
+    /// The least and the most messages that a subscription's backlog on a log can hold, unless
+    /// something has changed since `asked_at`.
+    pub fn backlog(
+        &self,
+        subscription: usize,
+        log: Log,
+        asked_at: Duration,
+    ) -> RangeInclusive<usize> {
+        let state = &self.subscriptions[subscription];
+        let is_earlier = |time: Option<Duration>| time.is_some_and(|time| time < asked_at);
+        let (mut least, mut most) = (0, 0);
+        for (id, message) in self.messages.iter().enumerate() {
+            if message.log != log {
+                continue;
+            }
+            if is_earlier(message.confirmed_at)
+                && !state.settings.is_replicated
+                && self.is_in_backlog(subscription, id)
+            {
+                least += 1;
+            }
+            let mut acks = state
+                .messages
+                .get(&id)
+                .into_iter()
+                .flat_map(|progress| &progress.acks);
+            let is_acked = acks.any(|ack| {
+                is_earlier(ack.confirmed_at)
+                    && ack.transaction.is_none()
+                    && self.ack_holds(subscription, id, ack)
+            });
+            let is_gone = is_acked && self.is_stored_once(id, log) && message.content.chunks == 1;
+            let copies = if is_gone { 0 } else { message.sends };
+            most += (copies + self.returned_copies_max(id)) * message.content.chunks;
+        }
+        // No client sees how often a link repeats a message.
+        if self.settings.topology.has_inflow(log.site, log.topic) {
+            most = usize::MAX;
+        }
+        least..=most
+    }
+
+    /// How many commit markers a cursor may have before it because it has started late or fallen back.
+    pub fn commit_markers(&self, subscription: usize, log: Log) -> usize {
+        if !self.is_disturbed() && self.changes_of_subscription(subscription).next().is_none() {
+            return 0;
+        }
+        let messages = self.messages.iter().filter(|message| message.log == log);
+        let transactions = messages.filter_map(|message| message.content.transaction);
+        BTreeSet::from_iter(transactions.filter(|number| self.may_commit(*number))).len()
+    }
+
+    /// How often redrives may have stored a message again. Each copy is in every backlog.
+    fn returned_copies_max(&self, id: MessageId) -> usize {
+        let all = self
+            .subscriptions
+            .iter()
+            .filter_map(|state| state.messages.get(&id));
+        let dead_letters: usize = all.map(|progress| progress.dead_letters).sum();
+        // A fault can make a redrive repeat a message.
+        dead_letters * self.redrives.len() * if self.is_disturbed() { 3 } else { 1 }
+    }
+}

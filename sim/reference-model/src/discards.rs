@@ -1,0 +1,163 @@
+//! Entries that a broker acknowledges by itself: for a TTL, a quota or an operator's skip.
+//!
+//! No client sees that happen, so the broker's log says which entries went and when. The model does not
+//! take the broker's word for the cause. A discard excuses only those of its messages that a policy in
+//! force or a request under way allowed it to take at that time.
+
+use crate::duty::Event;
+use crate::{Effect, Log, MessageId, Model, Policy, Position, Scope};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+/// More than the headers of any entry, or of a message in a batch, with a transaction's marker.
+const OVERHEAD_BYTES: usize = 300;
+
+/// A position that keeps a backlog in a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cursor {
+    /// That of the subscription with this number.
+    Subscription(usize),
+    /// That of the replicator, or the edge link, that sends to this site.
+    Replicator(usize),
+}
+
+/// One move of a cursor.
+#[derive(Clone, Debug)]
+pub struct Discard {
+    /// The cursor's log.
+    pub log: Log,
+    /// The cursor.
+    pub cursor: Cursor,
+    /// The entries that it has passed.
+    pub entries: Range<Position>,
+    /// When it moved.
+    pub at: Duration,
+}
+
+/// What allows a discard.
+struct Cause {
+    name: &'static str,
+    /// It takes only messages of at least this age.
+    age: Duration,
+}
+
+impl Model {
+    /// To be called before anything that happened after the discard is observed. Returns what has
+    /// allowed it: `expiry`, `eviction` or `skip`.
+    pub fn see_discard(&mut self, discard: Discard) -> Option<&'static str> {
+        let cause = self.cause_of(&discard)?;
+        // Brokers count whole milliseconds.
+        let broker_time = discard.at + self.settings.clock_skew + Duration::from_millis(1);
+        let event = Event {
+            name: cause.name,
+            at: discard.at,
+        };
+        for id in 0..self.messages.len() {
+            let is_old = self.messages[id].sent_at + cause.age <= broker_time;
+            if is_old && self.may_have_entry_in(id, discard.log, &discard.entries) {
+                let key = (discard.log.site, discard.cursor);
+                self.messages[id].discarded.entry(key).or_insert(event);
+            }
+        }
+        self.discards.push(discard);
+        Some(cause.name)
+    }
+
+    /// The discard that may have kept a message from a subscription in `site`.
+    pub(crate) fn discard_of(
+        &self,
+        subscription: usize,
+        id: MessageId,
+        site: usize,
+    ) -> Option<Event> {
+        let message = &self.messages[id];
+        let route = self.rest_of_route(id, site);
+        let replicators = route.clone().zip(route.skip(1).map(Cursor::Replicator));
+        let mut cursors = replicators.chain([(site, Cursor::Subscription(subscription))]);
+        cursors.find_map(|key| message.discarded.get(&key).copied())
+    }
+
+    /// Of the causes that allow this discard, the one that allows the most.
+    fn cause_of(&self, discard: &Discard) -> Option<Cause> {
+        let scope = Scope::log(discard.log);
+        let mut causes = Vec::new();
+        let mut allow = |name, age| causes.push(Cause { name, age });
+        for policy in self.policies_since(scope, discard.at) {
+            match policy {
+                Policy::Ttl(age) => allow("expiry", age),
+                Policy::Eviction(limit) if self.may_need_eviction(discard, limit) => {
+                    allow("eviction", Duration::ZERO)
+                }
+                _ => {}
+            }
+        }
+        if let Cursor::Subscription(subscription) = discard.cursor {
+            for change in self.changes_of(scope.of(subscription)) {
+                match change.effect {
+                    _ if change.ended < discard.at => {}
+                    Effect::Expire(age) => allow("skip", age),
+                    Effect::ClearBacklog => allow("skip", Duration::ZERO),
+                    Effect::Skip(count)
+                        if self.untouched_entries(subscription, discard) <= count =>
+                    {
+                        allow("skip", Duration::ZERO)
+                    }
+                    _ => {}
+                }
+            }
+        }
+        causes.into_iter().min_by_key(|cause| cause.age)
+    }
+
+    /// Whether the backlog may have been too large with only the last of the discarded entries.
+    fn may_need_eviction(&self, discard: &Discard, limit: usize) -> bool {
+        let log = discard.log;
+        // Nobody counts the markers, relayed repeats and returned dead letters of a log.
+        if self.settings.topology.has_inflow(log.site, log.topic) || !self.redrives.is_empty() {
+            return true;
+        }
+        let (ledger, entry) = discard.entries.end;
+        let rest = (ledger, entry.saturating_sub(1))..(u64::MAX, 0);
+        let mut bytes = 0;
+        for (id, message) in self.messages.iter().enumerate() {
+            if self.may_have_entry_in(id, log, &rest) {
+                bytes += message.sends
+                    * (message.content.bytes + message.content.chunks * OVERHEAD_BYTES);
+            }
+        }
+        // Eviction aims at 90% of the limit, with the average size of a ledger's entries.
+        bytes >= limit / 2
+    }
+
+    /// How many of the discarded entries were certainly in the backlog.
+    fn untouched_entries(&self, subscription: usize, discard: &Discard) -> usize {
+        let Some(state) = self.logs.get(&discard.log) else {
+            return 0;
+        };
+        let copies = state
+            .copies
+            .range((discard.entries.start, 0)..(discard.entries.end, 0));
+        let untouched = copies.filter(|(_, id)| self.is_in_backlog(subscription, **id));
+        BTreeSet::from_iter(untouched.map(|((position, _), _)| position)).len()
+    }
+
+    /// Whether a copy of a message, or one of its chunks, may be among a log's `entries`.
+    fn may_have_entry_in(&self, id: MessageId, log: Log, entries: &Range<Position>) -> bool {
+        let message = &self.messages[id];
+        if message.log.topic != log.topic || (message.log.site == log.site && message.log != log) {
+            return false;
+        }
+        let Some(last) = self.positions_of(id, log).max() else {
+            return true;
+        };
+        let first = if !self.is_stored_once(id, log) {
+            None
+        } else if message.content.chunks > 1 {
+            self.logs[&log].chunks.get(&(id, 0)).copied()
+        } else {
+            Some(last)
+        };
+        last >= entries.start && first.is_none_or(|first| first < entries.end)
+    }
+}
