@@ -23,6 +23,13 @@ pub enum Effect {
     SkipMessage(Delivery),
     /// A cursor moves to just before this entry.
     Seek(Position),
+    /// A cursor moves to just before the first entry that was published at this time or later.
+    SeekTime(Duration),
+    /// A topic's schemas are deleted.
+    SchemaDeletion {
+        /// Whether their version numbers are freed.
+        is_forced: bool,
+    },
     /// Dispatch stops.
     Pause,
     /// A pause ends.
@@ -141,7 +148,8 @@ impl Change {
             Effect::Skip(_) | Effect::Expire(_) | Effect::ClearBacklog | Effect::SkipMessage(_) => {
                 "skip"
             }
-            Effect::Seek(_) => "seek",
+            Effect::Seek(_) | Effect::SeekTime(_) => "seek",
+            Effect::SchemaDeletion { .. } => "schema deletion",
             Effect::Pause | Effect::Resume => "pause",
             Effect::Release(_) => "release",
             Effect::Termination => "termination",
@@ -160,13 +168,17 @@ impl Change {
     }
 
     pub fn is_seek(&self) -> bool {
-        matches!(self.effect, Effect::Seek(_))
+        matches!(self.effect, Effect::Seek(_) | Effect::SeekTime(_))
     }
 
     pub fn moves_cursor(&self) -> bool {
         !matches!(
             self.effect,
-            Effect::Pause | Effect::Resume | Effect::Release(_) | Effect::HandBack
+            Effect::Pause
+                | Effect::Resume
+                | Effect::Release(_)
+                | Effect::HandBack
+                | Effect::SchemaDeletion { .. }
         )
     }
 
@@ -211,6 +223,11 @@ impl Model {
         let (scope, started) = (change.scope, change.started);
         match (change.effect, answer) {
             (Effect::Seek(position), Answer::Done) => self.rewind(scope, position, started),
+            (Effect::SeekTime(time), Answer::Done) => {
+                if let Some(position) = scope.log.and_then(|log| self.first_after_seek(log, time)) {
+                    self.rewind(scope, position, started);
+                }
+            }
             (Effect::Deletion { is_forced }, Answer::Done) => {
                 self.rewind(scope, (0, 0), started);
                 if !is_forced {

@@ -39,7 +39,7 @@ impl Model {
             let undoes = |it: &Change| match (change.effect, it.effect) {
                 _ if it.ended < change.started => false,
                 (Effect::Pause, Effect::Resume | Effect::HandBack)
-                | (Effect::SkipMessage(_), Effect::Seek(_)) => true,
+                | (Effect::SkipMessage(_), Effect::Seek(_) | Effect::SeekTime(_)) => true,
                 _ => it.is_deletion() || it.is_restore(),
             };
             (change.effect == Effect::Pause || change.effect == Effect::SkipMessage(delivery))

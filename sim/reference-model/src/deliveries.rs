@@ -28,6 +28,10 @@ pub struct Session {
 }
 
 impl Session {
+    pub(crate) fn has_seen(&self, id: MessageId) -> bool {
+        self.seen.contains(&id)
+    }
+
     /// Everything that is unacknowledged comes again.
     pub fn restart(&mut self) {
         self.seen.clear();
@@ -124,6 +128,7 @@ impl Model {
             );
         }
         self.check_open_transactions(session.log, delivery);
+        self.check_start(session, id);
         self.check_acks(session, delivery);
         self.check_control(session, delivery);
         match kind {
@@ -187,23 +192,15 @@ impl Model {
                     .sessions
                     .get(&ack.session)
                     .is_some_and(|it| it.detached > asked_at);
-                let has_arrived =
-                    is_attached && ack.sent_at + travel < asked_at && ack.transaction.is_none();
+                let has_arrived = is_attached
+                    && ack.sent_at + travel < asked_at
+                    && ack.is_sent
+                    && ack.transaction.is_none();
                 if has_arrived && (ack.copy.0.site, ack.copy.0.topic) == (site, topic) {
                     ack.confirmed_at.get_or_insert(self.now);
                 }
             }
         }
-    }
-
-    /// The schema version that a message names is not the schema of its producer. That is as
-    /// intended if the schemas have been deleted since the producer got the version.
-    pub fn see_wrong_schema(&mut self, id: MessageId, log: Log, text: String) {
-        let asked_at = self.messages[id].content.schema_asked_at;
-        if self.was_deleted(log.topic) && self.may_have_forgotten_since(asked_at, id, log) {
-            return;
-        }
-        self.find_stored("wrong schema", id, text, self.schema_after_restore(id, log));
     }
 
     /// Nothing without force deletes what a consumer uses.

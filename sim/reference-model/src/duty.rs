@@ -120,11 +120,15 @@ impl Model {
         let is_meant = origin.topic == settings.topic
             && (message.content.passes_filter || !settings.has_filter)
             && topology.flows(origin.topic, origin.site, settings.site);
-        if !is_meant || !self.is_promised(id) {
+        let is_before_start = settings
+            .latest_from
+            .is_some_and(|start| message.sent_at < start);
+        if !is_meant || is_before_start || !self.is_promised(id) {
             return Duty::NotOwed;
         }
-        // A subscription starts at the earliest message.
-        let is_retained = self.settings.retains_all && !settings.is_replicated;
+        // A subscription that starts at the earliest message gets all that is retained.
+        let is_retained =
+            self.settings.retains_all && !settings.is_replicated && settings.latest_from.is_none();
         let log = (origin.site == settings.site).then_some(origin);
         let since = self.exists_on_since(subscription, log);
         if !since.is_some_and(|since| since < message.sent_at || is_retained) {
@@ -152,7 +156,8 @@ impl Model {
                 return upstream;
             }
         }
-        self.threat_of_restore(subscription, id)
+        self.threat_of_habit(subscription, id)
+            .or_else(|| self.threat_of_restore(subscription, id))
             .map_or(Duty::Owed, Duty::Threatened)
     }
 
@@ -179,6 +184,7 @@ impl Model {
                 let first_copy = self.positions_of(id, log).min();
                 state.settings.is_replicated || first_copy.is_none_or(|position| position < target)
             }
+            (Effect::SeekTime(time), Some(log)) => message.sent_at <= self.reach_of_seek(log, time),
             // A restore can give the position to another message.
             (Effect::SkipMessage(skipped), Some(log)) => {
                 skipped.id == id || message.places.contains(&(log, skipped.place))

@@ -44,3 +44,33 @@ pub(crate) const FORMER_OWNER: Known = Known::exception(
     "FormerOwner",
     "A broker that has not noticed the end of its lease delivers what was acknowledged at the new owner.",
 );
+
+pub(crate) const CUMULATIVE_ACK_TAKES_ABORTED_PART: Known = Known::pin(
+    "CumulativeAckTakesAbortedPart",
+    "After an abort has returned part of a batch, a cumulative ack of the prefetched rest takes what was returned.",
+);
+
+pub(crate) const STALE_ACK_TAKES_ABORTED: Known = Known::pin(
+    "StaleAckTakesAborted",
+    "A rewind forgets what an abort has returned, so the cumulative ack of a message from before the rewind takes it.",
+);
+
+pub(crate) const MISSED_TOMBSTONE: Known = Known::pin(
+    "MissedTombstone",
+    "Compaction removes a tombstone before a reader has got it, so that reader keeps the deleted key.",
+);
+
+pub(crate) const REUSED_SCHEMA_VERSION: Known = Known::pin(
+    "ReusedSchemaVersion",
+    "After a forced deletion of the schemas, a stored message's version names the next new schema.",
+);
+
+pub(crate) const DEAD_LETTER_LOSES_SCHEMA: Known = Known::pin(
+    "DeadLetterLosesSchema",
+    "A dead letter is stored without its schema version if its new topic refuses the schema.",
+);
+
+pub(crate) const REDRIVE_LOSES_SCHEMA: Known = Known::pin(
+    "RedriveLosesSchema",
+    "A dead letter that was stored without its schema version returns without it.",
+);

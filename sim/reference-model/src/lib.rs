@@ -14,6 +14,9 @@
 //! | `backlogs` | What a cursor may have passed, and how large a backlog can be |
 //! | `restores` | What a restore keeps, and what it can break |
 //! | `control` | What a pause, a skip, a release and a redrive must do |
+//! | `habits` | What a client library withholds, drops or acknowledges late |
+//! | `positions` | Where the latest position, the last message id and a time lie |
+//! | `schemas` | When a message may lack its schema |
 //! | `transactions` | The outcome of each |
 //! | `table` | What a compacted view holds |
 
@@ -24,10 +27,13 @@ mod control;
 mod deliveries;
 mod discards;
 mod duty;
+mod habits;
 mod known;
 mod messages;
 mod policies;
+mod positions;
 mod restores;
+mod schemas;
 mod settings;
 mod subscriptions;
 mod table;
@@ -42,6 +48,7 @@ pub use messages::{
     CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
 };
 pub use policies::Policy;
+pub use schemas::{Path, SchemaFault};
 pub use settings::{Settings, Topology};
 pub use subscriptions::{Subscription, SubscriptionKind};
 pub use transactions::acks_in_order;

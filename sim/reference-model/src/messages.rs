@@ -1,7 +1,7 @@
 //! What producers have sent, and where it is stored.
 
 use crate::duty::Event;
-use crate::{Cursor, Delivery, Model};
+use crate::{Cursor, Delivery, Known, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -94,6 +94,8 @@ pub(crate) struct Message {
     resent_at: Duration,
     pub confirmed_at: Option<Duration>,
     pub places: Vec<(Log, Place)>,
+    /// The known fault by which it may not be stored in spite of its receipt.
+    pub threat: Option<Known>,
     /// The first discard that may have taken it, by site and cursor.
     pub discarded: BTreeMap<(usize, Cursor), Event>,
 }
@@ -145,6 +147,7 @@ impl Model {
             resent_at: self.now,
             confirmed_at: None,
             places: Vec::new(),
+            threat: None,
             discarded: BTreeMap::new(),
         });
         self.messages.len() - 1
@@ -190,7 +193,7 @@ impl Model {
             let is_dropped = self.messages[id].content.transaction.is_some();
             if !is_resent && !is_dropped {
                 let text = format!("message {id} was sent once, and {log} calls it a duplicate");
-                self.find_stored("false duplicate", id, text, None);
+                self.find_stored("false duplicate", id, text, self.messages[id].threat);
             }
             return;
         };
@@ -225,7 +228,7 @@ impl Model {
         }
     }
 
-    /// A delivery has shown a chunk other than the last.
+    /// A receipt or a delivery has shown a chunk other than the last.
     pub fn locate_chunk(&mut self, id: MessageId, chunk: usize, log: Log, position: Position) {
         let chunks = &mut self.logs.entry(log).or_default().chunks;
         let other = chunks.insert((id, chunk), position);

@@ -55,15 +55,21 @@ pub struct Subscription {
     pub has_filter: bool,
     /// Whether rejected messages can become dead letters.
     pub has_dead_letters: bool,
+    /// Whether its consumers move the dead letters themselves, and so can repeat one.
+    pub has_client_dead_letters: bool,
     /// Whether the broker delays redeliveries.
     pub has_backoff: bool,
     /// Its consumers move between the regions.
     pub is_replicated: bool,
+    /// It is created at the latest position, and not before this time.
+    pub latest_from: Option<Duration>,
 }
 
 pub(crate) struct SubscriptionState {
     pub settings: Subscription,
     existed: Vec<Existence>,
+    /// The cumulative acks in transactions.
+    pub holds: Vec<Hold>,
     pub messages: BTreeMap<MessageId, Progress>,
     /// The sessions that have not left of their own accord.
     pub sessions: BTreeMap<Duration, Attachment>,
@@ -75,6 +81,22 @@ struct Existence {
     log: Option<Log>,
     asked_at: Duration,
     answered_at: Duration,
+}
+
+/// A transaction holds all that is unacknowledged up to a place, also what a library has withheld the ack of.
+pub(crate) struct Hold {
+    pub log: Log,
+    pub up_to: Place,
+    pub transaction: usize,
+    pub sent_at: Duration,
+}
+
+/// The event of a known fault has hit a message.
+#[derive(Clone, Copy)]
+pub(crate) struct Threat {
+    pub known: Known,
+    /// The fault needs the abort of this transaction.
+    pub needs_abort_of: Option<usize>,
 }
 
 pub(crate) struct Attachment {
@@ -99,6 +121,7 @@ pub(crate) struct Progress {
     pub rewound_at: Duration,
     /// The cursor was seen past it while it was owed, and it had been processed.
     pub is_judged: bool,
+    pub threats: Vec<Threat>,
 }
 
 pub(crate) struct Ack {
@@ -107,6 +130,8 @@ pub(crate) struct Ack {
     pub broker: std::net::Ipv4Addr,
     pub transaction: Option<usize>,
     pub is_cumulative: bool,
+    /// False if only the application has made it so far.
+    pub is_sent: bool,
     pub sent_at: Duration,
     pub confirmed_at: Option<Duration>,
 }
@@ -117,6 +142,7 @@ impl Model {
         self.subscriptions.push(SubscriptionState {
             settings,
             existed: Vec::new(),
+            holds: Vec::new(),
             messages: BTreeMap::new(),
             sessions: BTreeMap::new(),
         });
@@ -223,6 +249,14 @@ impl Model {
         };
         let rewound = earlier.filter(|it| is_rewound(it.1));
         let rewound = Vec::from_iter(rewound.map(|(&place, &id)| Delivery { id, place }));
+        if let (Some(last), Some(transaction)) = (last, transaction) {
+            self.subscriptions[session.subscription].holds.push(Hold {
+                log: session.log,
+                up_to: last.place,
+                transaction,
+                sent_at: self.now,
+            });
+        }
         for delivery in rewound.iter().chain(deliveries) {
             let ack = Ack {
                 copy: (session.log, delivery.place),
@@ -230,6 +264,7 @@ impl Model {
                 broker: session.broker,
                 transaction,
                 is_cumulative,
+                is_sent: true,
                 sent_at: self.now,
                 confirmed_at: None,
             };
@@ -271,7 +306,10 @@ impl Model {
         let mut changes = self
             .changes_of_subscription(subscription)
             .filter(|it| it.moves_cursor());
-        let may_repeat = self.is_disturbed() || !is_single || changes.next().is_some();
+        let may_repeat = settings.has_client_dead_letters
+            || self.is_disturbed()
+            || !is_single
+            || changes.next().is_some();
         drop(changes);
         let progress = self.progress(subscription, id);
         progress.dead_letters += 1;
@@ -362,13 +400,19 @@ impl Model {
         let scope = Scope::log(ack.copy.0).of(subscription);
         let takes_back = |it: &Change| match it.effect {
             Effect::Seek(target) => it.ended > ack.sent_at && target <= ack.copy.1.0,
+            Effect::SeekTime(time) => {
+                it.ended > ack.sent_at && !self.is_stored_before(id, ack.copy.0, time)
+            }
             _ => it.ended > ack.sent_at && (it.is_deletion() || it.is_restore()),
         };
         // A plain ack has no effect on what a transaction holds.
-        let acks = &self.subscriptions[subscription].messages[&id].acks;
-        let may_be_held = acks.iter().any(|it| {
-            it.transaction.is_some() && it.sent_at < ack.confirmed_at.unwrap_or_default()
-        });
+        let state = &self.subscriptions[subscription];
+        let ((log, place), confirmed_at) = (ack.copy, ack.confirmed_at.unwrap_or_default());
+        let names_it = |other: &Ack| other.transaction.is_some() && other.sent_at < confirmed_at;
+        let covers_it =
+            |hold: &Hold| hold.log == log && hold.up_to >= place && hold.sent_at < confirmed_at;
+        let may_be_held =
+            state.messages[&id].acks.iter().any(names_it) || state.holds.iter().any(covers_it);
         ack.confirmed_at.is_some()
             && (ack.transaction.is_some() || !may_be_held)
             && !self.changes_of(scope).any(takes_back)

@@ -1,5 +1,6 @@
 //! What a new consumer of a topic's name finds at the end: the partitions, and the compacted view.
 
+use crate::known::MISSED_TOMBSTONE;
 use crate::{Delivery, Known, Log, MessageId, Model, Place, Subscription, SubscriptionKind};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +28,7 @@ impl Model {
             topic: log.topic,
             name: "a new reader".to_owned(),
             kind: SubscriptionKind::Reader,
-            has_filter: false,
-            has_dead_letters: false,
-            has_backoff: false,
-            is_replicated: false,
+            ..Subscription::default()
         });
         self.see_subscription(number, self.now);
         number
@@ -61,11 +59,53 @@ impl Model {
         (0..self.settings.topology.sites()).any(is_blocked)
     }
 
+    /// Whether a reader that has followed the compacted view during the run, and has got `live`, has the
+    /// values of a new reader, which has got `fresh`.
+    pub fn has_caught_up(&self, live: &[Delivery], fresh: &[Delivery]) -> bool {
+        let (live, fresh) = (self.table_of(live), self.table_of(fresh));
+        fresh.iter().all(|(key, value)| {
+            live.get(key)
+                .is_some_and(|own| own.place >= value.place || own.id == value.id)
+        })
+    }
+
+    /// Like [`Model::check_table`], for that reader.
+    pub fn check_live_table(
+        &mut self,
+        table: usize,
+        log: Log,
+        live: &[Delivery],
+        fresh: &[Delivery],
+    ) {
+        let (mut live, fresh) = (self.table_of(live), self.table_of(fresh));
+        // The new reader's check has shown that a key which it lacks may be gone.
+        for (key, value) in live.extract_if(.., |key, _| !fresh.contains_key(key)) {
+            if self.messages[value.id].content.bytes > 0 && self.duty(table, value.id).is_owed() {
+                self.find_for(
+                    "wrong table",
+                    table,
+                    value.id,
+                    &format!(" keeps key {key}"),
+                    Some(MISSED_TOMBSTONE),
+                );
+            }
+        }
+        self.check_table(table, log, &Vec::from_iter(live.into_values()));
+    }
+
+    /// The last delivery of each key.
+    fn table_of(&self, read: &[Delivery]) -> BTreeMap<u8, Delivery> {
+        BTreeMap::from_iter(
+            read.iter()
+                .map(|delivery| (self.messages[delivery.id].content.key, *delivery)),
+        )
+    }
+
     /// A reader of the compacted view has got `read`, in this order. The last value of each key must
     /// be that of the model's table, unless a later message is stored without a receipt.
     pub fn check_table(&mut self, table: usize, log: Log, read: &[Delivery]) {
         let key = |id: MessageId| self.messages[id].content.key;
-        let found = BTreeMap::from_iter(read.iter().map(|it| (key(it.id), *it)));
+        let found = self.table_of(read);
         let copies = self.logs.get(&log).into_iter().flat_map(|it| &it.copies);
         let owed = copies.filter_map(|(place, id)| {
             let duty = self.duty(table, *id);

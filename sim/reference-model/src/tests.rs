@@ -32,10 +32,7 @@ impl History {
             topic: 0,
             name: "s".to_owned(),
             kind,
-            has_filter: false,
-            has_dead_letters: false,
-            has_backoff: false,
-            is_replicated: false,
+            ..Subscription::default()
         });
         history.next().see_subscription(0, Duration::ZERO);
         history

@@ -5,12 +5,14 @@ pub mod admin;
 mod connection;
 mod consumer;
 mod entries;
+mod library;
 mod producer;
 mod reader;
 mod receiver;
 mod transaction;
 
 pub use connection::Client;
+pub use consumer::SeekTarget;
 pub use entries::MARKER;
 pub use producer::{publish, publish_payload};
 pub use reader::read_all;
@@ -20,6 +22,7 @@ use crate::dice;
 use crate::switches::Switch;
 use crate::world::{Phase, World};
 use hulse_reference_model::{Log, Subscription, SubscriptionKind, TOPICS};
+use library::Library;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::task::{JoinHandle, spawn_local};
@@ -27,6 +30,9 @@ use tokio::task::{JoinHandle, spawn_local};
 /// Where every site's dead letters go.
 pub const DEAD_LETTER_TOPIC: &str = "public/default/dead-letters";
 pub const DEAD_LETTER_SUBSCRIPTION: &str = "collector";
+
+/// More than the chunked messages that Java and C++ join at a time.
+const MANY_PRODUCERS: usize = 16;
 
 /// Chooses the subscriptions. The first topic gets every type that is switched on.
 pub fn add_subscriptions(world: &World) {
@@ -57,22 +63,30 @@ pub fn add_subscriptions(world: &World) {
             (0, 0) => kinds.clone(),
             _ => vec![dice::pick(&kinds)],
         };
+        let latest = (world.has(Switch::Latest) && site == 0).then_some(own.len());
+        own.extend(latest.map(|_| dice::pick(&kinds)));
         own.extend(world.has(Switch::Readers).then_some(Reader));
         own.extend(world.has(Switch::Compaction).then_some(Table));
         own.extend((world.has(Switch::EdgeLink) && (site, topic) == (0, 1)).then_some(Edge));
         for (number, kind) in own.into_iter().enumerate() {
             let has = |switch| world.has(switch) && kind.has_consumers() && !dice::one_in(3);
+            let is_latest = latest == Some(number);
+            let has_dead_letters = has(Switch::DeadLetters) && !kind.is_ordered();
             let subscription = Subscription {
                 site,
                 topic,
                 name: match kind {
                     Table => "__compaction".to_owned(),
                     Edge => crate::deployment::EDGE_NAME.to_owned(),
+                    _ if is_latest => format!("latest-{kind:?}-{site}-{topic}").to_lowercase(),
                     _ => format!("{kind:?}-{site}-{topic}").to_lowercase(),
                 },
                 kind,
                 has_filter: has(Switch::Filters),
-                has_dead_letters: has(Switch::DeadLetters) && !kind.is_ordered(),
+                has_dead_letters,
+                has_client_dead_letters: has_dead_letters && has(Switch::ClientDeadLetters),
+                latest_from: is_latest
+                    .then(|| world.now() + dice::millis(world.plan.fault_millis() * 3 / 4)),
                 has_backoff: has(Switch::Backoff) && !kind.is_ordered(),
                 is_replicated: world.has(Switch::ReplicatedSubscriptions)
                     && (site, number) == (0, 0),
@@ -85,22 +99,15 @@ pub fn add_subscriptions(world: &World) {
 
 /// The subscription properties that give a subscription its features.
 pub fn properties(subscription: &Subscription) -> BTreeMap<&'static str, String> {
+    let has_policy = subscription.has_dead_letters && !subscription.has_client_dead_letters;
     let all = [
         (
             subscription.has_filter,
             "hulse.filter",
             "properties.passes == 'true'",
         ),
-        (
-            subscription.has_dead_letters,
-            "hulse.dead-letter.max-deliveries",
-            "2",
-        ),
-        (
-            subscription.has_dead_letters,
-            "hulse.dead-letter.topic",
-            DEAD_LETTER_TOPIC,
-        ),
+        (has_policy, "hulse.dead-letter.max-deliveries", "2"),
+        (has_policy, "hulse.dead-letter.topic", DEAD_LETTER_TOPIC),
         (
             subscription.has_backoff,
             "hulse.redelivery.backoff-ms",
@@ -119,9 +126,18 @@ pub fn properties(subscription: &Subscription) -> BTreeMap<&'static str, String>
     )
 }
 
+/// The producers on each log of a topic.
+fn producer_count(world: &World, site: usize, topic: usize) -> usize {
+    if world.has(Switch::ManyProducers) && (site, topic) == (0, 0) {
+        MANY_PRODUCERS
+    } else {
+        2
+    }
+}
+
 /// Sends one more message, after the faults.
 pub fn send_one(client: &Rc<Client>, log: Log) {
-    let number = 2 + dice::below(1 << 20);
+    let number = MANY_PRODUCERS + dice::below(1 << 20);
     spawn_local(producer::run(Rc::clone(client), Rc::default(), log, number));
 }
 
@@ -142,7 +158,7 @@ pub fn start_site(world: &'static World, site: usize) {
         world.spawn_application(site, reader::collect_dead_letters(Client::new(world), site));
     }
     // Producers and consumers of several topics share each client's connections.
-    let clients = [(); 2].map(|()| Client::new(world));
+    let clients = [(); 2].map(|()| Client::of(world, Library::draw(world)));
     for topic in 0..TOPICS {
         world.spawn_application(
             site,
@@ -162,10 +178,12 @@ async fn follow_partitions(
     let world = clients[0].world;
     let subscriptions = world.model(|it| it.subscriptions()).into_iter().enumerate();
     let subscriptions = subscriptions.filter(|(_, it)| (it.site, it.topic) == (site, topic));
-    let mut users = vec![(None, 0), (None, 1)];
+    let mut users =
+        Vec::from_iter((0..producer_count(world, site, topic)).map(|number| (None, number)));
     for (number, subscription) in subscriptions {
         let count = match subscription.kind {
-            SubscriptionKind::Table | SubscriptionKind::Edge => 0,
+            SubscriptionKind::Edge => 0,
+            SubscriptionKind::Table => usize::from(world.has(Switch::TableViews)),
             SubscriptionKind::Reader => 1,
             _ if subscription.is_replicated => 1,
             _ if world.has(Switch::ManyConsumers) && number == 0 => {
@@ -203,7 +221,7 @@ async fn follow_partitions(
                 (None, number) => {
                     world.spawn_application(site, producer::run(client, pool, log, number))
                 }
-                (Some((number, it)), _) if it.kind == SubscriptionKind::Reader => {
+                (Some((number, it)), _) if !it.kind.has_consumers() => {
                     world.spawn_application(site, reader::run(client, number, it, log))
                 }
                 (Some((number, it)), _) => {

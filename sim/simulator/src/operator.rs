@@ -1,6 +1,7 @@
 //! The operator, who uses the admin API and the commands of `hulse cluster`.
 
 mod control;
+mod policies;
 mod provisioning;
 mod restore;
 mod servers;
@@ -18,7 +19,9 @@ use crate::{dice, outcome};
 use tokio::task::spawn_local;
 
 /// The features that need an operator's requests.
-const REQUESTED: [Switch; 12] = [
+const REQUESTED: [Switch; 14] = [
+    Switch::PolicyChanges,
+    Switch::SchemaDeletion,
     Switch::PartitionGrowth,
     Switch::RateLimits,
     Switch::Compaction,

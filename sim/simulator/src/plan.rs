@@ -48,6 +48,9 @@ impl Plan {
                 | Switch::PartitionGrowth
                 | Switch::EdgeRestore
                 | Switch::LostBookies
+                | Switch::SeekByTime
+                | Switch::TableViews
+                | Switch::SchemaEvolution
                 | Switch::Force
                 | Switch::Redrive,
                 _,
@@ -67,9 +70,9 @@ impl Plan {
         plan
     }
 
-    /// Half of the seeds discard no message, so that runs with many features are judged in full too.
-    fn may_discard(&self) -> bool {
-        self.choose("discards", &[false, true])
+    /// Four in five seeds discard no message, so that runs with many features are judged in full too.
+    pub fn may_discard(&self) -> bool {
+        self.choose("discards", &[false, false, false, false, true])
     }
 
     /// Leaves out the switches that cannot run with the others.

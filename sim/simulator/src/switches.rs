@@ -45,11 +45,13 @@ switches! {
         KeyShared, Readers, ExclusiveProducers, Batches, Chunks, Deduplication, Delays, Filters,
         DeadLetters, Backoff, Schemas, Ttl, Retention, Quotas, RateLimits, Compaction, Offload,
         Transactions, EntryMetadata, IdleTopics, InactiveRollover, Seek, Skip, Pause, Release, Redrive: DeadLetters, Termination, SubscriptionDeletion,
-        TopicDeletion, NamespaceDeletion, Force,
+        TopicDeletion, NamespaceDeletion, Force, Latest, Compression, LastMessageId, SeekByTime: Seek,
+        TableViews: Compaction, SchemaEvolution: Schemas, SchemaDeletion: Schemas, PolicyChanges,
     }
     Habit {
         CumulativeAcks, NegativeAcks, AcksWithoutReceipt, SlowConsumers, ConsumerChurn, ManyConsumers,
-        ProducerChurn, Bursts,
+        ProducerChurn, Bursts, ManyProducers, JavaClients, CppClients, GoClients, AckGrouping, AckTimeouts,
+        ClientDeadLetters: DeadLetters,
     }
     Fault {
         ConnectionResets, HalfOpenConnections, PartialWrites, Latency, SlowLink, NetworkPartitions, ClockJumps,

@@ -5,7 +5,7 @@ use crate::deployment::{Bucket, Machine, Role, Site};
 use crate::plan::Plan;
 use crate::switches::{Kind, Switch};
 use crate::{dice, discards, operator, outcome};
-use hulse_reference_model::{Answer, Disturbance, Log, Model, Scope, Settings, TOPICS};
+use hulse_reference_model::{Answer, Delivery, Disturbance, Log, Model, Scope, Settings, TOPICS};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -77,6 +77,8 @@ pub struct World {
     pub permits: RefCell<BTreeMap<String, i64>>,
     /// The subscriptions that have been told the end of a terminated log.
     pub ended: RefCell<BTreeSet<(usize, Log)>>,
+    /// What the reader that follows each compacted view has got since it began.
+    pub table_views: RefCell<BTreeMap<Log, Vec<Delivery>>>,
     /// Cleared while the operator prepares a hand-back of the first site.
     pub may_begin_transactions: Cell<bool>,
     pub inherited: RefCell<Inherited>,
@@ -99,6 +101,7 @@ impl World {
             topology: plan.topology(),
             deduplicates: plan.has(Switch::Deduplication),
             retains_all: plan.retention().is_none(),
+            has_incompatible_schemas: plan.has(Switch::SchemaEvolution),
             clock_skew: plan.clock_skew(),
             has_apache_bookies: plan.has(Switch::ApacheBookies),
         });
@@ -116,6 +119,7 @@ impl World {
             partitions: std::array::from_fn(|topic| Cell::new(partitions(topic))),
             permits: RefCell::default(),
             ended: RefCell::default(),
+            table_views: RefCell::default(),
             may_begin_transactions: Cell::new(true),
             inherited: RefCell::default(),
             model: RefCell::new(model),

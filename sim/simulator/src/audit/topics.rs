@@ -6,7 +6,7 @@ use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{operator, outcome};
 use futures_util::future::{join_all, try_join_all};
-use hulse_reference_model::{Known, Log, SubscriptionKind};
+use hulse_reference_model::{Delivery, Known, Log, SubscriptionKind};
 use serde_json::Value;
 use std::rc::Rc;
 use std::time::Duration;
@@ -176,6 +176,9 @@ async fn read_again(client: &Client, log: Log) {
     if let Some(table) = subscriptions.iter().position(is_table) {
         let all = read(table, true).await;
         world.model(|it| it.check_table(table, log, &all));
+        if world.has(Switch::TableViews) {
+            check_table_view(world, table, log, &all).await;
+        }
         let stats = admin::get(
             world,
             log.site,
@@ -192,6 +195,25 @@ async fn read_again(client: &Client, log: Log) {
         world.model(|it| it.check_retained(reader, log, &all));
         outcome::exercised_on(log, Switch::Retention);
     }
+}
+
+/// The reader that has followed a compacted view ends up with what a new one gets.
+async fn check_table_view(world: &World, table: usize, log: Log, fresh: &[Delivery]) {
+    let caught_up = async || {
+        let live = world
+            .table_views
+            .borrow()
+            .get(&log)
+            .cloned()
+            .unwrap_or_default();
+        if world.model(|model| model.has_caught_up(&live, fresh)) {
+            Ok(live)
+        } else {
+            Err(live)
+        }
+    };
+    let (Ok(live) | Err(live)) = eventually(40, caught_up).await;
+    world.model(|model| model.check_live_table(table, log, &live, fresh));
 }
 
 /// The elements of an array, or the values of an object.

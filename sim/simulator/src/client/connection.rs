@@ -1,5 +1,6 @@
 //! A client's connections: lookups, requests, and the frames for its producers and consumers.
 
+use super::library::Library;
 use crate::deployment::{BINARY_PORT, Role};
 use crate::dice;
 use crate::world::World;
@@ -48,6 +49,7 @@ pub type Result<T> = std::result::Result<T, Failure>;
 
 pub struct Client {
     pub world: &'static World,
+    pub library: Library,
     connections: RefCell<BTreeMap<Ipv4Addr, Rc<Connection>>>,
 }
 
@@ -70,8 +72,15 @@ pub struct Route {
 
 impl Client {
     pub fn new(world: &'static World) -> Rc<Client> {
-        let connections = RefCell::default();
-        Rc::new(Client { world, connections })
+        Client::of(world, Library::Careful)
+    }
+
+    pub fn of(world: &'static World, library: Library) -> Rc<Client> {
+        Rc::new(Client {
+            world,
+            library,
+            connections: RefCell::default(),
+        })
     }
 
     /// The logs that a topic's name leads to.
@@ -137,7 +146,7 @@ impl Client {
         Rc::clone(
             connections
                 .entry(broker)
-                .or_insert_with(|| Connection::open(broker)),
+                .or_insert_with(|| Connection::open(broker, self.library)),
         )
     }
 }
@@ -149,7 +158,7 @@ impl Drop for Client {
 }
 
 impl Connection {
-    fn open(broker: Ipv4Addr) -> Rc<Connection> {
+    fn open(broker: Ipv4Addr, library: Library) -> Rc<Connection> {
         let connection = Rc::new(Connection {
             broker,
             output: RefCell::default(),
@@ -160,7 +169,7 @@ impl Connection {
         });
         let own = Rc::clone(&connection);
         tokio::task::spawn_local(async move {
-            if let Err(error) = own.run().await
+            if let Err(error) = own.run(library).await
                 && error.kind() != std::io::ErrorKind::ConnectionRefused
             {
                 trace!("a client's connection to {broker} ends: {error}");
@@ -221,13 +230,13 @@ impl Connection {
         id
     }
 
-    async fn run(&self) -> std::io::Result<()> {
+    async fn run(&self, library: Library) -> std::io::Result<()> {
         let connecting = timeout(KEEP_ALIVE, TcpStream::connect((self.broker, BINARY_PORT)));
         let (mut reader, mut writer) = connecting.await??.into_split();
         let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
         let connect = Cmd::Connect(CommandConnect {
-            client_version: Some("Pulsar-Java-v4.0.8".to_owned()),
-            protocol_version: Some(21),
+            client_version: Some(library.client_version().to_owned()),
+            protocol_version: Some(if library.speaks_as_java() { 21 } else { 20 }),
             feature_flags: Some(FeatureFlags {
                 supports_broker_entry_metadata: Some(true),
                 ..Default::default()
@@ -269,6 +278,7 @@ impl Connection {
             Some(Cmd::Ping(_)) => return self.send(Cmd::Pong(CommandPong {})),
             Some(Cmd::Message(it)) => it.consumer_id,
             Some(Cmd::AckResponse(it)) => it.consumer_id,
+            Some(Cmd::ActiveConsumerChange(it)) => it.consumer_id,
             Some(Cmd::CloseConsumer(it)) => it.consumer_id,
             Some(Cmd::ReachedEndOfTopic(it)) => it.consumer_id,
             Some(Cmd::SendReceipt(it)) => it.producer_id,
@@ -279,6 +289,8 @@ impl Connection {
             Some(Cmd::ProducerSuccess(it)) => it.request_id,
             Some(Cmd::PartitionMetadataResponse(it)) => it.request_id,
             Some(Cmd::LookupTopicResponse(it)) => it.request_id,
+            Some(Cmd::GetOrCreateSchemaResponse(it)) => it.request_id,
+            Some(Cmd::GetLastMessageIdResponse(it)) => it.request_id,
             Some(Cmd::GetSchemaResponse(it)) => it.request_id,
             Some(Cmd::TcClientConnectResponse(it)) => it.request_id,
             Some(Cmd::NewTxnResponse(it)) => it.request_id,
@@ -313,6 +325,7 @@ impl Route {
             Cmd::Error(it) => (it.error, &it.message),
             Cmd::PartitionMetadataResponse(it) => (it.error, &it.message),
             Cmd::LookupTopicResponse(it) => (it.error, &it.message),
+            Cmd::GetOrCreateSchemaResponse(it) => (it.error_code, &it.error_message),
             Cmd::GetSchemaResponse(it) => (it.error_code, &it.error_message),
             Cmd::TcClientConnectResponse(it) => (it.error, &it.message),
             Cmd::NewTxnResponse(it) => (it.error, &it.message),

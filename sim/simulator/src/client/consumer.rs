@@ -1,30 +1,42 @@
 //! A consumer of one log, with the habits that are switched on.
 
+mod acks;
+mod application;
+mod chunks;
+mod redelivery;
+mod requests;
+
+pub use requests::SeekTarget;
+
+use super::admin;
 use super::connection::{Client, Failure, Result};
 use super::entries::property;
-use super::receiver::{Received, Receiver, message_id};
+use super::library::{ConsumerOptions, Library};
+use super::receiver::{Arrival, Received, Receiver};
 use super::transaction::{Part, Pool, Transaction};
 use crate::switches::Switch;
-use crate::world::{Activity, Phase, World};
+use crate::world::{Phase, World};
 use crate::{dice, outcome};
+use acks::{Ack, AckTracker, DUPLICATE_FILTER};
+use chunks::ChunkLimits;
 use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
-use hulse_pulsar_wire::proto::command_subscribe::SubType;
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use hulse_pulsar_wire::proto::{
-    CommandAck, CommandAckResponse, CommandRedeliverUnacknowledgedMessages, CommandSeek,
-    CommandSubscribe, CommandUnsubscribe, KeyLongValue, MessageIdData, ServerError,
+    CommandAck, CommandAckResponse, CommandSubscribe, KeyLongValue, ServerError,
 };
 use hulse_reference_model::{
-    Answer, Effect, Log, Position, Scope, Session, Subscription, SubscriptionKind, acks_in_order,
+    Known, Log, Place, Position, Session, Subscription, SubscriptionKind, acks_in_order,
 };
+use redelivery::Failed;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
-/// With a dead-letter policy, the application never accepts a message whose id this divides.
-const POISON: usize = 11;
+/// After the faults, an application is restarted if its library has kept a backlog for this long.
+const STALL_TIME: Duration = Duration::from_secs(3);
 
 /// An ack that awaits its receipt.
 struct SentAck {
@@ -33,21 +45,67 @@ struct SentAck {
     part: Option<Part>,
 }
 
+/// What an application and its library keep over a reconnect.
+struct State {
+    options: ConsumerOptions,
+    /// What the application has not handled yet.
+    queue: Vec<Received>,
+    failed: Vec<Failed>,
+    acks: AckTracker,
+    chunks: ChunkLimits,
+}
+
+impl State {
+    fn new(options: ConsumerOptions) -> State {
+        State {
+            options,
+            queue: Vec::new(),
+            failed: Vec::new(),
+            acks: AckTracker::new(options),
+            chunks: ChunkLimits::new(options),
+        }
+    }
+
+    /// Keeps the first `count` messages of the queue, although the broker will send them again.
+    fn keep_stale(&mut self, count: usize) {
+        self.queue.truncate(count);
+        for message in &mut self.queue {
+            message.is_stale = true;
+        }
+    }
+
+    fn on_disconnect(&mut self) {
+        self.keep_stale(self.options.library.messages_in_hand());
+        self.acks.on_disconnect();
+        self.chunks.on_disconnect();
+    }
+
+    /// Why the library may never get a backlog acknowledged.
+    fn stall(&self) -> Option<Known> {
+        self.chunks.stall().or(self.acks.stall())
+    }
+}
+
+/// A consumer on one connection.
 struct Consumer<'a> {
     world: &'static World,
+    client: &'a Client,
     number: usize,
     subscription: &'a Subscription,
     log: Log,
     transactions: &'a Pool,
+    state: &'a mut State,
     receiver: Receiver,
     is_cumulative: bool,
-    /// What the application has not handled yet.
-    queue: Vec<Received>,
     /// By request id.
-    acks: BTreeMap<u64, SentAck>,
+    sent_acks: BTreeMap<u64, SentAck>,
     last_request: u64,
     /// The transactions of its acks that it has not seen end.
     uncommitted: Vec<Rc<Transaction>>,
+    last_received: Place,
+    last_cumulative_ack: Option<Position>,
+    /// It has asked for everything again, and what arrives is still from before that.
+    awaits_rewind: bool,
 }
 
 pub async fn run(
@@ -58,58 +116,55 @@ pub async fn run(
     mut log: Log,
 ) {
     let (world, mut orders) = (client.world, client.world.orders());
-    let (kind, switch) = match subscription.kind {
-        SubscriptionKind::Exclusive => (SubType::Exclusive, Switch::Exclusive),
-        SubscriptionKind::Failover => (SubType::Failover, Switch::Failover),
-        SubscriptionKind::Shared => (SubType::Shared, Switch::Shared),
-        _ => (SubType::KeyShared, Switch::KeyShared),
-    };
-    let properties = super::properties(&subscription).into_iter();
-    let command = CommandSubscribe {
-        subscription: Some(subscription.name.clone()),
-        sub_type: Some(kind as i32),
-        replicate_subscription_state: Some(subscription.is_replicated),
-        subscription_properties: properties
-            .map(|(key, value)| property(key, value))
-            .collect(),
-        ..Default::default()
-    };
     let is_cumulative =
         subscription.kind.is_ordered() && world.has(Switch::CumulativeAcks) && !dice::one_in(4);
     if world.acts(Switch::SlowConsumers, 2) || world.acts(Switch::ConsumerChurn, 2) {
         // It comes late, to a backlog.
         dice::pause(world.plan.fault_millis() * 2 / 3).await;
     }
+    if let Some(start) = subscription.latest_from {
+        sleep(start.saturating_sub(world.now())).await;
+    }
+    let mut state = State::new(ConsumerOptions::draw(world, client.library));
     loop {
-        let _ = orders.wait_for(|it| it.may_use(log)).await.map(drop);
+        let _ = orders
+            .wait_for(|orders| orders.may_use(log))
+            .await
+            .map(drop);
+        let command = subscribe_command(&subscription);
+        let mut has_left = false;
         let pause = match Receiver::attach(
             &client,
             (log.site, &log.name()),
             Some((number, log)),
-            command.clone(),
+            command,
         )
         .await
         {
             Ok(receiver) => {
+                trace!("{} has {:?}", receiver.name(), state.options);
                 let mut consumer = Consumer {
                     world,
+                    client: &client,
                     number,
                     subscription: &subscription,
                     log,
                     transactions: &transactions,
+                    state: &mut state,
+                    // Request ids must differ from those of the connection's other users.
+                    last_request: (1 << 40) + (receiver.route.id << 20),
                     receiver,
                     is_cumulative,
-                    queue: Vec::new(),
-                    acks: BTreeMap::new(),
-                    last_request: 1 << 40,
+                    sent_acks: BTreeMap::new(),
                     uncommitted: Vec::new(),
+                    last_received: Place::default(),
+                    last_cumulative_ack: None,
+                    awaits_rewind: false,
                 };
-                consumer.receiver.is_leaving = consumer.consume(switch).await.is_ok();
-                if consumer.receiver.is_leaving {
-                    1500
-                } else {
-                    300
-                }
+                has_left = consumer.consume().await.is_ok();
+                consumer.receiver.is_leaving = has_left;
+                consumer.state.on_disconnect();
+                if has_left { 1500 } else { 300 }
             }
             Err(error) if error.is_missing_topic() => return,
             Err(error) if error.is(ServerError::ConsumerBusy) => 3000,
@@ -119,224 +174,350 @@ pub async fn run(
         if subscription.is_replicated {
             log.site = dice::below(world.plan.regions());
         }
+        if has_left || subscription.is_replicated || client.library == Library::Careful {
+            let options = ConsumerOptions::draw(world, client.library);
+            state = State::new(if world.phase() == Phase::Draining {
+                options.corrected()
+            } else {
+                options
+            });
+        }
+    }
+}
+
+fn subscribe_command(subscription: &Subscription) -> CommandSubscribe {
+    let kind = match subscription.kind {
+        SubscriptionKind::Exclusive => SubType::Exclusive,
+        SubscriptionKind::Failover => SubType::Failover,
+        SubscriptionKind::Shared => SubType::Shared,
+        _ => SubType::KeyShared,
+    };
+    let properties = super::properties(subscription).into_iter();
+    CommandSubscribe {
+        subscription: Some(subscription.name.clone()),
+        sub_type: Some(kind as i32),
+        initial_position: subscription
+            .latest_from
+            .map(|_| InitialPosition::Latest as i32),
+        replicate_subscription_state: Some(subscription.is_replicated),
+        subscription_properties: properties
+            .map(|(key, value)| property(key, value))
+            .collect(),
+        ..Default::default()
+    }
+}
+
+/// Never ends without a time.
+async fn wait_until(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
     }
 }
 
 impl Consumer<'_> {
     /// Returns `Ok` when the application leaves.
-    async fn consume(&mut self, switch: Switch) -> Result<()> {
+    async fn consume(&mut self) -> Result<()> {
         let (world, mut orders) = (self.world, self.world.orders());
-        let capacity = dice::pick(&[1, 4, 20, 200]);
-        let is_slow = world.acts(Switch::SlowConsumers, 2);
-        let (mut due, mut habits_due) = (None, Instant::now() + dice::millis(2000));
+        let can_be_slow = world.acts(Switch::SlowConsumers, 2);
+        let (mut work_due, mut stall_due) = (None, None);
+        let mut chores_due = Instant::now() + dice::millis(2000);
         while orders.borrow_and_update().may_use(self.log) {
             let phase = world.phase();
-            self.receiver
-                .flow(capacity - self.queue.len().min(capacity));
-            let has_work = !self.queue.is_empty();
-            let pause = if is_slow && phase == Phase::Faults {
-                2500
-            } else {
-                60
-            };
-            let work_due =
-                has_work.then(|| *due.get_or_insert_with(|| Instant::now() + dice::millis(pause)));
+            let is_slow = can_be_slow && phase == Phase::Faults;
+            let is_active = phase != Phase::Settling;
             let has_chores = phase == Phase::Faults || !self.uncommitted.is_empty();
+            self.receiver.flow(
+                self.state
+                    .chunks
+                    .permits()
+                    .saturating_sub(self.state.queue.len()),
+            );
+            if self.state.queue.is_empty() {
+                work_due = None;
+            } else if work_due.is_none() {
+                work_due = Some(Instant::now() + dice::millis(if is_slow { 2500 } else { 60 }));
+            }
+            if phase != Phase::Draining || self.state.stall().is_none() {
+                stall_due = None;
+            } else if stall_due.is_none() {
+                stall_due = Some(Instant::now() + STALL_TIME);
+            }
+            let failed_due = self.state.failed.iter().map(|failed| failed.due).min();
             tokio::select! {
-                frame = self.receiver.route.next() => match frame.ok_or(Failure::NoAnswer)? {
-                    (Cmd::Message(command), entry) => {
-                        outcome::exercised_on(self.log, switch);
-                        let received = self.receiver.receive(&command, &entry).await;
-                        self.enqueue(received);
-                    }
-                    (Cmd::AckResponse(response), _) => self.handle_receipt(&response),
-                    (Cmd::ReachedEndOfTopic(_), _) => {
-                        world.model(|it| it.see_end(self.session()));
-                        world.ended.borrow_mut().insert((self.number, self.log));
-                    }
-                    _ => return Err(Failure::NoAnswer),
-                },
-                _ = orders.changed() => due = None,
-                () = sleep_until(work_due.unwrap_or(habits_due)), if has_work && phase != Phase::Settling => {
-                    due = None;
-                    self.work(is_slow && phase == Phase::Faults).await;
+                frame = self.receiver.route.next() => {
+                    let (command, entry) = frame.ok_or(Failure::NoAnswer)?;
+                    self.handle(command, &entry).await?;
                 }
-                () = sleep_until(habits_due), if has_chores && phase != Phase::Settling => {
-                    habits_due = Instant::now() + dice::millis(2000);
-                    self.do_chores();
-                    let moves = self.subscription.is_replicated && world.acts(Switch::ReplicatedSubscriptions, 3);
-                    if moves || world.acts(Switch::ConsumerChurn, 3) {
-                        outcome::exercised_on(self.log, if moves { Switch::ReplicatedSubscriptions } else { Switch::ConsumerChurn });
+                _ = orders.changed() => work_due = None,
+                () = wait_until(self.state.acks.due()) => self.flush_acks(),
+                () = wait_until(failed_due), if is_active => self.handle_failed().await,
+                () = wait_until(work_due), if is_active => {
+                    work_due = None;
+                    self.work(is_slow).await;
+                }
+                () = wait_until(stall_due) => {
+                    stall_due = None;
+                    if self.report_stall().await {
+                        break;
+                    }
+                }
+                () = sleep_until(chores_due), if is_active && has_chores => {
+                    chores_due = Instant::now() + dice::millis(2000);
+                    self.follow_transactions();
+                    self.make_requests().await;
+                    if self.wants_to_leave() {
                         break;
                     }
                 }
             }
         }
+        self.flush_acks();
         Ok(())
     }
 
-    fn enqueue(&mut self, received: Vec<Received>) {
-        for message in received {
-            let place = message.delivery.place;
-            self.queue.retain(|it| it.delivery.place != place);
-            self.queue.push(message);
-        }
-        let features = [
-            (self.subscription.has_filter, Switch::Filters),
-            (self.log.partition.is_some(), Switch::Partitions),
-            (
-                self.number == 0 && self.world.has(Switch::ManyConsumers),
-                Switch::ManyConsumers,
-            ),
-        ];
-        (features.into_iter().filter(|it| it.0))
-            .for_each(|it| outcome::exercised_on(self.log, it.1));
-    }
-
-    /// Acknowledges or rejects some of the queue.
-    async fn work(&mut self, is_slow: bool) {
-        let mut count = self.queue.len();
-        if is_slow {
-            outcome::exercised_on(self.log, Switch::SlowConsumers);
-            count = dice::below(count + 1);
-        }
-        let mut accepted = Vec::new();
-        let mut rejected = Vec::new();
-        for _ in 0..count {
-            let at = if is_slow && !self.is_cumulative {
-                dice::below(self.queue.len())
-            } else {
-                0
-            };
-            let message = self.queue.remove(at);
-            if self.subscription.has_dead_letters && message.delivery.id.is_multiple_of(POISON) {
-                rejected.push(message);
-            } else if self.world.acts(Switch::NegativeAcks, 12)
-                || self.subscription.has_backoff && self.world.acts(Switch::Backoff, 12)
-            {
-                outcome::exercised_on(
-                    self.log,
-                    if self.subscription.has_backoff {
-                        Switch::Backoff
-                    } else {
-                        Switch::NegativeAcks
-                    },
-                );
-                rejected.push(message);
-                if self.subscription.kind.is_ordered() {
-                    break;
+    async fn handle(&mut self, command: Cmd, entry: &bytes::Bytes) -> Result<()> {
+        match command {
+            Cmd::Message(command) => {
+                if self.last_received == Place::default() {
+                    self.count_features();
                 }
-            } else {
-                accepted.push(message);
+                let arrival = self.receiver.receive(&command, entry).await;
+                self.enqueue(arrival);
             }
+            Cmd::AckResponse(response) => self.handle_receipt(&response),
+            Cmd::ActiveConsumerChange(change) => {
+                if !change.is_active() {
+                    self.stand_by();
+                }
+            }
+            Cmd::ReachedEndOfTopic(_) => {
+                self.world.model(|model| model.see_end(self.session()));
+                self.world
+                    .ended
+                    .borrow_mut()
+                    .insert((self.number, self.log));
+            }
+            _ => return Err(Failure::NoAnswer),
         }
-        if !accepted.is_empty() {
-            let name = Some(self.subscription.name.as_str());
-            let part = self.transactions.join(self.log, name).await;
-            if part.is_some() && !self.is_cumulative && dice::one_in(10) {
-                // Two transactions compete for the messages.
-                let rival = self.transactions.join(self.log, name).await;
-                rival
-                    .into_iter()
-                    .for_each(|it| self.acknowledge(accepted.clone(), Some(it)));
-            }
-            // What an abort has given back comes after later messages, which its ack does not cover.
-            let first = accepted.chunk_by(|one, next| {
-                !self.is_cumulative || one.delivery.place < next.delivery.place
-            });
-            let mut part = part;
-            for run in Vec::from_iter(first.map(<[Received]>::to_vec)) {
-                self.acknowledge(run, part.take());
-            }
-        }
-        if !rejected.is_empty() {
-            self.reject(&rejected);
+        Ok(())
+    }
+
+    /// Another consumer has become active, for which the broker has rewound.
+    fn stand_by(&mut self) {
+        self.state.keep_stale(usize::MAX);
+        self.state.acks.on_rewind();
+        // The last ack may have crossed this news.
+        if let Some(position) = self.last_cumulative_ack.take() {
+            self.world
+                .model(|model| model.see_cumulative_ack(self.session(), position, None, true));
         }
     }
 
-    fn acknowledge(&mut self, messages: Vec<Received>, part: Option<Part>) {
-        let (world, transaction) = (
-            self.world,
-            part.as_ref().map(|it| Rc::clone(&it.transaction)),
-        );
-        let (ids, kind) = match messages.last().cloned().filter(|_| self.is_cumulative) {
-            None => (individual_ids(&messages), AckType::Individual),
-            Some(last) => {
-                outcome::exercised_on(self.log, Switch::CumulativeAcks);
-                let (position, index) = last.delivery.place;
-                (
-                    vec![batch_id(position, last.batch_size, |it| it <= index)],
-                    AckType::Cumulative,
-                )
-            }
+    fn wants_to_leave(&self) -> bool {
+        let switch = if self.subscription.is_replicated
+            && self.world.acts(Switch::ReplicatedSubscriptions, 3)
+        {
+            Switch::ReplicatedSubscriptions
+        } else if self.world.acts(Switch::ConsumerChurn, 3) {
+            Switch::ConsumerChurn
+        } else {
+            return false;
         };
-        let deliveries = Vec::from_iter(messages.iter().map(|it| it.delivery));
-        let number = transaction.as_ref().map(|it| it.number);
-        let sent_at = world
-            .model(|it| it.acknowledge(self.session(), &deliveries, number, self.is_cumulative));
+        outcome::exercised_on(self.log, switch);
+        true
+    }
+
+    /// Returns whether the broker has the backlog that the library's state explains.
+    async fn report_stall(&self) -> bool {
+        let path = format!("persistent/{}/stats", self.log.name());
+        let stats = admin::get(self.world, self.log.site, &path)
+            .await
+            .unwrap_or_default();
+        let backlog = &stats["subscriptions"][&self.subscription.name]["msgBacklog"];
+        let has_backlog = backlog.as_u64() > Some(0);
+        if has_backlog {
+            let text = format!(
+                "{} on {} leaves {backlog} entries, with {:?}",
+                self.receiver.name(),
+                self.log,
+                self.state.options
+            );
+            outcome::violated("backlog does not drain", text, self.state.stall());
+        }
+        has_backlog
+    }
+
+    fn enqueue(&mut self, arrival: Arrival) {
+        if let Some(first) = arrival.begun {
+            self.state.chunks.on_first_chunk(first);
+        }
+        for mut message in arrival.messages {
+            let (id, place) = (message.delivery.id, message.delivery.place);
+            self.awaits_rewind &= place > self.last_received;
+            self.last_received = place;
+            message.is_stale = self.awaits_rewind;
+            if let Some(known) = self.state.chunks.on_complete(&message) {
+                self.give_up(message, known);
+            } else if self.state.acks.filter(place) {
+                trace!("{} drops {id} as a duplicate", self.receiver.name());
+                if self.state.acks.has_processed(place) {
+                    self.world
+                        .model(|model| model.process(self.session(), &[message.delivery]));
+                } else {
+                    self.world
+                        .model(|model| model.see_dropped(self.session(), id, DUPLICATE_FILTER));
+                }
+            } else if self.is_exhausted(&message) {
+                self.redeliver_after(message, Duration::ZERO);
+            } else {
+                if self.client.library == Library::Careful {
+                    self.state
+                        .queue
+                        .retain(|queued| queued.delivery.place != place);
+                }
+                self.state.queue.push(message);
+            }
+        }
+    }
+
+    /// The library has failed to join a chunked message.
+    fn give_up(&mut self, message: Received, known: Known) {
+        let (id, options) = (message.delivery.id, self.state.options);
+        trace!("{} gives {id} up: {known}", self.receiver.name());
+        if options.acks_orphan_chunks || self.is_cumulative {
+            self.world
+                .model(|model| model.see_dropped(self.session(), id, known));
+        }
+        if options.acks_orphan_chunks {
+            self.receiver.acknowledge(message.delivery.place.0);
+        } else if let Some(timeout) = options.ack_timeout {
+            // The library cannot move what it has not joined.
+            self.redeliver_after(
+                Received {
+                    redelivery_count: 0,
+                    ..message
+                },
+                timeout,
+            );
+        }
+    }
+
+    fn count_features(&self) {
+        let kind = match self.subscription.kind {
+            SubscriptionKind::Exclusive => Switch::Exclusive,
+            SubscriptionKind::Failover => Switch::Failover,
+            SubscriptionKind::Shared => Switch::Shared,
+            _ => Switch::KeyShared,
+        };
+        let is_one_of_many = self.number == 0 && self.world.has(Switch::ManyConsumers);
+        let features = [
+            Some(kind),
+            self.client.library.switch(),
+            self.subscription.has_filter.then_some(Switch::Filters),
+            self.subscription.latest_from.map(|_| Switch::Latest),
+            self.log.partition.map(|_| Switch::Partitions),
+            is_one_of_many.then_some(Switch::ManyConsumers),
+        ];
+        for switch in features.into_iter().flatten() {
+            outcome::exercised_on(self.log, switch);
+        }
+    }
+
+    /// The application acknowledges messages. Only a transaction's ack always goes out at once.
+    fn acknowledge(&mut self, messages: Vec<Received>, part: Option<Part>) {
+        if part.is_some() {
+            return self.send_ack(Ack::of(messages, self.is_cumulative), part);
+        }
+        let deliveries = Vec::from_iter(messages.iter().map(|message| message.delivery));
+        self.world
+            .model(|model| model.process(self.session(), &deliveries));
+        if self.is_cumulative {
+            self.state.acks.add_cumulative(messages);
+        } else {
+            self.state.acks.add_individual(messages);
+        }
+        // A cumulative ack of returned messages does not cover an earlier one of later messages.
+        let must_keep_apart = self.is_cumulative && self.client.library == Library::Careful;
+        if self.state.options.ack_group_time.is_none() || must_keep_apart {
+            self.flush_acks();
+        } else {
+            outcome::exercised_on(self.log, Switch::AckGrouping);
+        }
+    }
+
+    fn flush_acks(&mut self) {
+        if let Some(ack) = self.state.acks.take_group() {
+            self.send_ack(ack, None);
+        }
+    }
+
+    fn send_ack(&mut self, ack: Ack, part: Option<Part>) {
+        let world = self.world;
+        let transaction = part.as_ref().map(|part| Rc::clone(&part.transaction));
+        let number = transaction.as_ref().map(|transaction| transaction.number);
+        let deliveries = Vec::from_iter(ack.messages.iter().map(|message| message.delivery));
+        let sent_at = world.model(|model| {
+            model.acknowledge(self.session(), &deliveries, number, self.is_cumulative)
+        });
+        let mut kind = AckType::Individual;
+        let named = (ack.ids[0].ledger_id(), ack.ids[0].entry_id());
+        if self.is_cumulative {
+            kind = AckType::Cumulative;
+            outcome::exercised_on(self.log, Switch::CumulativeAcks);
+            // Entry -1 stands for the end of the ledger before.
+            let position = (
+                named.0 - u64::from(named.1 == u64::MAX && named.0 > 0),
+                named.1,
+            );
+            self.last_cumulative_ack = Some(position);
+            world.model(|model| {
+                model.see_cumulative_ack(self.session(), position, number, ack.is_stale)
+            });
+        }
         trace!(
-            "{} acks {:?} ({kind:?}, {number:?})",
+            "{} acks {:?} ({kind:?} {named:?}, {number:?}, stale: {})",
             self.receiver.name(),
-            Vec::from_iter(deliveries.iter().map(|it| it.id))
+            Vec::from_iter(deliveries.iter().map(|delivery| delivery.id)),
+            ack.is_stale
         );
         let has_receipt = part.is_some() || !world.acts(Switch::AcksWithoutReceipt, 2);
         self.last_request += 1;
-        self.send_ack(
-            ids,
-            kind,
-            transaction.as_deref(),
-            has_receipt.then_some(self.last_request),
-        );
-        self.uncommitted.extend(transaction);
-        match has_receipt {
-            true => {
-                _ = self.acks.insert(
-                    self.last_request,
-                    SentAck {
-                        messages,
-                        sent_at,
-                        part,
-                    },
-                )
-            }
-            false => outcome::exercised_on(self.log, Switch::AcksWithoutReceipt),
-        }
-    }
-
-    fn send_ack(
-        &self,
-        ids: Vec<MessageIdData>,
-        kind: AckType,
-        transaction: Option<&Transaction>,
-        request: Option<u64>,
-    ) {
+        let in_order = number.is_some_and(acks_in_order).then(|| KeyLongValue {
+            key: Some(IN_ORDER_ACK_PROPERTY.to_owned()),
+            value: Some(1),
+        });
         let route = &self.receiver.route;
-        let in_order = transaction
-            .filter(|it| acks_in_order(it.number))
-            .map(|_| KeyLongValue {
-                key: Some(IN_ORDER_ACK_PROPERTY.to_owned()),
-                value: Some(1),
-            });
         route.connection.send(Cmd::Ack(CommandAck {
             properties: Vec::from_iter(in_order),
             consumer_id: Some(route.id),
             ack_type: Some(kind as i32),
-            message_id: ids,
-            txnid_most_bits: transaction.map(|it| it.id.0),
-            txnid_least_bits: transaction.map(|it| it.id.1),
-            request_id: request.map(|it| it + (route.id << 20)),
+            message_id: ack.ids,
+            txnid_most_bits: transaction.as_ref().map(|transaction| transaction.id.0),
+            txnid_least_bits: transaction.as_ref().map(|transaction| transaction.id.1),
+            request_id: has_receipt.then_some(self.last_request),
             ..Default::default()
         }));
+        self.uncommitted.extend(transaction);
+        if has_receipt {
+            self.sent_acks.insert(
+                self.last_request,
+                SentAck {
+                    messages: ack.messages,
+                    sent_at,
+                    part,
+                },
+            );
+        } else {
+            outcome::exercised_on(self.log, Switch::AcksWithoutReceipt);
+        }
     }
 
     fn handle_receipt(&mut self, response: &CommandAckResponse) {
-        let Some(ack) = self
-            .acks
-            .remove(&(response.request_id() - (self.receiver.route.id << 20)))
-        else {
+        let Some(ack) = self.sent_acks.remove(&response.request_id()) else {
             return;
         };
-        let ids = Vec::from_iter(ack.messages.iter().map(|it| it.delivery.id));
+        let ids = Vec::from_iter(ack.messages.iter().map(|message| message.delivery.id));
         trace!(
             "{} has the receipt for {ids:?}: {:?}",
             self.receiver.name(),
@@ -345,159 +526,20 @@ impl Consumer<'_> {
         match (response.error, ack.part) {
             (None, part) => {
                 self.world
-                    .model(|it| it.confirm_ack(self.session(), &ids, ack.sent_at));
+                    .model(|model| model.confirm_ack(self.session(), &ids, ack.sent_at));
                 part.into_iter().for_each(Part::succeed);
             }
-            (Some(_), None) if !self.is_cumulative => self.queue.extend(ack.messages),
-            (Some(_), _) => self.reject(&ack.messages),
+            (Some(_), None) if !self.is_cumulative => self.state.queue.extend(ack.messages),
+            (Some(_), _) => self.request_redelivery(&ack.messages),
         }
-    }
-
-    /// Asks for the messages again, which for a single consumer means everything.
-    fn reject(&mut self, messages: &[Received]) {
-        let positions = Vec::from_iter(messages.iter().flat_map(|it| it.positions.clone()));
-        let is_ordered = self.subscription.kind.is_ordered();
-        trace!("{} rejects {positions:?}", self.receiver.name());
-        (messages.iter()).for_each(|message| {
-            self.world
-                .model(|it| it.reject(self.session(), message.delivery.place.0))
-        });
-        self.queue
-            .retain(|it| !is_ordered && !positions.contains(&it.delivery.place.0));
-        if let Some((_, session)) = self.receiver.session.as_mut().filter(|_| is_ordered) {
-            session.restart();
-            self.receiver.epoch += 1;
-            self.receiver.incomplete.clear();
-            self.uncommitted.clear();
-        }
-        let route = &self.receiver.route;
-        route.connection.send(Cmd::RedeliverUnacknowledgedMessages(
-            CommandRedeliverUnacknowledgedMessages {
-                consumer_id: Some(route.id),
-                message_ids: positions
-                    .into_iter()
-                    .filter(|_| !is_ordered)
-                    .map(message_id)
-                    .collect(),
-                consumer_epoch: is_ordered.then_some(self.receiver.epoch),
-            },
-        ));
-    }
-
-    /// What an application does now and then.
-    fn do_chores(&mut self) {
-        let (world, log) = (self.world, self.log);
-        let has_abort = self
-            .uncommitted
-            .iter()
-            .any(|it| it.is_committed() == Some(false));
-        self.uncommitted.retain(|it| it.is_committed().is_none());
-        // An application that was written for Pulsar does this itself.
-        if has_abort && self.is_cumulative && dice::one_in(2) {
-            self.reject(&[]);
-        }
-        let consumer_id = Some(self.receiver.route.id);
-        if world.acts(Switch::Seek, 12)
-            && let Some(target) = world.model(|it| it.some_position(log, dice::below))
-        {
-            self.change(Switch::Seek, Effect::Seek(target), |id| {
-                let message_id = Some(message_id(target));
-                Cmd::Seek(CommandSeek {
-                    consumer_id,
-                    request_id: Some(id),
-                    message_id,
-                    message_publish_time: None,
-                })
-            });
-        } else if world.acts(Switch::SubscriptionDeletion, 40) {
-            let is_forced = world.acts(Switch::Force, 2);
-            // It does not count as a user of what it deletes.
-            world.model(|it| it.detach(self.session(), true));
-            self.change(
-                Switch::SubscriptionDeletion,
-                Effect::Deletion { is_forced },
-                |id| {
-                    Cmd::Unsubscribe(CommandUnsubscribe {
-                        consumer_id,
-                        request_id: Some(id),
-                        force: Some(is_forced),
-                    })
-                },
-            );
-        }
-    }
-
-    fn change(&self, switch: Switch, effect: Effect, command: impl FnOnce(u64) -> Cmd) {
-        let (world, route) = (self.world, &self.receiver.route);
-        trace!("{} asks for {effect:?}", self.receiver.name());
-        let change =
-            world.model(|it| it.begin_change(Scope::log(self.log).of(self.number), effect));
-        let (busy, mut request) = (
-            world.busy(Activity::Disturbance, switch),
-            route.connection.route(),
-        );
-        route.connection.send(command(request.id));
-        let (consumer, log) = (route.id, self.log);
-        tokio::task::spawn_local(async move {
-            let response = request.response().await;
-            trace!("{effect:?} gets {response:?}");
-            let answer = match &response {
-                Ok(_) => Answer::Done,
-                Err(error) if error.is(ServerError::ConsumerBusy) => Answer::Refused,
-                Err(_) => Answer::Unknown,
-            };
-            if answer == Answer::Done {
-                outcome::exercised_on(log, switch);
-            }
-            if switch == Switch::SubscriptionDeletion && answer != Answer::Refused {
-                request.connection.end_route(consumer);
-            }
-            world
-                .end_change(change, answer, answer == Answer::Unknown)
-                .await;
-            drop(busy);
-        });
     }
 
     fn session(&self) -> &Session {
-        &self
+        let (_, session) = self
             .receiver
             .session
             .as_ref()
-            .expect("the model knows the topic")
-            .1
+            .expect("the model knows the topic");
+        session
     }
-}
-
-/// One id for each entry.
-fn individual_ids(messages: &[Received]) -> Vec<MessageIdData> {
-    let mut entries = BTreeMap::<Position, (Option<u32>, Vec<u32>)>::new();
-    for message in messages {
-        for position in &message.positions {
-            let entry = entries
-                .entry(*position)
-                .or_insert((message.batch_size, Vec::new()));
-            entry.1.push(message.delivery.place.1);
-        }
-    }
-    let id = |(position, (size, indexes)): (_, (_, Vec<u32>))| {
-        batch_id(position, size, |it| indexes.contains(&it))
-    };
-    entries.into_iter().map(id).collect()
-}
-
-/// The id of an entry, with a bit for each message of a batch that this does not acknowledge.
-fn batch_id(
-    position: Position,
-    batch_size: Option<u32>,
-    is_acked: impl Fn(u32) -> bool,
-) -> MessageIdData {
-    let mut id = message_id(position);
-    for index in (0..batch_size.unwrap_or(0)).filter(|it| !is_acked(*it)) {
-        id.ack_set.resize(index as usize / 64 + 1, 0);
-        id.ack_set[index as usize / 64] |= 1 << (index % 64);
-    }
-    // Without it, an ack of a whole batch would pass for the Go client's ack of the last message.
-    id.batch_size = batch_size.map(u32::cast_signed);
-    id
 }

@@ -1,7 +1,10 @@
 //! The bytes of the messages. A property has a message's id, from which its payload follows.
 
+use crate::switches::Switch;
+use crate::world::World;
 use bytes::Bytes;
 use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::compression::compress;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata, Schema, SingleMessageMetadata, schema};
 use hulse_reference_model::{Content, MessageId};
@@ -10,6 +13,11 @@ use hulse_reference_model::{Content, MessageId};
 pub const MARKER: &str = "<payload ";
 
 pub const CHUNK_BYTES: usize = 100;
+
+pub const SCHEMAS: usize = 4;
+
+/// The property of a dead letter that a client has moved. It has no schema.
+pub const MOVED_BY_CLIENT: &str = "moved-by-client";
 
 pub fn payload(id: MessageId, content: &Content) -> Vec<u8> {
     let word = format!("{MARKER}{id}>");
@@ -32,15 +40,29 @@ pub fn find_property<'a>(properties: &'a [KeyValue], key: &str) -> Option<&'a st
         .map(KeyValue::value)
 }
 
-/// Each is compatible with all others.
-pub fn schema(variant: usize) -> Schema {
-    let field = format!(r#"{{"name":"f{variant}","type":["null","int"],"default":null}}"#);
+/// One of [`SCHEMAS`] schemas. If they evolve, each lacks a required field of the one before, and so is
+/// only backward compatible. Otherwise each is compatible with all others.
+pub fn schema(world: &World, variant: usize) -> Schema {
+    let fields = if world.has(Switch::SchemaEvolution) {
+        let field = |number| format!(r#"{{"name":"f{number}","type":"int"}}"#);
+        Vec::from_iter((variant..SCHEMAS).map(field)).join(",")
+    } else {
+        format!(r#"{{"name":"f{variant}","type":["null","int"],"default":null}}"#)
+    };
     Schema {
         name: Some("simulated".to_owned()),
-        schema_data: Some(format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#).into()),
+        schema_data: Some(format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#).into()),
         r#type: Some(schema::Type::Json as i32),
         properties: Vec::new(),
     }
+}
+
+/// The properties that an application gives a message.
+pub fn properties(id: MessageId, content: &Content) -> Vec<KeyValue> {
+    vec![
+        property("id", id),
+        property("passes", content.passes_filter),
+    ]
 }
 
 /// The one entry of a batch, or those of a message. `metadata` has what the producer adds.
@@ -49,41 +71,43 @@ pub fn encode(
     messages: &[(MessageId, Content)],
     is_batch: bool,
 ) -> Vec<Bytes> {
-    let properties = |id, content: &Content| {
-        vec![
-            property("id", id),
-            property("passes", content.passes_filter),
-        ]
-    };
+    let codec = metadata.compression();
+    let compressed = |payload: &[u8]| compress(codec, payload).expect("every codec is built in");
     let (id, content) = &messages[0];
     metadata.partition_key = Some(content.key.to_string());
     if is_batch {
         let mut batch = BatchBuilder::new();
-        for (id, content) in messages {
+        for (sequence_id, (id, content)) in (metadata.sequence_id()..).zip(messages) {
             let single = SingleMessageMetadata {
                 properties: properties(*id, content),
                 partition_key: Some(content.key.to_string()),
-                sequence_id: Some(*id as u64),
+                sequence_id: Some(sequence_id),
                 ..Default::default()
             };
             batch.push(single, &payload(*id, content));
         }
         metadata.num_messages_in_batch = Some(messages.len() as i32);
         metadata.uncompressed_size = Some(batch.size_bytes() as u32);
-        return vec![encode_entry(&metadata, &batch.finish())];
+        return vec![encode_entry(&metadata, &compressed(&batch.finish()))];
     }
     let payload = payload(*id, content);
     metadata.properties = properties(*id, content);
     metadata.uncompressed_size = Some(payload.len() as u32);
+    let payload = compressed(&payload);
     if content.chunks == 1 {
         return vec![encode_entry(&metadata, &payload)];
     }
-    metadata.uuid = Some(format!("{}-{id}", metadata.producer_name()));
+    metadata.uuid = Some(format!(
+        "{}-{}",
+        metadata.producer_name(),
+        metadata.sequence_id()
+    ));
     metadata.num_chunks_from_msg = Some(content.chunks as i32);
     metadata.total_chunk_msg_size = Some(payload.len() as i32);
-    let encode = |(chunk, bytes): (i32, &[u8])| {
-        metadata.chunk_id = Some(chunk);
-        encode_entry(&metadata, bytes)
+    let start_of = |chunk: usize| chunk * payload.len() / content.chunks;
+    let encode = |chunk: usize| {
+        metadata.chunk_id = Some(chunk as i32);
+        encode_entry(&metadata, &payload[start_of(chunk)..start_of(chunk + 1)])
     };
-    (0..).zip(payload.chunks(CHUNK_BYTES)).map(encode).collect()
+    (0..content.chunks).map(encode).collect()
 }

@@ -1,7 +1,10 @@
-//! A producer on one log. As Java's does, it resends every entry that has no receipt.
+//! A producer on one log. As in all libraries, it resends every entry that has no receipt.
+
+mod sequence;
 
 use super::connection::{Client, Failure, Result, Route};
-use super::entries::{self, CHUNK_BYTES};
+use super::entries::{self, CHUNK_BYTES, SCHEMAS};
+use super::library::Library;
 use super::transaction::{Part, Pool};
 use crate::switches::Switch;
 use crate::world::{Activity, Phase, World};
@@ -11,6 +14,7 @@ use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use hulse_reference_model::{Content, Log, MessageId, Receipt};
+use sequence::{REUSED_SEQUENCE_IDS, SequenceIds};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -25,6 +29,8 @@ struct Pending {
     ids: Vec<MessageId>,
     /// It is not a chunk, or is the last one.
     is_complete: bool,
+    chunk: usize,
+    has_reused_id: bool,
     part: Option<Part>,
 }
 
@@ -33,8 +39,14 @@ struct Producer {
     client: Rc<Client>,
     transactions: Rc<Pool>,
     log: Log,
+    /// Its name in traces.
     name: String,
+    /// `None` until the broker has generated one.
+    producer_name: Option<String>,
+    sequence_ids: SequenceIds,
+    compression: CompressionType,
     access: ProducerAccessMode,
+    connects: u64,
     epoch: Option<u64>,
     schema: Option<usize>,
     schema_version: Option<Bytes>,
@@ -59,7 +71,26 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         true => &[Exclusive, ExclusiveWithFencing][..],
         false => &[Exclusive, ExclusiveWithFencing, WaitForExclusive],
     };
+    let is_named = client.library == Library::Careful || dice::one_in(2);
+    let codecs = [
+        CompressionType::Lz4,
+        CompressionType::Zlib,
+        CompressionType::Zstd,
+        CompressionType::Snappy,
+    ];
+    let schemas = if world.has(Switch::SchemaEvolution) {
+        2
+    } else {
+        SCHEMAS
+    };
     let mut producer = Producer {
+        producer_name: is_named.then(|| name.clone()),
+        sequence_ids: SequenceIds::new(client.library),
+        compression: if world.has(Switch::Compression) {
+            dice::pick(&codecs)
+        } else {
+            CompressionType::None
+        },
         world,
         client,
         transactions,
@@ -70,8 +101,9 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         } else {
             Shared
         },
+        connects: 0,
         epoch: None,
-        schema: world.has(Switch::Schemas).then(|| dice::below(4)),
+        schema: world.has(Switch::Schemas).then(|| dice::below(schemas)),
         schema_version: None,
         schema_asked_at: Duration::ZERO,
         pending: VecDeque::new(),
@@ -89,6 +121,13 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
             use ServerError::*;
             it.is_missing_topic() || it.is(TopicTerminatedError) || it.is(ProducerFenced)
         };
+        if result
+            .as_ref()
+            .is_err_and(|error| error.is(ServerError::IncompatibleSchema))
+        {
+            // The topic has a newer schema, and has never had this one.
+            producer.schema = producer.next_schema();
+        }
         if result.as_ref().map_or_else(is_final, |leaves| *leaves) {
             break;
         }
@@ -106,13 +145,18 @@ impl Producer {
             topic: Some(format!("persistent://{}", self.log.name())),
             producer_id: Some(route.id),
             request_id: Some(request.id),
-            producer_name: Some(self.name.clone()),
-            schema: self.schema.map(entries::schema),
+            producer_name: self.producer_name.clone(),
+            user_provided_producer_name: Some(self.producer_name.as_ref() == Some(&self.name)),
+            epoch: Some(self.connects),
+            schema: self
+                .schema
+                .map(|variant| entries::schema(self.world, variant)),
             producer_access_mode: Some(self.access as i32),
             topic_epoch: self.epoch,
             txn_enabled: Some(self.world.has(Switch::Transactions)),
             ..Default::default()
         }));
+        self.connects += 1;
         let result = async {
             let success = loop {
                 match request.response().await {
@@ -129,6 +173,8 @@ impl Producer {
                     }
                 }
             };
+            self.sequence_ids.on_connected(success.last_sequence_id());
+            self.producer_name = success.producer_name;
             self.schema_version = success.schema_version.filter(|_| self.schema.is_some());
             if let Some(epoch) = success
                 .topic_epoch
@@ -154,7 +200,13 @@ impl Producer {
         }
         let interval =
             300 * world.partitions[self.log.topic].get().max(1) as usize * world.sites.len();
+        // Many producers send about twice as much as two do.
+        let interval =
+            interval * super::producer_count(world, self.log.site, self.log.topic).div_ceil(4);
         let (window, mut burst, mut due) = (1 + dice::below(12), 0, Instant::now());
+        if self.previous.is_none() && world.acts(Switch::Bursts, 2) {
+            burst = 5;
+        }
         let mut is_leaving = false;
         loop {
             let is_sending = world.phase() == Phase::Faults && !is_leaving || self.is_late;
@@ -168,6 +220,9 @@ impl Producer {
                 _ = orders.changed() => {}
                 () = sleep_until(due), if is_sending && self.pending.len() < window => {
                     let first = self.pending.len();
+                    if world.acts(Switch::SchemaEvolution, 10) {
+                        self.evolve_schema(route).await;
+                    }
                     self.add_entries().await;
                     self.is_late = false;
                     // A producer that crashes may have sent only some chunks.
@@ -175,7 +230,7 @@ impl Producer {
                     let count = if crashes { dice::below(self.pending.len() - first + 1) } else { usize::MAX };
                     for pending in self.pending.iter().skip(first).take(count) {
                         send(route, pending);
-                        if !pending.is_complete && dice::one_in(3) {
+                        if !pending.is_complete && dice::one_in(self.chunk_odds()) {
                             // Another producer's entries come in between.
                             dice::pause(interval / 2).await;
                         }
@@ -194,6 +249,35 @@ impl Producer {
                     is_leaving = self.access != ProducerAccessMode::Shared && dice::one_in(10);
                 }
             }
+        }
+    }
+
+    /// One in this many messages is chunked, and waits after a chunk. Some applications send only large
+    /// messages, over slow links.
+    fn chunk_odds(&self) -> usize {
+        self.world.plan.choose("chunk odds", &[3, 3, 1])
+    }
+
+    fn next_schema(&self) -> Option<usize> {
+        self.schema.map(|variant| (variant + 1).min(SCHEMAS - 1))
+    }
+
+    /// Writes further messages with the next schema, if the topic takes it.
+    async fn evolve_schema(&mut self, route: &Route) {
+        let (next, asked_at) = (self.next_schema(), self.world.now());
+        let asked = route.connection.request(|id| {
+            Cmd::GetOrCreateSchema(CommandGetOrCreateSchema {
+                request_id: Some(id),
+                topic: Some(format!("persistent://{}", self.log.name())),
+                producer_name: self.producer_name.clone(),
+                schema: next.map(|variant| entries::schema(self.world, variant)),
+            })
+        });
+        if let Ok(Cmd::GetOrCreateSchemaResponse(response)) = asked.await {
+            outcome::exercised_on(self.log, Switch::SchemaEvolution);
+            self.schema = next;
+            self.schema_version = response.schema_version;
+            self.schema_asked_at = asked_at;
         }
     }
 
@@ -240,6 +324,22 @@ impl Producer {
         if self.world.has(Switch::Deduplication) {
             outcome::exercised_on(self.log, Switch::Deduplication);
         }
+        self.sequence_ids.on_receipt();
+        if super::producer_count(self.world, self.log.site, self.log.topic) > 2 {
+            outcome::exercised_on(self.log, Switch::ManyProducers);
+        }
+        if let Some(switch) = self.client.library.switch() {
+            outcome::exercised_on(self.log, switch);
+        }
+        for &id in &pending.ids {
+            if is_duplicate && pending.has_reused_id {
+                self.world
+                    .model(|model| model.see_mistaken_duplicate(id, REUSED_SEQUENCE_IDS));
+            } else if !is_duplicate && !pending.is_complete {
+                self.world
+                    .model(|model| model.locate_chunk(id, pending.chunk, self.log, position));
+            }
+        }
         for (index, id) in (0..).zip(pending.ids).filter(|_| pending.is_complete) {
             let receipt = Receipt {
                 place: (!is_duplicate).then_some((position, index)),
@@ -254,9 +354,12 @@ impl Producer {
     /// Makes a message or a batch.
     async fn add_entries(&mut self) {
         let world = self.world;
-        let mut part = self.transactions.join(self.log, None).await;
+        let mut part = self
+            .transactions
+            .join(self.client.library, self.log, None)
+            .await;
         let is_batch = world.acts(Switch::Batches, 2);
-        let chunks = if !is_batch && world.acts(Switch::Chunks, 3) {
+        let chunks = if !is_batch && world.acts(Switch::Chunks, self.chunk_odds()) {
             2 + dice::below(3)
         } else {
             1
@@ -298,15 +401,20 @@ impl Producer {
             self.previous = Some(id);
             key = if is_by_key { key } else { dice::below(KEYS) };
         }
-        let (first, highest) = (
-            messages[0].0 as u64,
-            self.previous.map(|it| it as u64).filter(|_| is_batch),
-        );
+        let assigned = self.sequence_ids.assign(messages[0].0, count);
+        let first = assigned.first;
+        let highest = (is_batch && self.client.library.speaks_as_java()).then_some(assigned.last);
         let transaction = part.as_ref().map(|it| it.transaction.id);
         // The Go client leaves the id out of the metadata.
-        let tag = transaction.filter(|_| !dice::one_in(4));
+        let tag = if self.client.library == Library::Go {
+            None
+        } else {
+            transaction
+        };
         let metadata = MessageMetadata {
-            producer_name: Some(self.name.clone()),
+            producer_name: self.producer_name.clone(),
+            compression: (self.compression != CompressionType::None)
+                .then_some(self.compression as i32),
             sequence_id: Some(first),
             highest_sequence_id: highest,
             publish_time: Some(wall_millis(Duration::ZERO)),
@@ -334,6 +442,8 @@ impl Producer {
                 entry,
                 ids: messages.iter().map(|it| it.0).collect(),
                 is_complete,
+                chunk,
+                has_reused_id: assigned.is_reused,
                 part: part.take_if(|_| is_complete),
             });
         }
@@ -356,7 +466,7 @@ fn close_command(producer: u64, request: u64) -> Cmd {
     })
 }
 
-fn wall_millis(from_now: Duration) -> u64 {
+pub fn wall_millis(from_now: Duration) -> u64 {
     (SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default() + from_now).as_millis() as u64
 }
 
@@ -370,6 +480,17 @@ pub async fn publish_payload(
     client: &Client,
     site: usize,
     topic: &str,
+    payload: &[u8],
+) -> Result<()> {
+    publish_message(client, site, topic, MessageMetadata::default(), payload).await
+}
+
+/// Like [`publish_payload`], with a key or properties.
+pub async fn publish_message(
+    client: &Client,
+    site: usize,
+    topic: &str,
+    metadata: MessageMetadata,
     payload: &[u8],
 ) -> Result<()> {
     let connection = client.look_up(site, topic).await?;
@@ -387,7 +508,7 @@ pub async fn publish_payload(
         producer_name: Some("single".to_owned()),
         sequence_id: Some(0),
         publish_time: Some(wall_millis(Duration::ZERO)),
-        ..Default::default()
+        ..metadata
     };
     let command = CommandSend {
         producer_id: Some(route.id),

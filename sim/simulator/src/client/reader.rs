@@ -10,7 +10,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::{CommandAck, CommandSubscribe, ServerError};
-use hulse_reference_model::{Delivery, Log, Position, Subscription};
+use hulse_reference_model::{Delivery, Log, Position, Subscription, SubscriptionKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -22,13 +22,23 @@ const QUEUE: usize = 50;
 /// A reader has reached the end when nothing has come for this long.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// A reader that mostly goes on after its last message when it has lost its connection.
+/// A reader that mostly goes on after its last message when it has lost its connection. That of a
+/// table reads the compacted view.
 pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, log: Log) {
     let (world, mut orders) = (client.world, client.world.orders());
+    let is_table = subscription.kind == SubscriptionKind::Table;
+    let name = if is_table {
+        "reader-of-table"
+    } else {
+        &subscription.name
+    };
     let mut next = None;
     while world.phase() != Phase::Closed {
         let reading = async {
-            let command = subscribe(&subscription.name, next, false);
+            if is_table && next.is_none() {
+                world.table_views.borrow_mut().insert(log, Vec::new());
+            }
+            let command = subscribe(name, next, is_table);
             let mut receiver = Receiver::attach(
                 &client,
                 (log.site, &log.name()),
@@ -39,9 +49,21 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             receiver.is_leaving = true;
             while !world.acts(Switch::ConsumerChurn, 40) {
                 for message in receive(&mut receiver).await? {
-                    outcome::exercised_on(log, Switch::Readers);
                     next = Some(message.delivery.place.0);
-                    if let Some((_, session)) = &receiver.session {
+                    if is_table {
+                        outcome::exercised_on(log, Switch::TableViews);
+                        world
+                            .table_views
+                            .borrow_mut()
+                            .entry(log)
+                            .or_default()
+                            .push(message.delivery);
+                        acknowledge_up_to(&receiver, message.delivery.place.0);
+                        if world.acts(Switch::SlowConsumers, 10) {
+                            dice::pause(2500).await;
+                        }
+                    } else if let Some((_, session)) = &receiver.session {
+                        outcome::exercised_on(log, Switch::Readers);
                         world.model(|it| it.acknowledge(session, &[message.delivery], None, true));
                     }
                 }
@@ -83,12 +105,18 @@ pub async fn read_all(
     while let Ok(received) = timeout(silence, receive(&mut receiver)).await {
         for message in received? {
             all.push(message.delivery);
-            receiver.route.connection.send(Cmd::Ack(CommandAck {
-                consumer_id: Some(receiver.route.id),
-                ack_type: Some(AckType::Cumulative as i32),
-                message_id: vec![message_id(message.delivery.place.0)],
-                ..Default::default()
-            }));
+            acknowledge_up_to(&receiver, message.delivery.place.0);
+        }
+    }
+    if client.world.has(Switch::LastMessageId) {
+        // An application reads for as long as the last message id is after its last message.
+        let last = receiver.last_message_id().await?;
+        if last > all.last().map(|delivery| delivery.place) {
+            let text = format!(
+                "it waits for the last message id {last:?} after {:?}",
+                all.last()
+            );
+            return Err(Failure::Refused(ServerError::UnknownError, text));
         }
     }
     // The silence may be that of a failing read, or of a transaction that does not end.
@@ -151,10 +179,21 @@ fn subscribe(name: &str, first: Option<Position>, is_compacted: bool) -> Command
     }
 }
 
+fn acknowledge_up_to(receiver: &Receiver, position: Position) {
+    receiver.route.connection.send(Cmd::Ack(CommandAck {
+        consumer_id: Some(receiver.route.id),
+        ack_type: Some(AckType::Cumulative as i32),
+        message_id: vec![message_id(position)],
+        ..Default::default()
+    }));
+}
+
 async fn receive(receiver: &mut Receiver) -> Result<Vec<Received>> {
     receiver.flow(QUEUE);
     match receiver.route.next().await {
-        Some((Cmd::Message(command), entry)) => Ok(receiver.receive(&command, &entry).await),
+        Some((Cmd::Message(command), entry)) => {
+            Ok(receiver.receive(&command, &entry).await.messages)
+        }
         Some((Cmd::ReachedEndOfTopic(_), _)) => Ok(Vec::new()),
         _ => Err(Failure::NoAnswer),
     }

@@ -1,19 +1,23 @@
 //! What consumers and readers share: subscribing, permits, and turning entries into whole messages.
 
-use super::connection::{Client, Result, Route};
-use super::entries::{self, CHUNK_BYTES, find_property};
+use super::connection::{Client, Failure, Result, Route};
+use super::entries::{self, MOVED_BY_CLIENT, find_property};
 use crate::outcome;
 use crate::switches::Switch;
 use crate::world::World;
 use bytes::Bytes;
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::batch::BatchIter;
+use hulse_pulsar_wire::compression::decompress;
 use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
-use hulse_reference_model::{Delivery, Log, MessageId, Position, Session};
+use hulse_reference_model::{
+    Delivery, Log, MessageId, Path, Place, Position, SchemaFault, Session,
+};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// A whole message.
 #[derive(Clone, Debug)]
@@ -24,6 +28,40 @@ pub struct Received {
     pub batch_size: Option<u32>,
     /// The `REAL_SUBSCRIPTION` of a dead letter.
     pub origin: Option<String>,
+    pub redelivery_count: u32,
+    /// When its entry arrived. This tells the copies of a batch apart.
+    pub arrived_at: Duration,
+    /// Whether the broker has rewound, or lost the connection, since it sent this copy.
+    pub is_stale: bool,
+}
+
+/// What an entry has brought.
+#[derive(Default)]
+pub struct Arrival {
+    /// The messages that it completes.
+    pub messages: Vec<Received>,
+    /// The chunked message that it begins, at the place of that chunk.
+    pub begun: Option<Delivery>,
+}
+
+/// An entry, or the chunks of a message so far.
+#[derive(Default)]
+struct Joined {
+    positions: Vec<Position>,
+    payload: Vec<u8>,
+}
+
+/// A message of an entry.
+struct Single {
+    index: u32,
+    properties: Vec<KeyValue>,
+    payload: Bytes,
+}
+
+/// A schema's definition, and when it was asked for.
+struct Fetched {
+    definition: Option<Bytes>,
+    at: Duration,
 }
 
 /// One consumer on one connection. It is closed when it is dropped.
@@ -32,16 +70,17 @@ pub struct Receiver {
     /// `None` on a topic that the model does not know.
     pub session: Option<(Log, Session)>,
     /// The first chunks of messages, by uuid.
-    pub incomplete: BTreeMap<String, Vec<Position>>,
+    incomplete: BTreeMap<String, Joined>,
     /// Deliveries of an earlier epoch are dropped.
-    pub epoch: u64,
+    epoch: u64,
     pub is_leaving: bool,
     world: &'static World,
     site: usize,
+    topic: String,
     name: String,
     permits: i64,
     /// The schemas that were found, by version.
-    schemas: BTreeMap<Bytes, Bytes>,
+    schemas: BTreeMap<Bytes, Fetched>,
 }
 
 impl Receiver {
@@ -61,8 +100,10 @@ impl Receiver {
                 consumer_id: Some(route.id),
                 request_id: Some(id),
                 consumer_name: Some(name.clone()),
-                initial_position: Some(command_subscribe::InitialPosition::Earliest as i32),
-                consumer_epoch: Some(0),
+                initial_position: command
+                    .initial_position
+                    .or(Some(command_subscribe::InitialPosition::Earliest as i32)),
+                consumer_epoch: client.library.speaks_as_java().then_some(0),
                 ..command
             })
         });
@@ -87,6 +128,7 @@ impl Receiver {
             is_leaving: false,
             world,
             site,
+            topic: topic.to_owned(),
             name,
             permits: 0,
             schemas: BTreeMap::new(),
@@ -113,24 +155,52 @@ impl Receiver {
             .insert(self.name.clone(), self.permits);
     }
 
-    /// The messages that an entry completes.
-    pub async fn receive(&mut self, command: &CommandMessage, entry: &Bytes) -> Vec<Received> {
+    /// Drops what is still on its way, because everything unacknowledged is to come again. Returns the
+    /// epoch for the redelivery request.
+    pub fn next_epoch(&mut self) -> u64 {
+        if let Some((_, session)) = &mut self.session {
+            session.restart();
+        }
+        self.incomplete.clear();
+        self.epoch += 1;
+        self.epoch
+    }
+
+    /// `None` if the topic has no message.
+    pub async fn last_message_id(&self) -> Result<Option<Place>> {
+        let asked = self.route.connection.request(|id| {
+            Cmd::GetLastMessageId(CommandGetLastMessageId {
+                consumer_id: Some(self.route.id),
+                request_id: Some(id),
+            })
+        });
+        let Cmd::GetLastMessageIdResponse(response) = asked.await? else {
+            return Err(Failure::NoAnswer);
+        };
+        let id = response.last_message_id.unwrap_or_default();
+        let place = (
+            (id.ledger_id(), id.entry_id()),
+            id.batch_index().max(0).cast_unsigned(),
+        );
+        trace!("{} has the last message id {place:?}", self.name);
+        self.exercised(Switch::LastMessageId);
+        Ok((id.entry_id() != u64::MAX).then_some(place))
+    }
+
+    /// Checks an entry, and tells the model what it delivers.
+    pub async fn receive(&mut self, command: &CommandMessage, entry: &Bytes) -> Arrival {
         let position =
-            (command.message_id.as_ref()).map_or((0, 0), |it| (it.ledger_id(), it.entry_id()));
-        let describe = format!("{position:?} for {}", self.name);
-        let damaged = || -> ! { outcome::fail("damaged message", describe.clone()) };
+            (command.message_id.as_ref()).map_or((0, 0), |id| (id.ledger_id(), id.entry_id()));
         let headers = EntryHeaders::parse(entry)
             .ok()
-            .filter(|it| it.verify_checksum().is_ok());
-        let headers = headers.unwrap_or_else(|| damaged());
-        let metadata = MessageMetadata::decode(headers.metadata).unwrap_or_else(|_| damaged());
+            .filter(|headers| headers.verify_checksum().is_ok());
+        let headers = headers.unwrap_or_else(|| self.fail("damaged message", position));
+        let metadata = MessageMetadata::decode(headers.metadata)
+            .unwrap_or_else(|_| self.fail("damaged message", position));
         if metadata.marker_type.is_some() {
-            outcome::fail("marker delivered", describe);
+            self.fail("marker delivered", position);
         }
-        let (payload, batch_size) = (
-            entry.slice_ref(headers.payload),
-            metadata.num_messages_in_batch.map(i32::cast_unsigned),
-        );
+        let batch_size = metadata.num_messages_in_batch.map(i32::cast_unsigned);
         let is_unacked = |index: &u32| {
             let word = command.ack_set.get(*index as usize / 64);
             command.ack_set.is_empty() || word.is_some_and(|word| word >> (index % 64) & 1 == 1)
@@ -138,101 +208,112 @@ impl Receiver {
         self.use_permits(
             command,
             (0..batch_size.unwrap_or(1)).filter(is_unacked).count(),
-            &describe,
+            position,
         );
-        if command.consumer_epoch.is_some_and(|it| it < self.epoch) {
-            return Vec::new();
-        }
-        let mut singles = Vec::new();
-        match batch_size {
-            None => singles.push((0, metadata.properties.clone(), payload)),
-            Some(count) => {
-                for (index, single) in (0..).zip(BatchIter::new(payload, count)) {
-                    let single = single.unwrap_or_else(|_| damaged());
-                    if is_unacked(&index) && !single.metadata.compacted_out() {
-                        singles.push((index, single.metadata.properties, single.payload));
-                    }
-                }
-            }
+        let mut arrival = Arrival::default();
+        if command
+            .consumer_epoch
+            .is_some_and(|epoch| epoch < self.epoch)
+        {
+            return arrival;
         }
         if let (Some(index), Some((log, _))) = (broker_entry_metadata(entry).index, &self.session) {
             self.exercised(Switch::EntryMetadata);
-            self.world.model(|it| it.index_entry(*log, position, index));
+            self.world
+                .model(|model| model.index_entry(*log, position, index));
         }
-        let mut received = Vec::new();
-        for (index, properties, payload) in singles {
-            let id = find_property(&properties, "id").and_then(|it| it.parse().ok());
-            let id: MessageId = id.unwrap_or_else(|| damaged());
-            let content = self
-                .world
-                .model(|it| it.content(id))
-                .unwrap_or_else(|| damaged());
-            let expected = entries::payload(id, &content);
-            let chunk = metadata.chunk_id().cast_unsigned() as usize;
-            let expected = match content.chunks {
-                1 => Some(&expected[..]),
-                _ => expected.chunks(CHUNK_BYTES).nth(chunk),
-            };
-            if expected != Some(&payload) {
-                damaged();
-            }
-            trace!(
-                "{} gets {id} (chunk {chunk} of {}) at {position:?}:{index}",
-                self.name, content.chunks
-            );
-            let addressee = metadata
-                .replicate_to
-                .iter()
-                .find_map(|it| it.strip_prefix(ONLY_FOR_PREFIX));
-            if let Some((log, _)) = self
-                .session
-                .as_ref()
-                .filter(|_| chunk + 1 < content.chunks && addressee.is_none())
-            {
-                self.world
-                    .model(|it| it.locate_chunk(id, chunk, *log, position));
-            }
-            let Some(positions) =
-                self.assemble(id, metadata.uuid(), (chunk, content.chunks), position)
-            else {
-                continue;
-            };
-            if let (Some(addressee), Some((_, session))) = (addressee, &self.session) {
-                self.world
-                    .model(|it| it.deliver_returned(session, id, addressee));
-                self.acknowledge(position);
-                continue;
-            }
-            let delivery = Delivery {
-                id,
-                place: (position, index),
-            };
-            if let Some((_, session)) = &mut self.session {
-                self.world.model(|it| it.deliver(session, delivery));
-            }
-            if let Some(variant) = content.schema {
-                self.check_schema(id, variant, metadata.schema_version.clone())
-                    .await;
-            }
-            outcome::count("deliveries");
-            let features = [
-                (content.chunks > 1, Switch::Chunks),
-                (batch_size.is_some(), Switch::Batches),
-                (content.delay.is_some(), Switch::Delays),
-                (content.transaction.is_some(), Switch::Transactions),
-                (metadata.replicated_from.is_some(), Switch::Regions),
-                (metadata.producer_name().contains('@'), Switch::EdgeLink),
-            ];
-            (features.into_iter().filter(|it| it.0)).for_each(|it| self.exercised(it.1));
-            let origin = find_property(&properties, "REAL_SUBSCRIPTION").map(str::to_owned);
-            received.push(Received {
-                delivery,
-                positions,
-                batch_size,
-                origin,
+        if metadata.chunk_id == Some(0) && addressee(&metadata).is_none() {
+            arrival.begun = Some(Delivery {
+                id: self.id_of(&metadata.properties, position),
+                place: (position, 0),
             });
         }
-        received
+        let Some(joined) = self.join(&metadata, position, headers.payload) else {
+            return arrival;
+        };
+        let singles = unpack(&metadata, &joined.payload)
+            .unwrap_or_else(|| self.fail("damaged message", position));
+        let arrived_at = self.world.now();
+        for single in singles
+            .iter()
+            .filter(|single| batch_size.is_none() || is_unacked(&single.index))
+        {
+            if let Some(delivery) = self.deliver(&metadata, position, single).await {
+                arrival.messages.push(Received {
+                    delivery,
+                    positions: joined.positions.clone(),
+                    batch_size,
+                    origin: find_property(&single.properties, "REAL_SUBSCRIPTION")
+                        .map(str::to_owned),
+                    redelivery_count: command.redelivery_count(),
+                    arrived_at,
+                    is_stale: false,
+                });
+            }
+        }
+        arrival
+    }
+
+    /// Checks a whole message. Returns `None` for a returned dead letter, which it acknowledges.
+    async fn deliver(
+        &mut self,
+        metadata: &MessageMetadata,
+        position: Position,
+        single: &Single,
+    ) -> Option<Delivery> {
+        let id = self.id_of(&single.properties, position);
+        let content = self.world.model(|model| model.content(id));
+        let content = content.filter(|content| entries::payload(id, content) == single.payload);
+        let content = content.unwrap_or_else(|| self.fail("damaged message", position));
+        trace!("{} gets {id} at {position:?}:{}", self.name, single.index);
+        let delivery = Delivery {
+            id,
+            place: (position, single.index),
+        };
+        let path = match (&mut self.session, addressee(metadata)) {
+            (None, _) => Path::DeadLetter,
+            (Some((_, session)), None) => {
+                self.world.model(|model| model.deliver(session, delivery));
+                Path::Direct
+            }
+            (Some((_, session)), Some(addressee)) => {
+                self.world
+                    .model(|model| model.deliver_returned(session, id, addressee));
+                self.acknowledge(position);
+                Path::Redriven
+            }
+        };
+        if let Some(variant) = content.schema
+            && find_property(&single.properties, MOVED_BY_CLIENT).is_none()
+        {
+            self.check_schema(id, path, variant, metadata.schema_version.clone())
+                .await;
+        }
+        outcome::count("deliveries");
+        let features = [
+            (content.chunks > 1, Switch::Chunks),
+            (metadata.num_messages_in_batch.is_some(), Switch::Batches),
+            (metadata.compression.is_some(), Switch::Compression),
+            (content.delay.is_some(), Switch::Delays),
+            (content.transaction.is_some(), Switch::Transactions),
+            (metadata.replicated_from.is_some(), Switch::Regions),
+            (metadata.producer_name().contains('@'), Switch::EdgeLink),
+        ];
+        for (is_used, switch) in features {
+            if is_used {
+                self.exercised(switch);
+            }
+        }
+        (path != Path::Redriven).then_some(delivery)
+    }
+
+    fn id_of(&self, properties: &[KeyValue], position: Position) -> MessageId {
+        let id = find_property(properties, "id").and_then(|id| id.parse().ok());
+        id.unwrap_or_else(|| self.fail("damaged message", position))
+    }
+
+    fn fail(&self, check: &str, position: Position) -> ! {
+        outcome::fail(check, format!("{position:?} for {}", self.name))
     }
 
     fn exercised(&self, switch: Switch) {
@@ -242,7 +323,7 @@ impl Receiver {
     }
 
     /// For what the application never sees.
-    fn acknowledge(&self, position: Position) {
+    pub fn acknowledge(&self, position: Position) {
         self.route.connection.send(Cmd::Ack(CommandAck {
             consumer_id: Some(self.route.id),
             ack_type: Some(command_ack::AckType::Individual as i32),
@@ -251,9 +332,9 @@ impl Receiver {
         }));
     }
 
-    fn use_permits(&mut self, command: &CommandMessage, cost: usize, describe: &str) {
+    fn use_permits(&mut self, command: &CommandMessage, cost: usize, position: Position) {
         if self.permits <= 0 {
-            outcome::fail("delivery without a permit", describe.to_owned());
+            self.fail("delivery without a permit", position);
         }
         if command
             .message_permits
@@ -261,74 +342,103 @@ impl Receiver {
         {
             outcome::fail(
                 "wrong permit cost",
-                format!("{describe}: {command:?}, not {cost}"),
+                format!("{} gets {command:?}, not {cost}", self.name),
             );
         }
         self.permits -= cost as i64;
     }
 
-    /// The positions of the message that a chunk completes. Like the C++ client, it tolerates no
-    /// repeated chunk but the first, with which a redelivery begins.
-    fn assemble(
+    /// The message or batch that an entry completes. It tolerates no repeated chunk but the first, with
+    /// which a redelivery begins.
+    fn join(
         &mut self,
-        id: MessageId,
-        uuid: &str,
-        (chunk, count): (usize, usize),
+        metadata: &MessageMetadata,
         position: Position,
-    ) -> Option<Vec<Position>> {
-        if count == 1 {
-            return Some(vec![position]);
+        payload: &[u8],
+    ) -> Option<Joined> {
+        let (chunk, count) = (
+            metadata.chunk_id() as usize,
+            metadata.num_chunks_from_msg().max(1) as usize,
+        );
+        let mut joined = Joined::default();
+        if count > 1 {
+            let id = self.id_of(&metadata.properties, position);
+            trace!("{} gets chunk {chunk} of {id} at {position:?}", self.name);
+            if let Some((log, _)) = self.session
+                && chunk + 1 < count
+                && addressee(metadata).is_none()
+            {
+                self.world
+                    .model(|model| model.locate_chunk(id, chunk, log, position));
+            }
+            if let Some(earlier) = self.incomplete.remove(metadata.uuid())
+                && chunk > 0
+            {
+                joined = earlier;
+            }
+            if chunk != joined.positions.len() {
+                let text = format!(
+                    "{} gets chunk {chunk} of {id} at {position:?} after {:?}",
+                    self.name, joined.positions
+                );
+                self.world.model(|model| {
+                    model.deliver_part(id, self.site, self.session.as_ref().map(|it| it.0), text)
+                });
+                self.acknowledge(position);
+                return None;
+            }
         }
-        let mut positions = self
-            .incomplete
-            .remove(uuid)
-            .filter(|_| chunk > 0)
-            .unwrap_or_default();
-        if chunk != positions.len() {
-            let text = format!(
-                "{} gets chunk {chunk} of {id} at {position:?} after {positions:?}",
-                self.name
-            );
-            self.world.model(|it| {
-                it.deliver_part(id, self.site, self.session.as_ref().map(|it| it.0), text)
-            });
-            self.acknowledge(position);
-            return None;
+        joined.positions.push(position);
+        joined.payload.extend_from_slice(payload);
+        if joined.positions.len() == count {
+            return Some(joined);
         }
-        positions.push(position);
-        if positions.len() == count {
-            return Some(positions);
-        }
-        self.incomplete.insert(uuid.to_owned(), positions);
+        self.incomplete.insert(metadata.uuid().to_owned(), joined);
         None
     }
 
     /// The version that a message names is the schema that it was written with.
-    async fn check_schema(&mut self, id: MessageId, variant: usize, version: Option<Bytes>) {
-        let Some((log, _)) = self.session else { return };
-        let version = version.unwrap_or_default();
+    async fn check_schema(
+        &mut self,
+        id: MessageId,
+        path: Path,
+        variant: usize,
+        version: Option<Bytes>,
+    ) {
+        let (world, site) = (self.world, self.site);
+        let report = |fault, fetched_at| {
+            world.model(|model| model.see_schema_fault(id, site, path, fault, fetched_at))
+        };
+        let Some(version) = version.filter(|version| !version.is_empty()) else {
+            return report(SchemaFault::NoVersion, world.now());
+        };
         if !self.schemas.contains_key(&version) {
+            let at = world.now();
             let asked = self.route.connection.request(|id| {
                 Cmd::GetSchema(CommandGetSchema {
                     request_id: Some(id),
-                    topic: Some(format!("persistent://{}", log.name())),
+                    topic: Some(format!("persistent://{}", self.topic)),
                     schema_version: Some(version.clone()),
                 })
             });
-            let found = match asked.await {
-                Ok(Cmd::GetSchemaResponse(it)) => it.schema.and_then(|it| it.schema_data),
-                Err(error) if error.is_missing_topic() => None,
+            let definition = match asked.await {
+                Ok(Cmd::GetSchemaResponse(response)) => {
+                    response.schema.and_then(|schema| schema.schema_data)
+                }
+                Err(error) if error.is_missing_topic() => return report(SchemaFault::NotFound, at),
                 _ => return,
             };
-            self.schemas.extend(found.map(|it| (version.clone(), it)));
+            self.schemas
+                .insert(version.clone(), Fetched { definition, at });
         }
         self.exercised(Switch::Schemas);
-        let found = self.schemas.get(&version);
-        if found != entries::schema(variant).schema_data.as_ref() {
-            let text = format!(
-                "message {id} in {log} has schema {variant}, but its version {version:?} is {found:?}"
+        let fetched = &self.schemas[&version];
+        if fetched.definition != entries::schema(world, variant).schema_data {
+            trace!(
+                "{id} has schema {variant}, but {version:?} is {:?}",
+                fetched.definition
             );
-            self.world.model(|it| it.see_wrong_schema(id, log, text));
+            report(SchemaFault::Other, fetched.at);
         }
     }
 }
@@ -348,6 +458,39 @@ impl Drop for Receiver {
             })
         }));
     }
+}
+
+/// The subscription to which a redrive has returned an entry.
+fn addressee(metadata: &MessageMetadata) -> Option<&str> {
+    metadata
+        .replicate_to
+        .iter()
+        .find_map(|name| name.strip_prefix(ONLY_FOR_PREFIX))
+}
+
+/// The messages of an entry that compaction has left, or `None` if it is damaged.
+fn unpack(metadata: &MessageMetadata, payload: &[u8]) -> Option<Vec<Single>> {
+    let size = metadata.uncompressed_size() as usize;
+    let payload = Bytes::from(decompress(metadata.compression(), payload, size).ok()?);
+    let Some(count) = metadata.num_messages_in_batch else {
+        return Some(vec![Single {
+            index: 0,
+            properties: metadata.properties.clone(),
+            payload,
+        }]);
+    };
+    let mut singles = Vec::new();
+    for (index, single) in (0..).zip(BatchIter::new(payload, count.cast_unsigned())) {
+        let single = single.ok()?;
+        if !single.metadata.compacted_out() {
+            singles.push(Single {
+                index,
+                properties: single.metadata.properties,
+                payload: single.payload,
+            });
+        }
+    }
+    Some(singles)
 }
 
 pub fn message_id((ledger, entry): Position) -> MessageIdData {

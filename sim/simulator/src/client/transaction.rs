@@ -2,6 +2,7 @@
 //! so that each spans several topics and subscriptions.
 
 use super::connection::{Client, Failure, Result};
+use super::library::Library;
 use crate::dice;
 use crate::world::{Phase, World, eventually};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -68,7 +69,12 @@ impl Pool {
     }
 
     /// Sometimes registers a log, or its subscription, with an open transaction.
-    pub async fn join(&self, log: Log, subscription: Option<&str>) -> Option<Part> {
+    pub async fn join(
+        &self,
+        library: Library,
+        log: Log,
+        subscription: Option<&str>,
+    ) -> Option<Part> {
         let open = Vec::from_iter(
             self.0
                 .borrow()
@@ -76,7 +82,7 @@ impl Pool {
                 .filter(|it| it.site == log.site)
                 .cloned(),
         );
-        if open.is_empty() || dice::one_in(2) {
+        if open.is_empty() || !library.has_transactions() || dice::one_in(2) {
             return None;
         }
         let transaction = dice::pick(&open);

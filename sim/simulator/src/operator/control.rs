@@ -83,6 +83,12 @@ pub async fn release(world: &'static World, log: Log, subscription: usize) -> Op
 /// Waits for the end, or else calls it off.
 pub async fn redrive(world: &'static World, log: Log, subscription: usize) -> Option<()> {
     let (site, asked_at) = (log.site, world.model(|it| it.begin_redrive()));
+    // Only the broker's own policy tells it where the dead letters are.
+    let route =
+        match world.model(|model| model.subscriptions()[subscription].has_client_dead_letters) {
+            true => format!("redrive?from={DEAD_LETTER_TOPIC}"),
+            false => "redrive".to_owned(),
+        };
     let request = request(
         world,
         Log {
@@ -90,7 +96,7 @@ pub async fn redrive(world: &'static World, log: Log, subscription: usize) -> Op
             ..log
         },
         subscription,
-        "redrive",
+        &route,
     );
     let started = call(world, site, &request, Value::Null).await.accept(&[]);
     let path = format!("persistent/{DEAD_LETTER_TOPIC}");

@@ -101,6 +101,7 @@ fn missing(world: &World, site: usize, topic: usize) -> Vec<(usize, Subscription
         let is_kept = it.kind != SubscriptionKind::Reader || world.plan.retention().is_none();
         (it.site, it.topic) == (site, topic)
             && is_kept
+            && it.latest_from.is_none_or(|start| start < world.now())
             && world.model(|it| it.exists_since(*number).is_none())
     });
     all
@@ -161,7 +162,14 @@ async fn create_namespace(world: &World, site: usize) -> Result<(), String> {
         let limit = quota_bytes(plan);
         json!({"destination_storage": {"limitSize": limit, "limitTime": -1, "policy": policy}})
     });
+    let strategy = match plan.has(Switch::SchemaEvolution) {
+        // As the manual says, a link stops at a schema that its remote refuses.
+        true if plan.sites() > 1 => "ALWAYS_COMPATIBLE",
+        true => "BACKWARD",
+        false => "UNDEFINED",
+    };
     let policies = json!({
+        "schema_compatibility_strategy": strategy,
         "replication_clusters": clusters,
         "bundles": {"numBundles": plan.choose("bundles", &[1, 2, 4])},
         "deduplicationEnabled": plan.has(Switch::Deduplication),
@@ -309,8 +317,13 @@ async fn create_subscription(
     subscription: &Subscription,
 ) -> Result<(), String> {
     let path = format!("persistent/{}", log.name());
-    let earliest =
-        json!({"ledgerId": -1, "entryId": -1, "properties": client::properties(subscription)});
+    let id = if subscription.latest_from.is_some() {
+        i64::MAX
+    } else {
+        -1
+    };
+    let start =
+        json!({"ledgerId": id, "entryId": id, "properties": client::properties(subscription)});
     let request = format!(
         "PUT {path}/subscription/{}?replicated={}",
         subscription.name, subscription.is_replicated
@@ -334,7 +347,7 @@ async fn create_subscription(
                 .map(drop)
                 .ok_or(format!("{log} is not compacted"));
         }
-        _ => call(world, log.site, &request, earliest).await,
+        _ => call(world, log.site, &request, start).await,
     };
     response.accept(&[409]).map(drop)
 }

@@ -1,7 +1,8 @@
 //! An operator's requests about topics, subscriptions and the namespace.
 
-use super::control;
 use super::provisioning::{NAMESPACE, logs};
+use super::{control, policies};
+use crate::client::SeekTarget;
 use crate::client::admin::{self, NOT_SENT, call};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
@@ -56,31 +57,22 @@ async fn act_on(world: &'static World, site: usize, topic: usize, action: Switch
             };
             eventually(5, has_grown).await.ok().map(drop)
         }
-        Switch::RateLimits => {
-            let rate = json!({"dispatchThrottlingRateInMsg": 20, "dispatchThrottlingRateInByte": -1, "ratePeriodInSecond": 1});
-            let (route, body) = dice::pick(&[
-                ("dispatchRate", rate.clone()),
-                ("subscriptionDispatchRate", rate.clone()),
-                ("replicatorDispatchRate", rate),
-                (
-                    "publishRate",
-                    json!({"publishThrottlingRateInMsg": 5, "publishThrottlingRateInByte": -1}),
-                ),
-            ]);
-            let path = format!(
-                "{}/{route}",
-                dice::pick(&[whole, format!("namespaces/{NAMESPACE}")])
+        Switch::RateLimits => policies::limit_rate(world, site, topic).await,
+        Switch::PolicyChanges => policies::change(world, site, topic).await,
+        Switch::SchemaDeletion => {
+            let is_forced = dice::one_in(2);
+            let request = format!(
+                "DELETE schemas/{}/schema?force={is_forced}",
+                topic_name(topic)
             );
-            let set = call(world, site, &format!("POST {path}"), body)
-                .await
-                .accept(&[]);
-            dice::pause(4000).await;
-            let remove = async || {
-                call(world, site, &format!("DELETE {path}"), Value::Null)
-                    .await
-                    .accept(&[404])
-            };
-            eventually(60, remove).await.and(set).ok().map(drop)
+            change(
+                world,
+                Scope::topic(site, topic),
+                Effect::SchemaDeletion { is_forced },
+                &request,
+                Value::Null,
+            )
+            .await
         }
         Switch::Compaction => {
             faults::provoke(world, site);
@@ -89,13 +81,22 @@ async fn act_on(world: &'static World, site: usize, topic: usize, action: Switch
             None
         }
         Switch::Seek => {
-            let target = world.model(|it| it.some_position(log, dice::below))?;
-            let body = json!({"ledgerId": target.0, "entryId": target.1});
+            let target = SeekTarget::draw(world, log)?;
+            let (request, body) = match target {
+                SeekTarget::Entry((ledger, entry)) => (
+                    format!("POST {of_log}/resetcursor"),
+                    json!({"ledgerId": ledger, "entryId": entry}),
+                ),
+                SeekTarget::Time { unix_millis, .. } => (
+                    format!("POST {of_log}/resetcursor/{unix_millis}"),
+                    Value::Null,
+                ),
+            };
             change(
                 world,
                 Scope::log(log).of(number),
-                Effect::Seek(target),
-                &format!("POST {of_log}/resetcursor"),
+                target.effect(),
+                &request,
                 body,
             )
             .await
@@ -260,7 +261,10 @@ pub async fn change(
     request: &str,
     body: Value,
 ) -> Option<()> {
-    if matches!(effect, Effect::Deletion { .. } | Effect::Seek(_)) {
+    if matches!(
+        effect,
+        Effect::Deletion { .. } | Effect::Seek(_) | Effect::SeekTime(_)
+    ) {
         audit::check_cursors(world, scope.site).await;
     }
     let change = world.model(|it| it.begin_change(scope, effect));

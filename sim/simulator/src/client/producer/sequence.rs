@@ -1,0 +1,64 @@
+//! How each library numbers its messages.
+
+use crate::client::library::Library;
+use hulse_reference_model::{Known, MessageId};
+
+pub const REUSED_SEQUENCE_IDS: Known = Known::pin(
+    "ReusedSequenceIds",
+    "C++ numbers its messages anew if it reconnects before its first receipt. Deduplication confirms and drops them.",
+);
+
+pub struct SequenceIds {
+    library: Library,
+    next: u64,
+    /// The ids below this have been given to a message.
+    used: u64,
+    /// Whether the next connect takes the broker's last id.
+    follows_broker: bool,
+}
+
+/// The ids of one message or batch.
+pub struct Assigned {
+    pub first: u64,
+    pub last: u64,
+    pub is_reused: bool,
+}
+
+impl SequenceIds {
+    pub fn new(library: Library) -> SequenceIds {
+        SequenceIds {
+            library,
+            next: 0,
+            used: 0,
+            follows_broker: true,
+        }
+    }
+
+    pub fn on_connected(&mut self, last_sequence_id: i64) {
+        if self.follows_broker {
+            self.next = (last_sequence_id + 1).cast_unsigned();
+        }
+        self.follows_broker &= last_sequence_id == -1 && self.library != Library::Go;
+    }
+
+    pub fn on_receipt(&mut self) {
+        self.follows_broker = false;
+    }
+
+    /// Numbers `count` messages, which begin with `first_message`.
+    pub fn assign(&mut self, first_message: MessageId, count: usize) -> Assigned {
+        let first = match self.library {
+            Library::Careful => first_message as u64,
+            _ => self.next,
+        };
+        let is_reused = first < self.used;
+        self.next = first + count as u64;
+        self.used = self.used.max(self.next);
+        self.follows_broker &= self.library == Library::Cpp;
+        Assigned {
+            first,
+            last: self.next - 1,
+            is_reused,
+        }
+    }
+}
