@@ -255,6 +255,10 @@ impl Ledger {
         hulse_quorum::Affinity::of_ledger(&self.metadata)
     }
 
+    pub(crate) fn ack_quorum(&self) -> usize {
+        self.quorum.ack as usize
+    }
+
     pub(crate) fn is_open(&self) -> bool {
         self.metadata.state() == State::Open
     }

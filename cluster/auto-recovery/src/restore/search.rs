@@ -141,6 +141,13 @@ impl Search<'_> {
             })
     }
 
+    /// Whether the bookies that are given up may be the only ones with an open ledger's last entries.
+    pub(super) fn has_lost_end(&self, ledger: &Ledger) -> bool {
+        let last = ledger.ensemble(ledger.fragments().end - 1).iter();
+        let silent = last.filter(|bookie| self.inventory.silent.contains(bookie));
+        self.is_final && silent.count() >= ledger.ack_quorum()
+    }
+
     /// Fences an open ledger on the bookies that answer.
     pub(super) async fn fence(&mut self, ledger: &Ledger) {
         for bookie in self.sources(ledger, ledger.fragments().end - 1) {

@@ -213,13 +213,14 @@ pub async fn survey(
             let last = ledger.ensemble(ledger.fragments().end - 1);
             let is_rebuilding = |id: &String| bookies.get(id).is_some_and(|it| it.is_rebuilding);
             let mut is_certain = !last.iter().all(is_rebuilding);
+            // Recovery would ask only the bookies that the metadata names, and wait for lost ones.
+            let needs_search = search.has_moved(ledger) || search.has_lost_end(ledger);
             if ledger.is_closed() {
                 // An earlier attempt has closed it.
-                is_certain &= inventory.silent.is_empty() || !search.has_moved(ledger);
-            } else if !search.has_moved(ledger) {
+                is_certain &= inventory.silent.is_empty() || !needs_search;
+            } else if !needs_search {
                 unmoved.push(id);
             } else {
-                // Recovery would ask only the bookies that the metadata names.
                 search.fence(ledger).await;
                 if let Some(gap) = search.gap(ledger).await {
                     search.check()?;

@@ -113,6 +113,15 @@ async fn a_stopped_bookie_may_be_copied_and_the_original_is_then_outdated() {
 }
 
 #[tokio::test]
+async fn a_restore_closes_an_open_ledger_whose_bookies_are_given_up() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 1).await;
+    a.kill(&cluster.keys).await;
+    assert_eq!(cluster.accept_restore().await, [(ledger, Loss::EndUnknown)]);
+}
+
+#[tokio::test]
 async fn a_bookie_ends_when_a_clone_has_taken_over() {
     let cluster = Cluster::new();
     let mut a = cluster.start("a", "a").await.unwrap();
