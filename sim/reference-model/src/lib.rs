@@ -35,6 +35,7 @@ pub use known::Known;
 pub use messages::{
     CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
 };
+pub use restores::{LedgerContents, LossCause, LostLedger, RestoreLosses};
 pub use settings::{Settings, Topology};
 pub use subscriptions::{Subscription, SubscriptionKind};
 pub use transactions::acks_in_order;

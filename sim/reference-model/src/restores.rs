@@ -1,27 +1,27 @@
 //! What a restore keeps, and the known ways in which it breaks a promise.
 
+mod losses;
+
+pub use losses::{LedgerContents, LossCause, LostLedger, RestoreLosses};
+
 use crate::changes::Change;
 use crate::{Known, Log, MessageId, Model, Scope, SubscriptionKind};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const SCHEMA_AFTER_RESTORE: Known = Known::exception(
     "SchemaAfterRestore",
-    "A restore loses the schemas of newer topics, and on Apache's bookies all newer versions, although messages or clients still have them.",
+    "A restore loses the schemas of newer topics, although clients still have their version numbers.",
 );
 
 const DURING_RESTORE: Known = Known::exception(
     "DuringRestore",
-    "A broker that keeps running through a rollback lacks the newer schema versions and ledgers until `accept-restore`.",
+    "A broker that keeps running through a rollback lacks the newer schema versions and ledgers until `accept-restore`, and can lose what it stores meanwhile.",
 );
 
 const CHUNKS_AFTER_RESTORE: Known = Known::exception(
     "ChunksAfterRestore",
-    "A restore can lose some chunks of a message, or the index that knows them.",
-);
-
-const NEWER_LOST_ON_APACHE: Known = Known::exception(
-    "NewerLostOnApache",
-    "Apache's bookies do not say whose ledgers they have. A restore loses the newer ones, with parts of transactions and compacted views.",
+    "A restore that removes a message can leave some of its chunks.",
 );
 
 const COMMIT_WITHOUT_BOOKIES: Known = Known::exception(
@@ -29,16 +29,52 @@ const COMMIT_WITHOUT_BOOKIES: Known = Known::exception(
     "While no ledger can be written, only the metadata store has a commit, so its restore takes it back.",
 );
 
-/// What the model knows of restores beyond their changes.
+const RESTORED_EDGE_DROPPED: Known = Known::pin(
+    "RestoredEdgeDropped",
+    "A restored edge broker uses its positions again as sequence ids, so a deduplicating topic drops its new messages.",
+);
+
+/// What the model knows of restores beyond their changes, by the number of the change.
 #[derive(Default)]
-pub(crate) struct Restores {
-    has_seen_bookie_outage: bool,
+pub(crate) struct Restores(BTreeMap<usize, Restore>);
+
+struct Restore {
+    losses: RestoreLosses,
+    /// The messages that the site was known to have at the rollback.
+    present: BTreeSet<MessageId>,
+}
+
+impl Restore {
+    fn loss(&self, is_affected: impl Fn(&LostLedger) -> bool) -> Option<Known> {
+        let mut lost = self.losses.ledgers.iter();
+        Some(lost.find(|ledger| is_affected(ledger))?.cause.known())
+    }
+
+    fn loss_of(&self, contents: LedgerContents) -> Option<Known> {
+        self.loss(|ledger| ledger.contents == contents)
+    }
 }
 
 impl Model {
-    /// A fault begins under which no ledger may be writable.
-    pub fn see_bookie_outage(&mut self) {
-        self.restores.has_seen_bookie_outage = true;
+    /// To be called at the rollback of the restore with this number, and again when more is known.
+    pub fn see_restore_losses(&mut self, change: usize, losses: RestoreLosses) {
+        if let Some(restore) = self.restores.0.get_mut(&change) {
+            restore.losses = losses;
+            return;
+        }
+        let site = self.changes[change].scope.site;
+        if let Some(reused) = &losses.reused_ledgers {
+            self.forget_ledgers(site, reused.start);
+        }
+        let present = (0..self.messages.len())
+            .filter(|id| self.ledgers_with(*id, site).next().is_some())
+            .collect();
+        self.restores.0.insert(change, Restore { losses, present });
+    }
+
+    /// Whether a receipt or a delivery has shown a message in a ledger.
+    pub fn has_message_in(&self, site: usize, ledger: u64) -> bool {
+        (0..self.messages.len()).any(|id| self.ledgers_with(id, site).any(|found| found == ledger))
     }
 
     /// Whether a restore of a site has begun.
@@ -51,102 +87,232 @@ impl Model {
         (self.changes_of(Scope::site(site))).any(|it| it.is_restore() && it.ended > time)
     }
 
-    /// Whether a restore has taken back what happened at `time`.
-    pub fn was_rolled_back(&self, site: usize, time: Duration) -> bool {
-        (self.changes_of(Scope::site(site))).any(|it| it.undoes(time) && time < it.started)
-    }
-
     /// Whether one is under way.
     pub fn is_restore_pending(&self, site: usize) -> bool {
         self.was_restored_since(site, self.now)
     }
 
-    /// Whether a backup may lack the topic, because no receipt of it is older.
-    pub(crate) fn is_newer_than_backup(&self, log: Log) -> bool {
-        let own = self
-            .messages
-            .iter()
-            .filter(|it| (it.log.site, it.log.topic) == (log.site, log.topic));
-        let first = own
-            .filter_map(|it| it.confirmed_at)
-            .min()
-            .unwrap_or(Duration::MAX);
-        self.changes_of(Scope::site(log.site))
-            .any(|it| it.undoes(first))
-    }
-
-    /// Whether a restore keeps a message that is newer than its backup: that must know the log.
-    fn is_kept_by(&self, change: &Change, log: Log, stored_at: Duration) -> bool {
-        let is_in_backup = |at: Duration| !change.undoes(at);
-        let mut messages = self.messages.iter().filter(|it| it.log == log);
-        change.is_restore()
-            && stored_at < change.started
-            && !self.settings.has_apache_bookies
-            && !self.was_deleted(log.topic)
-            && messages.any(|it| it.confirmed_at.is_some_and(is_in_backup))
-    }
-
     /// Whether a restore may remove a confirmed message from the restored site, as intended.
-    pub(crate) fn restore_removes(&self, restore: &Change, id: MessageId) -> bool {
-        let message = &self.messages[id];
-        match message.confirmed_at {
-            Some(stored_at) if message.log.site == restore.scope.site => {
-                restore.undoes(stored_at) && !self.is_kept_by(restore, message.log, stored_at)
-            }
-            // Clients do not see when it reaches another site.
-            _ => true,
+    pub(crate) fn restore_removes(&self, change: &Change, id: MessageId) -> bool {
+        let (message, site) = (&self.messages[id], change.scope.site);
+        let mut restores = self.restores_since(site, message.sent_at);
+        let Some((_, restore)) = restores.find(|(other, _)| other.started == change.started) else {
+            return false;
+        };
+        let is_local = message.log.site == site;
+        // Clients do not see when a message reaches another site.
+        let stored_by = match message.confirmed_at {
+            Some(at) if is_local => at,
+            _ => Duration::MAX,
+        };
+        if restore.losses.reused_ledgers.is_some() {
+            let is_in_backup = restore.present.contains(&id) || !change.undoes(stored_by);
+            let is_commit_undone = (message.content.transaction)
+                .is_some_and(|number| is_local && change.undoes(self.ended_by(number)));
+            return !is_in_backup || is_commit_undone;
         }
+        let mut newer_logs = restore.losses.newer_logs.iter();
+        newer_logs.any(|&(log, created)| self.may_reach(id, log) && created < stored_by)
+            && !self.is_stored_after(restore, id, site)
     }
 
     /// The known way in which a restore may have kept a message from a subscription.
     pub(crate) fn threat_of_restore(&self, subscription: usize, id: MessageId) -> Option<Known> {
+        if self.restores.0.is_empty() {
+            return None;
+        }
         let message = &self.messages[id];
-        let settings = &self.subscriptions[subscription].settings;
-        let is_restored = self.was_restored_since(message.log.site, message.sent_at)
-            || self.was_restored_since(settings.site, message.sent_at);
-        if is_restored
-            && settings.kind == SubscriptionKind::Table
-            && self.settings.has_apache_bookies
-        {
-            return Some(NEWER_LOST_ON_APACHE);
+        let state = &self.subscriptions[subscription];
+        let may_be_dead_letter = state.settings.has_dead_letters
+            && (state.messages.get(&id)).is_some_and(|progress| progress.is_rejected);
+        let is_table = state.settings.kind == SubscriptionKind::Table;
+        for site in self.sites_of(subscription) {
+            if let Some(known) = self.threat_on_route(id, site) {
+                return Some(known);
+            }
+            for (_, restore) in self.restores_since(site, message.sent_at) {
+                let known = restore.loss(|ledger| match ledger.contents {
+                    LedgerContents::Table(log) => is_table && self.may_reach(id, log),
+                    LedgerContents::DeadLetters => may_be_dead_letter,
+                    _ => false,
+                });
+                if known.is_some() {
+                    return known;
+                }
+            }
         }
         self.restore_fault(message.content.transaction?)
     }
 
     /// Explains a log's wrong order, or its early end.
     pub(crate) fn during_restore(&self, log: Log) -> Option<Known> {
-        self.is_restore_pending(log.site).then_some(DURING_RESTORE)
+        self.restores_since(log.site, self.now)
+            .any(|(_, restore)| restore.losses.is_live)
+            .then_some(DURING_RESTORE)
     }
 
     /// Explains a chunk that a site has delivered out of turn.
     pub(crate) fn chunks_after_restore(&self, id: MessageId, site: usize) -> Option<Known> {
-        self.was_restored_since(site, self.messages[id].sent_at)
-            .then_some(CHUNKS_AFTER_RESTORE)
+        let mut restores = self.restores_on_route(id, site, self.messages[id].sent_at);
+        if restores.any(|(change, _)| self.restore_removes(change, id)) {
+            return Some(CHUNKS_AFTER_RESTORE);
+        }
+        self.threat_on_route(id, site)
     }
 
     /// Explains a message whose schema version is missing, or names another schema.
     pub(crate) fn schema_after_restore(&self, id: MessageId, log: Log) -> Option<Known> {
         let asked_at = self.messages[id].content.schema_asked_at;
-        let may_be_lost = self.settings.has_apache_bookies || self.is_newer_than_backup(log);
-        if may_be_lost && self.may_have_forgotten_since(asked_at, id, log) {
-            return Some(SCHEMA_AFTER_RESTORE);
+        for (_, restore) in self.restores_on_route(id, log.site, asked_at) {
+            if let Some(known) = restore.loss_of(LedgerContents::Schema(log.topic)) {
+                return Some(known);
+            }
+            let mut newer_logs = restore.losses.newer_logs.iter();
+            // An added partition shares the schema of the first.
+            if newer_logs.any(|(new, _)| new.topic == log.topic && new.partition <= Some(0)) {
+                return Some(SCHEMA_AFTER_RESTORE);
+            }
         }
         self.during_restore(log)
     }
 
     /// The exception by which a restore breaks a transaction.
     pub(crate) fn restore_fault(&self, number: usize) -> Option<Known> {
-        let transaction = &self.transactions[number];
-        let mut changes = self.changes_of(Scope::site(transaction.site));
-        let restore = changes.find(|it| it.is_restore() && it.ended > transaction.begun_at)?;
-        match transaction.outcome {
-            Some((_, at)) if !restore.undoes(at) && at < restore.started => None,
-            _ if self.settings.has_apache_bookies => Some(NEWER_LOST_ON_APACHE),
-            Some((false, _)) => None,
-            _ => self
-                .restores
-                .has_seen_bookie_outage
-                .then_some(COMMIT_WITHOUT_BOOKIES),
+        let (transaction, ended_by) = (&self.transactions[number], self.ended_by(number));
+        let mut restores = self.restores_since(transaction.site, transaction.begun_at);
+        restores.find_map(|(change, restore)| {
+            let is_newer = change.undoes(ended_by);
+            let lost_record = restore.loss(|ledger| {
+                let may_have_record = match ledger.contents {
+                    LedgerContents::Transactions => true,
+                    // A commit is an entry in each of its logs.
+                    LedgerContents::Messages(log) => (self.logs.get(&log))
+                        .and_then(|state| state.transactions.get(&number))
+                        .is_some_and(|first| first.0 <= ledger.id),
+                    _ => false,
+                };
+                may_have_record && (is_newer || ledger.cause != LossCause::Unlabelled)
+            });
+            if lost_record.is_some() {
+                return lost_record;
+            }
+            let committing = transaction.commit_asked_at?..ended_by;
+            let mut writes = restore.losses.coordinator_writes.iter();
+            (self.may_commit(number) && writes.any(|at| committing.contains(at)))
+                .then_some(COMMIT_WITHOUT_BOOKIES)
+        })
+    }
+
+    /// The known way in which a restore may have lost a message on its way to a site.
+    fn threat_on_route(&self, id: MessageId, site: usize) -> Option<Known> {
+        let message = &self.messages[id];
+        for (change, restore) in self.restores_on_route(id, site, message.sent_at) {
+            if self.is_stored_after(restore, id, change.scope.site) {
+                continue;
+            }
+            if let Some(known) = restore.loss(|ledger| self.may_be_in(id, ledger)) {
+                return Some(known);
+            }
+            if restore.losses.is_live && !restore.present.contains(&id) {
+                return Some(DURING_RESTORE);
+            }
+        }
+        (site != message.log.site && self.may_pass_for_duplicate(id))
+            .then_some(RESTORED_EDGE_DROPPED)
+    }
+
+    /// Whether a restored edge broker has stored a message at a position that it may have forwarded
+    /// before, and the service has not shown that message.
+    fn may_pass_for_duplicate(&self, id: MessageId) -> bool {
+        let message = &self.messages[id];
+        let site = message.log.site;
+        let mut restores = self.restores_since(site, Duration::ZERO);
+        let is_reused = restores.any(|(change, restore)| {
+            let Some(reused) = &restore.losses.reused_ledgers else {
+                return false;
+            };
+            change.started < message.sent_at
+                && (self.first_ledger(id, site)).is_none_or(|ledger| reused.contains(&ledger))
+        });
+        is_reused && self.settings.deduplicates && self.ledgers_with(id, 0).next().is_none()
+    }
+
+    /// Whether a lost ledger may have held a message, or a chunk of it.
+    fn may_be_in(&self, id: MessageId, ledger: &LostLedger) -> bool {
+        let LedgerContents::Messages(log) = ledger.contents else {
+            return false;
+        };
+        let first = self.first_ledger(id, log.site).unwrap_or(0);
+        let last = self.ledgers_with(id, log.site).max().unwrap_or(u64::MAX);
+        self.may_reach(id, log) && (first..=last).contains(&ledger.id)
+    }
+
+    /// Whether a message is known to be only in ledgers that were created after a cluster's restore.
+    fn is_stored_after(&self, restore: &Restore, id: MessageId, site: usize) -> bool {
+        let next = restore.losses.next_ledger;
+        next.is_some() && self.first_ledger(id, site) >= next
+    }
+
+    /// Whether a log is the message's own, or can get it from another site.
+    fn may_reach(&self, id: MessageId, log: Log) -> bool {
+        let origin = self.messages[id].log;
+        origin == log || origin.site != log.site && origin.topic == log.topic
+    }
+
+    /// The ledgers of a site in which the known copies of a message end.
+    fn ledgers_with(&self, id: MessageId, site: usize) -> impl Iterator<Item = u64> {
+        let places = self.messages[id].places.iter();
+        places.filter_map(move |(log, ((ledger, _), _))| (log.site == site).then_some(*ledger))
+    }
+
+    /// The ledger of a site in which a message begins, if that is known.
+    fn first_ledger(&self, id: MessageId, site: usize) -> Option<u64> {
+        let first_end = self.ledgers_with(id, site).min()?;
+        if self.messages[id].content.chunks == 1 {
+            return Some(first_end);
+        }
+        let mut logs = self.logs.iter().filter(|(log, _)| log.site == site);
+        let (ledger, _) = logs.find_map(|(_, state)| state.chunks.get(&(id, 0)))?;
+        Some(first_end.min(*ledger))
+    }
+
+    /// Since when a transaction's outcome is known.
+    fn ended_by(&self, number: usize) -> Duration {
+        (self.transactions[number].outcome).map_or(Duration::MAX, |(_, at)| at)
+    }
+
+    /// The restores of a site that had not ended at `time`.
+    fn restores_since(
+        &self,
+        site: usize,
+        time: Duration,
+    ) -> impl Iterator<Item = (&Change, &Restore)> {
+        (self.restores.0.iter())
+            .map(|(number, restore)| (&self.changes[*number], restore))
+            .filter(move |(change, _)| change.scope.site == site && change.ended > time)
+    }
+
+    /// The same for all sites that a message passes on its way to `site`.
+    fn restores_on_route(
+        &self,
+        id: MessageId,
+        site: usize,
+        time: Duration,
+    ) -> impl Iterator<Item = (&Change, &Restore)> {
+        let route = (self.settings.topology).route(self.messages[id].log.site, site);
+        route.flat_map(move |passed| self.restores_since(passed, time))
+    }
+
+    /// A standalone broker has lost the ledgers from `first` on, and will use their ids again.
+    fn forget_ledgers(&mut self, site: usize, first: u64) {
+        for (_, state) in self.logs.iter_mut().filter(|(log, _)| log.site == site) {
+            state.forget_from((first, 0));
+        }
+        for message in &mut self.messages {
+            (message.places).retain(|(log, ((ledger, _), _))| log.site != site || *ledger < first);
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,19 +2,24 @@
 
 mod brokers;
 mod health;
+mod orphans;
+mod placement;
 mod slow_link;
 mod storage;
 mod takeover;
 mod topic_list;
 mod topics;
+mod trimming;
 
 pub use brokers::watch_brokers;
 pub use health::check_health;
+pub use placement::check_placement;
 pub use slow_link::check_slow_link;
-pub use storage::{check_leaks, check_trimming};
+pub use storage::check_leaks;
 pub use takeover::{Inherited, check_hold, see_takeover, used_ledgers};
 pub use topic_list::check_topic_list;
 pub use topics::{check_drain, check_statistics, check_topics};
+pub use trimming::check_trimming;
 
 use crate::client::{Transaction, admin, coordinator_topic};
 use crate::outcome;

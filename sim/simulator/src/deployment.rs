@@ -2,26 +2,33 @@
 //! disk. Only the metadata store of a cluster and the object store are models.
 
 mod disk;
+mod disturbances;
 mod machine;
 mod metadata_client;
 mod metadata_server;
 mod object_store;
 mod programs;
+mod racks;
 mod settings;
+mod store_history;
+pub mod stored_keys;
 mod takeover;
 
 pub use disk::DISK_BYTES;
 pub use machine::{Machine, Role};
 pub use metadata_server::MetadataServer;
 pub use object_store::Bucket;
+pub use racks::{enforces_racks, write_sets};
 pub use settings::{
     BINARY_PORT, EDGE_NAME, FORWARDED_PROBE, KEEP_ALIVE_INTERVAL, PULLED_PROBE, WEB_PORT,
     cache_bytes, quorum, unwritten_bytes_max,
 };
+pub use store_history::{InterruptionKind, StoreHistory, Write};
 pub use takeover::TakeoverProcess;
 
 use crate::plan::Plan;
 use crate::switches::Switch;
+use disturbances::Disturbances;
 use hulse_auto_recovery::Store;
 use hulse_model::paths::ledgers::ROOT;
 use metadata_client::MetadataClient;
@@ -47,6 +54,7 @@ pub struct Site {
     pub repairs: tokio::sync::Mutex<usize>,
     /// Held during a backup, a restore and a conversion, which no operator runs at the same time.
     pub maintenance: tokio::sync::Mutex<()>,
+    pub disturbances: Disturbances,
 }
 
 impl Site {
@@ -58,11 +66,7 @@ impl Site {
         let (brokers, bookies) = match is_cluster {
             true => (
                 plan.choose("brokers", &[2, 2, 3, 4]),
-                // A bookie can be decommissioned only if another takes its place.
-                ensemble
-                    + plan
-                        .choose("spare bookies", &[0, 1, 2])
-                        .max(plan.has(Switch::Decommissioning).into()),
+                ensemble + plan.choose("spare bookies", &[0, 1, 2]),
             ),
             false => (1, 0),
         };
@@ -82,6 +86,7 @@ impl Site {
             }),
             repairs: Default::default(),
             maintenance: Default::default(),
+            disturbances: Disturbances::default(),
         }
     }
 

@@ -7,18 +7,13 @@ use crate::switches::Switch::{self, *};
 use hulse_reference_model::Known;
 
 /// Switches that never run with [`Switch::ApacheBookies`]. Apache's bookies have no identity,
-/// generation or scrub, so nothing would notice these faults.
-pub const NOT_WITH_APACHE_BOOKIES: [Switch; 4] =
-    [StaleHostNames, BitFlips, DiskReplacement, Decommissioning];
-
-/// Faults under which no ledger may be writable.
-pub const BOOKIE_OUTAGES: [Switch; 6] = [
-    FullDisks,
-    BookieKills,
-    PowerCuts,
-    UnreachableBookies,
-    NetworkPartitions,
+/// generation or scrub, so nothing would notice these faults, and they run no auto-recovery here.
+pub const NOT_WITH_APACHE_BOOKIES: [Switch; 5] = [
+    StaleHostNames,
+    BitFlips,
     DiskReplacement,
+    Decommissioning,
+    LostBookies,
 ];
 
 pub const MARKERS_KEEP_LEDGER: Known = Known::exception(
@@ -53,5 +48,40 @@ pub const MISSING_COPY_ON_APACHE: Known = Known::exception(
 
 pub const ORPHAN_LEDGER: Known = Known::exception(
     "OrphanLedger",
-    "A crash between creating a ledger and listing it leaves it, without a message. It could be another cluster's, so it stays.",
+    "A broker that ends, is fenced or loses an answer between creating a ledger and listing it leaves it, without a message. It could be another cluster's, so it stays.",
+);
+
+pub const ORPHAN_AFTER_RESTORE: Known = Known::exception(
+    "OrphanAfterRestore",
+    "A restore takes back the write that listed or deleted a ledger, or hits a running broker between those steps.",
+);
+
+pub const RACK_WAS_DOWN: Known = Known::exception(
+    "RackWasDown",
+    "While no bookie of a further rack is usable, copies share a rack.",
+);
+
+pub const RESTORE_LEAKS_LEDGER: Known = Known::pin(
+    "RestoreLeaksLedger",
+    "`accept-restore` drops a cursor or a damaged ledger's reference, and does not delete the ledgers.",
+);
+
+pub const SCHEMA_DELETION_LEAKS: Known = Known::pin(
+    "SchemaDeletionLeaks",
+    "A schema's key is deleted before its ledgers, so an interruption leaves them.",
+);
+
+pub const RESTORE_LEAVES_FEWER_COPIES: Known = Known::pin(
+    "RestoreLeavesFewerCopies",
+    "`accept-restore` takes the bookies on which it finds a newer ledger for its quorum, so the missing copies are never made.",
+);
+
+pub const REPAIR_WITHIN_ONE_RACK: Known = Known::pin(
+    "RepairWithinOneRack",
+    "While the other racks are down, auto-recovery moves all copies of an entry into one rack, for good and even if racks are enforced.",
+);
+
+pub const DECOMMISSION_BLOCKS_WRITES: Known = Known::pin(
+    "DecommissionBlocksWrites",
+    "`decommission` does not know the brokers' quorum or racks, so it removes a bookie that new ledgers need unless a ledger's size shows that.",
 );

@@ -41,6 +41,7 @@ enum Length {
 async fn inject(world: &'static World, victim: &'static Machine, fault: Switch, length: Length) {
     let site = &world.sites[victim.site];
     let _busy = world.disturb(fault);
+    let _period = site.disturbances.begin(fault);
     trace!(
         "fault {fault} in site {} ({length:?}, {})",
         site.number, victim.name

@@ -1,6 +1,8 @@
 //! The operator, who uses the admin API and the commands of `hulse cluster`.
 
 mod control;
+mod decommissioning;
+mod edge_restore;
 mod provisioning;
 mod restore;
 mod servers;
@@ -9,7 +11,7 @@ mod topics;
 
 pub use control::lift_holds;
 pub use provisioning::{IDLE_NAMESPACE, NAMESPACE, provision, set_up};
-pub use servers::{check_ledgers, flip_bit, replace_damaged_disks};
+pub use servers::{check_copies, check_ledgers, flip_bit};
 pub use takeover::finish as finish_takeover;
 
 use crate::switches::{Kind, Switch};
@@ -38,6 +40,9 @@ pub fn start(world: &'static World) {
     let all = world.plan.switches.iter().copied();
     for action in all.filter(|it| it.kind() == Kind::Operation || REQUESTED.contains(it)) {
         let interval = match action {
+            // Bookies are lost during a restore.
+            Switch::LostBookies => continue,
+            Switch::EdgeRestore => world.plan.fault_millis() / 3,
             Switch::Unloads | Switch::BundleMoves | Switch::Compaction | Switch::Release => {
                 world.plan.fault_millis() / 3
             }
@@ -48,20 +53,12 @@ pub fn start(world: &'static World) {
             dice::pause(interval).await;
             while world.phase() == Phase::Faults {
                 let busy = world.disturb(action);
-                let site = if dice::one_in(2) {
-                    0
-                } else {
-                    dice::below(world.sites.len())
-                };
-                let site = &world.sites[if action.needs() == Some(Switch::Cluster) {
-                    0
-                } else {
-                    site
-                }];
+                let site = &world.sites[choose_site(world, action)];
+                let period = site.disturbances.begin(action);
                 trace!("action {action} in site {}", site.number);
                 let done = match action {
                     Switch::Restore => restore::run(world, site).await,
-                    Switch::LostBookies | Switch::EdgeRestore => None,
+                    Switch::EdgeRestore => edge_restore::run(world, site).await,
                     Switch::Takeover => takeover::run(world, site).await,
                     _ if action.kind() == Kind::Operation => {
                         servers::act(world, site, action).await
@@ -75,7 +72,7 @@ pub fn start(world: &'static World) {
                 if done.is_some() {
                     outcome::exercised(action);
                 }
-                drop(busy);
+                drop((busy, period));
                 // The next hand-back is to meet a hold now and then.
                 let pause = if action == Switch::Takeover {
                     interval / 2
@@ -85,5 +82,15 @@ pub fn start(world: &'static World) {
                 dice::pause(pause).await;
             }
         });
+    }
+}
+
+fn choose_site(world: &World, action: Switch) -> usize {
+    if action == Switch::EdgeRestore {
+        world.plan.edge().expect("the switch needs an edge link")
+    } else if action.needs() == Some(Switch::Cluster) || dice::one_in(2) {
+        0
+    } else {
+        dice::below(world.sites.len())
     }
 }

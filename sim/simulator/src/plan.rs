@@ -94,40 +94,6 @@ impl Plan {
         switches.iter().any(|it| self.has(*it))
     }
 
-    /// Whether a fault or an operator can take a topic from its clients.
-    pub fn is_disturbed(&self) -> bool {
-        let is_harmless = |it: &Switch| {
-            matches!(it.kind(), Kind::Feature | Kind::Habit)
-                || matches!(it, Switch::PartialWrites | Switch::Latency)
-        };
-        self.cuts.is_some() || !self.switches.iter().all(is_harmless)
-    }
-
-    /// Whether a fault or an operator can keep a command from the metadata store, a bookie or the
-    /// object store.
-    pub fn can_fail_commands(&self) -> bool {
-        use Switch::*;
-        self.has_any(&[
-            ConnectionResets,
-            NetworkPartitions,
-            PowerCuts,
-            DiskStalls,
-            FullDisks,
-            BookieKills,
-            StaleHostNames,
-            BitFlips,
-            MetadataTimeouts,
-            MetadataPartitions,
-            MetadataStalls,
-            FullMetadataStore,
-            ObjectStoreErrors,
-            AddressSwaps,
-            DiskReplacement,
-            Decommissioning,
-            Restore,
-        ])
-    }
-
     /// The seed's choice for a setting. It does not depend on the switches.
     pub fn choose<T: Copy>(&self, setting: &str, values: &[T]) -> T {
         let mut hasher = DefaultHasher::new();

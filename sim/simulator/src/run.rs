@@ -63,6 +63,7 @@ async fn phases(world: &'static World) {
     audit::check_topics(world).await;
 
     world.set_phase(Phase::Closed);
+    audit::check_placement(world);
     audit::check_trimming(world).await;
     audit::check_health(world).await;
     audit::check_topic_list(world).await;

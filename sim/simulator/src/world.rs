@@ -227,9 +227,6 @@ impl World {
         if let Some(disturbance) = disturbance {
             self.model(|model| model.disturb(disturbance));
         }
-        if crate::exceptions::BOOKIE_OUTAGES.contains(&switch) {
-            self.model(Model::see_bookie_outage);
-        }
         self.busy(Activity::Disturbance, switch)
     }
 

@@ -39,7 +39,7 @@ pub async fn check_statistics(world: &'static World) {
         }
         // Without auto-recovery, entries that have moved since a backup are unreadable until a repair.
         if world.has(Switch::ApacheBookies) && world.model(|it| it.was_restored(0)) {
-            let _ = operator::check_ledgers(world, &world.sites[0], true).await;
+            let _ = operator::check_ledgers(&world.sites[0], true).await;
         }
         let mut errors = Vec::new();
         for (site, topic) in all_topics(world) {

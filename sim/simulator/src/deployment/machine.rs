@@ -1,11 +1,12 @@
 //! A host with its disk and its one program.
 
-use super::disk::{DISK_BYTES, HostDisk};
+use super::disk::{DISK_BYTES, HostDisk, embedded_keys};
 use super::programs::{self, Control};
 use super::{Site, settings};
 use crate::plan::Plan;
 use crate::switches::Switch;
 use crate::{dice, outcome};
+use bytes::Bytes;
 use hulse_broker::handle::BrokerContext;
 use hulse_sim_io::SimDisk;
 use hulse_sim_os::Process;
@@ -40,6 +41,14 @@ pub struct Machine {
     holder: Mutex<()>,
     is_retired: Cell<bool>,
     starts: Cell<u64>,
+    /// The disk that each earlier process of a standalone broker has left.
+    left_disks: RefCell<Vec<SimDisk>>,
+}
+
+/// A copy of a data directory.
+pub struct DiskBackup {
+    files: SimDisk,
+    left_disks: Vec<SimDisk>,
 }
 
 impl Machine {
@@ -59,6 +68,7 @@ impl Machine {
             holder: Mutex::new(()),
             is_retired: Cell::new(false),
             starts: Cell::new(0),
+            left_disks: RefCell::default(),
         };
         machine.replace_disk(SimDisk::new());
         machine
@@ -80,6 +90,36 @@ impl Machine {
     pub fn replace_disk(&self, disk: SimDisk) {
         disk.limit_bytes(Some(DISK_BYTES));
         self.disk.borrow_mut().disk = disk;
+    }
+
+    /// The metadata that each earlier process of a standalone broker has left, oldest first.
+    pub fn keys_at_process_ends(&self) -> impl Iterator<Item = Vec<(String, Bytes)>> {
+        let disks = self.left_disks.borrow().clone();
+        disks.into_iter().map(|disk| embedded_keys(&disk))
+    }
+
+    /// The program must have ended.
+    pub fn back_up(&self) -> DiskBackup {
+        self.recover_disk();
+        DiskBackup {
+            files: self.disk().copy_of_files(),
+            left_disks: self.left_disks.borrow().clone(),
+        }
+    }
+
+    /// The program must have ended.
+    pub fn restore(&self, backup: DiskBackup) {
+        self.replace_disk(backup.files);
+        self.left_disks.replace(backup.left_disks);
+    }
+
+    /// Brings the disk into the state in which the next process finds it.
+    pub fn recover_disk(&self) {
+        let disk = self.disk();
+        match disk.is_off() {
+            true => disk.restart(&mut dice::fork()),
+            false => disk.kill(),
+        }
     }
 
     pub fn stall_disk(&self, duration: Duration) {
@@ -114,9 +154,13 @@ impl Machine {
         self.holder.try_lock().ok().filter(|_| !self.is_retired())
     }
 
-    /// It never starts again.
+    /// It does not start again, unless it is reinstated.
     pub fn retire(&self) {
         self.is_retired.set(true);
+    }
+
+    pub fn reinstate(&self) {
+        self.is_retired.set(false);
     }
 
     pub fn is_retired(&self) -> bool {
@@ -162,9 +206,9 @@ impl Machine {
         trace!("{} starts on {}", self.name, self.host());
         outcome::count("starts");
         let disk = self.disk.borrow().clone();
-        match disk.disk.is_off() {
-            true => disk.disk.restart(&mut dice::fork()),
-            false => disk.disk.kill(),
+        self.recover_disk();
+        if sites[self.site].metadata.is_none() && self.is_ready.load(Ordering::Relaxed) {
+            self.left_disks.borrow_mut().push(disk.disk.snapshot());
         }
         self.is_ready.store(false, Ordering::Relaxed);
         let control = Control {
@@ -189,7 +233,9 @@ impl Machine {
                     settings::bookie_client(plan),
                 );
                 let earlier_starts = self.starts.replace(self.starts.get() + 1);
-                let instance = plan.is_ephemeral().then_some(earlier_starts);
+                // An ephemeral broker has no directory to back up.
+                let is_backed_up = plan.has(Switch::EdgeRestore) && plan.edge() == Some(self.site);
+                let instance = (plan.is_ephemeral() && !is_backed_up).then_some(earlier_starts);
                 programs::spawn(host, move || {
                     programs::broker(settings, server, instance, disk, control)
                 })

@@ -112,10 +112,12 @@ impl MetadataClient {
             let is_connected = lock(&self.connection).is_connected;
             let changed = paths.drain(..).filter(|it| !it.is_empty() && is_connected);
             if let Some(notification) = answers.session {
+                self.server.see_replies(std::slice::from_ref(&notification));
                 lock(&self.watchers).notify(&notification);
             }
             changed.for_each(|path| self.report_change(path));
             for (on_replies, replies) in answers.replies {
+                self.server.see_replies(&replies);
                 on_replies(replies);
             }
         }

@@ -3,6 +3,7 @@
 //! As in etcd, a client whose session has expired can still write persistent keys, so only a
 //! condition on its lease stops it.
 
+use super::store_history::{InterruptionKind, StoreHistory};
 use crate::dice;
 use bytes::Bytes;
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest, Stat, Tree};
@@ -49,7 +50,9 @@ type Client = (Process, UnboundedSender<String>, Arc<Mutex<Vec<String>>>);
 
 pub(super) struct State {
     data: Data,
-    backup: Option<Data>,
+    /// With the time at which it was taken.
+    backup: Option<(Data, Duration)>,
+    history: StoreHistory,
     last_session: u64,
     /// Rises when all connections break.
     pub restarts: u64,
@@ -67,6 +70,7 @@ impl MetadataServer {
         let state = State {
             data: Data::default(),
             backup: None,
+            history: StoreHistory::default(),
             last_session: 0,
             restarts: 0,
             faults: Faults::default(),
@@ -92,9 +96,13 @@ impl MetadataServer {
 
     pub fn expire_sessions(&self) {
         let mut state = self.state();
-        state
-            .clients
-            .retain(|(process, sender, _)| process.is_alive() && !sender.is_closed());
+        let has_gone =
+            |(process, sender, _): &mut Client| !process.is_alive() || sender.is_closed();
+        for (process, ..) in Vec::from_iter(state.clients.extract_if(.., has_gone)) {
+            state
+                .history
+                .interrupt(process, InterruptionKind::ProcessEnded);
+        }
         for (session, (_, heard_at)) in state.data.sessions.clone() {
             if state.faults.stalls > 0 {
                 state.touch(session);
@@ -121,7 +129,7 @@ impl MetadataServer {
 
     pub fn back_up(&self) {
         let mut state = self.state();
-        state.backup = Some(state.data.clone());
+        state.backup = Some((state.data.clone(), elapsed()));
     }
 
     /// Until [`MetadataServer::delete_backup`].
@@ -132,10 +140,27 @@ impl MetadataServer {
     /// As in etcd, the sessions in the backup go on or expire, and later ones are lost.
     pub fn roll_back(&self) {
         let mut state = self.state();
-        let backup = state.backup.clone().expect("there is a backup");
+        let (backup, taken_at) = state.backup.clone().expect("there is a backup");
         state.data = backup;
+        state.history.see_rollback(taken_at);
         (state.data.sessions.values_mut()).for_each(|it| it.1 = elapsed());
         state.restarts += 1;
+    }
+
+    /// The last rollback has been accepted.
+    pub fn see_acceptance(&self) {
+        self.state().history.see_acceptance();
+    }
+
+    /// The calling process gets these replies.
+    pub(super) fn see_replies(&self, replies: &[MetadataReply]) {
+        let history = &mut self.state().history;
+        replies.iter().for_each(|reply| history.see_reply(reply));
+    }
+
+    /// `read` must not call the server.
+    pub fn history<T>(&self, read: impl FnOnce(&StoreHistory) -> T) -> T {
+        read(&self.state().history)
     }
 
     pub fn delete_backup(&self) {
@@ -205,7 +230,8 @@ impl State {
         reply
     }
 
-    fn announce(&self, path: &str) {
+    fn announce(&mut self, path: &str) {
+        self.history.see_write(path.to_owned(), self.get(path));
         for (_, client, prefixes) in &self.clients {
             let prefixes = prefixes.lock().expect("a panic ends the run");
             if prefixes.iter().any(|it| path.starts_with(it)) {

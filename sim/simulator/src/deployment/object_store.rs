@@ -24,6 +24,20 @@ struct State {
     rng: SimRng,
 }
 
+pub struct ObjectBackup {
+    bucket: Bucket,
+    prefix: String,
+    objects: BTreeMap<String, (Bytes, String)>,
+}
+
+impl ObjectBackup {
+    pub fn restore(self) {
+        let objects = &mut self.bucket.state().objects;
+        objects.retain(|path, _| !path.starts_with(&self.prefix));
+        objects.extend(self.objects);
+    }
+}
+
 impl State {
     /// The answer to ListObjectsV2, in one page.
     fn listing(&self, query: &str) -> Bytes {
@@ -79,6 +93,18 @@ impl Bucket {
                 .iter()
                 .map(|(key, it)| (key.clone(), it.1.clone())),
         )
+    }
+
+    /// Copies the objects in a site's bucket.
+    pub fn back_up(&self, site: &str) -> ObjectBackup {
+        let prefix = format!("/{site}/");
+        let mut objects = self.state().objects.clone();
+        objects.retain(|path, _| path.starts_with(&prefix));
+        ObjectBackup {
+            bucket: self.clone(),
+            prefix,
+            objects,
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

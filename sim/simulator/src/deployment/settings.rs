@@ -155,6 +155,7 @@ fn set_ledgers(plan: &Plan, all: &mut BrokerSettings) {
 pub fn bookie_client(plan: &Plan) -> hulse_quorum::Settings {
     hulse_quorum::Settings {
         default_quorum: quorum(plan),
+        enforce_min_racks: super::enforces_racks(plan),
         request_timeout: 2 * SECOND,
         speculative_read_timeout: plan.choose("speculative reads", &[Duration::ZERO, SECOND / 10]),
         health_check_interval: 2 * SECOND,

@@ -1,24 +1,31 @@
 //! Backs the metadata store up, rolls it back later, and follows the manual.
 
-use super::servers::end;
-use crate::deployment::{Role, Site};
-use crate::exceptions;
+mod losses;
+
+use super::decommissioning;
+use super::servers::{begin_damage, end, install_empty_disk};
+use crate::client::admin::call;
+use crate::deployment::{Machine, MetadataServer, Role, Site, stored_keys};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
-use crate::{dice, faults, outcome};
+use crate::{dice, exceptions, faults, outcome};
 use futures_util::future::join_all;
 use hulse_auto_recovery::restore;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_cluster::restore::Options;
 use hulse_model::paths::ledgers::ROOT;
-use hulse_reference_model::{Answer, Effect, Scope};
+use hulse_reference_model::{Answer, Effect, LedgerContents, LossCause, Scope, topic_name};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::sync::MutexGuard;
 use tokio::time::sleep;
 
 /// How long each step may take under faults.
 const STEP_SECONDS: u64 = 90;
+
+/// How long a bookie takes to record a change of its disk in the store.
+const RECORDING: Duration = Duration::from_secs(1);
 
 /// Faults that can keep bookies from writing to the store.
 const STORE_FAULTS: [Switch; 4] = [
@@ -28,104 +35,238 @@ const STORE_FAULTS: [Switch; 4] = [
     Switch::FullMetadataStore,
 ];
 
-/// Does it once in a run.
-pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
-    let server = site
-        .metadata
-        .as_ref()
-        .filter(|_| !world.model(|it| it.was_restored(site.number)))?;
-    let maintenance = site.maintenance.lock().await;
-    server.back_up();
-    drop(maintenance);
-    let generations = || {
-        let bookies = site.all(Role::Bookie).into_iter();
-        Vec::from_iter(bookies.map(|it| server.version(&generation_path(ROOT, &it.name))))
-    };
-    let (backup, saved_generations) = (world.now(), generations());
-    trace!("the metadata store is backed up");
-    // Within a second, a ledger that was being created could be collected as deleted.
-    sleep(Duration::from_millis(1500) + dice::millis(7000)).await;
-    let _maintenance = site.maintenance.lock().await;
-    // Apache's bookies do not notice a restore.
-    let is_stopped = world.has(Switch::ApacheBookies) || dice::one_in(2);
-    let (mut brokers, mut bookies) = (Vec::new(), Vec::new());
-    for machine in site.machines.iter().filter(|_| is_stopped) {
-        let held = if machine.role == Role::Broker {
-            &mut brokers
-        } else {
-            &mut bookies
-        };
-        held.push(machine.hold().await);
-    }
-    join_all(site.machines.iter().filter(|_| is_stopped).map(end)).await;
-    let change =
-        world.model(|it| it.begin_change(Scope::site(site.number), Effect::Restore { backup }));
-    let is_unrecorded = generations() == saved_generations && world.plan.has_any(&STORE_FAULTS);
-    server.roll_back();
-    trace!("the metadata store is rolled back");
+struct Backup {
+    world: &'static World,
+    site: &'static Site,
+    server: &'static MetadataServer,
+    taken_at: Duration,
+    /// The versions of the bookies' generations in it.
+    generations: Vec<Option<i64>>,
+}
 
-    let is_suspended = async || {
-        let evidence = site
-            .command(async |store, _| restore::evidence(store).await)
-            .await;
-        evidence.ok().flatten().ok_or(())
-    };
-    // A bookie needs a second to record a change of its disk.
-    let changes = backup + Duration::from_secs(1)..world.now() - Duration::from_secs(1);
-    let must_notice = !is_stopped && world.model(|it| it.has_stored(site.number, changes));
-    let is_noticed = !is_stopped
-        && eventually(if must_notice { STEP_SECONDS } else { 3 }, is_suspended)
-            .await
-            .is_ok();
-    if must_notice && !is_noticed {
-        let text = "bookies have newer entries".to_owned();
-        let known = is_unrecorded.then_some(exceptions::UNNOTICED_RESTORE);
-        outcome::violated("restore not noticed", text, known);
+/// Restores once or twice in a run.
+pub async fn run(world: &'static World, site: &'static Site) -> Option<()> {
+    let server = site.metadata.as_ref()?;
+    if world.model(|model| model.was_restored(site.number)) {
+        return None;
     }
-    if !is_noticed {
-        let begin = async || {
-            site.command(async |store, _| restore::suspend(store, "begin-restore", None).await)
-                .await
+    let count = dice::pick(&[1, 1, 2]);
+    for _ in 0..count {
+        let maintenance = site.maintenance.lock().await;
+        server.back_up();
+        drop(maintenance);
+        trace!("the metadata store is backed up");
+        let backup = Backup {
+            world,
+            site,
+            server,
+            taken_at: world.now(),
+            generations: generations(site, server),
         };
-        (eventually(STEP_SECONDS, begin).await)
-            .unwrap_or_else(|it| outcome::fail("cannot begin a restore", it.to_string()));
-    }
-    drop(bookies);
-    let accept = async |dry_run| {
+        // Within a second, a ledger that was being created could be collected as deleted.
+        sleep(Duration::from_millis(1500) + dice::millis(7000 / count)).await;
+        backup.restore().await;
         dice::pause(1000).await;
-        faults::provoke(world, site.number);
-        let retired = site.machines.iter().filter(|it| it.is_retired());
-        let lost = &Vec::from_iter(retired.map(|it| it.name.clone()));
+    }
+    if count > 1 {
+        outcome::count("second restores");
+    }
+    Some(())
+}
+
+impl Backup {
+    async fn restore(&self) {
+        let Backup {
+            world,
+            site,
+            server,
+            ..
+        } = *self;
+        let _maintenance = site.maintenance.lock().await;
+        let damage = if world.has(Switch::LostBookies) {
+            begin_damage(world, site)
+        } else {
+            None
+        };
+        // Apache's bookies do not notice a restore, and neither do lost ones.
+        let is_live = !world.has(Switch::ApacheBookies) && damage.is_none() && dice::one_in(2);
+        let (mut brokers, mut bookies) = (Vec::new(), Vec::new());
+        if !is_live {
+            brokers = hold_all(site, Role::Broker).await;
+            bookies = hold_all(site, Role::Bookie).await;
+            join_all(site.machines.iter().map(end)).await;
+        }
+        let lost = if damage.is_some() {
+            lose_bookies(site)
+        } else {
+            Vec::new()
+        };
+
+        let effect = Effect::Restore {
+            backup: self.taken_at,
+        };
+        let change = world.model(|model| model.begin_change(Scope::site(site.number), effect));
+        let is_recorded = generations(site, server) != self.generations;
+        let before = server.keys();
+        server.roll_back();
+        trace!("the metadata store is rolled back");
+        let mut losses = losses::expect(world, site, &before, &lost);
+        losses.is_live = is_live;
+        world.model(|model| model.see_restore_losses(change, losses.clone()));
+
+        if !is_live || !self.is_noticed(is_recorded).await {
+            self.begin().await;
+        }
+        drop(bookies);
+        let preview = self.accept(true).await.unwrap_or_default();
+        let report = (eventually(STEP_SECONDS, async || self.accept(false).await).await)
+            .unwrap_or_else(|error| outcome::fail("cannot accept a restore", error.to_string()));
+        if !is_live && preview["failedBookies"] == json!([]) && !report.is_null() {
+            check_report(&preview, &report);
+        }
+        losses::add_report(
+            &mut losses,
+            if report.is_null() { &preview } else { &report },
+        );
+        world.model(|model| model.see_restore_losses(change, losses.clone()));
+        server.see_acceptance();
+        server.delete_backup();
+
+        drop(brokers);
+        super::takeover::after_restore(site).await;
+        // Brokers that were running learn of the acceptance a moment later.
+        world.end_change(change, Answer::Done, is_live).await;
+        replace_lost(world, site, &lost).await;
+        for ledger in losses.ledgers {
+            if let (LedgerContents::Schema(topic), LossCause::Reported) =
+                (ledger.contents, ledger.cause)
+            {
+                delete_lost_schema(world, site, topic, ledger.id.cast_signed()).await;
+            }
+        }
+    }
+
+    /// Whether the running cluster suspends itself, as it must if bookies have newer entries.
+    /// `is_recorded` tells whether any bookie had raised its generation since the backup.
+    async fn is_noticed(&self, is_recorded: bool) -> bool {
+        let Backup { world, site, .. } = *self;
+        let changes = self.taken_at + RECORDING..world.now() - RECORDING;
+        let has_newer = world.model(|model| model.has_stored(site.number, changes.clone()));
+        let could_not_record = !is_recorded
+            && site
+                .disturbances
+                .overlaps(&STORE_FAULTS, self.taken_at..world.now());
+        let is_suspended = async || {
+            let evidence = site.command(async |store, _| restore::evidence(store).await);
+            evidence.await.ok().flatten().ok_or(())
+        };
+        let seconds = if has_newer && !could_not_record {
+            STEP_SECONDS
+        } else {
+            3
+        };
+        let is_noticed = eventually(seconds, is_suspended).await.is_ok();
+        if has_newer && !is_noticed {
+            let text = format!("bookies have entries of {changes:?}");
+            let known = could_not_record.then_some(exceptions::UNNOTICED_RESTORE);
+            outcome::violated("restore not noticed", text, known);
+        }
+        is_noticed
+    }
+
+    /// `hulse cluster begin-restore`.
+    async fn begin(&self) {
+        let suspend = async |store: &_, _: &_| restore::suspend(store, "begin-restore", None).await;
+        if let Err(error) =
+            eventually(STEP_SECONDS, async || self.site.command(suspend).await).await
+        {
+            outcome::fail("cannot begin a restore", error.to_string());
+        }
+    }
+
+    /// The report of `hulse cluster accept-restore`. It is null if an attempt whose answer was lost has
+    /// succeeded.
+    async fn accept(&self, dry_run: bool) -> Result<Value, hulse_auto_recovery::Error> {
+        dice::pause(1000).await;
+        faults::provoke(self.world, self.site.number);
+        let retired = self
+            .site
+            .machines
+            .iter()
+            .filter(|bookie| bookie.is_retired());
+        let lost = &Vec::from_iter(retired.map(|bookie| bookie.name.clone()));
         let options = Options {
             dry_run,
             lost,
             force: false,
         };
-        let accept = async |store: &_, settings: &_| match restore::evidence(store).await? {
-            // An attempt whose answer was lost has succeeded.
-            None => Ok(Value::Null),
-            Some(_) => Ok(
-                hulse_cluster::restore::run([store, store], settings, options)
-                    .await?
-                    .json,
-            ),
+        let accept = async |store: &_, settings: &_| {
+            if restore::evidence(store).await?.is_none() {
+                return Ok(Value::Null);
+            }
+            let report = hulse_cluster::restore::run([store, store], settings, options).await?;
+            trace!("accept-restore: {}", report.json);
+            Ok(report.json)
         };
-        let report: Result<_, hulse_auto_recovery::Error> = site.command(accept).await;
-        trace!("accept-restore: {report:?}");
-        report
-    };
-    let preview = accept(true).await.unwrap_or_default();
-    let report = (eventually(STEP_SECONDS, async || accept(false).await).await)
-        .unwrap_or_else(|it| outcome::fail("cannot accept a restore", it.to_string()));
-    if is_stopped && preview["failedBookies"] == json!([]) && !report.is_null() {
-        check_report(&preview, &report);
+        let report = self.site.command(accept).await;
+        report.inspect_err(|error| trace!("accept-restore: {error}"))
     }
-    server.delete_backup();
-    drop(brokers);
-    super::takeover::after_restore(site).await;
-    // Brokers that were running learn of it a moment later.
-    world.end_change(change, Answer::Done, !is_stopped).await;
-    Some(())
+}
+
+fn generations(site: &Site, server: &MetadataServer) -> Vec<Option<i64>> {
+    let bookies = site.all(Role::Bookie).into_iter();
+    Vec::from_iter(bookies.map(|bookie| server.version(&generation_path(ROOT, &bookie.name))))
+}
+
+async fn hold_all(site: &Site, role: Role) -> Vec<MutexGuard<'_, ()>> {
+    let mut held = Vec::new();
+    for machine in site.all(role) {
+        held.push(machine.hold().await);
+    }
+    held
+}
+
+/// Mostly loses one bookie, which must cost no message. At least one is left.
+fn lose_bookies(site: &Site) -> Vec<&Machine> {
+    let mut bookies = site.all(Role::Bookie);
+    let count = dice::pick(&[1, 1, 2]).min(bookies.len() - 1);
+    let lost = Vec::from_iter((0..count).map(|_| bookies.remove(dice::below(bookies.len()))));
+    for bookie in &lost {
+        trace!("{} is lost", bookie.name);
+        bookie.retire();
+    }
+    outcome::exercised(Switch::LostBookies);
+    lost
+}
+
+/// Decommissions the lost bookies. Those that the cluster needs come back with an empty disk.
+async fn replace_lost(world: &'static World, site: &'static Site, lost: &[&'static Machine]) {
+    for bookie in lost {
+        if decommissioning::is_needed(world, site, bookie)
+            || decommissioning::remove(world, site, bookie).await.is_none()
+        {
+            install_empty_disk(site, bookie).await;
+            bookie.reinstate();
+        }
+    }
+}
+
+/// A schema that has lost all its versions still lists them, and refuses producers until it is deleted.
+async fn delete_lost_schema(world: &World, site: &Site, topic: usize, ledger: i64) {
+    let request = format!("DELETE schemas/{}/schema?force=true", topic_name(topic));
+    let delete = async || {
+        let keys = site.metadata_keys();
+        let exists = stored_keys::ledgers(&keys).any(|found| found.id == ledger);
+        if !exists && stored_keys::listed_ledgers(&keys).contains(&ledger) {
+            call(world, site.number, &request, Value::Null)
+                .await
+                .accept(&[])?;
+        }
+        Ok(())
+    };
+    if let Err(error) = eventually(STEP_SECONDS, delete).await {
+        outcome::fail("cannot delete", error);
+    }
 }
 
 /// However many attempts it took, the report has every ledger of entries that the dry run had.

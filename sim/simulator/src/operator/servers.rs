@@ -7,12 +7,10 @@ use crate::exceptions;
 use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, faults, outcome};
-use hulse_auto_recovery::{decommission, rebuild};
-use hulse_bookkeeper_wire::metadata;
+use hulse_auto_recovery::rebuild;
 use hulse_bookkeeper_wire::recovery_keys::generation_path;
 use hulse_io::Disk;
 use hulse_model::paths::ledgers::ROOT;
-use hulse_model::paths::ledgers::{PathKind, path_kind};
 use hulse_reference_model::{TOPICS, topic_name};
 use hulse_sim_io::SimDisk;
 use serde_json::Value;
@@ -21,7 +19,7 @@ use tokio::sync::MutexGuard;
 use tokio::time::sleep;
 
 /// How long repairs may take after the last fault.
-const REPAIR_SECONDS: u64 = 150;
+pub(super) const REPAIR_SECONDS: u64 = 150;
 
 /// Returns `None` if the action was refused, or found nothing to do.
 pub async fn act(world: &'static World, site: &'static Site, action: Switch) -> Option<()> {
@@ -83,7 +81,7 @@ pub async fn act(world: &'static World, site: &'static Site, action: Switch) -> 
             return Some(());
         }
         Switch::DiskReplacement => return replace_disk(world, site, bookie()).await,
-        Switch::Decommissioning => return decommission(world, site, bookie()).await,
+        Switch::Decommissioning => return super::decommissioning::run(world, site, bookie()).await,
         _ => unreachable!("{action} is not about a server"),
     };
     request(world, site, &move_request).await
@@ -108,7 +106,7 @@ pub(super) async fn end(machine: &Machine) {
 
 /// The right to take one copy of every entry away. A restore would bring back ledgers whose copies
 /// were on an earlier victim, so there is only one before it.
-fn begin_damage<'a>(world: &World, site: &'a Site) -> Option<MutexGuard<'a, usize>> {
+pub(super) fn begin_damage<'a>(world: &World, site: &'a Site) -> Option<MutexGuard<'a, usize>> {
     let mut victims = site.repairs.try_lock().ok()?;
     (*victims == 0 || !world.has(Switch::Restore)).then_some(())?;
     *victims += 1;
@@ -143,7 +141,7 @@ async fn replace_disk(
     Some(())
 }
 
-async fn install_empty_disk(site: &'static Site, bookie: &'static Machine) {
+pub(super) async fn install_empty_disk(site: &'static Site, bookie: &'static Machine) {
     let allow = async || {
         site.command(async |store, _| rebuild::allow(store, &bookie.name).await)
             .await
@@ -184,80 +182,28 @@ pub async fn flip_bit(world: &'static World, site: &'static Site, bookie: &Machi
     Some(())
 }
 
-async fn decommission(world: &'static World, site: &Site, bookie: &Machine) -> Option<()> {
-    let _damage = begin_damage(world, site)?;
-    // It may also be lost for good.
-    let held = if dice::one_in(2) {
-        Some(bookie.try_hold()?)
-    } else {
-        None
-    };
-    (!bookie.is_retired()).then_some(())?;
-    // Only its ledgers tell the command that the cluster cannot do without it.
-    let is_safe_to_ask = || {
-        let left = site
-            .all(Role::Bookie)
-            .into_iter()
-            .filter(|it| !it.is_retired());
-        let mut keys = site.metadata_keys().into_iter();
-        let is_named = keys.any(|(path, value)| {
-            matches!(path_kind(&path), PathKind::Ledger(_)) && metadata::names(&value, &bookie.name)
-        });
-        is_named || left.count() > quorum(&world.plan).ensemble as usize
-    };
-    is_safe_to_ask().then_some(())?;
-    held.iter().for_each(|_| bookie.kill());
-    let run = async || {
-        is_safe_to_ask().then_some(()).ok_or(())?;
-        faults::provoke(world, site.number);
-        let run = async |store: &_, settings: &_| {
-            decommission::run(store, settings, &bookie.name, &mut |_| {}).await
-        };
-        site.command(run)
-            .await
-            .map_err(|error| trace!("decommissioning {}: {error}", bookie.name))
-    };
-    if eventually(20, run).await.is_err() {
-        let cancel = async || {
-            site.command(async |store, _| decommission::cancel(store, &bookie.name).await)
-                .await
-        };
-        // If nothing was left to cancel, it has been completed.
-        if eventually(REPAIR_SECONDS, cancel).await.is_err() || has_cookie(site, bookie) {
-            return None;
-        }
-    }
-    bookie.retire();
-    bookie.stop().await;
-    Some(())
-}
-
-fn has_cookie(site: &Site, bookie: &Machine) -> bool {
-    let path = format!("{ROOT}/cookies/{}", bookie.name);
-    site.metadata
-        .as_ref()
-        .is_some_and(|it| it.version(&path).is_some())
-}
-
 /// Waits until auto-recovery, the scrub and rebuilds have restored every copy, without help.
 async fn wait_for_repair(world: &'static World, site: &'static Site) {
     sleep(Duration::from_secs(2)).await;
     let repaired = async || {
         replace_damaged_disks(site).await?;
-        check_ledgers(world, site, false).await.map(drop)
+        check_ledgers(site, false).await.map(drop)
     };
     while world.phase() == Phase::Faults && eventually(2, repaired).await.is_err() {}
     // After a restore, the manual asks for a check with repair.
-    if world.has(Switch::Restore) {
-        return;
-    }
-    if let Err(error) = eventually(REPAIR_SECONDS, repaired).await {
+    let repaired_or_restored = async || {
+        if world.model(|model| model.was_restored(site.number)) {
+            return Ok(());
+        }
+        repaired().await
+    };
+    if let Err(error) = eventually(REPAIR_SECONDS, repaired_or_restored).await {
         outcome::fail("copies are not repaired", error);
     }
 }
 
 /// Gives a new disk to each bookie whose log has opened as damaged. Fails unless all bookies are whole.
-pub async fn replace_damaged_disks(site: &'static Site) -> Result<(), String> {
+async fn replace_damaged_disks(site: &'static Site) -> Result<(), String> {
     let read = async |store: &_, settings: &_| {
         hulse_cluster::status::read(store, store, settings, false).await
     };
@@ -294,49 +240,39 @@ pub async fn replace_damaged_disks(site: &'static Site) -> Result<(), String> {
 }
 
 /// The JSON of `hulse cluster check`, if that finds every copy intact.
-pub async fn check_ledgers(world: &World, site: &Site, repairs: bool) -> Result<Value, String> {
-    let check = async |repairs| {
-        let run = async |store: &_, settings: &_| {
-            hulse_cluster::check::run([store, store], settings, repairs, &mut |_| {}).await
-        };
-        let report = site.command(run).await.map_err(|error| error.to_string());
-        report.inspect(|it| trace!("check: {:?}", it.lines))
+pub async fn check_ledgers(site: &Site, repairs: bool) -> Result<Value, String> {
+    let run = async |store: &_, settings: &_| {
+        hulse_cluster::check::run([store, store], settings, repairs, &mut |_| {}).await
     };
-    let mut report = check(repairs).await?;
-    let (text, quorum) = (report.lines.join("; "), quorum(&world.plan));
-    let is_absent = |line: &String| !line.contains("bad copies") || line.contains("no such ");
-    if !report.is_success
-        && quorum.ack < quorum.write
-        && report.lines.iter().all(is_absent)
-        && world.phase() > Phase::Faults
-    {
-        // Auto-recovery gets its time first.
-        sleep(Duration::from_secs(30)).await;
-        let ids = |all: &Value| {
-            Vec::from_iter(
-                all.as_array()
-                    .into_iter()
-                    .flatten()
-                    .map(|it| it["id"].clone()),
-            )
-        };
-        let damaged = ids(&report.json["damaged"]);
-        report = check(true).await?;
-        if ids(&report.json["repaired"])
-            .iter()
-            .any(|it| damaged.contains(it))
-        {
-            outcome::violated(
-                "copies are missing",
-                text,
-                world
-                    .has(Switch::ApacheBookies)
-                    .then_some(exceptions::MISSING_COPY_ON_APACHE),
-            );
-        }
+    let report = site.command(run).await.map_err(|error| error.to_string())?;
+    trace!("check: {:?}", report.lines);
+    if report.is_success {
+        Ok(report.json)
+    } else {
+        Err(report.lines.join("; "))
     }
-    report
-        .is_success
-        .then_some(report.json)
-        .ok_or_else(|| report.lines.join("; "))
+}
+
+/// Like [`check_ledgers`], with only the repairs that the manual asks for.
+pub async fn check_copies(world: &World, site: &'static Site) -> Result<Value, String> {
+    replace_damaged_disks(site).await?;
+    let is_restored = world.model(|model| model.was_restored(site.number));
+    let report = check_ledgers(site, is_restored || world.has(Switch::ApacheBookies)).await?;
+    if is_restored {
+        return Ok(report);
+    }
+    let quorum = quorum(&world.plan);
+    for ledger in report["repaired"].as_array().into_iter().flatten() {
+        // An entry is confirmed without the bookies beyond its ack quorum.
+        let was_missed = |bookie: &Value| {
+            let reason = bookie["reason"].as_str().unwrap_or_default();
+            quorum.ack < quorum.write && reason.contains("no such ")
+        };
+        let mut bookies = ledger["bookies"].as_array().into_iter().flatten();
+        let known = bookies
+            .all(was_missed)
+            .then_some(exceptions::MISSING_COPY_ON_APACHE);
+        outcome::violated("copies are missing", ledger.to_string(), known);
+    }
+    Ok(report)
 }

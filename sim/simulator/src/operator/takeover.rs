@@ -2,7 +2,7 @@
 //! are killed at random points, and then repeated or undone.
 
 use super::servers::end;
-use crate::deployment::{Role, Site, TakeoverProcess};
+use crate::deployment::{InterruptionKind, Role, Site, TakeoverProcess};
 use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{audit, dice, faults, outcome};
@@ -12,8 +12,10 @@ use hulse_model::paths::cluster::BROKERS;
 use hulse_model::paths::{self, TAKEOVER};
 use hulse_reference_model::{Answer, Effect, Scope};
 use hulse_resources::takeover::Phase;
+use hulse_sim_os::Process;
 use hulse_takeover::{Command, FindingKind};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -27,6 +29,27 @@ const INTENDED_REFUSALS: [&str; 4] = [
     "its deletion is unfinished",
     "its restore is unfinished",
 ];
+
+/// Disturbances under which a registered bookie, or the object store, can fail a request.
+const STORAGE_FAULTS: [Switch; 14] = [
+    Switch::ConnectionResets,
+    Switch::NetworkPartitions,
+    Switch::DiskStalls,
+    Switch::FullDisks,
+    Switch::StaleHostNames,
+    Switch::BitFlips,
+    Switch::MetadataTimeouts,
+    Switch::MetadataPartitions,
+    Switch::MetadataStalls,
+    Switch::FullMetadataStore,
+    Switch::ObjectStoreErrors,
+    Switch::DiskReplacement,
+    Switch::Decommissioning,
+    Switch::Restore,
+];
+
+/// How long a bookie takes to notice the end of such a disturbance.
+const AFTERMATH: Duration = Duration::from_secs(2);
 
 /// How a command has ended.
 #[derive(PartialEq)]
@@ -180,14 +203,13 @@ async fn take_over(world: &'static World, site: &'static Site) {
 }
 
 async fn run_finish(world: &'static World, site: &'static Site) {
-    world.inherited.borrow_mut().finishes.push(world.now());
     let step = async || attempt(world, site, Command::Finish).await;
     if let Err(error) = eventually(STEP_SECONDS, step).await {
         outcome::fail("takeover command fails", format!("Finish: {error}"));
     }
 }
 
-/// Runs a command, and sometimes kills it. Only another disturbance excuses an error.
+/// Runs a command, and sometimes kills it. Only a disturbance that it has met excuses an error.
 async fn attempt(
     world: &'static World,
     site: &'static Site,
@@ -198,6 +220,7 @@ async fn attempt(
     }
     faults::provoke(world, site.number);
     trace!("takeover: {command:?} in phase {:?}", phase(site));
+    let started_at = world.now();
     let started = TakeoverProcess::start(&world.plan, &world.sites, site, command);
     let (process, limit) = (started.process, dice::pick(&[5, 20, 60]));
     match (dice::below(6), &site.metadata) {
@@ -221,7 +244,7 @@ async fn attempt(
     };
     let (intended, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(is_intended);
     if !others.is_empty() {
-        if !world.plan.can_fail_commands() {
+        if !was_hindered(site, process, started_at..world.now()) {
             let text = format!("{command:?}: {}", others.join("; "));
             outcome::fail("takeover command fails", text);
         }
@@ -231,6 +254,31 @@ async fn attempt(
         true => End::Done,
         false => End::Refused,
     })
+}
+
+/// Whether a command that ran during `period` has lost an answer of the metadata store, or could not
+/// use a bookie or the object store.
+fn was_hindered(site: &Site, command: Process, period: Range<Duration>) -> bool {
+    let server = site.metadata.as_ref().expect("the site is a cluster");
+    let lacks_server = server.history(|history| {
+        let has_lost_answer = history.interruptions(command, period.clone()).any(|event| {
+            matches!(
+                event.kind,
+                InterruptionKind::Failed(_) | InterruptionKind::SessionLost
+            )
+        });
+        let lacks_bookie = site.all(Role::Bookie).iter().any(|bookie| {
+            let is_writable =
+                bookie.is_ready() && history.was_writable(&bookie.name, period.clone());
+            !is_writable && !bookie.is_retired()
+        });
+        has_lost_answer || lacks_bookie
+    });
+    let since = period.start.saturating_sub(AFTERMATH);
+    lacks_server
+        || site
+            .disturbances
+            .overlaps(&STORAGE_FAULTS, since..period.end)
 }
 
 /// No broker may serve data that is wholly or partly Pulsar's.

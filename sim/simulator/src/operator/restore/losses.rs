@@ -1,0 +1,115 @@
+//! Works out what a rollback of the metadata store may lose, from what was written since the backup.
+
+use crate::client::DEAD_LETTER_TOPIC;
+use crate::deployment::stored_keys::{self, Keys, Ledger, log_at, topic_named};
+use crate::deployment::{Machine, Site, Write, quorum, write_sets};
+use crate::switches::Switch;
+use crate::world::World;
+use hulse_managed_ledger::formats::cursor_node::CursorNode;
+use hulse_managed_ledger::formats::label::{Contents, Label};
+use hulse_model::paths::topic_of_log;
+use hulse_reference_model::{LedgerContents, LossCause, LostLedger, RestoreLosses};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The cursor in which coordinators and topics keep their transactions.
+const TRANSACTIONS_CURSOR: &str = "transaction.subscription";
+
+/// To be called just after the rollback. `before` are the keys just before it.
+pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> RestoreLosses {
+    let server = site.metadata.as_ref().expect("the site is a cluster");
+    let by_id = |ledger: Ledger| (ledger.id, ledger);
+    let restored = BTreeMap::from_iter(stored_keys::ledgers(&server.keys()).map(by_id));
+    let mut losses = RestoreLosses::default();
+    let mut ledgers = BTreeMap::from_iter(stored_keys::ledgers(before).map(by_id));
+    server.history(|history| {
+        let rollback = history
+            .rollbacks()
+            .last()
+            .expect("the store is rolled back");
+        for write in history.writes_since(rollback.backup) {
+            // This adds the ledgers that were deleted since, which the restored cursors may need again.
+            ledgers.extend(write.ledger().map(by_id));
+            if write.is_creation
+                && let Some(log) = log_at(site.number, &write.path)
+            {
+                losses.newer_logs.push((log, write.at));
+            }
+            if is_coordinator_state(write) {
+                losses.coordinator_writes.push(write.at);
+            }
+        }
+    });
+    for (id, ledger) in ledgers {
+        let is_as_in_backup =
+            (restored.get(&id)).is_some_and(|old| old.ensembles() == ledger.ensembles());
+        let cause = if world.has(Switch::ApacheBookies) && !is_as_in_backup {
+            LossCause::Unlabelled
+        } else if lost_copies(&ledger, lost) >= quorum(&world.plan).ack as usize {
+            LossCause::Unreported
+        } else {
+            continue;
+        };
+        if let Some(contents) = contents(site, &ledger) {
+            let id = id.cast_unsigned();
+            losses.ledgers.push(LostLedger {
+                id,
+                contents,
+                cause,
+            });
+        }
+    }
+    trace!("the restore may lose: {losses:?}");
+    losses
+}
+
+/// Adds what `accept-restore` has reported.
+pub fn add_report(losses: &mut RestoreLosses, report: &Value) {
+    losses.next_ledger = report["nextLedgerId"].as_u64();
+    for ledger in &mut losses.ledgers {
+        let mut affected = report["ledgers"].as_array().into_iter().flatten();
+        if ledger.cause == LossCause::Unreported && affected.any(|named| named["id"] == ledger.id) {
+            ledger.cause = LossCause::Reported;
+        }
+    }
+}
+
+/// The most copies that any entry of a ledger has on the lost bookies.
+fn lost_copies(ledger: &Ledger, lost: &[&Machine]) -> usize {
+    let ensembles = ledger.ensembles().into_iter();
+    let sets = ensembles.flat_map(|ensemble| write_sets(ensemble, ledger.quorum().write));
+    let count_lost = |set: Vec<&String>| {
+        lost.iter()
+            .filter(|bookie| set.contains(&&bookie.name))
+            .count()
+    };
+    sets.map(count_lost).max().unwrap_or(0)
+}
+
+/// `None` for a ledger whose loss breaks no promise, such as a subscription's.
+fn contents(site: &Site, ledger: &Ledger) -> Option<LedgerContents> {
+    if let Some(schema) = ledger.schema() {
+        return topic_named(schema).map(LedgerContents::Schema);
+    }
+    let owner = ledger.owner()?;
+    let log = log_at(site.number, &owner);
+    let is_dead_letters = topic_of_log(&owner)?
+        .to_string()
+        .ends_with(DEAD_LETTER_TOPIC);
+    match Label::parse(&ledger.label())?.contents {
+        Contents::Entries if is_dead_letters => Some(LedgerContents::DeadLetters),
+        Contents::Entries => log.map(LedgerContents::Messages),
+        Contents::Compacted => log.map(LedgerContents::Table),
+        Contents::Cursor(name) => {
+            (name == TRANSACTIONS_CURSOR).then_some(LedgerContents::Transactions)
+        }
+    }
+}
+
+/// Whether a coordinator has stored its state in its key, and not in a ledger.
+fn is_coordinator_state(write: &Write) -> bool {
+    let is_inline = |value| matches!(CursorNode::decode(value), Ok(CursorNode::Inline { .. }));
+    write.path.contains("/transaction_coordinator_assign")
+        && write.path.ends_with(TRANSACTIONS_CURSOR)
+        && write.value.as_ref().is_some_and(is_inline)
+}
