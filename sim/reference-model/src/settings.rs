@@ -15,8 +15,6 @@ pub struct Settings {
     pub has_incompatible_schemas: bool,
     /// How far the clocks of two hosts can differ.
     pub clock_skew: Duration,
-    /// Whether the bookies are Apache's, which do not say whose ledgers they have.
-    pub has_apache_bookies: bool,
 }
 
 /// The sites of a run. The regions are numbered from 0, and the edge broker follows them.

@@ -103,7 +103,6 @@ impl World {
             retains_all: plan.retention().is_none(),
             has_incompatible_schemas: plan.has(Switch::SchemaEvolution),
             clock_skew: plan.clock_skew(),
-            has_apache_bookies: plan.has(Switch::ApacheBookies),
         });
         for site in 0..plan.sites() {
             for policy in operator::initial_policies(&plan) {
@@ -276,9 +275,6 @@ impl World {
         };
         if let Some(disturbance) = disturbance {
             self.model(|model| model.disturb(disturbance));
-        }
-        if crate::exceptions::BOOKIE_OUTAGES.contains(&switch) {
-            self.model(Model::see_bookie_outage);
         }
         self.busy(Activity::Disturbance, switch)
     }
