@@ -136,14 +136,14 @@ impl BacklogView<'_> {
         self.quota_start_of(|_| true)
     }
 
-    fn quota_start_of(&self, counts: fn(&Subscription) -> bool) -> Option<Position> {
+    fn quota_start_of(&self, counts: impl Fn(&Subscription) -> bool) -> Option<Position> {
         self.quota_starts(counts).map(|(_, start)| start).min()
     }
 
     /// The start for each subscription that counts, and without a name for retained dead letters.
     fn quota_starts(
         &self,
-        counts: fn(&Subscription) -> bool,
+        counts: impl Fn(&Subscription) -> bool,
     ) -> impl Iterator<Item = (Option<&str>, Position)> {
         let index = self.ledgers.chunks().filter(|index| index.has_incomplete());
         let ranges = self.ledgers.entry_ranges();

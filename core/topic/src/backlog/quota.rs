@@ -77,9 +77,12 @@ impl BacklogView<'_> {
     /// Whether the backlog begins with a message that another site must finish. Later ones with its
     /// key can wait for it, so the quota must not keep that site out.
     pub(crate) fn awaits_relay(&self) -> bool {
-        let first = self
-            .backlog_start()
-            .and_then(|it| self.ledgers.entry_ranges().next_valid(it));
+        self.backlog_start()
+            .is_some_and(|start| self.awaits_relay_after(start))
+    }
+
+    fn awaits_relay_after(&self, mark_delete: Position) -> bool {
+        let first = self.ledgers.entry_ranges().next_valid(mark_delete);
         let message = first.and_then(|first| self.ledgers.chunks()?.message(first));
         message.is_some_and(|it| it.awaits_relay())
     }
@@ -90,10 +93,13 @@ impl BacklogView<'_> {
         if self.awaits_relay() {
             return QuotaStatus::Within;
         }
-        let (local, quota) = (
-            self.quota_start_of(|it| !it.is_replicator() && !is_replicated(it.cursor())),
-            &self.config.settings.backlog_bytes,
-        );
+        let local = self.quota_start_of(|subscription| {
+            let cursor = subscription.cursor();
+            !subscription.is_replicator()
+                && !is_replicated(cursor)
+                && !self.awaits_relay_after(cursor.mark_delete())
+        });
+        let quota = &self.config.settings.backlog_bytes;
         let bytes = local.map_or(0, |it| self.bytes_after(it));
         match local == self.quota_start() || quota.limit.is_some_and(|limit| bytes >= limit) {
             true => self.quota_status(now),

@@ -298,6 +298,42 @@ fn a_full_quota_admits_the_replicator_of_an_incomplete_message_that_is_next() {
 }
 
 #[test]
+fn a_slower_subscription_keeps_an_awaited_replicator_out_only_if_it_can_drain_here() {
+    let blocked = Some(ErrorCode::ProducerBlockedQuotaExceededException);
+    for (is_replicated, expected) in [(true, None), (false, blocked)] {
+        let mut fixture = Fixture::with(|settings| {
+            settings.replicated_subscriptions.is_enabled = true;
+            settings.backlog_bytes = BacklogQuota {
+                limit: Some(1000),
+                policy: BacklogQuotaPolicy::ProducerException,
+            }
+        });
+        fixture.consumer(7, 1, KeyShared);
+        connect_replicator(&mut fixture, 900, "east", false);
+        for entry in [
+            super::fixture::entry(0, 1),
+            chunk_entry("A", 0, 2),
+            sized_chunk_entry("B", 0, 2, 5000),
+            chunk_entry("B", 1, 2),
+        ] {
+            let entry = changed(&entry, |it| it.replicated_from = Some("east".to_owned()));
+            send(&mut fixture, entry).unwrap();
+        }
+        let slower = AdminOp::Subscribe {
+            subscription: "slower".to_owned(),
+            start: SeekTarget::Id(at(0), None),
+            properties: Vec::new(),
+            is_replicated,
+        };
+        assert_done(&mut fixture, slower);
+        fixture.ack(7, 1, &[at(0)]);
+        fixture.send(900, TopicCommand::SessionClosed);
+        fixture.producer(901, 1, Some("pulsar.repl.east-->here"));
+        assert_eq!(code(&fixture.take_events_for(901)[0]), expected);
+    }
+}
+
+#[test]
 fn a_seek_or_a_reader_begins_with_the_messages_that_it_would_cut() {
     let mut fixture = with_backlog(Fixture::new(), "A0 B0 A1 C0 B1 C1");
     let target = SeekTarget::Id(at(3), None);
