@@ -104,6 +104,13 @@ impl ChunkIndex {
         self.messages.at(position)
     }
 
+    /// Whether this chunk was joined to later ones without a look at the entries between. The later
+    /// ones may be resent copies, which [`Self::look_around`] replaces with their originals.
+    #[must_use]
+    pub fn may_precede_copies(&self, position: Position) -> bool {
+        self.messages.was_prepended(position)
+    }
+
     /// The messages that have a chunk after `after` up to `up_to`, and end later.
     pub fn cut_at(
         &self,

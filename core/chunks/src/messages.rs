@@ -36,6 +36,12 @@ impl Messages {
         self.by_position.get(&position).copied()
     }
 
+    /// Whether this chunk was added to a message of which only later chunks were known.
+    pub fn was_prepended(&self, position: Position) -> bool {
+        self.key_at(position)
+            .is_some_and(|(_, first_known)| position < first_known)
+    }
+
     /// The chunks after `after` up to `up_to`, each with its message.
     pub fn between(
         &self,

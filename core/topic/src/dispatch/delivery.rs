@@ -232,8 +232,13 @@ impl Dispatcher {
             return false;
         }
         if let Some(message) = message {
+            // A message's last chunk must not change after its delivery, or its ack would not take it.
+            let may_have_copies = view
+                .chunks
+                .is_some_and(|index| index.may_precede_copies(position));
             // Acknowledged chunks are not read, so only the entries around can tell whether it has any.
             let is_unsure = message.has_gap()
+                || may_have_copies
                 || matches!(message.state(), Chunks::PartlyRead | Chunks::Fragment)
                     && self.cursor().has_acks_after(position);
             if is_unsure && ctx.must_look_around(position, view.chunks, view.entry_ranges) {

@@ -1020,3 +1020,33 @@ fn a_chunk_that_was_stored_twice_is_delivered_once() {
         assert_eq!(fixture.backlog(), 0, "{kind:?}");
     }
 }
+
+#[test]
+fn a_message_whose_end_was_resent_to_a_lost_index_is_delivered_once_and_acknowledged() {
+    for kind in [KeyShared, Shared, Exclusive] {
+        for (count, resent) in [(2, 1..2), (3, 1..3), (3, 2..3), (3, 1..2)] {
+            let mut fixture = Fixture::new();
+            fixture.consumer(1, 1, kind);
+            fixture.publish_many(0);
+            for id in 0..count {
+                send(&mut fixture, chunk_entry("A", id, count)).unwrap();
+            }
+            reload(&mut fixture, "unload");
+            fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+            fixture.advance(1000);
+            fixture.publish_many(0);
+            let case = format!("{kind:?}, {resent:?} of {count}");
+            for id in resent {
+                send(&mut fixture, chunk_entry("A", id, count)).unwrap();
+            }
+            fixture.consumer(1, 1, kind);
+            fixture.flow(1, 1, 100);
+            let deliveries = fixture.take_deliveries(1);
+            let positions = Vec::from_iter(deliveries.iter().map(|it| it.position));
+            fixture.ack(1, 1, &positions);
+            assert_eq!(fixture.backlog(), 0, "{case}: {positions:?}");
+            let originals = Vec::from_iter((0..count).map(|id| at(id.into())));
+            assert_eq!(positions, originals, "{case}");
+        }
+    }
+}
