@@ -167,15 +167,14 @@ async fn delete(
     let found = broker
         .schema(&topic, SchemaRequest::Delete { force })
         .await?;
-    if force {
-        let owner = schema_owner(&topic).map_err(|error| ApiError::new(412, error.to_string()))?;
-        match broker
-            .execute_on_partitions(&owner, AdminOp::ForgetSchemaVersions)
-            .await
-        {
-            Err(error) if !error.is_not_found() => return Err(error),
-            _ => {}
-        }
+    // A link would go on giving new messages the numbers of the deleted versions.
+    let owner = schema_owner(&topic).map_err(|error| ApiError::new(412, error.to_string()))?;
+    match broker
+        .execute_on_partitions(&owner, AdminOp::ForgetSchemaVersions)
+        .await
+    {
+        Err(error) if !error.is_not_found() => return Err(error),
+        _ => {}
     }
     let version = found.map_or(-1, |found| found.version);
     Ok(Json(SchemaVersion { version }))

@@ -268,8 +268,11 @@ pub async fn change(
         audit::check_cursors(world, scope.site).await;
     }
     let change = world.model(|it| it.begin_change(scope, effect));
-    // A deletion that has begun goes on without its caller.
-    let seconds = if matches!(effect, Effect::Deletion { .. }) {
+    // A deletion that has begun goes on without its caller, and that of a schema has two steps.
+    let seconds = if matches!(
+        effect,
+        Effect::Deletion { .. } | Effect::SchemaDeletion { .. }
+    ) {
         200
     } else {
         0

@@ -276,6 +276,25 @@ fn a_replica_names_the_right_schema_after_a_forced_deletion_on_either_side() {
 }
 
 #[test]
+fn a_replica_gets_the_schema_again_after_a_deletion_without_force() {
+    let folder = tempfile::tempdir().unwrap();
+    let [a, b] = ["a", "b"].map(|name| region(&folder, name, &[]));
+    replicate(&a, "b", record(&b));
+    a.run("topics create t");
+    a.run("schemas create t -t STRING");
+    a.run("produce t --encode -m 1");
+    wait_for(|| stats(&b, "t")["msgInCounter"].take(), 1);
+
+    b.run("schemas delete t -y");
+    a.run("produce t --encode -m 2");
+    wait_for(|| stats(&b, "t")["msgInCounter"].take(), 2);
+    let last = get(&b, &format!("/hulse/peek/{TOPICS}/t?backward=true&count=1"));
+    let version = &last["entries"][0]["schemaVersion"];
+    let path = format!("/admin/v2/schemas/public/default/t/schema/{version}");
+    assert_eq!(get(&b, &path)["type"], "STRING");
+}
+
+#[test]
 fn chunks_delays_and_non_persistent_messages_arrive() {
     let folder = tempfile::tempdir().unwrap();
     let (a, b) = (region(&folder, "a", &[]), region(&folder, "b", &[]));
