@@ -14,10 +14,15 @@ use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use hulse_reference_model::{
-    Delivery, Log, MessageId, Path, Place, Position, SchemaFault, Session,
+    Delivery, Known, Log, MessageId, Path, Place, Position, SchemaFault, Session,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+const SHARED_UUID: Known = Known::pin(
+    "SharedUuid",
+    "A reused sequence id gives two chunked messages one uuid. The broker interleaves them, and a library mixes them up.",
+);
 
 /// A whole message.
 #[derive(Clone, Debug)]
@@ -69,8 +74,10 @@ pub struct Receiver {
     pub route: Route,
     /// `None` on a topic that the model does not know.
     pub session: Option<(Log, Session)>,
-    /// The first chunks of messages, by uuid.
-    incomplete: BTreeMap<String, Joined>,
+    /// The first chunks of messages, by uuid and message.
+    incomplete: BTreeMap<(String, MessageId), Joined>,
+    /// The message that began last, by uuid.
+    last_begun: BTreeMap<String, MessageId>,
     /// Deliveries of an earlier epoch are dropped.
     epoch: u64,
     pub is_leaving: bool,
@@ -124,6 +131,7 @@ impl Receiver {
             route,
             session: of.map(attach),
             incomplete: BTreeMap::new(),
+            last_begun: BTreeMap::new(),
             epoch: 0,
             is_leaving: false,
             world,
@@ -360,40 +368,49 @@ impl Receiver {
             metadata.chunk_id() as usize,
             metadata.num_chunks_from_msg().max(1) as usize,
         );
-        let mut joined = Joined::default();
-        if count > 1 {
-            let id = self.id_of(&metadata.properties, position);
-            trace!("{} gets chunk {chunk} of {id} at {position:?}", self.name);
-            if let Some((log, _)) = self.session
-                && chunk + 1 < count
-                && addressee(metadata).is_none()
-            {
-                self.world
-                    .model(|model| model.locate_chunk(id, chunk, log, position));
-            }
-            if let Some(earlier) = self.incomplete.remove(metadata.uuid())
-                && chunk > 0
-            {
-                joined = earlier;
-            }
-            if chunk != joined.positions.len() {
-                let text = format!(
-                    "{} gets chunk {chunk} of {id} at {position:?} after {:?}",
-                    self.name, joined.positions
-                );
-                self.world.model(|model| {
-                    model.deliver_part(id, self.site, self.session.as_ref().map(|it| it.0), text)
-                });
-                self.acknowledge(position);
-                return None;
-            }
+        if count == 1 {
+            return Some(Joined {
+                positions: vec![position],
+                payload: payload.to_vec(),
+            });
+        }
+        let id = self.id_of(&metadata.properties, position);
+        let text = format!("{} gets chunk {chunk} of {id} at {position:?}", self.name);
+        trace!("{text}");
+        let log = self.session.as_ref().map(|(log, _)| *log);
+        if let Some(log) = log
+            && chunk + 1 < count
+            && addressee(metadata).is_none()
+        {
+            self.world
+                .model(|model| model.locate_chunk(id, chunk, log, position));
+        }
+        let key = (metadata.uuid().to_owned(), id);
+        let mut joined = self.incomplete.remove(&key).unwrap_or_default();
+        if chunk == 0 {
+            joined = Joined::default();
+            self.last_begun.insert(metadata.uuid().to_owned(), id);
+        } else if chunk != joined.positions.len() {
+            let text = format!("{text} after {:?}", joined.positions);
+            self.world
+                .model(|model| model.deliver_part(id, self.site, log, text));
+            self.acknowledge(position);
+            return None;
+        } else if self.last_begun[metadata.uuid()] != id {
+            // The broker chooses the uuids of dead letters itself.
+            let is_original = log.is_some() && addressee(metadata).is_none();
+            outcome::violated(
+                "half a message delivered",
+                text,
+                is_original.then_some(SHARED_UUID),
+            );
         }
         joined.positions.push(position);
         joined.payload.extend_from_slice(payload);
         if joined.positions.len() == count {
             return Some(joined);
         }
-        self.incomplete.insert(metadata.uuid().to_owned(), joined);
+        self.incomplete.insert(key, joined);
         None
     }
 
