@@ -83,9 +83,10 @@ impl Publisher {
 
     /// The producers that relay no entries of another site.
     pub(crate) fn local_producers(&self) -> Vec<ClientKey> {
-        let local = self.producers.iter().filter(|it| {
-            !it.held.is_empty() || it.replicator.is_none() && !super::inbound::is_puller(&it.name)
-        });
+        let local = self
+            .producers
+            .iter()
+            .filter(|it| it.replicator.is_none() && !super::inbound::is_puller(&it.name));
         local.map(|producer| producer.client_key).collect()
     }
 

@@ -22,12 +22,11 @@ impl Publisher {
         producer.held.pop_front().inspect(|_| producer.pending -= 1)
     }
 
-    /// Their producers must be disconnected.
-    pub(super) fn drop_held(&mut self, ctx: &mut Context<'_>) {
-        for (session, producer_id) in self.producer_keys() {
-            while self.pop_held((session, producer_id)).is_some() {
-                ctx.send_event(session, SessionEvent::Dropped { producer_id });
-            }
+    /// The producer must be disconnected, or it would wait for their receipts.
+    pub(super) fn drop_held(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+        let (session, producer_id) = client_key;
+        while self.pop_held(client_key).is_some() {
+            ctx.send_event(session, SessionEvent::Dropped { producer_id });
         }
     }
 }

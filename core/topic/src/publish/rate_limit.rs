@@ -70,13 +70,17 @@ impl Publisher {
         self.drop_throttled_of(|_| true, ctx);
     }
 
-    /// The same for some producers, which must include all that use transactions.
+    /// The same for some producers.
     pub(crate) fn drop_throttled_of(
         &mut self,
         is_closed: impl Fn(ClientKey) -> bool,
         ctx: &mut Context<'_>,
     ) {
-        self.drop_held(ctx);
+        for client_key in self.producer_keys() {
+            if is_closed(client_key) {
+                self.drop_held(client_key, ctx);
+            }
+        }
         for throttled in std::mem::take(&mut self.producers.throttled) {
             let client_key = throttled.client_key;
             if !is_closed(client_key) {

@@ -1050,3 +1050,18 @@ fn a_message_whose_end_was_resent_to_a_lost_index_is_delivered_once_and_acknowle
         }
     }
 }
+
+#[test]
+fn a_held_chunk_is_stored_although_other_producers_are_disconnected() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(0);
+    fixture.auto_complete_log = false;
+    // The first chunk waits for the index to be stored.
+    fixture.publish_entry(900, 1, 0, chunk_entry("A", 0, 2));
+    assert_done(&mut fixture, AdminOp::ForgetSchemaVersions);
+    let events = fixture.take_events_for(900);
+    assert!(
+        matches!(events[..], [SessionEvent::Stored { .. }]),
+        "{events:?}"
+    );
+}
