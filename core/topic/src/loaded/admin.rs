@@ -1,6 +1,7 @@
 //! Routes admin operations to the components.
 
 use super::LoadedTopic;
+use crate::admission_queue::{AdmissionRequest, WaitsFor, enqueue_admission};
 use crate::context::{Caller, Context, broker_error};
 use crate::dispatch::policy::check_properties;
 use crate::ledgers::time_search::TimeSearch;
@@ -30,6 +31,19 @@ impl LoadedTopic {
         if let Some(name) = existing_subscription(&op).filter(|_| !ctx.config.is_non_persistent())
             && !self.subscriptions.require_subscription(caller, name, ctx)
         {
+            return;
+        }
+        // A subscription that is being created or deleted must not be reported as existing.
+        if let AdminOp::Subscribe { subscription, .. } = &op
+            && !self.subscriptions.accepts_consumers(subscription)
+        {
+            let waits_for = WaitsFor::Subscription(subscription.clone());
+            let request = AdmissionRequest::Admin {
+                request_id: caller.request_id,
+                op: Box::new(op),
+                since: ctx.now.instant,
+            };
+            enqueue_admission(caller.client_key.0, request, waits_for, ctx);
             return;
         }
         match op {

@@ -547,3 +547,19 @@ fn unload_and_shutdown_remove_the_subscription_of_a_reader() {
         assert_eq!(fixture.topic.stats().messages_out, 2);
     }
 }
+
+#[test]
+fn a_subscription_is_said_to_exist_only_once_it_is_stored() {
+    for (failures, expected) in [
+        (0, Ok(AdminResult::NotDone)),
+        (1, Err(ErrorCode::PersistenceError)),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.publish_many(1);
+        fixture.auto_complete_log = false;
+        fixture.log.saves_to_fail = failures;
+        fixture.consumer(1, 1, Shared);
+        submit(&mut fixture, create_subscription("sub", Position::LATEST));
+        assert_eq!(outcome(&mut fixture), expected);
+    }
+}
