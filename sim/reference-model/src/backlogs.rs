@@ -3,18 +3,18 @@
 use crate::duty::Duty;
 use crate::{Log, MessageId, Model, Position};
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 impl Model {
-    /// At some time since `asked_at`, a subscription's cursor had passed every entry before `next`.
+    /// At some time since `asked_at`, a subscription's cursor had these entries as acknowledged.
     ///
     /// This finds a loss when it happens, so that a later deletion or seek cannot excuse it.
     pub fn see_cursor(
         &mut self,
         subscription: usize,
         log: Log,
-        next: Position,
+        acked: Range<Position>,
         asked_at: Duration,
     ) {
         let Some(stored) = self.logs.get(&log) else {
@@ -24,7 +24,12 @@ impl Model {
         if !settings.kind.has_consumers() || self.was_restored_since(log.site, asked_at) {
             return;
         }
-        let passed = Vec::from_iter(stored.copies.range(..(next, 0)).map(|(_, id)| *id));
+        let passed = Vec::from_iter(
+            stored
+                .copies
+                .range((acked.start, 0)..(acked.end, 0))
+                .map(|(_, id)| *id),
+        );
         let has_dead_letters = settings.has_dead_letters;
         for id in passed {
             if self.progress(subscription, id).is_judged {
@@ -42,7 +47,7 @@ impl Model {
             let is_outdated = rewound_at > asked_at
                 || (!rewound_at.is_zero() && self.former_owner(log, asked_at).is_some());
             if duty.is_owed() && !may_be_moved && !is_outdated {
-                let detail = format!(", whose cursor is before {next:?}");
+                let detail = format!(", whose cursor has passed {acked:?}");
                 self.find_for("message lost", subscription, id, &detail, duty.known());
             }
         }

@@ -50,8 +50,12 @@ impl Model {
         let was_deleted = |is_forced| {
             let deletes = |change: &Change| {
                 // A restore brings back the versions that a deletion had freed.
-let is_undone = || self.changes_of(change.scope).any(|restore| restore.undoes(change.ended) && restore.ended > since);
-change.effect == Effect::SchemaDeletion { is_forced } && (change.ended > since || is_undone())
+                let is_undone = || {
+                    self.changes_of(change.scope)
+                        .any(|restore| restore.undoes(change.ended) && restore.ended > since)
+                };
+                change.effect == Effect::SchemaDeletion { is_forced }
+                    && (change.ended > since || is_undone())
             };
             let mut sites = self.settings.topology.route(message.log.site, site);
             sites.any(|site| self.changes_of(Scope::topic(site, log.topic)).any(deletes))

@@ -1,6 +1,8 @@
 //! Each check fails on a short history, and not on its nearest correct one.
 
 mod excuses;
+mod pins;
+mod positions;
 
 use super::*;
 use std::net::Ipv4Addr;

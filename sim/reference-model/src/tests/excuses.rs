@@ -5,7 +5,7 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 impl History {
-    fn with_backlog(count: usize) -> History {
+    pub(super) fn with_backlog(count: usize) -> History {
         let mut history = History::new(SubscriptionKind::Shared);
         for _ in 0..count {
             history.store(PLAIN);
@@ -13,7 +13,7 @@ impl History {
         history
     }
 
-    fn wait(&mut self, duration: Duration) {
+    pub(super) fn wait(&mut self, duration: Duration) {
         self.0.advance(self.0.now() + duration);
     }
 
@@ -28,7 +28,7 @@ impl History {
         });
     }
 
-    fn lost_ids(&mut self) -> Vec<MessageId> {
+    pub(super) fn lost_ids(&mut self) -> Vec<MessageId> {
         self.next().check_losses();
         let findings = self.0.take_findings().into_iter();
         findings.filter_map(|finding| finding.message).collect()
@@ -103,9 +103,9 @@ fn a_skip_excuses_no_more_entries_than_it_asks_for() {
 fn a_cursor_shows_a_loss_before_a_deletion_excuses_it() {
     let mut history = History::with_backlog(1);
     let now = history.next().now();
-    history.next().see_cursor(0, LOG, (1, 0), now);
+    history.next().see_cursor(0, LOG, (0, 0)..(1, 0), now);
     assert_eq!(history.found(), NONE);
-    history.next().see_cursor(0, LOG, (1, 1), now);
+    history.next().see_cursor(0, LOG, (0, 0)..(1, 1), now);
     history.change(Scope::topic(0, 0), DELETION, Answer::Done);
     assert_eq!(history.losses(), ["message lost"]);
 }
@@ -120,7 +120,7 @@ fn a_message_is_held_to_the_promise_only_if_it_was_judged_before_its_excuse() {
     }
     assert_eq!(history.0.tally().held, 3);
     let now = history.next().now();
-    history.next().see_cursor(0, LOG, (1, 1), now);
+    history.next().see_cursor(0, LOG, (0, 0)..(1, 1), now);
     history.change(Scope::topic(0, 0), DELETION, Answer::Done);
     let expected = Tally {
         confirmed: 3,

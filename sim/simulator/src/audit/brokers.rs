@@ -57,12 +57,15 @@ pub async fn check_idle(world: &World) -> Result<(), String> {
 }
 
 /// The answers of those shards that answer at once.
-pub(super) async fn ask(machine: &Machine, request: fn(u64) -> ShardRequest) -> Vec<ShardResponse> {
+pub(super) async fn ask(
+    machine: &Machine,
+    request: impl Fn(u64) -> ShardRequest,
+) -> Vec<ShardResponse> {
     let mut responses = Vec::new();
     if let Some(context) = machine.context() {
         for inbox in &context.inboxes {
             let response =
-                timeout(INTERVAL / 10, context.shard_client.request(inbox, request)).await;
+                timeout(INTERVAL / 10, context.shard_client.request(inbox, &request)).await;
             responses.extend(response.ok().flatten());
         }
     }

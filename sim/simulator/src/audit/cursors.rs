@@ -2,9 +2,11 @@
 //! request would load the topic.
 
 use super::brokers::ask;
+use crate::deployment::{Machine, Role};
 use crate::dice;
 use crate::discards::position_after;
 use crate::world::{Phase, World};
+use hulse_model::TopicName;
 use hulse_reference_model::Log;
 use hulse_shard::{ShardRequest, ShardResponse};
 
@@ -17,30 +19,51 @@ pub async fn watch_cursors(world: &'static World, site: usize) {
 }
 
 pub async fn check_cursors(world: &World, site: usize) {
-    for machine in &world.sites[site].machines {
-        if world.logs_at(machine).is_empty() {
+    for broker in world.sites[site].all(Role::Broker) {
+        for log in world.logs_at(broker) {
+            check_log(world, broker, log).await;
+        }
+    }
+}
+
+async fn check_log(world: &World, broker: &Machine, log: Log) {
+    let topic = TopicName::parse(&format!("persistent://{}", log.name())).expect("a valid name");
+    let asked_at = world.now();
+    for response in ask(broker, |id| ShardRequest::Topic {
+        id,
+        topic: topic.clone(),
+    })
+    .await
+    {
+        let ShardResponse::Topic {
+            stats: Some(found), ..
+        } = response
+        else {
+            continue;
+        };
+        if !found.stats.is_open {
             continue;
         }
-        let asked_at = world.now();
-        for response in ask(machine, |id| ShardRequest::Stats { id, last: None }).await {
-            let ShardResponse::Stats { topics, .. } = response else {
+        for cursor in &found.stats.subscriptions {
+            let Some(subscription) =
+                world.model(|model| model.find_subscription(log, &cursor.name))
+            else {
                 continue;
             };
-            for topic in topics
+            let next = position_after(&cursor.mark_delete.to_string()).expect("a position");
+            let details = found
+                .details
+                .subscriptions
                 .iter()
-                .filter(|topic| topic.is_loaded && topic.stats.is_open)
-            {
-                let Some(log) = Log::parse(site, &topic.topic.to_string()) else {
-                    continue;
-                };
-                for found in &topic.stats.subscriptions {
-                    let next = position_after(&found.mark_delete.to_string()).expect("a position");
-                    world.model(|model| {
-                        if let Some(subscription) = model.find_subscription(log, &found.name) {
-                            model.see_cursor(subscription, log, next, asked_at);
-                        }
-                    });
-                }
+                .filter(|details| details.name == cursor.name);
+            let runs = details
+                .flat_map(|details| &details.individually_acked)
+                .map(|run| {
+                    let ledger = run.ledger.cast_unsigned();
+                    (ledger, run.first.cast_unsigned())..(ledger, run.last.cast_unsigned() + 1)
+                });
+            for acked in std::iter::once((0, 0)..next).chain(runs) {
+                world.model(|model| model.see_cursor(subscription, log, acked, asked_at));
             }
         }
     }

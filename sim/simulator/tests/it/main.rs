@@ -50,6 +50,35 @@ fn a_skipped_sync_is_found_and_the_seed_shrinks() {
 }
 
 #[test]
+fn a_search_fails_if_it_is_weaker_than_asked() {
+    let search = |switches, demand: [&str; 2]| {
+        simulate(&[&["run", "--seeds", "2", "--only", switches], &demand[..]].concat())
+    };
+    let (is_success, output) = search("shared", ["--min-held", "100"]);
+    assert!(is_success && output.contains("(100.0%)"), "{output}");
+    let (is_success, output) = search("topic-deletion,force,slow-consumers", ["--min-held", "100"]);
+    assert!(
+        !is_success && output.contains("fewer than 100%"),
+        "{output}"
+    );
+    let (is_success, output) = search("shared", ["--expect", "UnfinishedBatch"]);
+    assert!(
+        !is_success && output.contains("no seed has met"),
+        "{output}"
+    );
+}
+
+#[test]
+fn a_known_violation_fails_the_search_on_request() {
+    let search = "run --seeds 3 --keep-going --only shared,key-shared,batches,filters,go-clients --fail-on UnfinishedBatch";
+    let (is_success, output) = simulate(&Vec::from_iter(search.split(' ')));
+    assert!(
+        !is_success && output.contains("VIOLATED: UnfinishedBatch"),
+        "{output}"
+    );
+}
+
+#[test]
 fn a_resumed_search_skips_its_seeds() {
     let state = std::env::temp_dir().join(format!("hulse-simulator-{}", std::process::id()));
     for seeds in 1..=2 {

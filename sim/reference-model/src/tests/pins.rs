@@ -1,0 +1,89 @@
+//! A pin explains a finding only after its event, and only for that event's messages.
+
+use super::*;
+
+impl History {
+    /// What explains each finding.
+    fn explanations(&mut self) -> Vec<Option<&'static str>> {
+        let findings = self.0.take_findings().into_iter();
+        findings
+            .map(|finding| finding.known.map(|known| known.name))
+            .collect()
+    }
+}
+
+#[test]
+fn a_cumulative_ack_is_pinned_only_for_what_an_abort_has_returned() {
+    for (named, is_stale, pin) in [
+        ((1, 1), false, Some("CumulativeAckTakesAbortedPart")),
+        ((1, 2), true, Some("StaleAckTakesAborted")),
+        ((1, 2), false, None),
+    ] {
+        let mut history = History::with_backlog(1);
+        let (aborted, session) = (history.store(PLAIN), history.attach());
+        let transaction = history.begin(1);
+        history
+            .next()
+            .acknowledge(&session, &[aborted], Some(transaction), true);
+        history.end(transaction, false);
+        history
+            .next()
+            .see_cumulative_ack(&session, named, None, is_stale);
+        history.next().check_losses();
+        assert_eq!(history.explanations(), [None, pin]);
+    }
+}
+
+#[test]
+fn an_unload_stores_no_ack_that_the_library_has_withheld() {
+    for is_sent in [false, true] {
+        let mut history = History::with_backlog(0);
+        let (message, session) = (history.store(PLAIN), history.attach());
+        history.next().process(&session, &[message]);
+        if is_sent {
+            history
+                .next()
+                .acknowledge(&session, &[message], None, false);
+        }
+        history.wait(Duration::from_secs(1));
+        let now = history.next().now();
+        history.next().see_unload(0, 0, now);
+        let mut next = history.attach();
+        assert_eq!(
+            history.deliver(&mut next, message).len(),
+            usize::from(is_sent)
+        );
+    }
+}
+
+#[test]
+fn only_a_forced_deletion_explains_a_version_of_another_schema() {
+    for (is_forced, pin) in [(false, None), (true, Some("ReusedSchemaVersion"))] {
+        let mut history = History::with_backlog(1);
+        let see = |history: &mut History, fault| {
+            history
+                .next()
+                .see_schema_fault(0, 0, Path::Direct, fault, Duration::ZERO);
+            history.explanations()
+        };
+        assert_eq!(see(&mut history, SchemaFault::NotFound), [None]);
+        history.change(
+            Scope::topic(0, 0),
+            Effect::SchemaDeletion { is_forced },
+            Answer::Done,
+        );
+        assert_eq!(see(&mut history, SchemaFault::NotFound), []);
+        assert_eq!(see(&mut history, SchemaFault::Other), [pin]);
+    }
+}
+
+#[test]
+fn a_live_table_is_pinned_for_a_removed_tombstone_but_not_for_an_old_value() {
+    let mut history = History::new(SubscriptionKind::Table);
+    let [old, new] = [PLAIN; 2].map(|content| history.store(content));
+    history.next().check_live_table(0, LOG, &[old], &[new]);
+    assert_eq!(history.explanations(), [None]);
+    history.store(Content { bytes: 0, ..PLAIN });
+    history.next().check_live_table(0, LOG, &[old, new], &[]);
+    assert_eq!(history.explanations(), [Some("MissedTombstone")]);
+}
