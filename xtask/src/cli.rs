@@ -53,7 +53,7 @@ pub enum Task {
         #[arg(value_name = "NAME", required = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
-    /// Runs the deterministic simulator on a release build.
+    /// Runs the deterministic simulator, with debug assertions and overflow checks.
     Sim(simulator::Options),
     /// Runs a local cluster of brokers, bookies and a metadata store until Ctrl-C.
     #[command(disable_help_flag = true)]

@@ -12,6 +12,7 @@ mod ecosystem;
 mod etcd;
 mod fixtures;
 pub mod guests;
+mod histories;
 mod kills;
 mod lens;
 mod lessons;
@@ -41,7 +42,7 @@ use xtask::workspace::Workspace;
 ///
 /// A stage that bounds a delay, or fills the machine with JVMs, has no lane beside it.
 pub const SCHEDULE: [&[&[&str]]; 6] = [
-    &[&["strace", "guests", "check-client"]],
+    &[&["strace", "guests", "histories", "check-client"]],
     // `oracle` needs an empty Pulsar.
     &[&["oracle", "lens", "client", "replication"]],
     &[&["authorization", "security"]],
@@ -79,6 +80,7 @@ pub enum Stage {
     Etcd,
     Fixtures(fixtures::Options),
     Guests(guests::Options),
+    Histories(histories::Options),
     Kills(kills::Options),
     Lens(lens::Options),
     Lessons(lessons::Options),
@@ -137,6 +139,7 @@ fn run_stage(
         Stage::Etcd => etcd::run(workspace, report),
         Stage::Fixtures(options) => fixtures::run(workspace, options, report)?,
         Stage::Guests(options) => guests::run(workspace, options, report)?,
+        Stage::Histories(options) => histories::run(workspace, options, report)?,
         Stage::Kills(options) => kills::run(workspace, options, report)?,
         Stage::Lens(options) => lens::run(workspace, options, pulsar, report)?,
         Stage::Lessons(options) => lessons::run(workspace, options, report)?,

@@ -2,13 +2,14 @@
 
 /// The name and summary of each stage.
 #[rustfmt::skip]
-pub const STAGES: [(&str, &str); 33] = [
+pub const STAGES: [(&str, &str); 34] = [
     ("check", "The checks of `cargo xtask check`"),
     ("rust", "The tests and doc tests of all crates"),
     ("cuts", "Recovery from simulated power cuts"),
     ("sim", "The simulator, with random deployments, features and faults"),
     ("strace", "Each receipt is sent after the fsync that covers it"),
     ("guests", "Real Pulsar clients in five languages"),
+    ("histories", "Random applications on real clients, with faults, under the reference model"),
     ("check-client", "`hulse lens check-client` finds the recorded faults of real clients"),
     ("oracle", "Apache Pulsar and Hulse give the same responses"),
     ("client", "hulse-client under a memory limit, with the Java client and with Apache Pulsar"),

@@ -50,6 +50,7 @@ impl Endpoints {
 /// A running Pulsar standalone, killed on drop.
 pub struct Pulsar {
     script: PathBuf,
+    start: Command,
     /// Has its data and its log.
     pub directory: PathBuf,
     /// `pulsar://127.0.0.1:PORT`
@@ -121,23 +122,37 @@ impl Pulsar {
         java: &[&str],
     ) -> Result<Pulsar> {
         let [binary, web] = [free_port()?, free_port()?];
-        let pulsar = Pulsar {
-            script: workspace.root.join("oracle/pulsar"),
-            directory: workspace.scratch("oracle-pulsar")?,
-            url: format!("pulsar://127.0.0.1:{binary}"),
-            web: format!("127.0.0.1:{web}"),
-        };
+        let path = workspace.root.join("oracle/pulsar");
+        let directory = workspace.scratch("oracle-pulsar")?;
         let ports = [
             format!("brokerServicePort={binary}"),
             format!("webServicePort={web}"),
         ];
-        let mut command = script(&pulsar.script, "start", &pulsar.directory);
-        command.env("PULSAR_VERSION", version);
-        command.env("JDK_JAVA_OPTIONS", java.join(" "));
-        let output = run_checked(command.args(ports).args(settings), LONG_TIMEOUT)
-            .context("Apache Pulsar did not start")?;
+        let mut start = script(&path, "start", &directory);
+        start.env("PULSAR_VERSION", version);
+        start.env("JDK_JAVA_OPTIONS", java.join(" "));
+        start.args(ports).args(settings);
+        let mut pulsar = Pulsar {
+            script: path,
+            start,
+            directory,
+            url: format!("pulsar://127.0.0.1:{binary}"),
+            web: format!("127.0.0.1:{web}"),
+        };
+        let output =
+            run_checked(&mut pulsar.start, LONG_TIMEOUT).context("Apache Pulsar did not start")?;
         println!("Apache Pulsar {version}: {}", output.trim());
         Ok(pulsar)
+    }
+
+    /// Sends SIGKILL and starts it again, with the same ports and data.
+    pub fn kill_and_start(&mut self) -> Result<()> {
+        run_checked(
+            &mut script(&self.script, "kill", &self.directory),
+            SHORT_TIMEOUT,
+        )?;
+        run_checked(&mut self.start, LONG_TIMEOUT).context("Apache Pulsar did not start again")?;
+        Ok(())
     }
 
     /// Its addresses.

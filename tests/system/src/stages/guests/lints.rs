@@ -32,6 +32,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "security.py",
             "echo.py",
             "steps.py",
+            "calls.py",
         ];
         run(Command::new(&python).args(ruff), "python")?;
         let mypy = [
@@ -42,6 +43,7 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
             "--cache-dir=/dev/null",
             "echo.py",
             "steps.py",
+            "calls.py",
         ];
         run(Command::new(&python).args(mypy), "python")?;
 
@@ -57,7 +59,14 @@ pub fn run(workspace: &Workspace, report: &mut Report) {
         let mut go = Command::new("go");
         go.envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]);
         run(
-            go.args(["vet", "-mod=readonly", ".", "./echo", "./transactions"]),
+            go.args([
+                "vet",
+                "-mod=readonly",
+                ".",
+                "./calls",
+                "./echo",
+                "./transactions",
+            ]),
             "go",
         )
     });

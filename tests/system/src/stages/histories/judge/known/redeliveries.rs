@@ -1,0 +1,97 @@
+//! Known faults in the libraries' ack timeouts and redelivery requests.
+
+use super::{Case, Dispatch, LOST, Rule};
+use crate::stages::histories::library::Library;
+use crate::stages::histories::record::Event;
+use hulse_reference_model::Known;
+
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        known: Known::exception(
+            "PythonForgetsAckTimeout",
+            "On a partitioned topic, Python's ack of one message ends the ack timeout of its whole batch.",
+        ),
+        checks: &[LOST],
+        applies: |case| has_timeout_ended_by_neighbour(case) && is_in_backlog(case),
+    },
+    Rule {
+        known: Known::exception(
+            "JavaKeepsEpochToItself",
+            "If Java asks for redelivery while it reconnects, it raises its epoch without telling the broker, and discards all that follows.",
+        ),
+        checks: &[LOST],
+        applies: |case| is_discarded_after_reconnect(case) && is_in_backlog(case),
+    },
+];
+
+/// These faults stall a message, but do not lose it.
+fn is_in_backlog(case: &Case<'_>) -> bool {
+    !case.facts.is_gone(case.subscription, case.id)
+}
+
+fn has_timeout_ended_by_neighbour(case: &Case<'_>) -> bool {
+    let Some(last) = last_dispatch_at_work(case) else {
+        return false;
+    };
+    let has_timeout = case
+        .facts
+        .consumer(last.consumer)
+        .options
+        .ack_timeout_ms
+        .is_some();
+    if last.library != Library::Python || !has_timeout || case.facts.application().partitions == 0 {
+        return false;
+    }
+    let is_requested = case
+        .trail()
+        .any(|(time, event)| time > last.time && matches!(event, Event::WireRedeliver { .. }));
+    let acks_neighbour = |(_, event): (usize, &Event)| match event {
+        Event::Ack {
+            consumer, copies, ..
+        } => {
+            *consumer == last.consumer
+                && copies
+                    .iter()
+                    .any(|copy| copy.at == last.at && copy.message != case.id)
+        }
+        _ => false,
+    };
+    !is_requested && case.events_from(last.time).any(acks_neighbour)
+}
+
+/// Whether the message has reached a reconnected consumer with the right epoch, and that consumer
+/// has neither asked for it again nor given its application anything from there on.
+fn is_discarded_after_reconnect(case: &Case<'_>) -> bool {
+    let Some(last) = last_dispatch_at_work(case) else {
+        return false;
+    };
+    let options = case.facts.consumer(last.consumer).options;
+    let can_ask = options.ack_timeout_ms.is_some() || case.options().failure_percent > 0;
+    if last.library != Library::Java
+        || !case.options().kind.is_ordered()
+        || !can_ask
+        || last.has_old_epoch
+    {
+        return false;
+    }
+    let own = (last.consumer, last.at.partition);
+    let has_reconnected = case.events_from(0).take(last.time).any(|(_, event)| matches!(*event, Event::WireDetached { consumer, partition } if (consumer, partition) == own));
+    let reacts = |(_, event): (usize, &Event)| match *event {
+        Event::WireRedeliver {
+            consumer,
+            partition,
+            ..
+        } => (consumer, partition) == own,
+        Event::Received { consumer, copy, .. } => {
+            (consumer, copy.at.partition) == own && copy.at >= last.at
+        }
+        _ => false,
+    };
+    has_reconnected && !case.events_from(last.time).any(reacts)
+}
+
+/// When the consumers close at the end, those that are still there get the others' messages.
+fn last_dispatch_at_work<'a>(case: &Case<'a>) -> Option<Dispatch<'a>> {
+    case.dispatches()
+        .rfind(|dispatch| dispatch.time < case.facts.end_of_work())
+}
