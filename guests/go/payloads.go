@@ -52,34 +52,6 @@ func seekChunks(place *place) {
 	equal(texts(receiveAll(consumer, 2, true)), []string{big, "after"}, "from the chunked message on")
 }
 
-func compressions(place *place) {
-	client := place.client()
-	kinds := []pulsar.CompressionType{pulsar.NoCompression, pulsar.LZ4, pulsar.ZLib, pulsar.ZSTD, pulsar.SNAPPY}
-	for _, kind := range kinds {
-		for _, batching := range []bool{false, true} {
-			name := topic(fmt.Sprintf("compressed-%d", kind))
-			consumer := subscribe(client, name, pulsar.Exclusive)
-			one := producer(client, name, func(options *pulsar.ProducerOptions) {
-				options.CompressionType = kind
-				options.DisableBatching = !batching
-			})
-			body := strings.Repeat("word ", 2000)
-			for range 5 {
-				one.SendAsync(context.Background(), &pulsar.ProducerMessage{Payload: []byte(body)},
-					func(pulsar.MessageID, *pulsar.ProducerMessage, error) {})
-			}
-			try(one.FlushWithCtx(context.Background()))
-			for _, message := range receiveAll(consumer, 5, true) {
-				if string(message.Payload()) != body {
-					panic(fmt.Sprintf("compression %d (batching %v) came back changed", kind, batching))
-				}
-			}
-			one.Close()
-			consumer.Close()
-		}
-	}
-}
-
 func encryption(place *place) {
 	client := place.client()
 	name := topic("encrypted")

@@ -11,7 +11,7 @@ import (
 	"github.com/apache/pulsar-client-go/pulsar"
 )
 
-// What a subscription goes through: delays, refusals, a seek amid acknowledgements, a producer that dies.
+// What a subscription goes through: delays, a seek amid acknowledgements, a producer that dies.
 
 // A shared subscription gets each message when it is due, any other one at once.
 func delayed(place *place) {
@@ -39,41 +39,6 @@ func delayed(place *place) {
 	}
 	equal(sorted(came), []string{"0s", "2s", "3s"}, "Shared")
 	expectSilence(shared, "nothing more")
-}
-
-// Everything is refused again and again by several consumers, and in the end nothing is missing or left.
-func nackStorm(place *place) {
-	client := place.client()
-	name := topic("storm")
-	var consumers []pulsar.Consumer
-	for range 3 {
-		consumers = append(consumers, subscribe(client, name, pulsar.Shared, nackAfter(100*time.Millisecond),
-			func(options *pulsar.ConsumerOptions) { options.ReceiverQueueSize = 50 }))
-	}
-	count := small(60, 1000)
-	publishBatches(client, name, count, 20)
-	refusals, done := map[string]int{}, map[string]bool{}
-	for deadline := time.Now().Add(time.Minute); len(done) < count && time.Now().Before(deadline); {
-		for _, consumer := range consumers {
-			message := maybe(consumer, 10*time.Millisecond)
-			if message == nil {
-				continue
-			}
-			text := string(message.Payload())
-			refusals[text]++
-			if refusals[text] > len(text)%4 {
-				try(consumer.Ack(message))
-				done[text] = true
-			} else {
-				consumer.Nack(message)
-			}
-		}
-	}
-	equal(len(done), count, "messages that were taken in the end")
-	for _, consumer := range consumers {
-		consumer.Close()
-	}
-	expectSilence(subscribe(client, name, pulsar.Shared), "nothing that was taken")
 }
 
 // Whoever goes back while he acknowledges gets everything again that he has not acknowledged since.

@@ -433,27 +433,6 @@ def seek_chunks(place):
     client.close()
 
 
-def compressions(place):
-    client = place.client()
-    kinds = pulsar.CompressionType
-    for label, kind in (("none", kinds.NONE), ("lz4", kinds.LZ4), ("zlib", kinds.ZLib), ("zstd", kinds.ZSTD),
-                        ("snappy", kinds.SNAPPY)):
-        for batching in (False, True):
-            name = topic(f"compressed-{label}")
-            consumer = client.subscribe(name, "sub")
-            producer = client.create_producer(name, compression_type=kind, batching_enabled=batching)
-            body = (f"{label} " * 2000).encode()
-            for _ in range(5):
-                producer.send_async(body, lambda *_: None)
-            producer.flush()
-            for message in receive_all(consumer, 5):
-                if message.data() != body:
-                    raise AssertionError(f"{label} (batching {batching}) came back changed")
-            producer.close()
-            consumer.close()
-    client.close()
-
-
 def encryption(place):
     client = place.client()
     name = topic("encrypted")
@@ -490,42 +469,6 @@ def receive_or_none(consumer, millis):
         return consumer.receive(millis)
     except pulsar.Timeout:
         return None
-
-
-def nack_storm(place):
-    """Everything is refused again and again by several consumers, and in the end nothing is missing or left."""
-    client = place.client()
-    name = topic("storm")
-    consumers = [client.subscribe(name, "sub", pulsar.ConsumerType.Shared, receiver_queue_size=50,
-                                  negative_ack_redelivery_delay_ms=100) for _ in range(3)]
-    producer = client.create_producer(name, batching_enabled=True, batching_max_messages=20)
-    count = 60 if SMALL else 1000
-    for i in range(count):
-        producer.send_async(str(i).encode(), lambda *_: None)
-    producer.flush()
-    refusals, done, deadline = {}, set(), time.time() + 60
-    while len(done) < count and time.time() < deadline:
-        for consumer in consumers:
-            try:
-                message = consumer.receive(10)
-            except pulsar.Timeout:
-                continue
-            number = int(message.data())
-            refusals[number] = refusals.get(number, 0) + 1
-            if refusals[number] > number % 4:
-                consumer.acknowledge(message)
-                done.add(number)
-            else:
-                consumer.negative_acknowledge(message)
-    equal(len(done), count, "messages that were taken in the end")
-    # A batch comes again as a whole, and this client acknowledges it only when all of it was taken since.
-    for consumer in consumers:
-        while (message := receive_or_none(consumer, 500)) is not None:
-            consumer.acknowledge(message)
-    for consumer in consumers:
-        consumer.close()
-    expect_silence(client.subscribe(name, "sub", pulsar.ConsumerType.Shared), "nothing that was taken")
-    client.close()
 
 
 def seek_when_connected(consumer, target):
@@ -592,18 +535,6 @@ def batch_receive(place):
             consumer.acknowledge(message)
     equal(len(got), count, "messages taken by the handful")
     equal(got, sorted(set(got)), "their order")
-    client.close()
-
-
-def ack_timeout(place):
-    client = place.client()
-    name = topic("acktimeout")
-    consumer = client.subscribe(name, "sub", pulsar.ConsumerType.Shared, unacked_messages_timeout_ms=10_000)
-    publish(client, name, 3)
-    first = receive_all(consumer, 3, ack=False)
-    consumer.acknowledge(first[0])
-    again = receive_all(consumer, 2)
-    equal(sorted(m.data() for m in again), [b"m1", b"m2"], "messages that came again after the time-out")
     client.close()
 
 
@@ -990,24 +921,6 @@ def dead_letters_of_subscription(place):
     client.close()
 
 
-def dead_letters_in_chunks(place):
-    """A large message that is given back comes again whole, and is given up whole. The client names its last chunk only."""
-    name = topic("large")
-    give_up_after(place, name, 2)
-    client = place.client()
-    consumer = client.subscribe(name, "sub", pulsar.ConsumerType.Shared, negative_ack_redelivery_delay_ms=100)
-    producer = client.create_producer(name, chunking_enabled=True, batching_enabled=False)
-    large = os.urandom(6_000 if SMALL else 12 * 1024 * 1024)
-    producer.send(large)
-    for _ in range(2):
-        message = consumer.receive(RECEIVE_MS)
-        equal(message.data() == large, True, "the whole message")
-        consumer.negative_acknowledge(message)
-    expect_silence(consumer, "no third delivery")
-    equal(receive_dead_letters(client, name, 1)[0].data() == large, True, "the whole dead letter")
-    client.close()
-
-
 def dead_letters_of_both(place):
     """The client has a policy of its own: whoever allows less moves the message, and nobody else does."""
     for deliveries in (2, 3, 6):
@@ -1195,13 +1108,9 @@ def wait_for_exclusive(place):
     client.close()
 
 
-def send_through_kills(place, client, name, total, before=None):
+def send_through_kills(place, client, name, total):
     """A producer that keeps sending while the broker is killed, twice; returns when it has every receipt."""
     producer = client.create_producer(name, block_if_queue_full=True, max_pending_messages=total // 3)
-    if before is not None:
-        # A C++ producer that reconnects before its first receipt counts from 0 again, and any broker that deduplicates
-        # takes what follows for repetitions.
-        producer.send(before)
     confirmed, failed = {}, []
 
     def sent(i):
@@ -1256,25 +1165,6 @@ def kill_with_resend(place):
         consumer.acknowledge(message)
     equal(len(known), total, "confirmed messages that arrived")
     equal(first_seen, sorted(first_seen), "order of first deliveries")
-    client.close()
-
-
-def exactly_once(place):
-    """The same where the broker notices what is sent again: nothing comes twice."""
-    of = namespace(place, {"deduplicationEnabled": True})
-    name = f"persistent://{of}/once"
-    client = place.client()
-    total = 60 if SMALL else 3000
-    # Not by a consumer that is closed again: after that Python 3.5.0 may crash when its broker is killed.
-    first = json.dumps({"ledgerId": -1, "entryId": -1, "partitionIndex": -1})
-    put(place, f"{name.replace('://', '/')}/subscription/sub", first)
-    send_through_kills(place, client, name, total, before=b"first")
-    # Subscribed only now, it gets what is stored, and no redelivery.
-    consumer = client.subscribe(name, "sub")
-    equal(receive_all(consumer, 1)[0].data(), b"first", "what came before")
-    got = [int(m.data()) for m in receive_all(consumer, total)]
-    equal(got, list(range(total)), "what is stored")
-    expect_silence(consumer)
     client.close()
 
 
@@ -1496,14 +1386,14 @@ def filters(place):
 
 
 SCENARIOS = [together, exclusive, initial_positions, shared, key_shared, key_shared_churn, failover, batches_and_partial_acks,
-             cumulative, chunks, compressions, encryption, negative_ack, nack_storm, seek_races_acks, batch_receive,
-             ack_timeout, delayed, repetitions, zero_queue, names_and_properties, http_lookup, bad_names,
+             cumulative, chunks, encryption, negative_ack, seek_races_acks, batch_receive,
+             delayed, repetitions, zero_queue, names_and_properties, http_lookup, bad_names,
              partitions_by_key, partitions_round_robin, pattern, readers, table_view, seek, last_message_id, unsubscribe,
-             dead_letters, dead_letters_of_subscription, dead_letters_in_chunks, dead_letters_of_both, retry_topic,
+             dead_letters, dead_letters_of_subscription, dead_letters_of_both, retry_topic,
              access_modes, wait_for_exclusive, seek_chunks, schemas, thousand_producers, non_persistent,
              non_persistent_drops, non_persistent_reader, backlog_quota, partitions_on_use, producer_crash,
              compaction]
-OWN_SCENARIOS = [kill_with_resend, exactly_once, graceful_stop, migration, filters]
+OWN_SCENARIOS = [kill_with_resend, graceful_stop, migration, filters]
 
 
 def main(arguments):

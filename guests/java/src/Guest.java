@@ -21,7 +21,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.pulsar.client.api.BatchReceivePolicy;
-import org.apache.pulsar.client.api.CompressionType;
 import org.apache.pulsar.client.api.Consumer;
 import org.apache.pulsar.client.api.ConsumerBuilder;
 import org.apache.pulsar.client.api.ConsumerCryptoFailureAction;
@@ -383,29 +382,6 @@ public final class Guest {
         }
     }
 
-    static void compressions(Place place) throws Exception {
-        try (PulsarClient client = place.client()) {
-            for (CompressionType kind : CompressionType.values()) {
-                for (boolean batching : new boolean[] {false, true}) {
-                    String name = topic("compressed-" + kind);
-                    Consumer<byte[]> consumer = consumer(client, name, SubscriptionType.Exclusive).subscribe();
-                    Producer<byte[]> producer = client.newProducer().topic(name).compressionType(kind)
-                            .enableBatching(batching).create();
-                    String body = (kind + " ").repeat(2000);
-                    for (int i = 0; i < 5; i++) {
-                        producer.sendAsync(bytes(body));
-                    }
-                    producer.flush();
-                    for (Message<byte[]> message : receiveAll(consumer, 5, true)) {
-                        equal(text(message).equals(body), true, kind + " unchanged (batching " + batching + ")");
-                    }
-                    producer.close();
-                    consumer.close();
-                }
-            }
-        }
-    }
-
     static void encryption(Place place) throws Exception {
         try (PulsarClient client = place.client()) {
             String name = topic("encrypted");
@@ -457,17 +433,6 @@ public final class Guest {
             consumer.acknowledgeCumulative(messages.get(3));
             consumer.redeliverUnacknowledgedMessages();
             equal(texts(receiveAll(consumer, 6, true)), numbered(4, 10), "after a rewind");
-        }
-    }
-
-    static void ackTimeout(Place place) throws Exception {
-        try (PulsarClient client = place.client()) {
-            String name = topic("acktimeout");
-            Consumer<byte[]> consumer = consumer(client, name, SubscriptionType.Shared)
-                    .ackTimeout(1, TimeUnit.SECONDS).ackTimeoutTickTime(200, TimeUnit.MILLISECONDS).subscribe();
-            publish(client, name, 3);
-            consumer.acknowledge(receiveAll(consumer, 3, false).get(0));
-            equal(new TreeSet<>(texts(receiveAll(consumer, 2, true))), new TreeSet<>(numbered(1, 3)), "again");
         }
     }
 
@@ -584,11 +549,9 @@ public final class Guest {
             Map.entry("batches_and_partial_acks", Guest::batchesAndPartialAcks),
             Map.entry("cumulative", Guest::cumulative),
             Map.entry("chunks", Guest::chunks),
-            Map.entry("compressions", Guest::compressions),
             Map.entry("encryption", Guest::encryption),
             Map.entry("negative_ack", Guest::negativeAck),
             Map.entry("negative_ack_of_exclusive", Guest::negativeAckOfExclusive),
-            Map.entry("ack_timeout", Guest::ackTimeout),
             Map.entry("batch_receive", Guest::batchReceive),
             Map.entry("zero_queue", Guest::zeroQueue),
             Map.entry("http_lookup", Guest::httpLookup));

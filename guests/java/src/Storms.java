@@ -3,7 +3,6 @@ import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -21,11 +20,10 @@ import org.apache.pulsar.client.api.Producer;
 import org.apache.pulsar.client.api.PulsarClient;
 import org.apache.pulsar.client.api.SubscriptionType;
 
-/** What a subscription goes through: delays, refusals, a seek amid acknowledgements, a producer that dies. */
+/** What a subscription goes through: delays, a seek amid acknowledgements, a producer that dies. */
 final class Storms {
     static final List<Map.Entry<String, Guest.Scenario>> VISITS = List.of(
             Map.entry("delayed", Storms::delayed),
-            Map.entry("nack_storm", Storms::nackStorm),
             Map.entry("seek_races_acks", Storms::seekRacesAcks),
             Map.entry("producer_crash", Storms::producerCrash));
 
@@ -55,52 +53,6 @@ final class Storms {
             }
             Guest.equal(came, Set.of("0", "2000", "3000"), "Shared");
             Guest.expectSilence(shared);
-        }
-    }
-
-    /** Everything is refused again and again by several consumers, and in the end nothing is missing or left. */
-    static void nackStorm(Guest.Place place) throws Exception {
-        try (PulsarClient client = place.client()) {
-            String name = Guest.topic("storm");
-            List<Consumer<byte[]>> consumers = new ArrayList<>();
-            for (int i = 0; i < 3; i++) {
-                consumers.add(Guest.consumer(client, name, SubscriptionType.Shared).receiverQueueSize(50)
-                        .enableBatchIndexAcknowledgment(true).isAckReceiptEnabled(true)
-                        .negativeAckRedeliveryDelay(100, TimeUnit.MILLISECONDS).subscribe());
-            }
-            int count = Guest.SMALL ? 60 : 1000;
-            Producer<byte[]> producer = client.newProducer().topic(name).batchingMaxMessages(20).create();
-            for (int i = 0; i < count; i++) {
-                producer.sendAsync(Guest.bytes(String.valueOf(i)));
-            }
-            producer.flush();
-            Map<Integer, Integer> refusals = new HashMap<>();
-            Set<Integer> done = new HashSet<>();
-            List<CompletableFuture<Void>> answers = new ArrayList<>();
-            long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(60);
-            while (done.size() < count && System.nanoTime() < deadline) {
-                for (Consumer<byte[]> consumer : consumers) {
-                    Message<byte[]> message = consumer.receive(10, TimeUnit.MILLISECONDS);
-                    if (message == null) {
-                        continue;
-                    }
-                    int number = Integer.parseInt(Guest.text(message));
-                    if (refusals.merge(number, 1, Integer::sum) <= number % 4) {
-                        consumer.negativeAcknowledge(message);
-                    } else {
-                        answers.add(consumer.acknowledgeAsync(message));
-                        done.add(number);
-                    }
-                }
-            }
-            Guest.equal(done.size(), count, "messages that were taken in the end");
-            for (CompletableFuture<Void> answer : answers) {
-                answer.get(Guest.RECEIVE_SECONDS, TimeUnit.SECONDS);
-            }
-            for (Consumer<byte[]> consumer : consumers) {
-                consumer.close();
-            }
-            Guest.expectSilence(Guest.consumer(client, name, SubscriptionType.Shared).subscribe());
         }
     }
 

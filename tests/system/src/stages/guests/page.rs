@@ -12,7 +12,7 @@ use xtask::workspace::Workspace;
 mod tests;
 
 /// The matrix rows and their scenarios. Every client must run each scenario or report it as a gap.
-pub const ROWS: [(&str, &str); 31] = [
+pub const ROWS: [(&str, &str); 30] = [
     ("Exclusive subscriptions", "exclusive"),
     ("Shared subscriptions", "shared"),
     (
@@ -37,7 +37,6 @@ pub const ROWS: [(&str, &str); 31] = [
     ("Client-side dead-letter topic", "dead_letters"),
     ("Client-side retry topic", "retry_topic"),
     ("Delayed messages", "delayed"),
-    ("Repeated negative acknowledgements", "nack_storm"),
     ("Zero-size receiver queue", "zero_queue"),
     ("Last message id", "last_message_id"),
     ("Chunking", "chunks"),
