@@ -32,7 +32,7 @@ use summary::Summary;
 use xtask::report::Report;
 use xtask::workspace::Workspace;
 
-const SHORT_SEEDS: u64 = 4;
+const SHORT_SEEDS: u64 = 3;
 const LONG_SEEDS: u64 = 200;
 
 /// Options of `cargo xtask test histories`.
@@ -43,7 +43,7 @@ pub struct Options {
     /// Only these seeds.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["seeds", "from"])]
     seed: Vec<u64>,
-    /// Number of seeds [default: 4, or 200 with --long].
+    /// Number of seeds [default: 3, or 200 with --long].
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.

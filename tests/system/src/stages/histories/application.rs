@@ -155,7 +155,7 @@ impl Application {
             has_key_shared: subscriptions
                 .iter()
                 .any(|options| options.kind == Kind::KeyShared),
-            messages_per_producer: (if has_chunks { 40 } else { 100 }) / count,
+            messages_per_producer: (if has_chunks { 60 } else { 100 }) / count,
         };
         let mut faults: Vec<_> = (0..draw.pick(&[0, 1, 2, 3, 4]))
             .map(|_| draw.fault())
@@ -167,7 +167,8 @@ impl Application {
             partitions: draw.pick(&[0, 0, 0, 0, 1, 2, 3]),
             deduplicates: draw.chance(50),
             broker_has_index_acks: draw.chance(80),
-            send_delay_ms: draw.pick(&[0, 2, 10]) * count.min(4) as u64,
+            // The producers share the bandwidth.
+            send_delay_ms: draw.pick(&[0, 5, 12]) * count as u64,
             producers: (0..count)
                 .map(|number| draw.producer(number, &topic))
                 .collect(),
@@ -252,10 +253,10 @@ impl Draw {
 
     fn producer(&mut self, number: usize, topic: &Topic) -> ProducerOptions {
         let library = self.library();
-        let has_chunking = self.chance(90) && topic.has_chunks;
+        let has_chunking = self.chance(95) && topic.has_chunks;
         let has_transactions =
             self.chance(40) && topic.has_transactions && library != Library::Python;
-        let mut batch_size = self.pick(&[None, Some(2), Some(5), Some(1000)]);
+        let mut batch_size = self.pick(&[None, Some(4), Some(1000), Some(1000)]);
         // Go's batches keep the id of an earlier transaction.
         if has_chunking || has_transactions && library == Library::Go {
             batch_size = None;
@@ -318,9 +319,9 @@ impl Draw {
         let is_cumulative = self.chance(75) && can_accumulate;
         // One failure aborts a whole group, so a small share suffices with transactions.
         let shares = if has_transactions {
-            [2, 5, 10, 20]
+            [5, 10, 15, 20]
         } else {
-            [0, 10, 30, 100]
+            [0, 15, 60, 100]
         };
         let mut failure_percent = self.pick(&shares);
         // The next plain cumulative ack would cover a message that has failed.
@@ -355,7 +356,7 @@ impl Draw {
     fn consumer(&mut self, library: Library, has_transactions: bool) -> ConsumerOptions {
         // Go has no ack timeout. Those of Java and Python are the shortest that they accept.
         let (timeout_percent, timeout_ms) = match library {
-            Library::Java => (50, 1000),
+            Library::Java => (65, 1000),
             Library::Python => (5, 10_000),
             Library::Go => (0, 0),
             Library::HulseClient => (40, 500),
@@ -382,7 +383,7 @@ impl Draw {
             has_ack_receipts,
             has_index_acks: self.chance(50) || needs_index_acks,
             group_size: self.pick(&[1, 3, 10]),
-            redelivers_after_abort: self.chance(30) && library == Library::Java,
+            redelivers_after_abort: self.chance(20) && library == Library::Java,
             restarts: self.pick(&[0, 0, 1, 3]),
         }
     }

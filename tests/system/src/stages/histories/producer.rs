@@ -13,7 +13,7 @@ const KEYS: u8 = 6;
 const ABORT_PERCENT: u32 = 25;
 const RESTART_PERCENT: u32 = 15;
 /// The share of a chunking producer's messages that need chunks.
-const LARGE_PERCENT: u32 = 80;
+const LARGE_PERCENT: u32 = 90;
 /// The pauses between bursts let faults meet consumers that are at work.
 const PAUSE_MAX_MS: u64 = 80;
 
@@ -113,7 +113,8 @@ impl<'a> Producer<'a> {
     /// Random text, so that a large message still needs chunks when it is compressed.
     fn payload(&mut self) -> String {
         let length = if self.options.has_chunking && self.rng.u32(..100) < LARGE_PERCENT {
-            self.rng.usize(MAX_MESSAGE_SIZE..4 * MAX_MESSAGE_SIZE)
+            self.rng
+                .usize(3 * MAX_MESSAGE_SIZE / 2..3 * MAX_MESSAGE_SIZE)
         } else {
             self.rng.usize(..300)
         };

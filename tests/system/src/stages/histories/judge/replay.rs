@@ -165,7 +165,7 @@ impl<'a> Replay<'a> {
                 transaction,
             } => {
                 for &copy in copies {
-                    self.acknowledge(consumer, copy, transaction);
+                    self.acknowledge(consumer, copy, copies, transaction);
                 }
             }
             Event::WireAckTaken {
@@ -407,6 +407,7 @@ impl<'a> Replay<'a> {
         &mut self,
         consumer: ConsumerId,
         copy: Stored,
+        group: &[Stored],
         transaction: Option<TransactionId>,
     ) {
         let subscription = self.facts.consumer(consumer).subscription;
@@ -418,6 +419,15 @@ impl<'a> Replay<'a> {
         let sent_at =
             self.model
                 .acknowledge(session, &[self.delivery(copy)], number, is_cumulative);
+        // A cumulative ack names the group's last message, which is not the newest after a redelivery.
+        let last = group
+            .iter()
+            .rfind(|last| last.at.partition == copy.at.partition);
+        if is_cumulative
+            && last.is_some_and(|last| self.delivery(*last).place < self.delivery(copy).place)
+        {
+            return;
+        }
         self.unconfirmed_acks.push(Ack {
             consumer,
             copy,
