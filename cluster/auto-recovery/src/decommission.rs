@@ -11,6 +11,8 @@ use hulse_metadata_store::Expect;
 use tokio::time::Instant;
 
 use crate::bookies::{self, Bookies, State};
+use crate::connections::Connections;
+use crate::inventory::Inventory;
 use crate::lane::Attempt;
 use crate::ledger::{self, BATCH_LEDGERS, Scan, StoredLedger};
 use crate::marks::{self, Mark};
@@ -201,13 +203,56 @@ async fn check(store: &Store, settings: &Settings, id: &str) -> Result<State, Er
     if state == State::Writable && Scan::new(store).next_batch().await?.is_some() {
         needs.push(("a new ledger".to_owned(), usual_ensemble_size(store).await?));
     }
-    match needs.into_iter().find(|(_, size)| *size > others) {
-        None => Ok(state),
-        Some((ledger, size)) => Err(Error::Failed(format!(
+    if let Some((ledger, size)) = needs.into_iter().find(|(_, size)| *size > others) {
+        return Err(Error::Failed(format!(
             "{ledger} needs {size} bookies, but only {others} others are writable{silent}. Add a \
              bookie, or give {id} a new disk with 'hulse cluster rebuild'"
-        ))),
+        )));
     }
+    if state != State::Down
+        && let Some(ledger) = find_misplaced(store, settings, &bookies, id).await?
+    {
+        return Err(Error::Failed(format!(
+            "{id} may have the only copy of entries of ledger {ledger}, which waits for its repair. \
+             Run 'hulse cluster check --repair' first"
+        )));
+    }
+    Ok(state)
+}
+
+/// A marked ledger that the bookie holds without being named, and whose own bookies lack entries.
+/// Restored metadata is like that if the ledger moved after the backup.
+async fn find_misplaced(
+    store: &Store,
+    settings: &Settings,
+    bookies: &Bookies,
+    id: &str,
+) -> Result<Option<i64>, Error> {
+    let mut marked = marks::list(store).await?;
+    if marked.is_empty() {
+        return Ok(None);
+    }
+    let inventory = Inventory::read(&mut Connections::new(store, settings)?, bookies).await;
+    let has_listed = |bookie: &str| {
+        let mut unknown = inventory.silent.iter().chain(&inventory.unlisted);
+        !unknown.any(|other| other == bookie)
+    };
+    marked.retain(|ledger| inventory.entries(*ledger, id) > 0);
+    for batch in marked.chunks(BATCH_LEDGERS) {
+        for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
+            let Ok(ledger) = stored.decode() else {
+                continue;
+            };
+            let expected = ledger.entry_counts(|_| ledger.end().unwrap_or(-1));
+            let lacks_entries = expected.into_iter().any(|(member, count)| {
+                has_listed(member) && inventory.entries(ledger.id, member) < count
+            });
+            if lacks_entries && !stored.names(id) {
+                return Ok(Some(ledger.id));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether the ledger no longer names the bookie.

@@ -122,6 +122,29 @@ async fn a_restore_closes_an_open_ledger_whose_bookies_are_given_up() {
 }
 
 #[tokio::test]
+async fn a_bookie_stays_while_it_has_entries_that_restored_metadata_expects_elsewhere() {
+    let cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    cluster.name(1, &["a"], false);
+    a.add(1, 0).await.unwrap();
+    let (store, settings) = (&cluster.store, &cluster.recovery);
+    marks::mark(store, 1, &["b".to_owned()]).await.unwrap();
+    cluster.name(1, &["b"], true);
+
+    let refused = decommission::run(store, settings, "a", &mut |_| {}).await;
+    let error = refused.unwrap_err().to_string();
+    assert!(error.contains("entries of ledger 1"), "{error}");
+    let repaired = hulse_auto_recovery::check::run(store, settings, true, &mut |_| {}).await;
+    assert_eq!(repaired.unwrap().repaired.len(), 1);
+    let removed = decommission::run(store, settings, "a", &mut |_| {}).await;
+    removed.unwrap();
+    assert_eq!(b.read(1, 0).await, Ok(()));
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
 async fn a_bookie_ends_when_a_clone_has_taken_over() {
     let cluster = Cluster::new();
     let mut a = cluster.start("a", "a").await.unwrap();
