@@ -85,3 +85,8 @@ pub const DECOMMISSION_BLOCKS_WRITES: Known = Known::pin(
     "DecommissionBlocksWrites",
     "`decommission` does not know the brokers' quorum or racks, so it removes a bookie that new ledgers need unless a ledger's size shows that.",
 );
+
+pub const HAND_BACK_READS_PAST_HOLE: Known = Known::pin(
+    "HandBackReadsPastHole",
+    "A hand-back's dry run bisects for the end of an open, striped ledger, and refuses at a hole among its unconfirmed entries.",
+);

@@ -9,7 +9,6 @@ use crate::plan::Plan;
 use crate::switches::Switch::{self, *};
 use crate::world::World;
 use hulse_model::paths::ledgers::RACKS;
-use hulse_reference_model::Known;
 use hulse_sim_os::Process;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -134,6 +133,7 @@ impl Audit<'_> {
         let count_racks = |members: &[String]| self.site.count_racks(self.plan, members);
         let racks = count_racks(ensemble);
         let is_as_before = |earlier: &Vec<String>| count_racks(earlier) <= racks;
+        // The bookies in the racks that the ensemble lacks.
         let mut bookies = self.site.all(Role::Bookie);
         bookies.retain(|bookie| {
             (self.site).count_racks(self.plan, ensemble.iter().chain([&bookie.name])) > racks
@@ -146,10 +146,14 @@ impl Audit<'_> {
             .iter()
             .find(|bookie| self.was_usable(&bookie.name, write.at));
         let spans_racks = (self.site).spans_racks(self.plan, ensemble, ledger.quorum().write);
-        let known: Option<Known> = match chooser {
+        let is_forbidden = enforces_racks(self.plan) && !spans_racks;
+        let has_returned = bookies.iter().any(|bookie| !bookie.is_retired());
+        let known = match chooser {
             _ if usable.is_some() => None,
-            Chooser::Repair if !spans_racks => Some(exceptions::REPAIR_WITHIN_ONE_RACK),
-            _ if enforces_racks(self.plan) && !spans_racks => None,
+            Chooser::Repair if is_forbidden || has_returned && !spans_racks => {
+                Some(exceptions::REPAIR_WITHIN_ONE_RACK)
+            }
+            _ if is_forbidden => None,
             _ => Some(exceptions::RACK_WAS_DOWN),
         };
         let text = format!(

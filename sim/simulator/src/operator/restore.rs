@@ -124,10 +124,9 @@ impl Backup {
         if !is_live && preview["failedBookies"] == json!([]) && !report.is_null() {
             check_report(&preview, &report);
         }
-        losses::add_report(
-            &mut losses,
-            if report.is_null() { &preview } else { &report },
-        );
+        if !report.is_null() {
+            losses::add_report(&mut losses, &report);
+        }
         world.model(|model| model.see_restore_losses(change, losses.clone()));
         server.see_acceptance();
         server.delete_backup();

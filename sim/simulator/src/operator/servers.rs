@@ -2,13 +2,13 @@
 
 use super::provisioning::{IDLE_NAMESPACE, NAMESPACE};
 use crate::client::admin::{self, call};
-use crate::deployment::{Machine, Role, Site, WEB_PORT, quorum};
+use crate::deployment::{Machine, Role, Site, WEB_PORT, quorum, stored_keys};
 use crate::exceptions;
 use crate::switches::Switch;
 use crate::world::{Phase, World, eventually};
 use crate::{dice, faults, outcome};
 use hulse_auto_recovery::rebuild;
-use hulse_bookkeeper_wire::recovery_keys::generation_path;
+use hulse_bookkeeper_wire::recovery_keys::{generation_path, mark_path};
 use hulse_io::Disk;
 use hulse_model::paths::ledgers::ROOT;
 use hulse_reference_model::{TOPICS, topic_name};
@@ -109,8 +109,24 @@ pub(super) async fn end(machine: &Machine) {
 pub(super) fn begin_damage<'a>(world: &World, site: &'a Site) -> Option<MutexGuard<'a, usize>> {
     let mut victims = site.repairs.try_lock().ok()?;
     (*victims == 0 || !world.has(Switch::Restore)).then_some(())?;
+    if has_single_copies(world, site) {
+        return None;
+    }
     *victims += 1;
     Some(victims)
+}
+
+/// Whether a restore has left ledgers with one copy: until their repair, or for good
+/// ([`exceptions::RESTORE_LEAVES_FEWER_COPIES`]). Nothing is promised if that copy is destroyed.
+fn has_single_copies(world: &World, site: &Site) -> bool {
+    if !world.model(|model| model.was_restored(site.number)) {
+        return false;
+    }
+    let keys = site.metadata_keys();
+    stored_keys::ledgers(&keys).any(|ledger| {
+        let mark = mark_path(ROOT, ledger.id);
+        ledger.quorum().write == 1 || keys.iter().any(|(path, _)| *path == mark)
+    })
 }
 
 /// Gives a bookie an empty disk, an older copy of its files, or an older snapshot.
@@ -129,6 +145,9 @@ async fn replace_disk(
     dice::pause(5000).await;
     let held = bookie.try_hold()?;
     end(bookie).await;
+    if has_single_copies(world, site) {
+        return None;
+    }
     // A snapshot from the last generation passes for a crash.
     match dice::below(3) {
         0 if generation()? > taken_at + 1 => bookie.replace_disk(snapshot),
@@ -176,6 +195,9 @@ pub async fn flip_bit(world: &'static World, site: &'static Site, bookie: &Machi
     // Damage to the last write passes for a torn write.
     let is_followed = disk.operations() > operations + 20 && bookie.is_ready();
     (is_followed && disk.bytes_of(&path)?.get(at..)?.starts_with(marker)).then_some(())?;
+    if has_single_copies(world, site) {
+        return None;
+    }
     trace!("a bit flips at {at} of {path} on {}", bookie.name);
     disk.flip_bits(&path, at as u64, 1 << dice::below(8));
     wait_for_repair(world, site).await;

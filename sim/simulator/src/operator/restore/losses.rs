@@ -45,10 +45,12 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
             (restored.get(&id)).is_some_and(|old| old.ensembles() == ledger.ensembles());
         let cause = if world.has(Switch::ApacheBookies) && !is_as_in_backup {
             LossCause::Unlabelled
-        } else if lost_copies(&ledger, lost) >= quorum(&world.plan).ack as usize {
-            LossCause::Unreported
-        } else {
+        } else if lost_copies(&ledger, lost) < quorum(&world.plan).ack as usize {
             continue;
+        } else if is_as_in_backup {
+            LossCause::Reported
+        } else {
+            LossCause::Unreported
         };
         if let Some(contents) = contents(site, &ledger) {
             let id = id.cast_unsigned();
@@ -63,15 +65,18 @@ pub fn expect(world: &World, site: &Site, before: &Keys, lost: &[&Machine]) -> R
     losses
 }
 
-/// Adds what `accept-restore` has reported.
+/// Adds what `accept-restore` has reported. A ledger whose bookies the backup knows may be lost only
+/// if the report names it.
 pub fn add_report(losses: &mut RestoreLosses, report: &Value) {
     losses.next_ledger = report["nextLedgerId"].as_u64();
-    for ledger in &mut losses.ledgers {
+    losses.ledgers.retain_mut(|ledger| {
         let mut affected = report["ledgers"].as_array().into_iter().flatten();
-        if ledger.cause == LossCause::Unreported && affected.any(|named| named["id"] == ledger.id) {
+        let is_named = affected.any(|named| named["id"] == ledger.id);
+        if is_named && ledger.cause == LossCause::Unreported {
             ledger.cause = LossCause::Reported;
         }
-    }
+        is_named || ledger.cause != LossCause::Reported
+    });
 }
 
 /// The most copies that any entry of a ledger has on the lost bookies.
