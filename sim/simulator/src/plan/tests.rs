@@ -12,12 +12,13 @@ fn every_switch_is_on_in_some_seeds_and_off_in_others() {
 #[test]
 fn about_half_of_the_seeds_with_many_switches_discard_nothing() {
     let mut plans = Vec::from_iter((1..=2000).map(Plan::random));
-    plans.retain(|plan| plan.switches.len() >= 30);
+    let discarding = Switches::from(DISCARDING);
+    plans.retain(|plan| plan.switches.difference(&discarding).count() >= 30);
     let discards = |plan: &&Plan| {
         plan.has_any(&DISCARDING) || plan.quota_policy() == Some("consumer_backlog_eviction")
     };
     let percent = 100 * plans.iter().filter(discards).count() / plans.len();
-    assert!((40..70).contains(&percent), "{percent}");
+    assert!((40..60).contains(&percent), "{percent}");
 }
 
 #[test]
