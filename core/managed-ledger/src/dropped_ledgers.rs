@@ -75,6 +75,17 @@ pub(crate) fn listed_in(list: &LedgerList) -> Vec<i64> {
 /// Records one more in a stored list.
 pub(crate) fn add_to(list: &mut LedgerList, ledger: i64) {
     let waiting = listed_in(list).into_iter().chain([ledger]).collect();
+    set_in(list, waiting);
+}
+
+/// Keeps a ledger that a stored list has dropped from being deleted.
+pub(crate) fn remove_from(list: &mut LedgerList, ledger: i64) {
+    let mut waiting = listed_in(list);
+    waiting.retain(|dropped| *dropped != ledger);
+    set_in(list, waiting);
+}
+
+fn set_in(list: &mut LedgerList, waiting: Vec<i64>) {
     DroppedLedgers {
         waiting,
         deleting: Vec::new(),

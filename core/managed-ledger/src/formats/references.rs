@@ -65,6 +65,8 @@ impl LedgerList {
         if compacted::ledger_in(self, COMPACTING) == Some(ledger) {
             compacted::set(self, COMPACTING, None);
         }
+        // A broker that runs through a restore takes it for an unfinished compaction, and drops it.
+        dropped_ledgers::remove_from(self, ledger);
         if let Some(old) = compacted::ledger_in(self, COMPACTED).filter(|old| *old != ledger) {
             dropped_ledgers::add_to(self, old);
         }

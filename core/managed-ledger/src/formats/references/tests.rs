@@ -21,3 +21,14 @@ fn lost_ledgers_leave_the_list_and_their_ids_stay_used() {
     assert_eq!(list.required_ledgers(), [3, 5]);
     assert_eq!(list.highest_ledger(), Some(7));
 }
+
+#[test]
+fn a_kept_compacted_ledger_is_no_longer_dropped() {
+    let mut list = LedgerList::default();
+    dropped_ledgers::add_to(&mut list, 1);
+    dropped_ledgers::add_to(&mut list, 4);
+    let last_entry = format!("{COMPACTED}=4:1:1:0:1:3:0");
+    assert!(list.replace_compacted(4, last_entry.as_bytes()));
+    assert_eq!(list.compacted_ledger(), Some(4));
+    assert_eq!(dropped_ledgers::listed_in(&list), [1]);
+}
