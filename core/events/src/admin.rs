@@ -75,7 +75,7 @@ pub enum AdminOp {
     /// Starts offloading the sealed ledgers before the ledger of `before`. Result: `Done`, or
     /// `NotDone` if an earlier request is still running.
     Offload { before: Position },
-    /// The topic's schema versions are numbered anew. Makes the replicators to and from it, which
+    /// The topic's schema versions have been deleted. Makes the replicators to and from it, which
     /// translate the numbers, start again. Result: `Done`.
     ForgetSchemaVersions,
     /// Disconnects all clients, persists state and closes the log. Result: `Done`.
