@@ -11,6 +11,18 @@ pub const PROGRAM: &str = "hulse-simulator";
 /// The simulator cuts the power this often in each seed.
 const CUTS_PER_SEED: u64 = 10;
 
+/// Pinned faults that the long search must find by itself. A fix removes its pin from here too.
+const PINS: [&str; 8] = [
+    "CumulativeAckTakesAbortedPart",
+    "InterleavedChunks",
+    "InterleavedRedelivery",
+    "RedriveLosesSchema",
+    "RepairWithinOneRack",
+    "RestoreLeavesFewerCopies",
+    "RestoredEdgeDropped",
+    "ReusedSequenceIds",
+];
+
 /// Options of `cargo xtask sim`.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
@@ -38,7 +50,30 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) {
 /// Runs a tier's seeds.
 pub fn search(workspace: &Workspace, long: bool, report: &mut Report) {
     if long {
-        step(workspace, &["run", "--seeds", "5000", "--coverage"], report);
+        let pins = PINS.join(",");
+        let strict = [
+            "run",
+            "--seeds",
+            "5000",
+            "--coverage",
+            "--min-held",
+            "90",
+            "--expect",
+            &pins,
+        ];
+        step(workspace, &strict, report);
+        // Few of those seeds discard messages.
+        for (first, switches) in [
+            ("10000", "ttl,quotas,skip,seek-by-time"),
+            ("20000", "subscription-deletion,topic-deletion"),
+            ("30000", "namespace-deletion,termination"),
+        ] {
+            step(
+                workspace,
+                &["run", "--seeds", "500", "--from", first, "--with", switches],
+                report,
+            );
+        }
     } else {
         step(workspace, &["run", "--seeds", "60"], report);
     }

@@ -173,10 +173,16 @@ async fn cause(
                 .into_iter()
                 .skip(dice::below(racks))
                 .step_by(racks);
-            join_all(rack.map(|it| crash(site, it, false, length)))
-                .await
-                .into_iter()
-                .max()??;
+            let outlasts_repairs = length == Length::Long && dice::one_in(2);
+            let fail = async |bookie: &Machine| {
+                crash(site, bookie, false, length).await?;
+                if outlasts_repairs {
+                    let _held = bookie.try_hold();
+                    sleep(world.plan.session_timeout() + Duration::from_secs(6)).await;
+                }
+                Some(())
+            };
+            join_all(rack.map(&fail)).await.into_iter().max()??;
         }
         Switch::BookieKills => crash(site, victim, false, length).await?,
         Switch::PowerCuts => crash(site, victim, true, length).await?,

@@ -38,6 +38,14 @@ const REQUESTED: [Switch; 14] = [
     Switch::NamespaceDeletion,
 ];
 
+/// The operations that do not meet a whole site.
+const ON_SOME_TOPICS: [Switch; 4] = [
+    Switch::Unloads,
+    Switch::BundleMoves,
+    Switch::BundleSplits,
+    Switch::BrokerRestarts,
+];
+
 /// Starts a task for each kind of action.
 pub fn start(world: &'static World) {
     let all = world.plan.switches.iter().copied();
@@ -72,8 +80,14 @@ pub fn start(world: &'static World) {
                     "action {action} in site {} has ended: {done:?}",
                     site.number
                 );
-                if done.is_some() {
-                    outcome::exercised(action);
+                // The other actions know which topics they have met.
+                if done.is_some()
+                    && action.kind() == Kind::Operation
+                    && !ON_SOME_TOPICS.contains(&action)
+                {
+                    for log in world.logs_in(site.number) {
+                        outcome::exercised_on(log, action);
+                    }
                 }
                 drop((busy, period));
                 // The next hand-back is to meet a hold now and then.

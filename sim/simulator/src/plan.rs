@@ -13,9 +13,10 @@ use std::time::Duration;
 pub const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(2);
 
 /// After these, a subscription is not owed every message.
-const DISCARDING: [Switch; 7] = [
+const DISCARDING: [Switch; 8] = [
     Switch::Ttl,
     Switch::Seek,
+    Switch::SeekByTime,
     Switch::Skip,
     Switch::SubscriptionDeletion,
     Switch::TopicDeletion,
@@ -64,15 +65,20 @@ impl Plan {
             seed,
             all.filter(|it| rng.chance(percent(*it), 100)).collect(),
         );
-        if !plan.may_discard() {
+        if !plan.draws_discards() {
             plan.switches.retain(|switch| !DISCARDING.contains(switch));
         }
         plan
     }
 
-    /// Four in five seeds discard no message, so that runs with many features are judged in full too.
+    /// Seven in eight seeds discard no message, so that runs with many features are judged in full too.
+    fn draws_discards(&self) -> bool {
+        self.choose("discards", &[0, 1, 2, 3, 4, 5, 6, 7]) == 0
+    }
+
+    /// Whether a quota may evict.
     pub fn may_discard(&self) -> bool {
-        self.choose("discards", &[false, false, false, false, true])
+        self.draws_discards() || self.has_any(&DISCARDING)
     }
 
     /// Leaves out the switches that cannot run with the others.

@@ -6,6 +6,7 @@ use crate::{dice, faults, outcome};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hulse_io::Rng;
+use hulse_reference_model::Log;
 use hulse_sim_io::SimRng;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response};
@@ -140,7 +141,9 @@ impl Bucket {
             }
             (_, None) => (404, Bytes::new()),
             (_, Some(object)) => {
-                outcome::exercised(Switch::Offload);
+                if let Some(log) = log_of(key, &state.objects[key].1) {
+                    outcome::exercised_on(log, Switch::Offload);
+                }
                 match header("range").and_then(|it| it.strip_prefix("bytes=")?.split_once('-')) {
                     None => (200, object),
                     Some((first, last)) => {
@@ -165,4 +168,11 @@ impl Bucket {
             .body(Full::new(body));
         Ok(response.expect("the headers are valid"))
     }
+}
+
+/// The model's log that an object belongs to. Each site's bucket has the site's name.
+fn log_of(key: &str, managed_ledger: &str) -> Option<Log> {
+    let (site, _) = key.split_once("site")?.1.split_once('/')?;
+    let topic = managed_ledger.replace("/persistent/", "/");
+    Log::parse(site.parse().ok()?, &format!("persistent://{topic}"))
 }

@@ -10,6 +10,7 @@ use crate::{dice, faults, outcome};
 use hulse_auto_recovery::rebuild;
 use hulse_bookkeeper_wire::recovery_keys::{generation_path, mark_path};
 use hulse_io::Disk;
+use hulse_model::bundle::{BundleRange, topic_hash};
 use hulse_model::paths::ledgers::ROOT;
 use hulse_reference_model::{TOPICS, topic_name};
 use hulse_sim_io::SimDisk;
@@ -25,7 +26,7 @@ pub(super) const REPAIR_SECONDS: u64 = 150;
 pub async fn act(world: &'static World, site: &'static Site, action: Switch) -> Option<()> {
     let broker = dice::pick(&site.all(Role::Broker));
     let bookie = || dice::pick(&site.all(Role::Bookie));
-    let move_request = match action {
+    match action {
         Switch::Unloads => {
             let (topic, asked_at) = (dice::below(TOPICS), world.now());
             request(
@@ -35,7 +36,7 @@ pub async fn act(world: &'static World, site: &'static Site, action: Switch) -> 
             )
             .await?;
             world.model(|it| it.see_unload(site.number, topic, asked_at));
-            return Some(());
+            outcome::exercised_in(site.number, topic, action);
         }
         Switch::BundleMoves | Switch::BundleSplits => {
             let namespace = match dice::below(4) {
@@ -52,39 +53,44 @@ pub async fn act(world: &'static World, site: &'static Site, action: Switch) -> 
             .ok()?;
             let bounds = bundles["boundaries"].as_array()?;
             let at = dice::below(bounds.len() - 1);
-            let bundle = format!(
-                "namespaces/{namespace}/{}_{}",
-                bounds[at].as_str()?,
-                bounds[at + 1].as_str()?
-            );
-            match (action, dice::one_in(2)) {
+            let range = format!("{}_{}", bounds[at].as_str()?, bounds[at + 1].as_str()?);
+            let bundle = format!("namespaces/{namespace}/{range}");
+            let move_request = match (action, dice::one_in(2)) {
                 (Switch::BundleSplits, unloads) => format!("PUT {bundle}/split?unload={unloads}"),
                 (_, true) => format!(
                     "PUT {bundle}/unload?destinationBroker={}:{WEB_PORT}",
                     broker.host()
                 ),
                 (_, false) => format!("PUT {bundle}/unload"),
+            };
+            request(world, site, &move_request).await?;
+            for log in world.logs_in(site.number) {
+                let hash = topic_hash(&format!("persistent://{}", log.name()));
+                if namespace == NAMESPACE && BundleRange::parse(&range)?.contains(hash) {
+                    outcome::exercised_on(log, action);
+                }
             }
         }
         Switch::BrokerRestarts => {
             let _held = broker.try_hold()?;
             faults::provoke(world, site.number);
+            for log in world.logs_at(broker) {
+                outcome::exercised_on(log, action);
+            }
             broker.stop().await;
             dice::pause(1000).await;
-            return Some(());
         }
         Switch::AddressSwaps => {
             let (first, second) = (bookie(), bookie());
             let _held = (first.try_hold()?, second.try_hold()?);
             tokio::join!(end(first), end(second));
             first.swap_hosts(second);
-            return Some(());
         }
         Switch::DiskReplacement => return replace_disk(world, site, bookie()).await,
         Switch::Decommissioning => return super::decommissioning::run(world, site, bookie()).await,
         _ => unreachable!("{action} is not about a server"),
-    };
-    request(world, site, &move_request).await
+    }
+    Some(())
 }
 
 async fn request(world: &'static World, site: &Site, request: &str) -> Option<()> {

@@ -2,15 +2,15 @@ use super::*;
 
 #[test]
 fn every_switch_is_on_in_some_seeds_and_off_in_others() {
-    let plans = Vec::from_iter((1..=300).map(Plan::random));
+    let plans = Vec::from_iter((1..=3000).map(Plan::random));
     for switch in Switch::ALL {
         let count = plans.iter().filter(|it| it.has(*switch)).count();
-        assert!((3..200).contains(&count), "{switch}: {count}");
+        assert!((20..2000).contains(&count), "{switch}: {count}");
     }
 }
 
 #[test]
-fn about_half_of_the_seeds_with_many_switches_discard_nothing() {
+fn most_seeds_with_many_switches_discard_nothing() {
     let mut plans = Vec::from_iter((1..=2000).map(Plan::random));
     let discarding = Switches::from(DISCARDING);
     plans.retain(|plan| plan.switches.difference(&discarding).count() >= 30);
@@ -18,7 +18,7 @@ fn about_half_of_the_seeds_with_many_switches_discard_nothing() {
         plan.has_any(&DISCARDING) || plan.quota_policy() == Some("consumer_backlog_eviction")
     };
     let percent = 100 * plans.iter().filter(discards).count() / plans.len();
-    assert!((40..60).contains(&percent), "{percent}");
+    assert!((8..20).contains(&percent), "{percent}");
 }
 
 #[test]
