@@ -32,7 +32,9 @@ use summary::Summary;
 use xtask::report::Report;
 use xtask::workspace::Workspace;
 
-const SHORT_SEEDS: u64 = 3;
+/// Cheap seeds that together have each library, each fault, chunks, transactions and both kinds of
+/// dead letters. A change of the draw needs new ones.
+const SHORT_SEEDS: [u64; 3] = [36, 18, 25];
 const LONG_SEEDS: u64 = 200;
 
 /// Options of `cargo xtask test histories`.
@@ -43,12 +45,12 @@ pub struct Options {
     /// Only these seeds.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["seeds", "from"])]
     seed: Vec<u64>,
-    /// Number of seeds [default: 3, or 200 with --long].
+    /// Number of seeds [default: three fixed ones, or 200 with --long or --from].
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first seed.
-    #[arg(long, default_value_t = 1)]
-    from: u64,
+    /// The first seed [default: 1].
+    #[arg(long)]
+    from: Option<u64>,
     /// Draws only these libraries.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Library>,
@@ -68,14 +70,16 @@ pub struct Options {
 
 impl Options {
     fn is_short_tier(&self) -> bool {
-        !self.long && self.seed.is_empty() && self.seeds.is_none()
+        !self.long && self.seed.is_empty() && self.seeds.is_none() && self.from.is_none()
     }
 
     fn applications(&self) -> Vec<Application> {
         let mut seeds = self.seed.clone();
-        if seeds.is_empty() {
-            let default = if self.long { LONG_SEEDS } else { SHORT_SEEDS };
-            seeds.extend(self.from..self.from.saturating_add(self.seeds.unwrap_or(default)));
+        if self.is_short_tier() {
+            seeds.extend(SHORT_SEEDS);
+        } else if seeds.is_empty() {
+            let first = self.from.unwrap_or(1);
+            seeds.extend(first..first.saturating_add(self.seeds.unwrap_or(LONG_SEEDS)));
         }
         let libraries = if self.only.is_empty() {
             Library::value_variants()
@@ -182,3 +186,6 @@ fn check(history: &History, file: &Path, summary: &Mutex<Summary>) -> Result<()>
     summary.lock().expect("not poisoned").add(history, &verdict);
     verdict.ensure_explained(file)
 }
+
+#[cfg(test)]
+mod tests;

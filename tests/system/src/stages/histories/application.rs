@@ -1,7 +1,6 @@
 //! Draws an application from a seed: one topic, its producers and subscriptions, and the faults.
 //!
-//! It leaves out only what a library lacks, and what docs/reference/guarantees.md tells its users
-//! to avoid.
+//! It leaves out only what a library lacks, and the uses that docs/internals/histories.md lists.
 
 use super::library::Library;
 use fastrand::Rng;

@@ -22,14 +22,12 @@ const STOPPED: &str = "application stopped";
 
 pub struct Verdict {
     pub findings: Vec<Finding>,
-    pub progress: Progress,
     pub confirmed: u64,
     /// The confirmed messages whose loss nothing would have explained.
     pub held: u64,
 }
 
 /// How far the application has got at the end of a record.
-#[derive(Debug, PartialEq)]
 pub enum Progress {
     Complete,
     /// Messages are missing, while a consumer is reconnecting or a transaction is open.
@@ -38,33 +36,37 @@ pub enum Progress {
     MissesUnexplained,
 }
 
-pub fn judge(history: &History) -> Verdict {
+pub fn progress(history: &History) -> Progress {
     let facts = Facts::of(history);
-    let mut model = replay::replay(history, &facts);
-    model.check_losses();
-    let mut findings = model.take_findings();
-    let (mut misses, mut unexplained) = (0, 0);
-    for finding in &mut findings {
-        finding.known = finding.known.or_else(|| known::explain(&facts, finding));
-        if let (LOST, Some(subscription), Some(message)) =
-            (finding.check, finding.subscription, finding.message)
-        {
-            misses += 1;
-            unexplained += usize::from(finding.known.is_none());
-            if facts.is_left_over(subscription, message) {
-                finding.check = STALLED;
-            }
-        }
-    }
-    let progress = if misses == 0 {
+    let mut misses = replay::replay(history, &facts).take_findings();
+    misses.retain(|finding| finding.check == LOST);
+    if misses.is_empty() {
         Progress::Complete
     } else if facts.is_waiting() {
         Progress::Waiting
-    } else if unexplained == 0 {
+    } else if misses
+        .iter()
+        .all(|finding| known::explain(&facts, finding).is_some())
+    {
         Progress::MissesExplained
     } else {
         Progress::MissesUnexplained
-    };
+    }
+}
+
+pub fn judge(history: &History) -> Verdict {
+    let facts = Facts::of(history);
+    let mut model = replay::replay(history, &facts);
+    let mut findings = model.take_findings();
+    for finding in &mut findings {
+        finding.known = known::explain(&facts, finding);
+        if let (LOST, Some(subscription), Some(message)) =
+            (finding.check, finding.subscription, finding.message)
+            && facts.is_left_over(subscription, message)
+        {
+            finding.check = STALLED;
+        }
+    }
     let tally = model.tally();
     let excusable = model
         .promised_messages()
@@ -80,7 +82,6 @@ pub fn judge(history: &History) -> Verdict {
     }
     Verdict {
         findings,
-        progress,
         confirmed: tally.confirmed,
         held,
     }

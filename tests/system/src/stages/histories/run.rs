@@ -2,7 +2,7 @@
 
 use super::application::{Application, FaultKind};
 use super::consumer::{Consumer, Failures};
-use super::judge::{Progress, judge};
+use super::judge::{Progress, progress};
 use super::library::{CALL_TIMEOUT, Call, Client, Libraries, Library};
 use super::link::Link;
 use super::observer::Observer;
@@ -241,7 +241,7 @@ impl Run<'_> {
                 application: self.application.clone(),
                 lines: self.recorder.lines(),
             };
-            let needed = match judge(&history).progress {
+            let needed = match progress(&history) {
                 Progress::Complete => Duration::ZERO,
                 Progress::MissesExplained => EXPLAINED_SILENCE + ack_timeout,
                 Progress::MissesUnexplained => UNEXPLAINED_SILENCE + ack_timeout,

@@ -4,7 +4,7 @@ use crate::stages::histories::application::{
     Application, ConsumerOptions, FaultKind, ProducerOptions,
 };
 use crate::stages::histories::record::{
-    ConsumerId, Digest, Entry, Event, History, Line, Location, Stored,
+    ConsumerId, Digest, Entry, Event, History, Line, Location, Stored, TransactionId,
 };
 use hulse_reference_model::MessageId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,7 @@ pub struct Facts<'a> {
     trails: BTreeMap<(usize, MessageId), Vec<usize>>,
     /// The unloads and kills. Each makes the broker forget what it had only in memory.
     reloads: Vec<Range<usize>>,
+    commits: BTreeSet<TransactionId>,
     end_of_work: usize,
 }
 
@@ -54,6 +55,7 @@ impl<'a> Facts<'a> {
             entries: BTreeMap::new(),
             trails: BTreeMap::new(),
             reloads: Vec::new(),
+            commits: BTreeSet::new(),
             end_of_work: usize::MAX,
         };
         for (time, event) in history.events().enumerate() {
@@ -126,6 +128,12 @@ impl<'a> Facts<'a> {
                 self.consumers
                     .entry(consumer)
                     .and_modify(|consumer| consumer.asks_for_everything = true);
+            }
+            Event::End {
+                transaction,
+                commits: true,
+            } => {
+                self.commits.insert(transaction);
             }
             Event::Over => self.end_of_work = time,
             Event::Fault { kind } if kind != FaultKind::Cut => self.reloads.push(time..usize::MAX),
@@ -202,6 +210,10 @@ impl<'a> Facts<'a> {
     /// When the application was told to end.
     pub fn end_of_work(&self) -> usize {
         self.end_of_work
+    }
+
+    pub fn asks_commit(&self, transaction: TransactionId) -> bool {
+        self.commits.contains(&transaction)
     }
 
     pub fn consumer(&self, id: ConsumerId) -> Consumer<'a> {

@@ -48,6 +48,9 @@ struct Dispatch<'a> {
 }
 
 pub fn explain(facts: &Facts<'_>, finding: &Finding) -> Option<Known> {
+    if finding.known.is_some() {
+        return finding.known;
+    }
     if finding.check == STOPPED && finding.text.contains("Go ") {
         return (0..facts.message_count())
             .find_map(|id| explain_for_any_subscription(facts, id, GO_STOPPED));

@@ -25,6 +25,7 @@ pub fn replay(history: &History, facts: &Facts<'_>) -> Model {
         replay.model.advance(Duration::from_millis(line.ms));
         replay.tell(time, &line.event);
     }
+    replay.model.check_losses();
     replay.model
 }
 

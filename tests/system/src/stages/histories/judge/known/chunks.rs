@@ -67,14 +67,24 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-/// Whether `first` begins a delivery that becomes the oldest of more than ten incomplete ones.
+/// Whether `first` begins a delivery that becomes the oldest of more than ten incomplete ones, by
+/// the library's reckoning.
 fn is_crowded_out(case: &Case<'_>, first: Dispatch<'_>) -> bool {
     let has_limit = matches!(first.library, Library::Java | Library::Python);
     if first.entry.chunk > 0 || first.entry.is_last_chunk() || !has_limit {
         return false;
     }
-    let mut newer = BTreeSet::new();
-    for (_, event) in case.events_from(first.time + 1) {
+    // Java takes a message's age from its first delivery, so a repeated one can be dropped before older ones.
+    let is_repeated = case
+        .dispatches()
+        .any(|earlier| earlier.time < first.time && earlier.consumer == first.consumer);
+    let since = if first.library == Library::Java && is_repeated {
+        0
+    } else {
+        first.time
+    };
+    let mut others = BTreeSet::new();
+    for (time, event) in case.events_from(since) {
         let Event::WireMessage {
             consumer,
             at,
@@ -89,14 +99,14 @@ fn is_crowded_out(case: &Case<'_>, first: Dispatch<'_>) -> bool {
         }
         let id = entry.messages[0];
         if entry.is_last_chunk() {
-            if id == case.id {
+            if id == case.id && time > first.time {
                 return false;
             }
-            newer.remove(&id);
+            others.remove(&id);
         } else if entry.chunk == 0 && id != case.id {
-            newer.insert(id);
+            others.insert(id);
         }
-        if newer.len() == INCOMPLETE_MAX {
+        if time >= first.time && others.len() >= INCOMPLETE_MAX {
             return true;
         }
     }

@@ -42,7 +42,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "LibraryRepeatsDeadLetter",
-            "A library publishes a dead letter and acknowledges the original later. If the entry comes again before that ack counts, it publishes another.",
+            "A library publishes a dead letter and acknowledges the original later. If the entry fails again before that ack counts, it publishes another.",
         ),
         checks: &["dead letter stored twice"],
         applies: is_moved_by_library_per_delivery,
@@ -115,5 +115,9 @@ fn is_moved_by_library_per_delivery(case: &Case<'_>) -> bool {
     let last_attempts = case.dispatches().filter(|dispatch| {
         dispatch.entry.is_last_chunk() && dispatch.redeliveries + 1 >= policy.max_deliveries
     });
-    last_attempts.count() >= dead_letters(case)
+    // Java moves a whole batch for each of its messages that fails.
+    let moves: usize = last_attempts
+        .map(|dispatch| dispatch.entry.messages.len())
+        .sum();
+    moves >= dead_letters(case)
 }

@@ -1,6 +1,6 @@
 //! Known faults in the libraries' ack timeouts and redelivery requests.
 
-use super::{Case, Dispatch, LOST, Rule};
+use super::{Case, Dispatch, LOST, OVERTAKEN, Rule};
 use crate::stages::histories::library::Library;
 use crate::stages::histories::record::Event;
 use hulse_reference_model::Known;
@@ -22,7 +22,31 @@ pub(super) const RULES: &[Rule] = &[
         checks: &[LOST],
         applies: |case| is_discarded_after_reconnect(case) && is_in_backlog(case),
     },
+    Rule {
+        known: Known::exception(
+            "JavaGivesBackRestOfBatch",
+            "With a nack, Java also gives back the batch's messages that are still in its queue. Later ones overtake them.",
+        ),
+        checks: &[OVERTAKEN],
+        applies: is_given_back_unseen,
+    },
 ];
+
+fn is_given_back_unseen(case: &Case<'_>) -> bool {
+    let mut receivers = Vec::new();
+    for (_, event) in case.trail() {
+        match *event {
+            Event::Received { consumer, .. } => receivers.push(consumer),
+            Event::WireRedeliver { consumer, .. }
+                if case.library(consumer) == Library::Java && !receivers.contains(&consumer) =>
+            {
+                return true;
+            }
+            _ => {}
+        }
+    }
+    false
+}
 
 /// These faults stall a message, but do not lose it.
 fn is_in_backlog(case: &Case<'_>) -> bool {

@@ -2,8 +2,9 @@
 
 use super::{Case, MISSING, Rule};
 use crate::stages::histories::library::Library;
-use crate::stages::histories::record::{Event, Location, TransactionId, WireAck};
+use crate::stages::histories::record::{ConsumerId, Event, Location};
 use hulse_reference_model::Known;
+use std::ops::Range;
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -28,54 +29,117 @@ pub(super) const RULES: &[Rule] = &[
             "After an abort, a cumulative ack of a prefetched message also takes the aborted part of its batch.",
         ),
         checks: MISSING,
-        applies: |case| covering_ack(case).is_some_and(|cover| cover.is_of_same_entry),
+        applies: |case| cover(case).is_some_and(|cover| cover.committed == cover.own),
+    },
+    Rule {
+        known: Known::pin(
+            "AbortRedeliversOutOfOrder",
+            "An abort's messages come again behind prefetched later ones. If a group ends with one of them and is aborted too, its later messages do not come again, and the next cumulative ack takes them.",
+        ),
+        checks: MISSING,
+        applies: |case| cover(case).is_some_and(|cover| cover.aborted < cover.own),
+    },
+    Rule {
+        known: Known::pin(
+            "RewindForgetsAbort",
+            "A reconnect or a redelivery request makes the broker forget what an abort has returned. A cumulative ack of a prefetched message then takes it.",
+        ),
+        checks: MISSING,
+        applies: |case| cover(case).is_some_and(|cover| follows_rewind(case, &cover)),
+    },
+    Rule {
+        known: Known::pin(
+            "CumulativeAckPassesAfterConflict",
+            "The broker refuses a cumulative ack that would take an aborted message, and sends its entry again. It then accepts an ack of the old copy of that entry.",
+        ),
+        checks: MISSING,
+        applies: |case| cover(case).is_some_and(|cover| follows_conflict(case, &cover)),
     },
 ];
 
-/// A committed cumulative ack that has covered a message after the abort of its last own ack.
+/// The first committed cumulative ack that reaches a message, after an abort of the message's group.
 struct Cover {
-    is_of_same_entry: bool,
+    consumer: ConsumerId,
+    /// From the aborted ack to the committed one.
+    period: Range<usize>,
+    /// The message's entry.
+    own: Location,
+    /// The entry that the aborted ack has named.
+    aborted: Location,
+    /// The entry that the committed ack has named.
+    committed: Location,
 }
 
-fn covering_ack(case: &Case<'_>) -> Option<Cover> {
-    let (acked_at, at, aborted) = last_ack(case)?;
-    if !case.options().is_cumulative || asks_commit(case, aborted) {
+fn cover(case: &Case<'_>) -> Option<Cover> {
+    if !case.options().is_cumulative || !case.options().has_transactions {
         return None;
     }
-    let covers = |ack: &WireAck| {
-        ack.is_cumulative
-            && case.facts.consumer(ack.consumer).subscription == case.subscription
-            && ack.at.partition == at.partition
-            && ack.at >= at
-            && ack
-                .transaction
-                .is_some_and(|transaction| asks_commit(case, transaction))
-    };
-    case.events_from(acked_at)
-        .find_map(|(_, event)| match event {
-            Event::WireAck(ack) if covers(ack) => Some(Cover {
-                is_of_same_entry: ack.at == at,
-            }),
-            _ => None,
-        })
-}
-
-fn last_ack(case: &Case<'_>) -> Option<(usize, Location, TransactionId)> {
-    case.trail().rev().find_map(|(time, event)| match event {
-        Event::Ack {
-            copies,
-            transaction,
-            ..
-        } => {
-            let copy = copies.iter().find(|copy| copy.message == case.id)?;
-            Some((time, copy.at, (*transaction)?))
+    let (first, _) = case
+        .trail()
+        .find(|(_, event)| matches!(event, Event::Ack { .. }))?;
+    let mut aborted_group = None;
+    for (time, event) in case.events_from(first) {
+        let Event::Ack {
+            consumer,
+            ref copies,
+            transaction: Some(transaction),
+        } = *event
+        else {
+            continue;
+        };
+        if case.facts.consumer(consumer).subscription != case.subscription {
+            continue;
         }
-        _ => None,
-    })
+        let Some(named) = copies
+            .iter()
+            .rfind(|copy| copy.at.partition == case.message().partition)
+        else {
+            continue;
+        };
+        let own = copies.iter().find(|copy| copy.message == case.id);
+        match (own, case.facts.asks_commit(transaction)) {
+            (Some(_), true) => return None,
+            (Some(own), false) => aborted_group = Some((time, own.at, named.at)),
+            (None, true) => {
+                let (aborted_at, own, aborted) = aborted_group?;
+                if (named.at, named.message) > (own, case.id) {
+                    let is_end = |(_, event): &(usize, &Event)| matches!(event, Event::End { transaction: id, .. } if *id == transaction);
+                    let (end, _) = case.events_from(time).find(is_end)?;
+                    return Some(Cover {
+                        consumer,
+                        period: aborted_at..end,
+                        own,
+                        aborted,
+                        committed: named.at,
+                    });
+                }
+            }
+            (None, false) => {}
+        }
+    }
+    None
 }
 
-fn asks_commit(case: &Case<'_>, id: TransactionId) -> bool {
-    case.events_from(0).any(|(_, event)| matches!(event, Event::End { transaction, commits: true } if *transaction == id))
+fn follows_rewind(case: &Case<'_>, cover: &Cover) -> bool {
+    let mut events = case
+        .events_from(cover.period.start)
+        .take(cover.period.len());
+    events.any(|(_, event)| matches!(*event, Event::WireDetached { consumer, .. } | Event::WireRedeliver { consumer, .. } if consumer == cover.consumer))
+}
+
+/// Whether the committed ack's entry has been returned before, because an aborted ack reached it.
+fn follows_conflict(case: &Case<'_>, cover: &Cover) -> bool {
+    let mut events = case.events_from(0).take(cover.period.end);
+    events.any(|(_, event)| match event {
+        Event::WireAck(ack) => {
+            ack.consumer == cover.consumer
+                && ack.at >= cover.committed
+                && ack
+                    .transaction
+                    .is_some_and(|id| !case.facts.asks_commit(id))
+        }
+        _ => false,
+    })
 }
 
 fn has_plain_ack_of_java(case: &Case<'_>, commits: bool) -> bool {
@@ -84,7 +148,7 @@ fn has_plain_ack_of_java(case: &Case<'_>, commits: bool) -> bool {
             consumer,
             transaction: Some(id),
             ..
-        } => case.library(consumer) == Library::Java && asks_commit(case, id) == commits,
+        } => case.library(consumer) == Library::Java && case.facts.asks_commit(id) == commits,
         _ => false,
     };
     case.options().is_cumulative
