@@ -24,6 +24,7 @@ impl Script {
         let subscription = &mut application.subscriptions[0];
         subscription.kind = kind;
         subscription.is_cumulative = kind.is_ordered();
+        subscription.has_transactions = kind.is_ordered();
         subscription.dead_letters = None;
         let mut script = Script {
             history: History {

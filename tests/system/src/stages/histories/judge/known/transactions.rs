@@ -127,10 +127,13 @@ fn follows_rewind(case: &Case<'_>, cover: &Cover) -> bool {
     events.any(|(_, event)| matches!(*event, Event::WireDetached { consumer, .. } | Event::WireRedeliver { consumer, .. } if consumer == cover.consumer))
 }
 
-/// Whether the committed ack's entry has been returned before, because an aborted ack reached it.
+/// Whether the broker has sent the committed ack's entry again, after an aborted ack had reached it.
 fn follows_conflict(case: &Case<'_>, cover: &Cover) -> bool {
-    let mut events = case.events_from(0).take(cover.period.end);
-    events.any(|(_, event)| match event {
+    let mut events = case
+        .events_from(0)
+        .take(cover.period.end)
+        .map(|(_, event)| event);
+    let is_aborted_ack = |event: &Event| match event {
         Event::WireAck(ack) => {
             ack.consumer == cover.consumer
                 && ack.at >= cover.committed
@@ -139,7 +142,9 @@ fn follows_conflict(case: &Case<'_>, cover: &Cover) -> bool {
                     .is_some_and(|id| !case.facts.asks_commit(id))
         }
         _ => false,
-    })
+    };
+    let is_sent = |event: &Event| matches!(*event, Event::WireMessage { consumer, at, .. } if consumer == cover.consumer && at == cover.committed);
+    events.any(is_aborted_ack) && events.any(is_sent)
 }
 
 fn has_plain_ack_of_java(case: &Case<'_>, commits: bool) -> bool {
