@@ -90,3 +90,8 @@ pub const HAND_BACK_READS_PAST_HOLE: Known = Known::pin(
     "HandBackReadsPastHole",
     "A hand-back's dry run bisects for the end of an open, striped ledger, and refuses at a hole among its unconfirmed entries.",
 );
+
+pub const RESTORED_REBUILD_MARK: Known = Known::pin(
+    "RestoredRebuildMark",
+    "A restore brings back the mark of a finished rebuild. A bookie that keeps running counts as incomplete until its restart.",
+);

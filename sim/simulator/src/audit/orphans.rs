@@ -91,6 +91,17 @@ fn was_interrupted(history: &StoreHistory, step: &Write, ledger: &Ledger) -> boo
             && write.ledger().is_some_and(|next| follows(&next, ledger))
     });
     let moved_on = successor.map_or(Duration::MAX, |write| write.at);
+    // Auto-recovery fences a log by closing one of its ledgers, and the broker learns that from a bookie.
+    let fences_log = |write: &Write| {
+        write.process != step.process
+            && write.at <= moved_on.min(step.at + STEP_MAX)
+            && write
+                .ledger()
+                .is_some_and(|other| other.is_in_recovery() && other.owner() == owner)
+    };
+    if history.writes_since(step.at).iter().any(fences_log) {
+        return true;
+    }
     let mut events = history.interruptions(step.process, step.at..step.at + STEP_MAX);
     events.any(|event| match &event.kind {
         InterruptionKind::Failed(key) if *key == path => true,

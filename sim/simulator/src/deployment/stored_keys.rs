@@ -1,6 +1,7 @@
 //! Decodes the keys of a metadata store that describe ledgers or refer to them.
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::metadata::State;
 use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -67,6 +68,10 @@ impl Ledger {
             None => self.property("pulsar/managed-ledger")?.to_owned(),
         };
         Some(format!("{MANAGED_LEDGERS}/{log}"))
+    }
+
+    pub fn is_in_recovery(&self) -> bool {
+        self.metadata.state() == State::InRecovery
     }
 
     fn property(&self, key: &str) -> Option<&str> {
