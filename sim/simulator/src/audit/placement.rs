@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Faults under which a running, registered bookie can seem to have failed.
-const HIDING_FAULTS: [Switch; 10] = [
+const HIDING_FAULTS: [Switch; 11] = [
+    SlowLink,
     ConnectionResets,
     NetworkPartitions,
     UnreachableBookies,

@@ -1,8 +1,7 @@
 //! Decodes the keys of a metadata store that describe ledgers or refer to them.
 
 use bytes::Bytes;
-use hulse_bookkeeper_wire::metadata::State;
-use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat};
+use hulse_bookkeeper_wire::metadata::{self, LedgerMetadataFormat, State};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::TopicName;
