@@ -15,7 +15,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "ChunksInterleavedOnRedelivery",
-            "After an ack timeout or nacks of more than ten chunked messages, the broker sends all first chunks before the rest. Java and Python cannot join them.",
+            "After an ack timeout or nacks of more than ten chunked messages, the broker sends \
+             all first chunks before the rest. Java and Python cannot join them.",
         ),
         checks: MISSING,
         applies: |case| {
@@ -34,7 +35,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "PythonDropsHalfMessageAfterCut",
-            "Python keeps the first chunks of a message when its connection breaks, and discards the message when they come again.",
+            "Python keeps the first chunks of a message when its connection breaks, and discards \
+             the message when they come again.",
         ),
         checks: MISSING,
         applies: |case| {
@@ -44,7 +46,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "HalfMessageBeginsAgain",
-            "After an unload or a redelivery request, the broker begins a half-sent message again. Python discards it.",
+            "After an unload or a redelivery request, the broker begins a half-sent message \
+             again. Python discards it.",
         ),
         checks: MISSING,
         applies: |case| repeated_beginning(case).is_some(),
@@ -52,7 +55,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "GoKeepsOnlyLastChunk",
-            "Python's uncompressed chunks state no uncompressed size. Go then returns the last chunk as the message.",
+            "Python's uncompressed chunks state no uncompressed size. Go then returns the last \
+             chunk as the message.",
         ),
         checks: &["message changed"],
         applies: is_cut_by_go,
@@ -60,7 +64,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "InterleavedChunksShareUuid",
-            "Python's reused sequence ids give two chunked messages one uuid. The broker interleaves them, so a library mixes or drops them, and Go can crash.",
+            "Python's reused sequence ids give two chunked messages one uuid. The broker \
+             interleaves them, so a library mixes or drops them, and Go can crash.",
         ),
         checks: &[LOST, OVERTAKEN, "message changed", GO_STOPPED],
         applies: is_interleaved_with_twin,

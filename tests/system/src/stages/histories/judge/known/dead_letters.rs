@@ -10,7 +10,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "RedriveLosesSchemaVersion",
-            "A dead-letter topic that has the newer schema refuses the older one. Such a message returns without its version.",
+            "A dead-letter topic that has the newer schema refuses the older one. Such a message \
+             returns without its version.",
         ),
         checks: &["wrong schema"],
         applies: has_followed_newer_schema,
@@ -18,7 +19,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "RedriveSkipsDeadLettersOfGo",
-            "Go's dead letters do not name their subscription. A redrive from a topic without the default name passes over them, and succeeds.",
+            "Go's dead letters do not name their subscription. A redrive from a topic without the \
+             default name passes over them, and succeeds.",
         ),
         checks: &[LOST],
         applies: is_moved_by_go_to_named_topic,
@@ -42,7 +44,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "LibraryRepeatsDeadLetter",
-            "A library publishes a dead letter and acknowledges the original later. If the entry fails again before that ack counts, it publishes another.",
+            "A library publishes a dead letter and acknowledges the original later. If the entry \
+             fails again before that ack counts, it publishes another.",
         ),
         checks: &["dead letter stored twice"],
         applies: is_moved_by_library_per_delivery,

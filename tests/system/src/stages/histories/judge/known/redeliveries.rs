@@ -17,7 +17,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "JavaKeepsEpochToItself",
-            "If Java asks for redelivery while it reconnects, it raises its epoch without telling the broker, and discards all that follows.",
+            "If Java asks for redelivery while it reconnects, it raises its epoch without telling \
+             the broker, and discards all that follows.",
         ),
         checks: &[LOST],
         applies: |case| is_discarded_after_reconnect(case) && is_in_backlog(case),
@@ -25,7 +26,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "JavaGivesBackRestOfBatch",
-            "With a nack, Java also gives back the batch's messages that are still in its queue. Later ones overtake them.",
+            "With a nack, Java also gives back the batch's messages that are still in its queue. \
+             Later ones overtake them.",
         ),
         checks: &[OVERTAKEN],
         applies: is_given_back_unseen,
@@ -99,7 +101,16 @@ fn is_discarded_after_reconnect(case: &Case<'_>) -> bool {
         return false;
     }
     let own = (last.consumer, last.at.partition);
-    let has_reconnected = case.events_from(0).take(last.time).any(|(_, event)| matches!(*event, Event::WireDetached { consumer, partition } if (consumer, partition) == own));
+    let has_reconnected = case
+        .events_from(0)
+        .take(last.time)
+        .any(|(_, event)| match *event {
+            Event::WireDetached {
+                consumer,
+                partition,
+            } => (consumer, partition) == own,
+            _ => false,
+        });
     let reacts = |(_, event): (usize, &Event)| match *event {
         Event::WireRedeliver {
             consumer,

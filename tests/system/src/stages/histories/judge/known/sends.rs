@@ -8,7 +8,8 @@ use hulse_reference_model::Known;
 pub(super) const RULES: &[Rule] = &[Rule {
     known: Known::pin(
         "PythonReusesSequenceIds",
-        "A Python producer that reconnects before its first receipt numbers its next messages like the pending ones, so deduplication confirms and drops them.",
+        "A Python producer that reconnects before its first receipt numbers its next messages \
+         like the pending ones, so deduplication confirms and drops them.",
     ),
     checks: &["false duplicate", LOST, OVERTAKEN],
     applies: is_dropped_for_reused_id,
@@ -28,6 +29,12 @@ fn is_dropped_for_reused_id(case: &Case<'_>) -> bool {
                 !entry.messages.contains(&case.id) && ids.contains(&own.sequence_id)
             })
     };
-    let is_dropped = |(_, event): (usize, &Event)| matches!(event, Event::WireReceipt { position: None, entry } if entry.messages.contains(&case.id));
+    let is_dropped = |(_, event): (usize, &Event)| match event {
+        Event::WireReceipt {
+            position: None,
+            entry,
+        } => entry.messages.contains(&case.id),
+        _ => false,
+    };
     (0..case.id).any(has_same_id) && case.events_from(0).any(is_dropped)
 }

@@ -10,7 +10,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "JavaAcksOutsideTransaction",
-            "On a partitioned topic, Java sends a transaction's cumulative ack as a plain one. An abort does not take it back.",
+            "On a partitioned topic, Java sends a transaction's cumulative ack as a plain one. An \
+             abort does not take it back.",
         ),
         checks: MISSING,
         applies: |case| has_plain_ack_of_java(case, false),
@@ -18,7 +19,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::exception(
             "JavaCommitsWithoutAck",
-            "On a partitioned topic, Java sends a transaction's cumulative ack as a plain one. A commit does not wait for it.",
+            "On a partitioned topic, Java sends a transaction's cumulative ack as a plain one. A \
+             commit does not wait for it.",
         ),
         checks: &["acknowledged message delivered"],
         applies: |case| has_plain_ack_of_java(case, true),
@@ -34,7 +36,9 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "AbortRedeliversOutOfOrder",
-            "An abort's messages come again behind prefetched later ones. If a group ends with one of them and is aborted too, its later messages do not come again, and the next cumulative ack takes them.",
+            "An abort's messages come again behind prefetched later ones. If a group ends with \
+             one of them and is aborted too, its later messages do not come again, and the next \
+             cumulative ack takes them.",
         ),
         checks: MISSING,
         applies: |case| cover(case).is_some_and(|cover| cover.aborted < cover.own),
@@ -42,7 +46,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "RewindForgetsAbort",
-            "A reconnect or a redelivery request makes the broker forget what an abort has returned. A cumulative ack of a prefetched message then takes it.",
+            "A reconnect or a redelivery request makes the broker forget what an abort has \
+             returned. A cumulative ack of a prefetched message then takes it.",
         ),
         checks: MISSING,
         applies: |case| cover(case).is_some_and(|cover| follows_rewind(case, &cover)),
@@ -50,7 +55,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
             "CumulativeAckPassesAfterConflict",
-            "The broker refuses a cumulative ack that would take an aborted message, and sends its entry again. It then accepts an ack of the old copy of that entry.",
+            "The broker refuses a cumulative ack that would take an aborted message, and sends \
+             its entry again. It then accepts an ack of the old copy of that entry.",
         ),
         checks: MISSING,
         applies: |case| cover(case).is_some_and(|cover| follows_conflict(case, &cover)),
@@ -103,7 +109,12 @@ fn cover(case: &Case<'_>) -> Option<Cover> {
             (None, true) => {
                 let (aborted_at, own, aborted) = aborted_group?;
                 if (named.at, named.message) > (own, case.id) {
-                    let is_end = |(_, event): &(usize, &Event)| matches!(event, Event::End { transaction: id, .. } if *id == transaction);
+                    let is_end = |(_, event): &(usize, &Event)| match event {
+                        Event::End {
+                            transaction: id, ..
+                        } => *id == transaction,
+                        _ => false,
+                    };
                     let (end, _) = case.events_from(time).find(is_end)?;
                     return Some(Cover {
                         consumer,
@@ -124,7 +135,12 @@ fn follows_rewind(case: &Case<'_>, cover: &Cover) -> bool {
     let mut events = case
         .events_from(cover.period.start)
         .take(cover.period.len());
-    events.any(|(_, event)| matches!(*event, Event::WireDetached { consumer, .. } | Event::WireRedeliver { consumer, .. } if consumer == cover.consumer))
+    events.any(|(_, event)| match *event {
+        Event::WireDetached { consumer, .. } | Event::WireRedeliver { consumer, .. } => {
+            consumer == cover.consumer
+        }
+        _ => false,
+    })
 }
 
 /// Whether the broker has sent the committed ack's entry again, after an aborted ack had reached it.
@@ -143,7 +159,12 @@ fn follows_conflict(case: &Case<'_>, cover: &Cover) -> bool {
         }
         _ => false,
     };
-    let is_sent = |event: &Event| matches!(*event, Event::WireMessage { consumer, at, .. } if consumer == cover.consumer && at == cover.committed);
+    let is_sent = |event: &Event| match *event {
+        Event::WireMessage { consumer, at, .. } => {
+            consumer == cover.consumer && at == cover.committed
+        }
+        _ => false,
+    };
     events.any(is_aborted_ack) && events.any(is_sent)
 }
 
