@@ -14,7 +14,7 @@ const INCOMPLETE_MAX: usize = 10;
 pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
-            "ChunksInterleavedOnRedelivery",
+            "InterleavedRedelivery",
             "After an ack timeout or nacks of more than ten chunked messages, the broker sends \
              all first chunks before the rest. Java and Python cannot join them.",
         ),
@@ -63,7 +63,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         known: Known::pin(
-            "InterleavedChunksShareUuid",
+            "SharedUuid",
             "Python's reused sequence ids give two chunked messages one uuid. The broker \
              interleaves them, so a library mixes or drops them, and Go can crash.",
         ),

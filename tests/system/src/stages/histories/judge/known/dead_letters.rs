@@ -9,7 +9,7 @@ use hulse_reference_model::Known;
 pub(super) const RULES: &[Rule] = &[
     Rule {
         known: Known::pin(
-            "RedriveLosesSchemaVersion",
+            "RedriveLosesSchema",
             "A dead-letter topic that has the newer schema refuses the older one. Such a message \
              returns without its version.",
         ),

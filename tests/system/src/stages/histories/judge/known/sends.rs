@@ -7,7 +7,7 @@ use hulse_reference_model::Known;
 
 pub(super) const RULES: &[Rule] = &[Rule {
     known: Known::pin(
-        "PythonReusesSequenceIds",
+        "ReusedSequenceIds",
         "A Python producer that reconnects before its first receipt numbers its next messages \
          like the pending ones, so deduplication confirms and drops them.",
     ),

@@ -45,7 +45,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         known: Known::pin(
-            "RewindForgetsAbort",
+            "StaleAckTakesAborted",
             "A reconnect or a redelivery request makes the broker forget what an abort has \
              returned. A cumulative ack of a prefetched message then takes it.",
         ),
