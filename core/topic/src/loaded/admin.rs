@@ -109,6 +109,10 @@ impl LoadedTopic {
                 self.subscriptions.restart_links(&self.ledgers, ctx);
                 caller.respond(Ok(AdminResult::Done), ctx);
             }
+            AdminOp::DisconnectLinkProducers => {
+                self.disconnect_link_producers(ctx);
+                caller.respond(Ok(AdminResult::Done), ctx);
+            }
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
             AdminOp::Compact => self.admin_compact(caller, ctx),
             AdminOp::Trim { ignore_retention } => {

@@ -285,9 +285,18 @@ fn a_replica_gets_the_schema_again_after_a_deletion_without_force() {
     a.run("produce t --encode -m 1");
     wait_for(|| stats(&b, "t")["msgInCounter"].take(), 1);
 
-    b.run("schemas delete t -y");
+    // The source's replicator must keep what it knows of the deleted versions.
+    let replicator = || stats(&a, "t")["replication"]["b"]["outboundConnectedSince"].take();
+    let since = replicator();
+    a.run("schemas delete t -y");
+    assert!(since.is_string() && replicator() == since, "{since}");
+    a.run("schemas create t -t STRING");
     a.run("produce t --encode -m 2");
     wait_for(|| stats(&b, "t")["msgInCounter"].take(), 2);
+
+    b.run("schemas delete t -y");
+    a.run("produce t --encode -m 3");
+    wait_for(|| stats(&b, "t")["msgInCounter"].take(), 3);
     let last = get(&b, &format!("/hulse/peek/{TOPICS}/t?backward=true&count=1"));
     let version = &last["entries"][0]["schemaVersion"];
     let path = format!("/admin/v2/schemas/public/default/t/schema/{version}");
