@@ -4,6 +4,14 @@ use crate::{Log, MessageId, Model, Place};
 use std::fmt::Debug;
 
 impl Model {
+    /// A message is still in the backlog of a subscription whose dead letters the broker moves.
+    pub fn see_unmoved(&mut self, subscription: usize, id: MessageId, log: Log) {
+        let is_copied = self.progress(subscription, id).dead_letters > 0;
+        if is_copied && self.is_stored_once(id, log) && !self.is_disturbed() {
+            self.find_for("dead letter's original stays", subscription, id, "", None);
+        }
+    }
+
     /// A library has completed a send. It has no send timeout, so only a transaction can make it fail.
     pub fn see_send_result(&mut self, id: MessageId, error: Option<&str>) {
         let message = &self.messages[id];

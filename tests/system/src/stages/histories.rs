@@ -46,7 +46,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["seeds", "from"])]
     seed: Vec<u64>,
     /// Number of seeds [default: three fixed ones, or 200 with --long or --from].
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// The first seed [default: 1].
     #[arg(long)]
@@ -107,9 +107,9 @@ pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Res
         search(workspace, options, &summary, report)?;
     }
     for file in &options.judge {
-        let history = History::load(file)?;
-        let name = format!("history {}", history.application.seed);
-        report.step(&name, || check(&history, file, &summary));
+        report.step(&format!("history {}", file.display()), || {
+            check(&History::load(file)?, file, &summary)
+        });
     }
     print!("{}", summary.lock().expect("not poisoned"));
     Ok(())

@@ -4,6 +4,8 @@
 //! A request is recorded before it is made, and a result after it has arrived. Messages are
 //! numbered from 0, in the order of their `send` events.
 
+mod validation;
+
 use super::application::{Application, FaultKind};
 use anyhow::{Context, Result};
 use hulse_reference_model::{MessageId, Position};
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+use validation::Validation;
 
 /// A coordinator and a sequence number.
 pub type TransactionId = (u64, u64);
@@ -252,11 +255,18 @@ impl History {
     pub fn load(file: &Path) -> Result<History> {
         let read = || {
             let text = std::fs::read_to_string(file)?;
-            let mut lines = text.lines();
-            anyhow::Ok(History {
-                application: serde_json::from_str(lines.next().unwrap_or_default())?,
-                lines: lines.map(serde_json::from_str).collect::<Result<_, _>>()?,
-            })
+            let mut texts = text.trim_end().lines();
+            let application = serde_json::from_str(texts.next().unwrap_or_default())?;
+            let mut validation = Validation::new(&application);
+            let mut lines = Vec::new();
+            for (number, text) in (2..).zip(texts) {
+                let place = || format!("in line {number} of the file");
+                let line: Line = serde_json::from_str(text).with_context(place)?;
+                validation.check(&line.event).with_context(place)?;
+                lines.push(line);
+            }
+            validation.check_end()?;
+            anyhow::Ok(History { application, lines })
         };
         read().with_context(|| format!("{} cannot be read as a record", file.display()))
     }

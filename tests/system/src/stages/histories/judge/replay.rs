@@ -37,6 +37,8 @@ struct Replay<'a> {
     /// The messages and chunk numbers that have passed the link.
     sent_chunks: BTreeSet<(MessageId, usize)>,
     confirmed: BTreeSet<MessageId>,
+    /// The sends that have not returned.
+    sending: BTreeSet<MessageId>,
     /// By consumer and partition.
     sessions: BTreeMap<(ConsumerId, u32), Sessions>,
     /// The observer's, by subscription and partition.
@@ -98,6 +100,7 @@ impl<'a> Replay<'a> {
             last_sent: BTreeMap::new(),
             sent_chunks: BTreeSet::new(),
             confirmed: BTreeSet::new(),
+            sending: BTreeSet::new(),
             sessions: BTreeMap::new(),
             leftover_sessions: BTreeMap::new(),
             unconfirmed_acks: Vec::new(),
@@ -126,6 +129,7 @@ impl<'a> Replay<'a> {
                 ref entry,
             } => self.confirm(position, entry),
             Event::SendResult { message, ref error } => {
+                self.sending.remove(&message);
                 self.model.see_send_result(message, error.as_deref())
             }
             Event::StartConsumer {
@@ -214,10 +218,23 @@ impl<'a> Replay<'a> {
                 transaction,
                 is_committed,
             } => self.end_transaction(transaction, is_committed),
-            Event::Stopped { ref error } => self.model.see_stopped_application(error),
+            Event::Stopped { ref error } => {
+                self.sending.clear();
+                self.model.see_stopped_application(error);
+            }
+            Event::Finished => {
+                for &id in &self.sending {
+                    self.model
+                        .see_send_result(id, Some("the call has never returned"));
+                }
+            }
             Event::Fault {
                 kind: FaultKind::Unload,
             } => self.model.disturb(Disturbance::Unload),
+            // A cut can make only a library repeat a dead letter.
+            Event::Fault {
+                kind: FaultKind::Cut,
+            } if !self.has_dead_letters_of_library() => {}
             Event::Fault { .. } => self.model.disturb(Disturbance::Fault),
             Event::DeadLetter {
                 subscription,
@@ -240,12 +257,20 @@ impl<'a> Replay<'a> {
             | Event::CallFailed { .. }
             | Event::FaultEnded { .. }
             | Event::Over
-            | Event::Finished
             | Event::WireSubscribed { .. }
             | Event::WireDetached { .. }
             | Event::WireFlow { .. }
             | Event::WireAck(_) => {}
         }
+    }
+
+    fn has_dead_letters_of_library(&self) -> bool {
+        let mut subscriptions = self.facts.application().subscriptions.iter();
+        subscriptions.any(|options| {
+            options
+                .dead_letters
+                .is_some_and(|policy| !policy.is_by_broker)
+        })
     }
 
     fn log(&self, partition: u32) -> Log {
@@ -269,6 +294,7 @@ impl<'a> Replay<'a> {
     }
 
     fn send(&mut self, id: MessageId, transaction: Option<TransactionId>) {
+        self.sending.insert(id);
         let message = self.facts.message(id);
         let content = Content {
             key: message.content.key.unwrap_or_default(),
@@ -394,6 +420,14 @@ impl<'a> Replay<'a> {
             .is_none_or(|entry| entry.returned_to.is_some())
         {
             return;
+        }
+        let policy = self.facts.application().subscriptions[subscription].dead_letters;
+        // The observer gets a whole batch, also if only a part of it is left.
+        if policy.is_some_and(|policy| policy.is_by_broker)
+            && self.facts.messages_at(copy.at).len() == 1
+        {
+            self.model
+                .see_unmoved(subscription, copy.message, self.log(copy.at.partition));
         }
         let key = (subscription, copy.at.partition);
         let mut session = match self.leftover_sessions.remove(&key) {

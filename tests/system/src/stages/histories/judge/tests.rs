@@ -205,3 +205,26 @@ fn an_abort_explains_a_loss_only_in_the_batch_of_the_next_commit() {
         ]
     );
 }
+
+#[test]
+fn a_saved_record_must_be_whole() {
+    let file = std::env::temp_dir().join(format!("hulse-history-{}", std::process::id()));
+    let load = |history: &History| {
+        history.save(&file).unwrap();
+        History::load(&file)
+            .map(drop)
+            .map_err(|error| format!("{error:#}"))
+    };
+    let mut history = Script::new(Kind::Shared, 2).history;
+    assert!(load(&history).unwrap_err().contains("cut off"));
+    history.lines.push(Line {
+        ms: 1000,
+        event: Event::Finished,
+    });
+    assert_eq!(load(&history), Ok(()));
+    history
+        .lines
+        .retain(|line| !matches!(line.event, Event::Send { message: 0, .. }));
+    assert!(load(&history).unwrap_err().contains("in line "));
+    std::fs::remove_file(&file).unwrap();
+}

@@ -118,9 +118,12 @@ fn is_moved_by_library_per_delivery(case: &Case<'_>) -> bool {
     let last_attempts = case.dispatches().filter(|dispatch| {
         dispatch.entry.is_last_chunk() && dispatch.redeliveries + 1 >= policy.max_deliveries
     });
-    // Java moves a whole batch for each of its messages that fails.
+    // Java and Python move a whole batch for each of its messages that fails.
     let moves: usize = last_attempts
-        .map(|dispatch| dispatch.entry.messages.len())
+        .map(|dispatch| match dispatch.library {
+            Library::Java | Library::Python => dispatch.entry.messages.len(),
+            _ => 1,
+        })
         .sum();
     moves >= dead_letters(case)
 }

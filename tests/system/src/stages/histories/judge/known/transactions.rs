@@ -1,6 +1,6 @@
 //! Known faults of acks in transactions.
 
-use super::{Case, MISSING, Rule};
+use super::{Case, LOST, Rule};
 use crate::stages::histories::library::Library;
 use crate::stages::histories::record::{ConsumerId, Event, Location};
 use hulse_reference_model::Known;
@@ -13,7 +13,7 @@ pub(super) const RULES: &[Rule] = &[
             "On a partitioned topic, Java sends a transaction's cumulative ack as a plain one. An \
              abort does not take it back.",
         ),
-        checks: MISSING,
+        checks: &[LOST],
         applies: |case| has_plain_ack_of_java(case, false),
     },
     Rule {
@@ -30,7 +30,7 @@ pub(super) const RULES: &[Rule] = &[
             "CumulativeAckTakesAbortedPart",
             "After an abort, a cumulative ack of a prefetched message also takes the aborted part of its batch.",
         ),
-        checks: MISSING,
+        checks: &[LOST],
         applies: |case| cover(case).is_some_and(|cover| cover.committed == cover.own),
     },
     Rule {
@@ -40,7 +40,7 @@ pub(super) const RULES: &[Rule] = &[
              one of them and is aborted too, its later messages do not come again, and the next \
              cumulative ack takes them.",
         ),
-        checks: MISSING,
+        checks: &[LOST],
         applies: |case| cover(case).is_some_and(|cover| cover.aborted < cover.own),
     },
     Rule {
@@ -49,7 +49,7 @@ pub(super) const RULES: &[Rule] = &[
             "A reconnect or a redelivery request makes the broker forget what an abort has \
              returned. A cumulative ack of a prefetched message then takes it.",
         ),
-        checks: MISSING,
+        checks: &[LOST],
         applies: |case| cover(case).is_some_and(|cover| follows_rewind(case, &cover)),
     },
     Rule {
@@ -58,7 +58,7 @@ pub(super) const RULES: &[Rule] = &[
             "The broker refuses a cumulative ack that would take an aborted message, and sends \
              its entry again. It then accepts an ack of the old copy of that entry.",
         ),
-        checks: MISSING,
+        checks: &[LOST],
         applies: |case| cover(case).is_some_and(|cover| follows_conflict(case, &cover)),
     },
 ];
