@@ -62,7 +62,7 @@ pub(crate) const MISSED_TOMBSTONE: Known = Known::pin(
 
 pub(crate) const REUSED_SCHEMA_VERSION: Known = Known::pin(
     "ReusedSchemaVersion",
-    "After a forced deletion of the schemas, a stored message's version names the next new schema.",
+    "A forced deletion frees the version numbers. Stored messages, and the caches of consumers and links, then mistake the next schemas.",
 );
 
 pub(crate) const DEAD_LETTER_LOSES_SCHEMA: Known = Known::pin(

@@ -60,6 +60,19 @@ impl Model {
             let mut sites = self.settings.topology.route(message.log.site, site);
             sites.any(|site| self.changes_of(Scope::topic(site, log.topic)).any(deletes))
         };
+        // A link remembers that a version was missing, also once a new schema has got its number.
+        let is_freed =
+            |change: &Change| change.effect == Effect::SchemaDeletion { is_forced: true };
+        let may_have_met_freed_number =
+            self.settings
+                .topology
+                .route(message.log.site, site)
+                .any(|source| {
+                    source != site
+                        && self
+                            .changes_of(Scope::topic(source, log.topic))
+                            .any(is_freed)
+                });
         let known = match (fault, path) {
             (SchemaFault::Other, _) if was_deleted(true) => Some(REUSED_SCHEMA_VERSION),
             (SchemaFault::NoVersion | SchemaFault::NotFound, _)
@@ -67,6 +80,7 @@ impl Model {
             {
                 return;
             }
+            (SchemaFault::NoVersion, _) if may_have_met_freed_number => Some(REUSED_SCHEMA_VERSION),
             (SchemaFault::NoVersion, Path::DeadLetter) if self.has_rejected_other_schema(id) => {
                 Some(DEAD_LETTER_LOSES_SCHEMA)
             }

@@ -72,10 +72,10 @@ struct Options {
     #[arg(long)]
     coverage: bool,
     /// Treat these pins or exceptions as failures, so that the search finds and shrinks one
-    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    #[arg(long, value_delimiter = ',', value_name = "NAMES", value_parser = parse_known_name)]
     fail_on: Vec<String>,
     /// Fail unless the search meets each of these pins or exceptions
-    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    #[arg(long, value_delimiter = ',', value_name = "NAMES", value_parser = parse_known_name)]
     expect: Vec<String>,
     /// Fail unless this percentage of the confirmed messages is held to the full promise
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = value_parser!(u8).range(..=100))]
@@ -89,6 +89,15 @@ struct Options {
     /// The seeds that run at once
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u8).range(1..))]
     threads: u8,
+}
+
+/// Also takes the kebab case that switches have.
+fn parse_known_name(text: &str) -> Result<String, String> {
+    let capitalize = |word: &str| match word.split_at_checked(1) {
+        Some((first, rest)) => Ok(first.to_uppercase() + rest),
+        None => Err("expected a name such as SlowPull".to_owned()),
+    };
+    text.split('-').map(capitalize).collect()
 }
 
 impl Options {

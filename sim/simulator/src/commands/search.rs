@@ -54,7 +54,7 @@ pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result
             return ControlFlow::Continue(());
         };
         println!("seed {}: INVARIANT VIOLATED: {violation}", plan.seed);
-        println!("to see it: {}", command_line(&plan));
+        println!("to see it: {}", command_line(options, &plan));
         match options.keep_going || options.trace {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(Ok((plan, violation))),
@@ -73,7 +73,7 @@ pub fn search(options: &Options, plan_of: impl Fn(u64) -> Plan + Sync) -> Result
     if let Some((plan, violation)) = failure.transpose()? {
         let (plan, violation) = shrink(options, plan, violation);
         println!("shrunk to {} switches: {violation}", plan.switches.len());
-        println!("to see that: {}", command_line(&plan));
+        println!("to see that: {}", command_line(options, &plan));
     }
     if let Some(Syncs::Without(name)) = plan_of(options.from).cuts
         && !summary.has_failures()
@@ -125,12 +125,15 @@ fn shrink(options: &Options, mut plan: Plan, mut violation: Violation) -> (Plan,
     }
 }
 
-fn command_line(plan: &Plan) -> String {
-    let command = match &plan.cuts {
+fn command_line(options: &Options, plan: &Plan) -> String {
+    let mut command = match &plan.cuts {
         None => "run".to_owned(),
         Some(Syncs::All) => "cuts".to_owned(),
         Some(Syncs::Without(sync)) => format!("cuts --without '{sync}'"),
     };
+    if !options.fail_on.is_empty() {
+        command += &format!(" --fail-on {}", options.fail_on.join(","));
+    }
     format!(
         "cargo xtask sim {command} --seed {} --trace --only {}",
         plan.seed,

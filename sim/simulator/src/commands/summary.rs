@@ -91,10 +91,10 @@ impl Summary {
             );
             is_success = false;
         }
-        for name in &options.expect {
-            if !self.known.contains_key(name) {
+        for name in options.expect.iter().chain(&options.fail_on) {
+            if !self.known.contains_key(name) && !self.has_failures() {
                 println!(
-                    "SEARCH TOO WEAK: no seed has met {name}; if that is fixed, delete its pin"
+                    "SEARCH TOO WEAK: no seed has met {name}; it is misspelt, fixed, or rarer than that"
                 );
                 is_success = false;
             }

@@ -70,7 +70,7 @@ fn a_search_fails_if_it_is_weaker_than_asked() {
 
 #[test]
 fn a_known_violation_fails_the_search_on_request() {
-    let search = "run --seeds 3 --keep-going --only shared,key-shared,batches,filters,go-clients --fail-on UnfinishedBatch";
+    let search = "run --seeds 3 --keep-going --only shared,key-shared,batches,filters,go-clients --fail-on unfinished-batch";
     let (is_success, output) = simulate(&Vec::from_iter(search.split(' ')));
     assert!(
         !is_success && output.contains("VIOLATED: UnfinishedBatch"),
