@@ -76,6 +76,14 @@ impl Script {
             position: Some(at.position),
             entry: entry.clone(),
         });
+        if entry.is_last_chunk() {
+            for &message in messages {
+                self.add(Event::SendResult {
+                    message,
+                    error: None,
+                });
+            }
+        }
         self.add(Event::WireMessage {
             consumer: 0,
             at,
@@ -133,7 +141,8 @@ impl Script {
     }
 
     /// The check, message and known cause of each finding, after a round trip through a file.
-    fn findings(&self) -> Vec<(&'static str, MessageId, Option<&'static str>)> {
+    fn findings(&mut self) -> Vec<(&'static str, MessageId, Option<&'static str>)> {
+        self.add(Event::Finished);
         let file = tempfile::NamedTempFile::new().unwrap();
         self.history.save(file.path()).unwrap();
         let findings = judge(&History::load(file.path()).unwrap()).findings;
@@ -208,7 +217,7 @@ fn an_abort_explains_a_loss_only_in_the_batch_of_the_next_commit() {
 
 #[test]
 fn a_saved_record_must_be_whole() {
-    let file = std::env::temp_dir().join(format!("hulse-history-{}", std::process::id()));
+    let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let load = |history: &History| {
         history.save(&file).unwrap();
         History::load(&file)
@@ -226,5 +235,12 @@ fn a_saved_record_must_be_whole() {
         .lines
         .retain(|line| !matches!(line.event, Event::Send { message: 0, .. }));
     assert!(load(&history).unwrap_err().contains("in line "));
-    std::fs::remove_file(&file).unwrap();
+}
+
+#[test]
+fn a_send_that_never_returns_is_found() {
+    assert_eq!(
+        Script::new(Kind::Shared, 1).findings(),
+        [("send failed", 0, None)]
+    );
 }
