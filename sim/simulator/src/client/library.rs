@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {
     /// It speaks as Java, but drops stale copies, joins any number of chunked messages, acknowledges by
-    /// batch index, and never reuses a sequence id. So nothing that it loses has an excuse.
+    /// batch index, and never reuses a sequence id. So no habit of a library excuses what it loses.
     Careful,
     Java,
     Cpp,
