@@ -267,7 +267,8 @@ impl Dispatcher {
             State::Unread
         } else if is_held && self.mode.is_shared() {
             State::Waiting(Wait::Transaction)
-        } else if is_held || is_outside || message.is_some_and(|it| self.would_be_cut(it, view)) {
+        } else if is_held || is_outside || message.is_some_and(|it| self.leave_out_if_cut(it, view))
+        {
             State::Unread
         } else if message.is_some_and(ChunkedMessage::lacks_start) {
             // Its first chunk is trimmed or acknowledged, or it would have been read.

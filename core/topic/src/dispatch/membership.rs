@@ -12,7 +12,7 @@ use crate::context::{ClientKey, Context};
 use hulse_chunks::ChunkedMessage;
 use hulse_events::replication::{ReplicatorProgress, WINDOW_BYTES_MIN};
 use hulse_events::{AckId, AckKind, AddConsumer, KeySharedPolicy, SessionEvent, SubscriptionType};
-use hulse_model::Instant;
+use hulse_model::{Instant, Position};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -48,6 +48,9 @@ pub(super) struct Finishing {
     /// `None` once it has passed.
     deadline: Option<Instant>,
     awaits_permits_until: Option<Instant>,
+    /// The last entry to deliver, once a message that ends later has been left out. Anything later
+    /// could overtake that message, and a cumulative ack would then lose it.
+    last_entry: Option<Position>,
 }
 
 impl Finishing {
@@ -247,6 +250,7 @@ impl Dispatcher {
                 then,
                 deadline,
                 awaits_permits_until: None,
+                last_entry: None,
             };
             self.outstanding
                 .begun()
@@ -275,19 +279,40 @@ impl Dispatcher {
             let consumer = self.consumers.find(client_key);
             consumer.is_some_and(|it| it.has_permits() || finishing.awaits_permits_until.is_some())
         };
-        let is_readable = |chunk| self.mode.is_shared() || chunk <= view.max_read_position;
+        let last_entry = finishing.last_entry.unwrap_or(Position::LATEST);
+        let limit = last_entry.min(view.max_read_position);
+        let is_readable = |chunk| self.mode.is_shared() || chunk <= limit;
         self.owed_chunks(view)
             .any(|(begun, rest)| can_receive(begun.consumer) && is_readable(rest[0]))
     }
 
-    /// Whether the active consumer should not begin this message, since a rewind would interrupt it.
-    pub(super) fn would_be_cut(&self, message: &ChunkedMessage, view: &TopicView<'_>) -> bool {
-        self.finishing
+    /// Returns true if the active consumer must not begin this message, since a rewind would interrupt
+    /// it. From then on, new chunks do not delay the rewind.
+    pub(super) fn leave_out_if_cut(
+        &mut self,
+        message: &ChunkedMessage,
+        view: &TopicView<'_>,
+    ) -> bool {
+        let Some(finishing) = self
+            .finishing
             .as_ref()
-            .is_some_and(|it| it.then != Finish::Pause)
-            && self
-                .owed_chunks(view)
-                .all(|(_, rest)| rest.last() < Some(&message.end()))
+            .filter(|it| it.then != Finish::Pause)
+        else {
+            return false;
+        };
+        let last_owed = self
+            .owed_chunks(view)
+            .filter_map(|(_, rest)| rest.last().copied())
+            .max();
+        let last_entry = finishing
+            .last_entry
+            .or(last_owed)
+            .unwrap_or(Position::EARLIEST);
+        let is_cut = last_entry < message.end();
+        if is_cut && let Some(finishing) = &mut self.finishing {
+            finishing.last_entry = Some(last_entry);
+        }
+        is_cut
     }
 
     /// Carries out what has waited for begun messages, once it need not. Returns whether it did.

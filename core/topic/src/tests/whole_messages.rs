@@ -474,6 +474,20 @@ fn a_begun_message_is_finished_before_its_consumer_is_interrupted() {
     assert_eq!(fixture.take_entry_ids(2), [0, 1, 2, 3]);
 }
 
+/// A cumulative ack of A would take C, which the consumer has never seen.
+#[test]
+fn a_chunk_published_during_an_interruption_does_not_overtake_a_message_that_was_left_out() {
+    let mut fixture = with_backlog(Fixture::new(), "A0 B0 C0 D0 D1 B1 C1");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 2);
+    fixture.redeliver(1, 1, &[], None);
+    fixture.flow(1, 1, 1);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 3]);
+    publish(&mut fixture, "A1");
+    fixture.flow(1, 1, 100);
+    assert_eq!(fixture.take_entry_ids(1), [4, 5, 0, 1, 2, 3, 4, 5, 6, 7]);
+}
+
 #[test]
 fn an_interruption_waits_briefly_for_permits_and_not_for_ever_for_a_read() {
     let mut fixture;
