@@ -18,7 +18,7 @@ pub(crate) enum Duty {
     Removed(Event),
 }
 
-/// Something that somebody has asked for, and that removes messages.
+/// The effect of a request or a policy that removes messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Event {
     pub name: &'static str,

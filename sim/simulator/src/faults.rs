@@ -244,7 +244,10 @@ async fn cause(
                     .await
                     .ok()?;
             }
-            let _held = victim.try_hold().filter(|_| victim.is_ready())?;
+            let _held = victim.try_hold()?;
+            if !victim.is_ready() {
+                return None;
+            }
             let count = flip_markers(victim, 0, || dice::one_in(4));
             sleep(duration).await;
             flip_markers(victim, 1, || true);

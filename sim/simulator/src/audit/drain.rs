@@ -80,7 +80,7 @@ async fn drain(client: &Rc<Client>) -> Vec<Log> {
     }
 }
 
-/// The backlogs of a log that somebody must drain.
+/// The backlogs of a log that must drain.
 async fn find_backlogs(world: &World, log: Log) -> Result<Vec<Backlog>, String> {
     let stats = admin::get(world, log.site, &format!("persistent/{}/stats", log.name())).await?;
     // A terminated topic refuses what other sites send.
