@@ -16,12 +16,14 @@ mod chunks;
 mod delivery;
 mod membership;
 mod reading;
+mod redelivery;
 pub(crate) mod stats;
 mod transactions;
 mod transfers;
 mod why;
 
 // The parts.
+mod ack_plan;
 pub(crate) mod consumer;
 mod consumers;
 mod cursor;

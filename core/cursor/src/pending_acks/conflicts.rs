@@ -149,20 +149,11 @@ impl PendingAcks {
         Ok(hold)
     }
 
-    /// An individual ack without the messages of its batch that transactions hold; `None` if they
-    /// hold none. A client that got the batch without them counts them as acknowledged.
+    /// The messages of a batch that the acks which name its entry hold; `None` without such an ack.
     #[must_use]
-    pub fn spare_held(&self, ack: &AckId) -> Option<AckId> {
-        let held = self.holds(ack.position).map(|(_, hold)| hold.taken());
-        let held = held.reduce(|all, one| union(&all, &one))?;
-        let remaining = ack
-            .remaining
-            .iter()
-            .fold(held, |held, left| union(&held, left));
-        Some(AckId {
-            position: ack.position,
-            remaining: Some(remaining),
-        })
+    pub fn held_messages(&self, position: Position) -> Option<AckSet> {
+        let held = self.holds(position).map(|(_, hold)| hold.taken());
+        held.reduce(|all, one| union(&all, &one))
     }
 }
 

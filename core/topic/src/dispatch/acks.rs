@@ -1,18 +1,15 @@
-//! Everything that moves the cursor, and redelivery requests. A chunked message is taken whole or
-//! left whole: [`Dispatcher::take_message`] takes one message, and [`Dispatcher::advance`] all up to a
-//! position.
+//! Applies acks and discards. [`Dispatcher::take_message`] takes one message, and
+//! [`Dispatcher::take_range`] what an [`AckPlan`] says. Both take a chunked message whole or not at all.
 
-use super::outstanding::{Begun, Row, State, Wait};
+use super::ack_plan::{AckPlan, AckTarget, CutMessage, Obstacles, Part};
+use super::outstanding::{Begun, Row};
 use super::resume_point::ResumePoint;
-use super::{Dispatcher, Finish, TopicView};
-use crate::TopicSettings;
+use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, Context, broker_error};
 use hulse_chunks::ChunkedMessage;
-use hulse_cursor::pending_acks::union;
 use hulse_cursor::{AckError, AckOutcome};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
 use hulse_model::{AckSet, Instant, Now, Position, WallTime};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Expectation: clients give up a message that stays incomplete for a minute, and acknowledge its
@@ -37,9 +34,9 @@ impl Dispatcher {
         first: Option<Position>,
         is_being_reset: bool,
     ) -> Result<(), BrokerError> {
-        if let Some(shared) = self
-            .kind()
-            .filter(|_| kind == AckKind::Cumulative && self.mode.is_shared())
+        if let Some(shared) = self.kind()
+            && self.mode.is_shared()
+            && kind == AckKind::Cumulative
         {
             let text = format!(
                 "Cumulative acks are not possible on the {} subscription '{}'",
@@ -48,7 +45,9 @@ impl Dispatcher {
             );
             return Err(broker_error(ErrorCode::NotAllowedError, text));
         }
-        if let Some(position) = first.filter(|_| is_being_reset) {
+        if let Some(position) = first
+            && is_being_reset
+        {
             self.totals.acks_ignored += 1;
             let text =
                 format!("Reset cursor in progress - unable to mark delete position {position}");
@@ -67,14 +66,17 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Now,
     ) -> Result<(), BrokerError> {
-        let (mut first_error, mut count, mark_delete) = (None, 0, self.cursor().mark_delete());
+        let mark_delete = self.cursor().mark_delete();
+        let mut first_error = None;
+        let mut count = 0;
         for id in ids {
             match self.apply_ack(kind, id, view, now.instant) {
                 Ok(acked) => count += acked.entries.max(u64::from(acked.messages)),
                 Err(error) => {
                     self.totals.acks_ignored += 1;
-                    first_error = first_error
-                        .or(Some(error).filter(|it| !matches!(it, AckError::BeyondLast { .. })));
+                    if !matches!(error, AckError::BeyondLast { .. }) {
+                        first_error.get_or_insert(error);
+                    }
                 }
             }
         }
@@ -110,51 +112,59 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Instant,
     ) -> Result<AckOutcome, AckError> {
-        let (position, remaining) = (
-            id.position,
-            id.remaining.as_ref().filter(|set| !set.is_empty()),
-        );
-        // Without `acknowledgmentAtBatchIndexLevelEnabled` the client eventually acknowledges the whole
-        // entry, unless a filter or a commit has acknowledged its other messages.
-        let is_ignored = !view.settings.batch_index_acks
-            && remaining.is_some_and(|set| !self.cursor.is_completed_by(position, set));
-        if is_ignored {
+        let mut target = AckTarget::new(id.position, id.remaining.as_ref());
+        if self.ignores_index_ack(target, view) {
             self.cursor
-                .ack_compacted(position, remaining, self.reader.read_to(), view);
-        }
-        if kind == AckKind::Cumulative {
-            self.give_back_passed(position, None, view, now);
+                .ack_compacted(id.position, target.remaining, self.reader.read_to(), view);
+            match kind {
+                AckKind::Individual => return Ok(AckOutcome::default()),
+                AckKind::Cumulative => target = AckTarget::whole(id.position.before()),
+            }
         }
         match kind {
-            AckKind::Cumulative if is_ignored => {
-                self.advance(position.before(), None, Cut::Leave, view)
-            }
+            AckKind::Individual => self.ack_individually(target, view, now),
             AckKind::Cumulative => {
-                self.advance(position, remaining.map(|set| (set, None)), Cut::Leave, view)
+                self.give_back_passed(id.position, None, view, now);
+                self.take_processed(target, view)
             }
-            AckKind::Individual if is_ignored => Ok(AckOutcome::default()),
-            AckKind::Individual => match self
-                .message(position, view)
-                .filter(|message| message.end() != position)
-            {
-                Some(message) => {
-                    let is_given_up = |begun: Begun| now.since(begun.sent_at) >= GIVEN_UP_AFTER;
-                    if self
-                        .outstanding
-                        .begun_at(message.last())
-                        .or(self.outstanding.begun_at(position))
-                        .is_some_and(is_given_up)
-                    {
-                        self.give_back(self.row_position(position, view), view.settings);
-                    }
-                    // The ack of its last chunk takes it.
-                    Ok(AckOutcome::default())
-                }
-                // It must return after an abort.
-                None if self.cursor.is_held_whole(position) => Ok(AckOutcome::default()),
-                None => self.take_message(position, remaining, None, view),
-            },
         }
+    }
+
+    /// Without `acknowledgmentAtBatchIndexLevelEnabled` the client eventually acknowledges the whole
+    /// entry, unless a filter or a commit has acknowledged its other messages.
+    fn ignores_index_ack(&self, target: AckTarget<'_>, view: &TopicView<'_>) -> bool {
+        let Some(remaining) = target.remaining else {
+            return false;
+        };
+        !view.settings.batch_index_acks && !self.cursor.is_completed_by(target.position, remaining)
+    }
+
+    fn ack_individually(
+        &mut self,
+        target: AckTarget<'_>,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) -> Result<AckOutcome, AckError> {
+        let position = target.position;
+        // Only the ack of its last chunk takes a chunked message.
+        if let Some(message) = self.message(position, view)
+            && message.end() != position
+        {
+            let is_given_up = |begun: Begun| now.since(begun.sent_at) >= GIVEN_UP_AFTER;
+            let begun = self
+                .outstanding
+                .begun_at(message.last())
+                .or(self.outstanding.begun_at(position));
+            if begun.is_some_and(is_given_up) {
+                self.give_back(self.row_position(position, view), view.settings);
+            }
+            return Ok(AckOutcome::default());
+        }
+        // A held message must return if its transaction aborts.
+        if self.cursor.is_held_whole(position) {
+            return Ok(AckOutcome::default());
+        }
+        self.take_message(target, view)
     }
 
     /// The chunked message of an entry. A replicator's receipts are for entries.
@@ -178,25 +188,23 @@ impl Dispatcher {
             .unwrap_or(message.first())
     }
 
-    /// Acknowledges a message, or those of a batch that are neither in `remaining` nor held.
+    /// Acknowledges a message, or those of a batch that the target names and no transaction holds.
     pub(super) fn take_message(
         &mut self,
-        position: Position,
-        remaining: Option<&AckSet>,
-        batch_size: Option<u32>,
+        target: AckTarget<'_>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
         let Some(message) = view
-            .message(position)
+            .message(target.position)
             .filter(|it| !self.is_replicator() || it.state() == hulse_chunks::State::Abandoned)
         else {
-            return self.take_entry(position, remaining, batch_size, view);
+            return self.take_entry(target, view);
         };
         let mut all = AckOutcome::default();
         for chunk in message.chunks() {
             // A restore may have lost its entry.
             all.entries += self
-                .take_entry(*chunk, None, None, view)
+                .take_entry(AckTarget::whole(*chunk), view)
                 .unwrap_or_default()
                 .entries;
         }
@@ -205,19 +213,17 @@ impl Dispatcher {
 
     fn take_entry(
         &mut self,
-        position: Position,
-        remaining: Option<&AckSet>,
-        batch_size: Option<u32>,
+        mut target: AckTarget<'_>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
+        let position = target.position;
         let row = self.outstanding.get(position);
-        let batch_size = row
-            .map(|row| row.batch_size)
-            .filter(|size| *size > 0)
-            .or(batch_size);
-        let acked =
-            self.cursor
-                .ack(position, remaining, batch_size, self.reader.read_to(), view)?;
+        if let Some(row) = row
+            && row.batch_size > 0
+        {
+            target.batch_size = Some(row.batch_size);
+        }
+        let acked = self.cursor.ack(target, self.reader.read_to(), view)?;
         match row {
             Some(row) => self.settle(position, row, view),
             None if acked.entries > 0 && self.mode.is_shared() => self.on_untracked_acks(1),
@@ -230,10 +236,7 @@ impl Dispatcher {
     pub(super) fn settle(&mut self, position: Position, row: Row, view: &TopicView<'_>) {
         if self.cursor.is_acked(position, view) {
             self.set_row(position, None, view.settings);
-        } else if let Some(left) = self
-            .cursor
-            .without_held(position, self.cursor.unacked_messages(position))
-        {
+        } else if let Some(left) = self.cursor.free_messages(position) {
             let messages = row.messages.min(left.count_within(row.batch_size));
             self.set_row(position, Some(Row { messages, ..row }), view.settings);
         }
@@ -247,59 +250,59 @@ impl Dispatcher {
         }
     }
 
-    /// Acknowledges all messages up to a position. `partly` gives those that remain of its batch, and
-    /// the size of that.
-    pub(super) fn advance(
+    /// Acknowledges what the application has processed, if it has got as far as `target`.
+    pub(super) fn take_processed(
         &mut self,
-        up_to: Position,
-        partly: Option<(&AckSet, Option<u32>)>,
-        cut: Cut,
+        target: AckTarget<'_>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
-        let cut_messages = Vec::from_iter(view.cut_at(self.cursor.acked_to(), up_to));
-        let mut kept = BTreeSet::new();
-        if cut == Cut::Leave {
-            let chunks = cut_messages.iter().flat_map(|message| message.chunks());
-            kept.extend(
-                chunks.filter(|chunk| **chunk <= up_to && !self.cursor.is_acked(**chunk, view)),
-            );
-            kept.extend(self.given_back(up_to, partly.map(|it| it.0), view));
+        let mut obstacles = Obstacles {
+            pending_acks: self.cursor().pending_acks(),
+            cut_messages: self.messages_cut_at(target.position, view),
+            given_back: Vec::new(),
+        };
+        if let Some(held_to) = self.cursor.held_to() {
+            obstacles
+                .cut_messages
+                .extend(self.messages_cut_at(held_to, view));
         }
-        let parts = kept
-            .iter()
-            .filter_map(|position| Some((*position, self.outstanding.part(*position)?.clone())));
-        for (position, part) in Vec::from_iter(parts) {
-            let later = partly.filter(|_| position == up_to).map(|it| it.0);
-            self.take_entry(
-                position,
-                Some(&later.map_or(part.clone(), |later| union(&part, later))),
-                None,
-                view,
-            )?;
+        for position in self.given_back(target.position, target.remaining, view) {
+            let part = self.outstanding.part(position).cloned();
+            obstacles
+                .given_back
+                .push((position, part.map_or(Part::Whole, Part::Messages)));
         }
-        let acked =
-            self.cursor
-                .ack_up_to(up_to, partly, (cut, kept), self.reader.read_to(), view)?;
-        for message in cut_messages.into_iter().filter(|_| cut == Cut::Take) {
-            for chunk in message.after(up_to) {
-                // A restore may have lost its entry.
-                _ = self.take_entry(*chunk, None, None, view);
-            }
+        let plan = AckPlan::for_processed(target, obstacles);
+        self.take_range(&plan, view)
+    }
+
+    fn messages_cut_at<'a>(&self, position: Position, view: &TopicView<'a>) -> Vec<CutMessage<'a>> {
+        let messages = view.cut_at(self.cursor.acked_to(), position);
+        let cut = messages.map(|message| CutMessage {
+            chunks: message.chunks(),
+            end: message.end(),
+        });
+        cut.collect()
+    }
+
+    /// Acknowledges what a plan says, and takes it out of the table.
+    fn take_range(
+        &mut self,
+        plan: &AckPlan<'_>,
+        view: &TopicView<'_>,
+    ) -> Result<AckOutcome, AckError> {
+        let acked = self.cursor.apply(plan, self.reader.read_to(), view)?;
+        for chunk in &plan.other_chunks {
+            // A restore may have lost this entry.
+            _ = self.take_entry(AckTarget::whole(*chunk), view);
         }
-        // The ack has begun after a transaction's, which does not stand for the messages that it cuts.
-        if let Some(held_to) = self.cursor.held_to().filter(|it| *it < up_to) {
-            for message in view.cut_at(self.cursor.acked_to(), held_to) {
-                if self.cursor.is_acked(message.end(), view) {
-                    self.take_message(message.end(), None, None, view)?;
-                }
-            }
-        }
-        self.settle_up_to(up_to, acked.entries, view);
+        self.settle_up_to(plan.target.position, acked.entries, view);
         Ok(acked)
     }
 
     fn settle_up_to(&mut self, up_to: Position, count: u64, view: &TopicView<'_>) {
-        for position in Vec::from_iter(self.outstanding.up_to(up_to).map(|it| it.0)) {
+        let rows = self.outstanding.up_to(up_to);
+        for position in Vec::from_iter(rows.map(|(position, _)| position)) {
             if let Some(row) = self.outstanding.get(position) {
                 self.settle(position, row, view);
             }
@@ -317,15 +320,20 @@ impl Dispatcher {
         view: &TopicView<'_>,
     ) -> Result<(), AckError> {
         let after = self.cursor().mark_delete();
-        if up_to > after {
-            self.advance(up_to, None, cut, view)?;
-            if cut == Cut::Take {
+        if up_to <= after {
+            return Ok(());
+        }
+        match cut {
+            Cut::Leave => _ = self.take_processed(AckTarget::whole(up_to), view)?,
+            Cut::Take => {
+                let plan = AckPlan::for_discard(up_to, &self.messages_cut_at(up_to, view));
+                self.take_range(&plan, view)?;
                 // No client sees a discard. The simulator reads this line, and checks its cause.
                 let (topic, subscription) = (view.topic, &self.name);
                 tracing::debug!(%topic, %subscription, %after, %up_to, "discarded entries");
             }
-            ResumePoint::store(None, self.cursor.get_mut());
         }
+        ResumePoint::store(None, self.cursor.get_mut());
         Ok(())
     }
 
@@ -356,7 +364,7 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
-        match self.take_message(position, remaining.as_ref(), None, view) {
+        match self.take_message(AckTarget::new(position, remaining.as_ref()), view) {
             Ok(acked) => self.totals.acked_by_broker += acked.entries,
             Err(error) => ctx.report(format!(
                 "{}: subscription '{}': {error}",
@@ -378,21 +386,23 @@ impl Dispatcher {
             others.clear(index);
             others
         });
-        let left = self
-            .cursor
-            .without_held(position, self.cursor.unacked_messages(position));
+        let left = self.cursor.free_messages(position);
         let is_held = left.is_some_and(|left| index.is_none_or(|(index, _)| !left.contains(index)));
         if let Some(id) = self
             .cursor()
             .pending_acks()
             .and_then(|all| all.holder(position))
-            .filter(|_| is_held)
+            && is_held
         {
             return Err(format!(
                 "Message {position} is acknowledged in transaction {id}, which is still open"
             ));
         }
-        let taken = self.take_message(position, remaining.as_ref(), index.map(|it| it.1), view);
+        let target = AckTarget {
+            batch_size: index.map(|(_, size)| size),
+            ..AckTarget::new(position, remaining.as_ref())
+        };
+        let taken = self.take_message(target, view);
         taken.map(drop).map_err(|error| error.to_string())
     }
 
@@ -418,153 +428,5 @@ impl Dispatcher {
             && !self.cursor.has_trimmed_backlog(view)
             || self.cursor.has_only_removed(self.reader.read_to(), view);
         self.consumers.notify_end_of_topic(is_done, ctx);
-    }
-
-    /// Handles REDELIVER_UNACKNOWLEDGED_MESSAGES: for `positions`, or for all that the consumer has if
-    /// that is empty or it is the active one. Permits are not refunded: the client grants new ones for
-    /// the messages it discarded.
-    pub fn redeliver(
-        &mut self,
-        sender: ClientKey,
-        positions: &[Position],
-        epoch: Option<u64>,
-        view: &TopicView<'_>,
-        now: Instant,
-    ) {
-        if self.mode.is_shared() {
-            let named = match positions {
-                [] => self
-                    .outstanding
-                    .positions(|row| row.holder() == Some(sender)),
-                _ => Vec::from_iter(
-                    positions
-                        .iter()
-                        .map(|position| self.row_position(*position, view)),
-                ),
-            };
-            return named
-                .into_iter()
-                .for_each(|position| self.retry(position, sender, view.settings, now));
-        }
-        let is_active = self.mode.active_key() == Some(sender);
-        // Expectation: a client increments its epoch with each request and drops messages from
-        // older epochs.
-        let Some(known) = self
-            .consumers
-            .find(sender)
-            .map(|it| it.epoch)
-            .filter(|known| epoch >= *known || epoch.is_none())
-        else {
-            return;
-        };
-        if !is_active || !self.finish_messages(Finish::Rewind { epoch }, view, now) {
-            self.consumers
-                .find_mut(sender)
-                .into_iter()
-                .for_each(|it| it.epoch = epoch.or(known));
-            if is_active {
-                self.rewind(view.settings);
-            }
-        }
-    }
-
-    /// Handles a broken consumer connection. A poison message may crash each consumer in turn, so
-    /// the policy can count this as a redelivery request for all its messages.
-    pub fn on_connection_lost(
-        &mut self,
-        client_key: ClientKey,
-        view: &TopicView<'_>,
-        now: Instant,
-    ) {
-        if self.mode.is_shared()
-            && self
-                .policy()
-                .is_some_and(|policy| policy.counts_lost_connections)
-        {
-            self.redeliver(client_key, &[], None, view, now);
-        }
-    }
-
-    /// Counts a redelivery of a message that `sender` has, and applies the policy.
-    pub(super) fn retry(
-        &mut self,
-        position: Position,
-        sender: ClientKey,
-        settings: &TopicSettings,
-        now: Instant,
-    ) {
-        let Some(row) = self
-            .outstanding
-            .get(position)
-            .filter(|row| row.holder() == Some(sender))
-        else {
-            return;
-        };
-        let row = Row {
-            redeliveries: row.redeliveries.saturating_add(1),
-            messages: row.messages.max(1),
-            ..row
-        };
-        let delay = self.policy().map_or(Duration::ZERO, |policy| {
-            policy.backoff_for(row.redeliveries)
-        });
-        let state = match delay.is_zero() {
-            _ if self.is_exhausted(position, &row) => State::Waiting(Wait::DeadLetter),
-            true => State::Ready,
-            false => State::Waiting(Wait::Backoff(now.after(delay))),
-        };
-        self.set_row(position, row.with(state), settings);
-    }
-
-    /// Has a message that dispatch has passed delivered again, without counting that.
-    pub(super) fn give_back(&mut self, position: Position, settings: &TopicSettings) {
-        // The size of what the active consumer got is not kept. This one limits a read to a few entries.
-        let row = self
-            .outstanding
-            .get(position)
-            .unwrap_or(Row::ready(256 * 1024));
-        let sent = self
-            .outstanding
-            .begun()
-            .find(|(_, begun)| begun.first == position)
-            .map(|it| it.0);
-        self.outstanding.end_begun(|other| Some(other) == sent);
-        self.requeue(position, row, settings);
-    }
-
-    /// Makes one delayed or backed-off message due now, or all that are stored.
-    pub fn release(
-        &mut self,
-        position: Option<Position>,
-        view: &TopicView<'_>,
-    ) -> Result<(), String> {
-        let Some(position) = position else {
-            self.delayed
-                .release_all(view.entry_ranges.end(), self.cursor.get_mut());
-            if self.mode.is_shared() {
-                self.reread(
-                    |state| !matches!(state, State::Ready | State::Waiting(Wait::Backoff(_))),
-                    view.settings,
-                );
-            }
-            return Ok(());
-        };
-        let position = self.row_position(position, view);
-        match self.outstanding.state(position) {
-            _ if self.cursor().is_acked(position) => {}
-            Some(State::Waiting(Wait::Backoff(_))) => {
-                self.set_state(position, State::Ready, view.settings)
-            }
-            None | Some(State::Unread) => {
-                let is_passed = position <= self.reader.offered_to() && self.mode.is_shared();
-                let waits = is_passed && self.delayed.due(position, view.delayed_index).is_some();
-                self.delayed.release(position, self.cursor.get_mut())?;
-                if waits {
-                    self.give_back(position, view.settings);
-                }
-            }
-            _ => {}
-        }
-        Ok(())
     }
 }

@@ -3,8 +3,9 @@
 //! A held message is not delivered again and no longer counts as unacknowledged. It stays with its
 //! consumer until the transaction ends, and so does its key.
 
+use super::ack_plan::AckTarget;
 use super::outstanding::{Refused, State, Wait};
-use super::{Cut, Dispatcher, TopicView};
+use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, broker_error};
 use hulse_cursor::cursor::BATCH_MESSAGES_MAX;
 use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
@@ -297,18 +298,14 @@ impl Dispatcher {
                 size,
                 remaining,
             } = hold;
-            let (remaining, size) = (
-                Some(&remaining).filter(|set| !set.is_empty()),
-                (size > 0).then_some(size),
-            );
+            let target = AckTarget {
+                batch_size: (size > 0).then_some(size),
+                ..AckTarget::new(position, Some(&remaining))
+            };
             // The ack was checked when it arrived. It fails only if its entry has been lost since.
             match (kind, commit) {
-                (AckKind::Individual, true) => {
-                    _ = self.take_message(position, remaining, size, view)
-                }
-                (AckKind::Cumulative, true) => {
-                    _ = self.advance(position, remaining.map(|set| (set, size)), Cut::Leave, view)
-                }
+                (AckKind::Individual, true) => _ = self.take_message(target, view),
+                (AckKind::Cumulative, true) => _ = self.take_processed(target, view),
                 (AckKind::Individual, false) => {
                     returned.push((self.row_position(position, view), part, None))
                 }
@@ -340,9 +337,7 @@ impl Dispatcher {
             return self.rewind(view.settings);
         }
         for (position, part, sender) in returned {
-            let left = self
-                .cursor
-                .without_held(position, self.cursor.unacked_messages(position));
+            let left = self.cursor.free_messages(position);
             if self.cursor.is_acked(position, view) || left.is_some_and(|left| left.is_empty()) {
                 continue;
             }

@@ -90,9 +90,7 @@ impl Dispatcher {
 
     fn why_held(&self, position: Position, row: Option<Row>) -> Option<Reason> {
         let id = self.cursor().pending_acks()?.holder(position)?;
-        let left = self
-            .cursor
-            .without_held(position, self.cursor.unacked_messages(position));
+        let left = self.cursor.free_messages(position);
         let is_whole = left.is_some_and(|left| left.is_empty())
             || row.is_some_and(|it| it.state == State::Waiting(Wait::Transaction));
         (is_whole || self.cursor.is_held_cumulatively(position))

@@ -1,0 +1,160 @@
+//! Has messages delivered again, at the request of a consumer or an operator.
+
+use super::outstanding::{Row, State, Wait};
+use super::{Dispatcher, Finish, TopicView};
+use crate::TopicSettings;
+use crate::context::ClientKey;
+use hulse_model::{Instant, Position};
+use std::time::Duration;
+
+impl Dispatcher {
+    /// Handles REDELIVER_UNACKNOWLEDGED_MESSAGES: for `positions`, or for all that the consumer has if
+    /// that is empty or it is the active one. Permits are not refunded: the client grants new ones for
+    /// the messages it discarded.
+    pub fn redeliver(
+        &mut self,
+        sender: ClientKey,
+        positions: &[Position],
+        epoch: Option<u64>,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        if self.mode.is_shared() {
+            let named = match positions {
+                [] => self
+                    .outstanding
+                    .positions(|row| row.holder() == Some(sender)),
+                _ => Vec::from_iter(
+                    positions
+                        .iter()
+                        .map(|position| self.row_position(*position, view)),
+                ),
+            };
+            for position in named {
+                self.retry(position, sender, view.settings, now);
+            }
+            return;
+        }
+        // Expectation: a client increments its epoch with each request and drops messages from
+        // older epochs.
+        let known_epoch = self
+            .consumers
+            .find(sender)
+            .and_then(|consumer| consumer.epoch);
+        if epoch.is_some() && epoch < known_epoch {
+            return;
+        }
+        let is_active = self.mode.active_key() == Some(sender);
+        if is_active && self.finish_messages(Finish::Rewind { epoch }, view, now) {
+            return;
+        }
+        if let Some(consumer) = self.consumers.find_mut(sender) {
+            consumer.epoch = epoch.or(known_epoch);
+        }
+        if is_active {
+            self.rewind(view.settings);
+        }
+    }
+
+    /// Handles a broken consumer connection. A poison message may crash each consumer in turn, so
+    /// the policy can count this as a redelivery request for all its messages.
+    pub fn on_connection_lost(
+        &mut self,
+        client_key: ClientKey,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        if self.mode.is_shared()
+            && self
+                .policy()
+                .is_some_and(|policy| policy.counts_lost_connections)
+        {
+            self.redeliver(client_key, &[], None, view, now);
+        }
+    }
+
+    /// Counts a redelivery of a message that `sender` has, and applies the policy.
+    pub(super) fn retry(
+        &mut self,
+        position: Position,
+        sender: ClientKey,
+        settings: &TopicSettings,
+        now: Instant,
+    ) {
+        let Some(row) = self
+            .outstanding
+            .get(position)
+            .filter(|row| row.holder() == Some(sender))
+        else {
+            return;
+        };
+        let row = Row {
+            redeliveries: row.redeliveries.saturating_add(1),
+            messages: row.messages.max(1),
+            ..row
+        };
+        let delay = self.policy().map_or(Duration::ZERO, |policy| {
+            policy.backoff_for(row.redeliveries)
+        });
+        let state = if self.is_exhausted(position, &row) {
+            State::Waiting(Wait::DeadLetter)
+        } else if delay.is_zero() {
+            State::Ready
+        } else {
+            State::Waiting(Wait::Backoff(now.after(delay)))
+        };
+        self.set_row(position, row.with(state), settings);
+    }
+
+    /// Has a message that dispatch has passed delivered again, without counting that.
+    pub(super) fn give_back(&mut self, position: Position, settings: &TopicSettings) {
+        // The size of what the active consumer got is not kept. This one limits a read to a few entries.
+        let row = self
+            .outstanding
+            .get(position)
+            .unwrap_or(Row::ready(256 * 1024));
+        let sent = self
+            .outstanding
+            .begun()
+            .find(|(_, begun)| begun.first == position)
+            .map(|it| it.0);
+        self.outstanding.end_begun(|other| Some(other) == sent);
+        self.requeue(position, row, settings);
+    }
+
+    /// Makes one delayed or backed-off message due now, or all that are stored.
+    pub fn release(
+        &mut self,
+        position: Option<Position>,
+        view: &TopicView<'_>,
+    ) -> Result<(), String> {
+        let Some(position) = position else {
+            self.delayed
+                .release_all(view.entry_ranges.end(), self.cursor.get_mut());
+            if self.mode.is_shared() {
+                self.reread(
+                    |state| !matches!(state, State::Ready | State::Waiting(Wait::Backoff(_))),
+                    view.settings,
+                );
+            }
+            return Ok(());
+        };
+        let position = self.row_position(position, view);
+        match self.outstanding.state(position) {
+            _ if self.cursor().is_acked(position) => {}
+            Some(State::Waiting(Wait::Backoff(_))) => {
+                self.set_state(position, State::Ready, view.settings)
+            }
+            None | Some(State::Unread) => {
+                let is_passed = position <= self.reader.offered_to() && self.mode.is_shared();
+                let waits = is_passed && self.delayed.due(position, view.delayed_index).is_some();
+                self.delayed.release(position, self.cursor.get_mut())?;
+                if waits {
+                    self.give_back(position, view.settings);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
