@@ -4,11 +4,10 @@
 //! So reading those entries tells all that a cursor needs to move there.
 
 use crate::chunk::Chunk;
-use crate::index::Host;
-use crate::journal::RETRY_AFTER;
+use crate::index::{Host, RETRY_AFTER};
 use crate::message::{ChunkedMessage, State};
 use crate::messages::Messages;
-use crate::reading::Reading;
+use hulse_checkpoint::RangeReader;
 use hulse_cursor::EntryRanges;
 use hulse_events::log::OpId;
 use hulse_events::{LogError, StoredEntry};
@@ -28,7 +27,7 @@ struct Scan {
     around: Position,
     read_to: Position,
     until: Position,
-    reading: Reading,
+    reading: RangeReader,
     failures: u32,
     found: Messages,
 }
@@ -94,7 +93,7 @@ impl Forgotten {
             around,
             read_to: ranges.back_from(around, reach),
             until: ranges.nth_after(around, reach).unwrap_or(ranges.end()),
-            reading: Reading::default(),
+            reading: RangeReader::Ready,
             failures: 0,
             found: Messages::default(),
         }));
@@ -117,7 +116,7 @@ impl Forgotten {
         let Some(mut scan) = self.scan.take() else {
             return Vec::new();
         };
-        scan.reading = Reading::default();
+        scan.reading = RangeReader::Ready;
         match result {
             Ok(entries) => {
                 for StoredEntry { position, body } in &entries {
@@ -142,7 +141,7 @@ impl Forgotten {
             }
             Err(_) => {
                 scan.failures += 1;
-                scan.reading = Reading::after(host.time().instant.after(RETRY_AFTER));
+                scan.reading = RangeReader::RetryAt(host.time().instant.after(RETRY_AFTER));
             }
         }
         if ranges.count(scan.read_to, scan.until) > 0 {

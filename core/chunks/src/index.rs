@@ -6,14 +6,13 @@ mod replay;
 use crate::chunk::{Chunk, Sender};
 use crate::forgotten::Forgotten;
 use crate::format;
-use crate::journal::Journal;
 use crate::message::{ChunkedMessage, State};
 use crate::messages::{Key, Messages};
-use crate::reading::Reading;
+use hulse_checkpoint::{Checkpoint, OnDamage, Policy};
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::log::OpId;
-use hulse_events::{LogError, LogRequest, StoredEntry};
-use hulse_model::{Instant, Now, Position, SessionId, WallTime};
+use hulse_events::{LogError, StoredEntry};
+use hulse_model::{Instant, Position, SessionId, WallTime};
 use incomplete::Waiting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,21 +20,26 @@ use std::time::Duration;
 /// A chunk is in a snapshot after this fraction of the timeout, and keeps its ledger until then.
 const SAVE_DIVISOR: u32 = 30;
 
+pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+const POLICY: Policy = Policy {
+    cursor: crate::CURSOR_NAME,
+    subject: "the index of chunked messages",
+    retry_after: RETRY_AFTER,
+    unsaved_bytes_max: 16 * 1024 * 1024,
+    // The index must not keep a topic closed that could be read from elsewhere.
+    on_damage: OnDamage::SkipRest,
+};
+
 /// Identifies a connected producer.
 type Producer = (SessionId, u64);
 
 /// What the index needs from its topic.
-pub trait Host {
-    /// The current time.
-    fn time(&self) -> Now;
+pub trait Host: hulse_checkpoint::Host {
     /// How long an open message waits for its next chunk.
     fn timeout(&self) -> Duration;
     /// Beyond twice this many chunks, those before the latest are forgotten unless they are in use.
     fn chunks_kept(&self) -> usize;
-    /// Sends a request with a new id, and returns the id.
-    fn log(&mut self, request: impl FnOnce(OpId) -> LogRequest) -> OpId;
-    /// Tells the operator.
-    fn warn(&mut self, text: String);
 }
 
 /// What becomes of a published chunk.
@@ -65,16 +69,12 @@ pub struct ChunkIndex {
     has_relayed: bool,
     /// The messages in [`State::Abandoning`], and how many of them the write in flight has.
     abandoning: (Vec<Key>, usize),
-    /// The last entry that was looked at.
-    covered: Position,
     /// Messages that were published earlier may have chunks that the index lacks.
     since_ms: u64,
     /// How many chunks the last eviction has left.
     chunks_left: usize,
     forgotten: Forgotten,
-    journal: Journal,
-    /// The read of the entries after the last snapshot.
-    replay: Option<Reading>,
+    checkpoint: Checkpoint,
 }
 
 impl ChunkIndex {
@@ -89,12 +89,10 @@ impl ChunkIndex {
             open_copy: None,
             has_relayed: false,
             abandoning: (Vec::new(), 0),
-            covered: end,
             since_ms: since.0,
             chunks_left: 0,
             forgotten: Forgotten::new(end, 0),
-            journal: Journal::default(),
-            replay: None,
+            checkpoint: Checkpoint::new(&POLICY, end),
         }
     }
 
@@ -145,22 +143,21 @@ impl ChunkIndex {
     /// consumer gives up waiting for the rest.
     #[must_use]
     pub fn max_read_position(&self) -> Position {
-        match self.replay {
-            Some(_) => self.covered,
-            None => self.open_copy.map_or(Position::LATEST, Position::before),
+        if self.is_replaying() {
+            return self.checkpoint.covered();
         }
+        self.open_copy.map_or(Position::LATEST, Position::before)
     }
 
     /// A load would need the entries after this one.
     #[must_use]
     pub fn trim_limit(&self) -> Position {
-        match self.replay {
-            Some(_) => self.covered,
-            None => self
-                .journal
-                .first_unsaved()
-                .map_or(Position::LATEST, Position::before),
+        if self.is_replaying() {
+            return self.checkpoint.covered();
         }
+        self.checkpoint
+            .first_retained()
+            .map_or(Position::LATEST, Position::before)
     }
 
     /// The first chunk of a dead letter that is being copied here.
@@ -223,7 +220,7 @@ impl ChunkIndex {
     /// Whether some entries have not been looked at yet.
     #[must_use]
     pub fn is_replaying(&self) -> bool {
-        self.replay.is_some()
+        self.checkpoint.is_replaying()
     }
 
     /// Whether it is replaying, or looking around a position.
@@ -235,7 +232,7 @@ impl ChunkIndex {
     /// Whether a snapshot is being written.
     #[must_use]
     pub fn is_writing(&self) -> bool {
-        self.journal.is_writing()
+        self.checkpoint.writer().is_writing()
     }
 
     /// When a load would have something to abandon.
@@ -248,23 +245,24 @@ impl ChunkIndex {
     /// When to call [`Self::drive`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        match &self.replay {
-            Some(replay) => replay.retry_at(),
-            None => Instant::earliest(&[
-                self.timeout_at,
-                self.journal.next_deadline(),
-                self.forgotten.next_deadline(),
-            ]),
+        if self.is_replaying() {
+            return self.checkpoint.next_deadline();
         }
+        Instant::earliest(&[
+            self.timeout_at,
+            self.checkpoint.next_deadline(),
+            self.forgotten.next_deadline(),
+        ])
     }
 
     /// Returns whether chunks may be appended. Otherwise starts to store the index, without which a
     /// load would not look for them.
     pub fn prepare(&mut self) -> bool {
-        if !self.journal.is_created() && !self.journal.is_writing() {
-            self.journal.request();
+        let is_created = self.checkpoint.writer().is_created();
+        if !is_created && !self.is_writing() {
+            self.checkpoint.request();
         }
-        self.journal.is_created()
+        is_created
     }
 
     /// Judges a published chunk. `pending` are those that are being appended, in order.
@@ -324,22 +322,20 @@ impl ChunkIndex {
         producer: Option<Producer>,
         host: &impl Host,
     ) {
-        // A replay goes on until it reaches the last entry.
-        if self.replay.is_none() {
-            self.record((position, bytes), chunk, producer, host);
+        if self.checkpoint.on_stored(position, bytes)
+            && let Some(chunk) = chunk
+        {
+            self.record(position, chunk, producer, host);
         }
     }
 
     fn record(
         &mut self,
-        (position, bytes): (Position, u64),
-        chunk: Option<&Chunk>,
+        position: Position,
+        chunk: &Chunk,
         producer: Option<Producer>,
         host: &impl Host,
     ) {
-        self.covered = position;
-        self.journal.count_entry(bytes);
-        let Some(chunk) = chunk else { return };
         let previous = self.messages.latest(chunk.name, position).map(|it| it.0);
         let key = self.messages.add(position, chunk);
         // Its producer has started again.
@@ -363,10 +359,9 @@ impl ChunkIndex {
                 self.wait_for(key, chunk.sender, producer, host);
             }
         }
-        self.journal.count_chunk(
-            position,
-            host.time().instant.after(host.timeout() / SAVE_DIVISOR),
-        );
+        self.checkpoint.retain_until_saved(position);
+        self.checkpoint
+            .schedule(host.time().instant.after(host.timeout() / SAVE_DIVISOR));
         self.refresh();
     }
 
@@ -436,17 +431,17 @@ impl ChunkIndex {
         pending: impl Iterator<Item = &'a Chunk>,
         host: &mut impl Host,
     ) {
-        if self.replay.is_some() {
-            return self.read_next(ranges, host);
+        if self.checkpoint.is_replaying() {
+            return self.checkpoint.read_next(ranges, host);
         }
         self.give_up_overdue(pending, host.time().instant);
         self.forgotten.read_next(ranges, host);
         if is_closing {
-            self.journal.flush();
+            self.checkpoint.flush();
         }
-        if self.journal.write(host, || {
-            format::encode(self.covered, self.since_ms, &self.messages, &self.forgotten)
-        }) {
+        let encode =
+            |covered| format::encode(covered, self.since_ms, &self.messages, &self.forgotten);
+        if self.checkpoint.write_snapshot(host, encode) {
             self.abandoning.1 = self.abandoning.0.len();
         }
     }
@@ -458,7 +453,7 @@ impl ChunkIndex {
         result: Result<(), LogError>,
         host: &mut impl Host,
     ) -> u64 {
-        let is_saved = self.journal.on_saved(op_id, result, host);
+        let is_saved = matches!(self.checkpoint.on_saved(op_id, result, host), Ok(true));
         let count = if is_saved {
             std::mem::take(&mut self.abandoning.1)
         } else {
@@ -481,7 +476,7 @@ impl ChunkIndex {
     /// Whether this read is its own.
     #[must_use]
     pub fn awaits_read(&self, op_id: OpId) -> bool {
-        self.replay.as_ref().is_some_and(|it| it.awaits(op_id)) || self.forgotten.awaits_read(op_id)
+        self.checkpoint.awaits_read(op_id) || self.forgotten.awaits_read(op_id)
     }
 
     /// Handles a read of its own.

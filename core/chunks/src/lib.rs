@@ -15,10 +15,8 @@ mod forgotten;
 mod format;
 mod index;
 mod inherited;
-mod journal;
 mod message;
 mod messages;
-mod reading;
 
 pub use chunk::{Chunk, SOURCE_PROPERTY, Sender, relay_source};
 pub use index::{ChunkIndex, Host, Verdict};

@@ -55,8 +55,7 @@ impl InFlight {
                 PendingOp::SeekSearch(_)
                 | PendingOp::LastMessageId
                 | PendingOp::BacklogAge(_)
-                | PendingOp::AgeSearch(..)
-                | PendingOp::DeduplicationReplay => continue,
+                | PendingOp::AgeSearch(..) => continue,
             };
             for caller in callers {
                 caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
@@ -113,7 +112,6 @@ pub(crate) enum PendingOp {
     BacklogAge(Position),
     /// A search for entries past the TTL or the age quota.
     AgeSearch(Box<AgeSearch>),
-    DeduplicationReplay,
     Recount(Box<Recount>),
     /// An admin trim.
     Trim(Caller),
@@ -268,12 +266,14 @@ impl hulse_chunks::Host for Context<'_> {
         self.config.settings.chunks_kept
     }
 
-    fn time(&self) -> Now {
-        self.now
-    }
-
     fn timeout(&self) -> std::time::Duration {
         self.config.settings.chunked_message_timeout
+    }
+}
+
+impl hulse_checkpoint::Host for Context<'_> {
+    fn time(&self) -> Now {
+        self.now
     }
 
     fn log(&mut self, request: impl FnOnce(u64) -> LogRequest) -> u64 {

@@ -7,6 +7,7 @@
 mod admin;
 mod admission;
 mod backlog;
+mod checkpoints;
 mod chunks;
 mod compaction;
 mod consumers;
@@ -205,9 +206,12 @@ impl LoadedTopic {
         Instant::earliest(&[
             self.subscriptions.first_deadline(),
             self.backlog.quota_deadline(),
-            self.publisher.deduplication().sequence_snapshot_deadline(),
             // Nothing can expire or be written while the log is closing, so these timers would fire
             // endlessly.
+            self.publisher
+                .deduplication()
+                .next_deadline()
+                .filter(|_| self.is_open()),
             self.backlog.expiry_deadline().filter(|_| self.is_open()),
             self.replicator_pause.deadline().filter(|_| self.is_open()),
             self.compaction.next_deadline().filter(|_| self.is_open()),

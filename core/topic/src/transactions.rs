@@ -8,8 +8,8 @@ use hulse_events::log::OpId;
 use hulse_events::transactions::{
     Outcome, TxnAck, TxnCall, TxnId, TxnReply, TxnRequest, TxnResult,
 };
-use hulse_events::{AckKind, AdminResult, BrokerError, LogRequest, TopicCommand};
-use hulse_model::{ConsumerId, Instant, Now, RequestId, SessionId, TopicName};
+use hulse_events::{AckKind, AdminResult, BrokerError, TopicCommand};
+use hulse_model::{ConsumerId, Instant, RequestId, SessionId, TopicName};
 use hulse_transactions::{Host, Requester, Resolver, TransactionSettings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -213,20 +213,12 @@ pub(crate) fn refuse_ack(
 }
 
 impl Host for Context<'_> {
-    fn time(&self) -> Now {
-        self.now
-    }
-
     fn topic(&self) -> &TopicName {
         &self.config.name
     }
 
     fn settings(&self) -> &TransactionSettings {
         &self.config.settings.transactions
-    }
-
-    fn log(&mut self, build: impl FnOnce(OpId) -> LogRequest) -> OpId {
-        hulse_compaction::Log::send(self, build)
     }
 
     fn call(&mut self, target: TopicName, request: TxnRequest) -> OpId {
@@ -241,9 +233,5 @@ impl Host for Context<'_> {
 
     fn reply(&mut self, (session, request_id): Requester, result: TxnResult) {
         Caller::admin(session, request_id).respond(result.map(AdminResult::Transaction), self);
-    }
-
-    fn warn(&mut self, text: String) {
-        self.report(format!("{}: {text}", self.config.name));
     }
 }

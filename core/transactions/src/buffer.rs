@@ -22,23 +22,18 @@ pub use replay::abort_marker;
 pub use stored::StoredBuffer;
 
 use crate::Host;
-use crate::journal::{Journal, RecordNumber};
+use crate::records::{self, POLICY};
 use bytes::Bytes;
 use commit_log::CommitLog;
 use entries::Entries;
+use hulse_checkpoint::{Checkpoint, RecordNumber};
 use hulse_cursor::{EntryRanges, PositionSet};
 use hulse_events::log::OpId;
 use hulse_events::transaction_reports::BufferStats;
 use hulse_events::transactions::{Outcome, TxnId, TxnInfo};
 use hulse_events::{BrokerError, LogError, SavedCursor};
 use hulse_model::{Instant, Position};
-use replay::{Rebuild, Replay};
-
-/// A record is written after this many bytes of entries, which bounds the replay.
-const UNSAVED_BYTES_MAX: u64 = 8 * 1024 * 1024;
-
-/// What replaying an entry costs besides its size.
-const ENTRY_OVERHEAD_BYTES: u64 = 256;
+use replay::Rebuild;
 
 /// A transaction with entries in the topic.
 #[derive(Clone, Copy, Debug)]
@@ -55,15 +50,11 @@ pub struct OpenTransaction<'a> {
 #[derive(Debug)]
 pub struct Buffer {
     entries: Entries,
-    journal: Journal,
+    checkpoint: Checkpoint,
     commit_log: CommitLog,
-    replay: Option<Replay>,
     rebuild: Option<Box<Rebuild>>,
-    /// The last entry that the record in flight covers.
-    saving_to: Position,
-    saved_to: Position,
-    unsaved_bytes: u64,
-    save_at: Option<Instant>,
+    /// The last read of the replay has failed, and the operator has been told.
+    has_replay_failed: bool,
     counters: BufferStats,
 }
 
@@ -71,15 +62,15 @@ impl Buffer {
     /// Starts after the existing entries, none of which has a transaction.
     #[must_use]
     pub fn create(ranges: &EntryRanges) -> Buffer {
-        let mut journal = Journal::default();
-        journal.request();
-        Buffer::new(Entries::after(ranges.end()), journal)
+        let mut checkpoint = Checkpoint::new(&POLICY, ranges.end());
+        checkpoint.request();
+        Buffer::new(Entries::after(ranges.end()), checkpoint)
     }
 
     /// The record of a log that has no transactions up to this entry.
     #[must_use]
     pub fn first_record(last: Position) -> Bytes {
-        Journal::record(|out| Entries::after(last).encode(true, out))
+        records::encode(|out| Entries::after(last).encode(true, out))
     }
 
     /// Restores the records. [`Self::drive`] then replays the entries after them, or all if a restore of
@@ -94,7 +85,7 @@ impl Buffer {
         host: &mut impl Host,
     ) -> Result<Buffer, String> {
         let mut entries = Entries::undecoded();
-        let (journal, lost) = Journal::restore(saved, |record| entries.decode(record))?;
+        let lost = records::decode(saved, |record| entries.decode(record))?;
         if let Some(reason) = &lost {
             host.warn(format!("records of its transactions are lost ({reason}); reading their outcomes from the log"));
         }
@@ -110,28 +101,27 @@ impl Buffer {
         }
         entries.retain_existing(ranges);
         entries.limit_to(ranges.end());
-        let rebuild =
-            (has_returned || lost.is_some() && !ranges.is_empty()).then(|| Box::new(rebuild));
-        let replay =
-            (rebuild.is_some() || ranges.last() > Some(entries.last())).then(Replay::default);
-        Ok(Buffer {
-            replay,
-            rebuild,
-            ..Buffer::new(entries, journal)
-        })
+        let checkpoint = Checkpoint::restored(&POLICY, saved, entries.last(), ranges);
+        let mut buffer = Buffer::new(entries, checkpoint);
+        if lost.is_some() {
+            buffer.checkpoint.request_reset();
+        }
+        if has_returned || lost.is_some() && !ranges.is_empty() {
+            buffer.rebuild = Some(Box::new(rebuild));
+            // A rebuild ends with a read, even if no entry is left to replay.
+            buffer.checkpoint.read_again_later(host);
+            buffer.checkpoint.retry_now();
+        }
+        Ok(buffer)
     }
 
-    fn new(entries: Entries, journal: Journal) -> Buffer {
+    fn new(entries: Entries, checkpoint: Checkpoint) -> Buffer {
         Buffer {
-            saving_to: entries.last(),
-            saved_to: entries.last(),
             entries,
-            journal,
+            checkpoint,
             commit_log: CommitLog::default(),
-            replay: None,
             rebuild: None,
-            unsaved_bytes: 0,
-            save_at: None,
+            has_replay_failed: false,
             counters: BufferStats::default(),
         }
     }
@@ -139,19 +129,19 @@ impl Buffer {
     /// Whether entries of transactions may be appended.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.journal.is_created() && !self.is_replaying()
+        self.checkpoint.is_ready()
     }
 
     /// Whether some entries have not been looked at yet.
     #[must_use]
     pub fn is_replaying(&self) -> bool {
-        self.replay.is_some()
+        self.checkpoint.is_replaying()
     }
 
     /// Whether a record is being written.
     #[must_use]
     pub fn is_writing(&self) -> bool {
-        self.journal.is_writing()
+        self.checkpoint.writer().is_writing()
     }
 
     /// No later entry may be delivered.
@@ -167,13 +157,13 @@ impl Buffer {
     /// No later entry may be deleted.
     #[must_use]
     pub fn trim_limit(&self) -> Position {
-        self.saved_to.min(self.max_read_position())
+        self.checkpoint.saved_to().min(self.max_read_position())
     }
 
     /// Whether the records lack some entries.
     #[must_use]
     pub fn is_behind(&self) -> bool {
-        self.is_replaying() || self.saved_to < self.entries.last()
+        self.checkpoint.is_behind()
     }
 
     /// The open transactions, in the order of their first entries.
@@ -200,13 +190,10 @@ impl Buffer {
         id: Option<TxnId>,
         host: &impl Host,
     ) {
-        // A replay goes on until it reaches the last entry.
-        if self.is_replaying() {
-            return;
+        if self.checkpoint.on_stored(position, bytes) {
+            self.entries.add(position, id);
+            self.save_later(host);
         }
-        self.entries.add(position, id);
-        self.unsaved_bytes += bytes + ENTRY_OVERHEAD_BYTES;
-        self.save_later(host);
     }
 
     /// Applies an outcome, and returns the transaction's entries if it has any here.
@@ -230,14 +217,13 @@ impl Buffer {
     }
 
     fn save_later(&mut self, host: &impl Host) {
-        self.save_at
-            .get_or_insert_with(|| host.time().instant.after(host.settings().snapshot_interval));
+        self.checkpoint
+            .schedule(host.time().instant.after(host.settings().snapshot_interval));
     }
 
     /// Asks for a record even if nothing has changed. Pass the result to [`Self::has_saved`].
     pub fn save(&mut self) -> RecordNumber {
-        self.save_at = None;
-        let record = self.journal.request();
+        let record = self.checkpoint.request();
         if !self.entries.is_derived() || self.entries.unlogged().next().is_some() {
             self.commit_log.want(record);
         }
@@ -250,7 +236,7 @@ impl Buffer {
         if self.commit_log.renew_summary() {
             let record = self.save();
             self.commit_log.want(record);
-        } else if self.save_at.is_some() {
+        } else if self.checkpoint.is_scheduled() {
             self.save();
         }
     }
@@ -258,7 +244,7 @@ impl Buffer {
     /// Whether this record or a later one is durable, and the log has the commits before it.
     #[must_use]
     pub fn has_saved(&self, record: RecordNumber) -> bool {
-        record <= self.journal.stored() && self.commit_log.has_logged(record)
+        record <= self.checkpoint.writer().stored() && self.commit_log.has_logged(record)
     }
 
     /// Handles the result of a write.
@@ -272,8 +258,7 @@ impl Buffer {
         result: Result<(), LogError>,
         host: &mut impl Host,
     ) -> Result<(), BrokerError> {
-        if self.journal.on_saved(op_id, result, host)? {
-            self.saved_to = self.saving_to;
+        if self.checkpoint.on_saved(op_id, result, host)? {
             self.counters.saved_at = Some(host.time().wall);
         }
         Ok(())
@@ -281,30 +266,26 @@ impl Buffer {
 
     /// Starts the reads and writes that are due. Call after each input.
     pub fn drive(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        self.read_next(ranges, host);
+        self.checkpoint.read_next(ranges, host);
         self.time_recovery(host.time().wall);
-        if self.rebuild.is_some() {
+        if self.is_replaying() {
             return;
         }
-        if self.unsaved_bytes >= UNSAVED_BYTES_MAX
-            || self.save_at.is_some_and(|at| at <= host.time().instant)
-        {
+        if self.checkpoint.is_due(host.time().instant) {
             self.save();
         }
-        self.journal.write(host, |is_snapshot, out| {
-            self.entries.encode(is_snapshot, out);
-            (self.saving_to, self.unsaved_bytes, self.save_at) = (self.entries.last(), 0, None);
-        });
+        self.checkpoint
+            .write_changes(host.settings().deltas_bytes_min, host, |is_snapshot| {
+                records::encode(|out| self.entries.encode(is_snapshot, out))
+            });
     }
 
     /// When to call [`Self::drive`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         Instant::earliest(&[
-            self.save_at.filter(|_| self.rebuild.is_none()),
-            self.journal.next_deadline(),
+            self.checkpoint.next_deadline(),
             self.commit_log.next_deadline(),
-            self.replay.as_ref().and_then(Replay::next_deadline),
         ])
     }
 }

@@ -13,8 +13,9 @@ mod table;
 
 pub use stored::StoredCoordinator;
 
-use crate::journal::{Journal, RecordNumber};
+use crate::records::{self, POLICY};
 use crate::{Host, Requester};
+use hulse_checkpoint::{RecordNumber, Writer};
 use hulse_events::log::OpId;
 use hulse_events::transaction_reports::CoordinatorStats;
 use hulse_events::transactions::{
@@ -35,7 +36,7 @@ const TICK: Duration = Duration::from_millis(500);
 pub struct Coordinator {
     id: u64,
     table: Table,
-    journal: Journal,
+    writer: Writer,
     notifier: Notifier,
     /// Replies, by the record that they wait for.
     replies: BTreeMap<RecordNumber, Vec<(Requester, TxnResult)>>,
@@ -53,7 +54,7 @@ impl Coordinator {
         Coordinator {
             id,
             table: Table::default(),
-            journal: Journal::default(),
+            writer: Writer::new(&POLICY),
             notifier: Notifier::default(),
             replies: BTreeMap::new(),
             decisions: VecDeque::new(),
@@ -75,8 +76,8 @@ impl Coordinator {
         host: &mut impl Host,
     ) -> Result<Coordinator, String> {
         let mut own = Coordinator::new(id);
-        let lost;
-        (own.journal, lost) = Journal::restore(saved, |record| own.table.decode(record))?;
+        own.writer = Writer::restored(&POLICY, saved);
+        let lost = records::decode(saved, |record| own.table.decode(record))?;
         // An unfinished transaction may have been committed on some of its topics.
         if let Some(reason) = lost {
             let text = format!("records of its transactions are lost ({reason})");
@@ -86,6 +87,7 @@ impl Coordinator {
                      set autoSkipNonRecoverableData=true"
                 ));
             }
+            own.writer.request_reset();
             host.warn(format!(
                 "{text}; going on (autoSkipNonRecoverableData=true)"
             ));
@@ -106,7 +108,7 @@ impl Coordinator {
     /// Whether a record is being written.
     #[must_use]
     pub fn is_writing(&self) -> bool {
-        self.journal.is_writing()
+        self.writer.is_writing()
     }
 
     /// Handles a request.
@@ -144,16 +146,16 @@ impl Coordinator {
         };
         let (record, result) = match handled {
             Ok((record, reply)) => (record, Ok(reply)),
-            Err(error) => (self.journal.request(), Err(error)),
+            Err(error) => (self.writer.request(), Err(error)),
         };
-        match record <= self.journal.stored() {
+        match record <= self.writer.stored() {
             true => host.reply(from, result),
             false => self.replies.entry(record).or_default().push((from, result)),
         }
     }
 
     fn change(&mut self, id: TxnId, change: Change) -> RecordNumber {
-        let record = self.journal.request();
+        let record = self.writer.request();
         self.table.change(id, change, record);
         record
     }
@@ -233,19 +235,19 @@ impl Coordinator {
             }
             (_, Some(open)) => match open.registration(topic) {
                 Some(record) => (record, TxnStatus::Open(open.info.clone())),
-                None => (self.journal.request(), TxnStatus::NotRegistered),
+                None => (self.writer.request(), TxnStatus::NotRegistered),
             },
-            (_, None) => (self.journal.request(), TxnStatus::Unknown),
+            (_, None) => (self.writer.request(), TxnStatus::Unknown),
         }
     }
 
     /// Handles the result of a write.
     pub fn on_saved(&mut self, op_id: OpId, result: Result<(), LogError>, host: &mut impl Host) {
-        if let Err(error) = self.journal.on_saved(op_id, result, host) {
+        if let Err(error) = self.writer.on_saved(op_id, result, host) {
             self.fail_requests(&error, host);
         }
         while let Some(first) = self.replies.first_entry()
-            && *first.key() <= self.journal.stored()
+            && *first.key() <= self.writer.stored()
         {
             for (to, result) in first.remove() {
                 host.reply(to, result);
@@ -265,7 +267,7 @@ impl Coordinator {
 
     /// Does the work that is due. Call after each input.
     pub fn drive(&mut self, host: &mut impl Host) {
-        let (now, stored) = (host.time(), self.journal.stored());
+        let (now, stored) = (host.time(), self.writer.stored());
         self.counters.loaded_at.get_or_insert(now.wall);
         while let Some((_, id)) = self.decisions.pop_front_if(|(record, _)| *record <= stored) {
             if let Some(found) = self.table.get(id)
@@ -286,14 +288,16 @@ impl Coordinator {
         if self.has_transactions() {
             self.next_tick.get_or_insert(now.instant.after(TICK));
         }
-        self.journal
-            .write(host, |is_snapshot, out| self.table.encode(is_snapshot, out));
+        self.writer
+            .write_changes(host.settings().deltas_bytes_min, host, |is_snapshot| {
+                records::encode(|out| self.table.encode(is_snapshot, out))
+            });
     }
 
     /// When to call [`Self::drive`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        Instant::earliest(&[self.next_tick, self.journal.next_deadline()])
+        Instant::earliest(&[self.next_tick, self.writer.retry_at()])
     }
 
     /// Replies to all requests when the log is closed or lost, and returns the sessions to tell.

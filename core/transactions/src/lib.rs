@@ -6,7 +6,7 @@
 
 mod buffer;
 mod coordinator;
-mod journal;
+mod records;
 mod resolver;
 mod settings;
 
@@ -15,27 +15,21 @@ pub use coordinator::{Coordinator, StoredCoordinator};
 pub use resolver::{Resolver, Verdict};
 pub use settings::TransactionSettings;
 
+use hulse_events::log::OpId;
 use hulse_events::transactions::{TxnRequest, TxnResult};
-use hulse_events::{LogRequest, log::OpId};
-use hulse_model::{Now, RequestId, SessionId, TopicName};
+use hulse_model::{RequestId, SessionId, TopicName};
 
 /// Who waits for the reply to a request.
 pub type Requester = (SessionId, RequestId);
 
 /// The topic in which a state machine lives.
-pub trait Host {
-    /// The current time.
-    fn time(&self) -> Now;
+pub trait Host: hulse_checkpoint::Host {
     /// The topic's name.
     fn topic(&self) -> &TopicName;
     /// The broker's settings.
     fn settings(&self) -> &TransactionSettings;
-    /// Sends the log the request that `build` makes from a new id, and returns that id.
-    fn log(&mut self, build: impl FnOnce(OpId) -> LogRequest) -> OpId;
     /// Sends a request to another topic. The result may come late or never.
     fn call(&mut self, target: TopicName, request: TxnRequest) -> OpId;
     /// Replies to a request.
     fn reply(&mut self, to: Requester, result: TxnResult);
-    /// Logs a message about the topic for the operator.
-    fn warn(&mut self, text: String);
 }

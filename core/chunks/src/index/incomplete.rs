@@ -1,8 +1,7 @@
 //! How long the index waits for the rest of a message.
 
-use super::{ChunkIndex, Host, Producer};
+use super::{ChunkIndex, Host, Producer, RETRY_AFTER};
 use crate::chunk::{Chunk, Sender, as_relayed};
-use crate::journal::RETRY_AFTER;
 use crate::message::{ChunkedMessage, State};
 use crate::messages::Key;
 use hulse_model::Instant;
@@ -149,7 +148,7 @@ impl ChunkIndex {
         self.incomplete.remove(&key);
         self.messages.set_state(key, State::Abandoning);
         self.abandoning.0.push(key);
-        self.journal.request();
+        self.checkpoint.request_reset();
     }
 
     pub(super) fn refresh(&mut self) {
@@ -163,7 +162,7 @@ impl ChunkIndex {
             .abandoning
             .0
             .iter()
-            .filter(|_| !self.journal.has_failed());
+            .filter(|_| !self.checkpoint.writer().has_failed());
         let open = open.chain(abandoning.filter_map(|key| self.messages.get(*key)));
         self.open_copy = open
             .filter(|it| it.sender == Sender::Broker)

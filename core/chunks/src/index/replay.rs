@@ -1,11 +1,10 @@
 //! Loads the index: its snapshot, and then the entries after it.
 
-use super::{ChunkIndex, Host};
+use super::{ChunkIndex, Host, POLICY};
 use crate::chunk::Chunk;
 use crate::format;
-use crate::journal::{Journal, RETRY_AFTER};
 use crate::message::State;
-use crate::reading::Reading;
+use hulse_checkpoint::Checkpoint;
 use hulse_cursor::EntryRanges;
 use hulse_events::{LogError, SavedCursor, StoredEntry};
 use hulse_model::Position;
@@ -20,23 +19,21 @@ impl ChunkIndex {
         host: &mut impl Host,
     ) -> ChunkIndex {
         let mut index = ChunkIndex::new(ranges.end(), host.time().wall);
-        index.journal = Journal::restored(saved.lost.is_none() && saved.deltas.is_empty());
         match format::decode(saved) {
-            Ok(found) => {
-                (
-                    index.covered,
-                    index.since_ms,
-                    index.messages,
-                    index.forgotten,
-                ) = found
+            Ok((covered, since_ms, messages, forgotten)) => {
+                // After a restore of the metadata store, the log may lack entries for a while. They are then replayed.
+                let covered = covered.min(ranges.end());
+                index.checkpoint = Checkpoint::restored(&POLICY, saved, covered, ranges);
+                index.since_ms = since_ms;
+                index.messages = messages;
+                index.forgotten = forgotten;
             }
             Err(error) => {
                 host.warn(format!("the index of chunked messages is rebuilt: {error}"));
-                index.journal.request();
+                index.checkpoint = Checkpoint::restored(&POLICY, saved, ranges.end(), ranges);
+                index.checkpoint.request_reset();
             }
         }
-        // After a restore of the metadata store, the log may lack entries for a while. They are then replayed.
-        index.covered = index.covered.min(ranges.end());
         index.messages.retain(|it| it.first() <= ranges.end());
         // A restore of the metadata store may have lost entries.
         let is_lost = |chunk: &Position| *chunk > ranges.start() && !ranges.contains(*chunk);
@@ -63,23 +60,9 @@ impl ChunkIndex {
         Vec::from_iter(cut.map(|it| *it.0))
             .into_iter()
             .for_each(|key| index.abandon(key));
-        if saved.lost.is_some() {
-            index.journal.request();
-        }
-        index.replay_rest(ranges, host);
+        index.checkpoint.read_next(ranges, host);
+        index.refresh();
         index
-    }
-
-    fn replay_rest(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        self.replay = ranges.next_valid(self.covered).map(|_| Reading::default());
-        self.read_next(ranges, host);
-        self.refresh();
-    }
-
-    pub(super) fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        if let Some(replay) = &mut self.replay {
-            replay.read(self.covered, ranges.end(), ranges, host);
-        }
     }
 
     pub(super) fn on_replayed(
@@ -89,39 +72,24 @@ impl ChunkIndex {
         ranges: &EntryRanges,
         host: &mut impl Host,
     ) -> Result<(), LogError> {
-        let entries = match result {
-            // They have been trimmed meanwhile.
-            _ if ranges.next_valid(self.covered).is_none() => Vec::new(),
-            Ok(entries) => entries,
-            // The index must not keep a topic closed that could be read from elsewhere.
-            Err(LogError::Damaged(_)) => {
-                self.since_ms = host.time().wall.0;
-                // The entries that the replay leaves out may complete these.
-                self.forgotten.add(ranges.end(), 0);
-                for key in self.incomplete.keys() {
-                    self.messages.set_state(*key, State::PartlyRead);
-                }
-                Vec::new()
+        let replayed = self.checkpoint.on_read(result, damaged, ranges, host)?;
+        if replayed.is_rest_skipped {
+            // The entries that the replay leaves out may complete these messages.
+            self.forgotten.add(ranges.end(), 0);
+            for key in self.incomplete.keys() {
+                self.messages.set_state(*key, State::PartlyRead);
             }
-            Err(error) => {
-                self.replay = Some(Reading::after(host.time().instant.after(RETRY_AFTER)));
-                return Err(error);
-            }
-        };
-        if !damaged.is_empty() {
+        }
+        if replayed.is_rest_skipped || !damaged.is_empty() {
             self.since_ms = host.time().wall.0;
         }
-        for StoredEntry { position, body } in &entries {
-            self.record(
-                (*position, body.len() as u64),
-                Chunk::of(body).as_ref(),
-                None,
-                host,
-            );
+        for entry in &replayed.entries {
+            if let Some(chunk) = Chunk::of(&entry.body) {
+                self.record(entry.position, &chunk, None, host);
+            }
         }
-        let read = entries.iter().map(|entry| &entry.position).chain(damaged);
-        self.covered = read.max().copied().unwrap_or(ranges.end());
-        self.replay_rest(ranges, host);
+        self.checkpoint.read_next(ranges, host);
+        self.refresh();
         Ok(())
     }
 }

@@ -4,7 +4,6 @@ use super::LoadedTopic;
 use crate::admission_queue::WaitsFor;
 use crate::backlog::trimming::on_trim_complete;
 use crate::context::{Caller, Context, PendingOp};
-use crate::publish::deduplication::CURSOR_NAME;
 use crate::subscription::Subscriptions;
 use crate::subscription::consumers::confirm_close_consumer;
 use crate::subscription::unsubscribe::CursorDeletion;
@@ -135,43 +134,12 @@ impl LoadedTopic {
 
     /// Handles the reply to an operation on the open log.
     pub(crate) fn handle_log_reply(&mut self, mut reply: LogReply, ctx: &mut Context<'_>) {
+        if let Some(owner) = self.checkpoint_owner(&reply) {
+            return self.on_checkpoint_reply(owner, reply, ctx);
+        }
         let is_open = self.is_open();
         self.mask_aborted(&mut reply, ctx);
         match reply {
-            LogReply::Read {
-                op_id,
-                result,
-                damaged,
-            } if self
-                .ledgers
-                .buffer()
-                .is_some_and(|it| it.awaits_read(op_id)) =>
-            {
-                self.on_replay_read(result, &damaged, ctx)
-            }
-            LogReply::CursorSaved {
-                op_id,
-                name,
-                result,
-            } if name == hulse_events::transactions::CURSOR_NAME => {
-                self.on_transactions_saved(op_id, result, ctx)
-            }
-            LogReply::Read {
-                op_id,
-                result,
-                damaged,
-            } if self
-                .ledgers
-                .chunks()
-                .is_some_and(|it| it.awaits_read(op_id)) =>
-            {
-                self.on_chunks_read(result, &damaged, ctx)
-            }
-            LogReply::CursorSaved {
-                op_id,
-                name,
-                result,
-            } if name == hulse_chunks::CURSOR_NAME => self.on_chunks_saved(op_id, result, ctx),
             reply if self.compaction.awaits(&reply) => self.on_compaction_reply(reply, ctx),
             LogReply::Stored { op_id, position } => self.on_append_complete(op_id, position, ctx),
             LogReply::NotStored { op_id, error } => self.on_append_failed(op_id, &error, ctx),
@@ -180,17 +148,6 @@ impl LoadedTopic {
                 result,
                 damaged,
             } => self.on_read(op_id, result, damaged, ctx),
-            LogReply::CursorSaved {
-                op_id,
-                name,
-                result,
-            } if name == CURSOR_NAME => {
-                let change = self
-                    .publisher
-                    .deduplication_mut()
-                    .on_sequences_saved(op_id, result, is_open, ctx);
-                self.on_deduplication_change(change, ctx);
-            }
             LogReply::CursorSaved {
                 op_id,
                 name,
@@ -277,7 +234,6 @@ impl LoadedTopic {
                 ctx.in_flight.pending_ops.get(op_id),
                 None | Some(PendingOp::LastMessageId)
             )
-            && !chunks.is_some_and(|index| index.awaits_read(*op_id))
         {
             buffer.mask_aborted(entries, self.ledgers.entry_ranges());
         }
@@ -331,16 +287,6 @@ impl LoadedTopic {
             Some(PendingOp::AgeSearch(search)) => self
                 .backlog_manager(ctx.config)
                 .on_age_search_read(search, result, ctx),
-            Some(PendingOp::DeduplicationReplay) => {
-                let change = self.publisher.deduplication_mut().on_sequences_read(
-                    &self.ledgers,
-                    result,
-                    &damaged,
-                    is_open,
-                    ctx,
-                );
-                self.on_deduplication_change(change, ctx);
-            }
             Some(PendingOp::Recount(recount)) => self.subscriptions.on_recount_read(
                 &mut self.ledgers,
                 recount,
@@ -382,15 +328,8 @@ impl LoadedTopic {
         if self.backlog.quota_deadline().is_some_and(|at| at <= now) {
             self.check_backlog(ctx);
         }
-        if self
-            .publisher
-            .deduplication_mut()
-            .take_snapshot_timeout(now)
-        {
-            self.check_deduplication(ctx);
-            self.publisher.deduplication_mut().save_sequences(ctx);
-        }
         if self.is_open() {
+            self.publisher.deduplication_mut().drive(&self.ledgers, ctx);
             self.backlog_manager(ctx.config).expire_if_due(ctx);
             if self.compaction.next_deadline().is_some_and(|at| at <= now) {
                 self.prepare_compaction(ctx);

@@ -36,6 +36,7 @@ impl LoadedTopic {
             && ctx.in_flight.dead_letters.is_empty()
             && !crate::offload::is_busy(ctx.shared)
             && !self.publisher.has_pending_appends()
+            && !self.publisher.deduplication().is_recovering()
             && !self.subscriptions.waits_for_readers()
             && !self.ledgers.chunks().is_some_and(|it| it.is_reading())
     }
@@ -143,7 +144,7 @@ impl LoadedTopic {
                 .chunks()
                 .is_some_and(|index| index.is_writing())
             && !self.publisher.has_pending_appends()
-            && self.publisher.deduplication().is_sequence_snapshot_idle()
+            && !self.publisher.deduplication().is_writing()
             && ctx
                 .in_flight
                 .dead_letter_deadline(ctx.now.instant)

@@ -22,13 +22,13 @@ use crate::config::TopicConfig;
 use crate::context::Context;
 use crate::ledgers::Ledgers;
 use crate::stats::why::producers::CodeAndText;
+use hulse_checkpoint::{Checkpoint, OnDamage, Policy};
 use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
-use hulse_model::{Instant, Position};
+use hulse_model::Instant;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::replication::has_own_sequence_id;
 use sequences::Sequences;
-use snapshots::Snapshots;
 use sources::SourceMark;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,30 +36,33 @@ use std::time::Duration;
 /// The cursor that keeps the sequence ids.
 pub const CURSOR_NAME: &str = "pulsar.dedup";
 
-/// Retry delay after a failure. A connecting producer triggers an earlier retry.
-const RETRY_AFTER: Duration = Duration::from_secs(60);
+const POLICY: Policy = Policy {
+    cursor: CURSOR_NAME,
+    subject: "deduplication: sequence ids",
+    // A connecting producer triggers an earlier retry.
+    retry_after: Duration::from_secs(60),
+    // Pulsar's settings count entries instead.
+    unsaved_bytes_max: u64::MAX,
+    // Without the entries, duplicates would go undetected.
+    on_damage: OnDamage::AwaitRepair,
+};
 
-/// The deduplication state of a topic.
+/// The deduplication state of a topic. The fields are boxed because most topics have it disabled.
 #[derive(Debug, Default)]
 pub(crate) struct Deduplication {
-    state: State,
-    /// Both are boxed because most topics have deduplication disabled and only read `state`.
     sequences: Box<Sequences>,
-    snapshots: Box<Snapshots>,
+    /// `None` while deduplication is disabled.
+    checkpoint: Option<Box<Checkpoint>>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    #[default]
     Disabled,
-    /// The first snapshot is being written.
-    Initializing,
-    /// Entries after this position have not been replayed yet.
-    Replaying(Position),
+    /// The first snapshot is being written, or entries are being replayed.
+    Recovering,
     Enabled,
-    /// The first snapshot could not be stored, or entries after this position could not be read.
-    /// The next connecting producer triggers a retry.
-    Failed(Option<Position>),
+    /// That write or read has failed, and waits for its retry.
+    Failed,
 }
 
 /// A change that affects waiting producers or the trim position.
@@ -95,26 +98,42 @@ pub(crate) enum EntryIdentity {
 }
 
 impl Deduplication {
+    fn is_disabled(&self) -> bool {
+        self.checkpoint.is_none()
+    }
+
+    fn state(&self) -> State {
+        match &self.checkpoint {
+            None => State::Disabled,
+            Some(checkpoint) if checkpoint.is_ready() => State::Enabled,
+            Some(checkpoint) if checkpoint.retry_at().is_some() => State::Failed,
+            Some(_) => State::Recovering,
+        }
+    }
+
     /// The `deduplicationStatus` value in Pulsar's topic stats.
     pub fn status(&self) -> &'static str {
-        match self.state {
+        match self.state() {
             State::Disabled => "Disabled",
-            State::Initializing | State::Replaying(_) => "Recovering",
+            State::Recovering => "Recovering",
             State::Enabled => "Enabled",
-            State::Failed(_) => "Failed",
+            State::Failed => "Failed",
         }
     }
 
     /// Why producers are rejected, if the sequence ids could not be recovered.
     pub fn why_failed(&self) -> Option<CodeAndText> {
-        let State::Failed(read_to) = self.state else {
+        if self.state() != State::Failed {
             return None;
-        };
-        let cause = match read_to {
-            Some(at) => format!(
+        }
+        let checkpoint = self.checkpoint.as_ref()?;
+        let cause = if checkpoint.is_replaying() {
+            let at = checkpoint.covered();
+            format!(
                 "read the entries after {at}; if they are lost, set autoSkipNonRecoverableData=true"
-            ),
-            None => "store its state".to_owned(),
+            )
+        } else {
+            "store its state".to_owned()
         };
         Some((
             "deduplication",
@@ -124,7 +143,7 @@ impl Deduplication {
 
     /// Whether producers must wait before they are admitted.
     pub fn is_recovering(&self) -> bool {
-        matches!(self.state, State::Initializing | State::Replaying(_))
+        self.state() == State::Recovering
     }
 
     /// The highest persisted sequence id for a producer name, as reported to the producer; -1 if
@@ -140,12 +159,12 @@ impl Deduplication {
 
     /// Whether the sequence id of a publish has been accepted.
     pub fn has_accepted(&self, name: &str, publish: &Publish) -> bool {
-        self.state != State::Disabled && self.sequences.has_pushed(name, publish.sequence_id as i64)
+        !self.is_disabled() && self.sequences.has_pushed(name, publish.sequence_id as i64)
     }
 
     /// Checks a publish that is about to be stored.
     pub fn check_duplicate(&mut self, name: &str, publish: &Publish) -> DuplicateStatus {
-        if self.state == State::Disabled {
+        if self.is_disabled() {
             return DuplicateStatus::New(None);
         }
         let pulled = is_puller(name)
@@ -178,7 +197,7 @@ impl Deduplication {
         now: Instant,
     ) -> DuplicateStatus {
         let metadata = &replicated.metadata;
-        if self.state == State::Disabled || metadata.marker_type.is_some() {
+        if self.is_disabled() || metadata.marker_type.is_some() {
             return DuplicateStatus::New(None);
         }
         if let Some((cluster, mark)) = replicated.source() {
@@ -294,15 +313,17 @@ impl Deduplication {
         ledgers: &Ledgers,
         ctx: &mut Context<'_>,
     ) -> DeduplicationChange {
-        match (self.is_deduplication_enabled(ctx.config), self.state) {
-            (true, State::Disabled | State::Failed(None)) => {
-                // The cursor may exist: the outcome of an earlier deletion or failed creation is
-                // unknown.
+        match (self.is_deduplication_enabled(ctx.config), self.state()) {
+            (true, State::Disabled) => {
+                // The cursor may exist: the outcome of an earlier deletion is unknown.
                 self.delete_deduplication_cursor(ctx);
                 self.enable_deduplication(ledgers, ctx);
             }
-            (true, State::Failed(Some(read_to))) => {
-                return self.replay_sequences_after(ledgers, read_to, ctx);
+            (true, State::Failed) => {
+                if let Some(checkpoint) = &mut self.checkpoint {
+                    checkpoint.retry_now();
+                }
+                self.drive(ledgers, ctx);
             }
             (false, State::Disabled) | (true, _) => {}
             (false, _) => {
@@ -315,15 +336,10 @@ impl Deduplication {
 
     /// Starts tracking at the end of the log. Existing entries are ignored, as in Pulsar.
     fn enable_deduplication(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
-        let op_id = ctx.next_op_id();
-        let up_to = ledgers.entry_ranges().end();
-
-        self.state = State::Initializing;
-        ctx.send_log_request(LogRequest::CreateCursor {
-            op_id,
-            name: CURSOR_NAME.to_owned(),
-            snapshot: self.snapshots.begin(op_id, up_to, &self.sequences),
-        });
+        let mut checkpoint = Checkpoint::new(&POLICY, ledgers.entry_ranges().end());
+        checkpoint.request();
+        self.checkpoint = Some(Box::new(checkpoint));
+        self.write_if_due(ctx);
     }
 
     fn disable_deduplication(&mut self, ctx: &mut Context<'_>) {
@@ -336,37 +352,15 @@ impl Deduplication {
         let name = CURSOR_NAME.to_owned();
         ctx.send_log_request(LogRequest::DeleteCursor { op_id, name });
     }
+}
 
-    fn on_deduplication_ready(&mut self, ctx: &mut Context<'_>) {
-        self.state = State::Enabled;
-        // Allows the replayed entries to be trimmed even if nothing more is published.
-        self.save_sequences(ctx);
-    }
-
-    /// Rejects the waiting producers, because duplicates would go undetected.
-    fn on_deduplication_failed(&mut self, reason: &str, is_open: bool, ctx: &mut Context<'_>) {
-        // Keep the progress so that a retry resumes there.
-        self.state = State::Failed(match self.state {
-            State::Replaying(read_to) => Some(read_to),
-            _ => None,
-        });
-        let again_at = ctx.now.instant.after(RETRY_AFTER);
-        self.snapshots.schedule_retry(again_at);
-        let text = format!("{}: deduplication: {reason}", ctx.config.name);
-        let waits = ctx
-            .admissions
-            .take(|pending| pending.waits_for == WaitsFor::Deduplication);
-        // Reads are expected to fail while the topic closes. Do not report that, and let clients
-        // retry.
-        let (code, should_report) = match is_open {
-            true => (ErrorCode::PersistenceError, true),
-            false => (ErrorCode::ServiceNotReady, false),
-        };
-        for pending in waits {
-            pending.reject(code, &text, ctx);
-        }
-        if should_report {
-            ctx.report(text);
-        }
+/// Rejects the producers that wait for the sequence ids, because duplicates would go undetected.
+fn reject_waiting_producers(code: ErrorCode, reason: &str, ctx: &mut Context<'_>) {
+    let text = format!("{}: {reason}", ctx.config.name);
+    let waiting = ctx
+        .admissions
+        .take(|pending| pending.waits_for == WaitsFor::Deduplication);
+    for pending in waiting {
+        pending.reject(code, &text, ctx);
     }
 }

@@ -3,8 +3,8 @@
 use super::Buffer;
 use super::outcomes::Outcomes;
 use crate::Host;
-use crate::journal::RecordNumber;
 use bytes::Bytes;
+use hulse_checkpoint::RecordNumber;
 use hulse_cursor::EntryRanges;
 use hulse_events::transactions::{Outcome, TxnId};
 use hulse_model::Instant;
@@ -66,7 +66,7 @@ impl Buffer {
         if log.wanted_for.is_none()
             || log.in_flight.is_some()
             || log.retry_at.is_some()
-            || self.replay.is_some()
+            || self.checkpoint.is_replaying()
         {
             return None;
         }

@@ -6,25 +6,13 @@ use crate::Host;
 use hulse_cursor::EntryRanges;
 use hulse_events::log::OpId;
 use hulse_events::transactions::TxnId;
-use hulse_events::{LogError, LogRequest, StoredEntry};
-use hulse_model::{Instant, Position};
+use hulse_events::{LogError, StoredEntry};
+use hulse_model::Position;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::proto::{MarkerType, MessageMetadata};
-use std::time::Duration;
 
-const READ_ENTRIES_MAX: u32 = 4096;
-const READ_BYTES_MAX: usize = 1024 * 1024;
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Default)]
-pub(super) struct Replay {
-    read: Option<OpId>,
-    retry_at: Option<Instant>,
-    has_failed: bool,
-}
-
-/// A replay that replaces the records. None is written until it ends.
+/// A replay that replaces the records.
 #[derive(Debug)]
 pub(super) struct Rebuild {
     /// What the records say, if the replay has started before them.
@@ -33,37 +21,11 @@ pub(super) struct Rebuild {
     pub may_lack_commits: bool,
 }
 
-impl Replay {
-    pub fn next_deadline(&self) -> Option<Instant> {
-        self.retry_at
-    }
-}
-
 impl Buffer {
-    pub(super) fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
-        let Some(replay) = &mut self.replay else {
-            return;
-        };
-        replay.retry_at.take_if(|at| *at <= host.time().instant);
-        if replay.read.is_none() && replay.retry_at.is_none() {
-            let until = ranges.end();
-            let from = ranges.next_valid(self.entries.last()).unwrap_or(until);
-            replay.read = Some(host.log(|op_id| LogRequest::Read {
-                op_id,
-                from,
-                until,
-                entries_max: READ_ENTRIES_MAX,
-                bytes_max: READ_BYTES_MAX,
-            }));
-        }
-    }
-
     /// Whether this is the replay's read.
     #[must_use]
     pub fn awaits_read(&self, op_id: OpId) -> bool {
-        self.replay
-            .as_ref()
-            .is_some_and(|replay| replay.read == Some(op_id))
+        self.checkpoint.awaits_read(op_id)
     }
 
     /// Handles the result of that read.
@@ -79,44 +41,35 @@ impl Buffer {
         ranges: &EntryRanges,
         host: &mut impl Host,
     ) -> Result<(), String> {
-        let cause = match result {
+        let cause = match self.checkpoint.on_read(result, damaged, ranges, host) {
             Err(error) => error.to_string(),
-            Ok(entries) => {
-                entries
-                    .iter()
-                    .for_each(|entry| self.replay_entry(entry, ranges));
+            Ok(replayed) => {
+                for entry in &replayed.entries {
+                    self.replay_entry(entry, ranges);
+                }
                 for position in damaged {
                     host.warn(format!("entry {position} is damaged and counts as aborted"));
                     self.entries.add_damaged(*position);
                 }
-                let has_more =
-                    entries.len() + damaged.len() > 0 && ranges.last() > Some(self.entries.last());
-                if has_more || self.finish_rebuild(skip_damaged, ranges) {
-                    self.replay = has_more.then(Replay::default);
+                if self.is_replaying() || self.finish_rebuild(skip_damaged, ranges) {
+                    self.has_replay_failed = false;
                     self.save_later(host);
                     return Ok(());
                 }
+                self.checkpoint.read_again_later(host);
                 "an older version has kept their outcomes in a ledger that is lost. To go on, and treat \
                  transactions with an unknown outcome as aborted, set autoSkipNonRecoverableData=true".to_owned()
             }
         };
         let text = format!("transactions cannot be recovered: {cause}");
-        let retry_at = Some(host.time().instant.after(RETRY_AFTER));
-        let before = self.replay.replace(Replay {
-            read: None,
-            retry_at,
-            has_failed: true,
-        });
-        if before.is_some_and(|before| !before.has_failed) {
+        if !self.has_replay_failed {
             host.warn(text.clone());
         }
+        self.has_replay_failed = true;
         Err(text)
     }
 
     fn replay_entry(&mut self, entry: &StoredEntry, ranges: &EntryRanges) {
-        if entry.position <= self.entries.last() {
-            return;
-        }
         self.entries.add(entry.position, transaction_of(entry));
         if let Some(outcomes) = Outcomes::decode(&entry.body) {
             self.entries.replay(outcomes, ranges);
@@ -143,7 +96,7 @@ impl Buffer {
             return false;
         }
         self.rebuild = None;
-        self.journal.reset();
+        self.checkpoint.request_reset();
         true
     }
 

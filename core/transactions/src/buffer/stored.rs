@@ -3,7 +3,7 @@
 use super::entries::Entries;
 use super::outcomes::Outcomes;
 use super::replay::transaction_of;
-use crate::journal::Journal;
+use crate::records;
 use bytes::Bytes;
 use hulse_cursor::{EntryRanges, PositionSet};
 use hulse_events::transactions::{Outcome, TxnId};
@@ -18,16 +18,16 @@ impl StoredBuffer {
     /// The record of a log whose transactions have all ended, although its entries may not say so.
     #[must_use]
     pub fn record(last: Position, aborted: &PositionSet) -> Bytes {
-        Journal::record(|out| Entries::underived(last, aborted).encode(true, out))
+        records::encode(|out| Entries::underived(last, aborted).encode(true, out))
     }
 
     /// Restores the records.
     ///
     /// # Errors
-    /// They are unreadable, or a broker must first rebuild them.
+    /// The records are unreadable, or lack the outcomes of entries that a restore has brought back.
     pub fn restore(saved: &SavedCursor, ranges: &EntryRanges) -> Result<StoredBuffer, String> {
         let mut entries = Entries::undecoded();
-        let (_, lost) = Journal::restore(saved, |record| entries.decode(record))?;
+        let lost = records::decode(saved, |record| entries.decode(record))?;
         lost.map_or(Ok(()), Err)?;
         if ranges
             .first()

@@ -1,7 +1,7 @@
 //! A coordinator's stored state, for tools that work while no broker runs.
 
 use super::table::Table;
-use crate::journal::Journal;
+use crate::records;
 use bytes::Bytes;
 use hulse_events::SavedCursor;
 use hulse_events::transactions::{Outcome, TxnId};
@@ -14,7 +14,7 @@ impl StoredCoordinator {
     /// The record of a coordinator without transactions, which has used the ids before this one.
     #[must_use]
     pub fn record(next_sequence: u64) -> Bytes {
-        Journal::record(|out| Table::starting_at(next_sequence).encode(true, out))
+        records::encode(|out| Table::starting_at(next_sequence).encode(true, out))
     }
 
     /// Restores the records.
@@ -23,7 +23,7 @@ impl StoredCoordinator {
     /// They are unreadable.
     pub fn restore(saved: &SavedCursor) -> Result<StoredCoordinator, String> {
         let mut table = Table::default();
-        let (_, lost) = Journal::restore(saved, |record| table.decode(record))?;
+        let lost = records::decode(saved, |record| table.decode(record))?;
         lost.map_or(Ok(StoredCoordinator(table)), Err)
     }
 

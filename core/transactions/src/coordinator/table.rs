@@ -11,8 +11,8 @@
 //! ```
 
 use super::outcomes::{Outcomes, put_optional, put_outcome, read_optional, read_outcome};
-use crate::journal::RecordNumber;
 use bytes::{BufMut, BytesMut};
+use hulse_checkpoint::RecordNumber;
 use hulse_cursor::CursorError;
 use hulse_cursor::codec::{Reader, put_number, put_text, put_txn_id};
 use hulse_events::transactions::{Actor, Outcome, Participant, TxnId, TxnInfo};

@@ -1,14 +1,12 @@
 //! Recovers sequence ids by replaying the entries after the last snapshot.
 
 use super::sequences::Sequences;
-use super::{Deduplication, DeduplicationChange, State};
-use crate::context::{Context, PendingOp};
+use super::{Deduplication, DeduplicationChange, POLICY, reject_waiting_producers};
+use crate::context::Context;
 use crate::ledgers::Ledgers;
-use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
-use hulse_model::{Instant, Position};
-
-const READ_ENTRIES_MAX: u32 = 1000;
-const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
+use hulse_checkpoint::{Checkpoint, Host};
+use hulse_events::{ErrorCode, LogError, SavedCursor, StoredEntry};
+use hulse_model::Position;
 
 impl Deduplication {
     /// Restores the snapshot and starts the replay. If the snapshot is unreadable, all entries are
@@ -29,37 +27,30 @@ impl Deduplication {
             (ledgers.entry_ranges().start(), Sequences::default())
         });
         *self.sequences = sequences;
-        self.snapshots.on_restored(up_to);
-        self.replay_sequences_after(ledgers, up_to, ctx)
+        let checkpoint = Checkpoint::restored(&POLICY, saved, up_to, ledgers.entry_ranges());
+        self.checkpoint = Some(Box::new(checkpoint));
+        self.continue_recovery(ledgers, ctx)
     }
 
-    pub(super) fn replay_sequences_after(
+    fn continue_recovery(
         &mut self,
         ledgers: &Ledgers,
-        up_to: Position,
         ctx: &mut Context<'_>,
     ) -> DeduplicationChange {
-        let next = ledgers
-            .entry_ranges()
-            .next_valid(up_to)
-            .zip(ledgers.entry_ranges().last());
-        let Some((from, until)) = next.filter(|(from, until)| from <= until) else {
-            self.on_deduplication_ready(ctx);
-            return DeduplicationChange::Enabled;
-        };
-        self.state = State::Replaying(up_to);
-        let op_id = ctx.next_op_id();
-        ctx.in_flight
-            .pending_ops
-            .insert(op_id, PendingOp::DeduplicationReplay);
-        ctx.send_log_request(LogRequest::Read {
-            op_id,
-            from,
-            until,
-            entries_max: READ_ENTRIES_MAX,
-            bytes_max: READ_BYTES_MAX,
-        });
-        DeduplicationChange::None
+        if self.is_recovering() {
+            self.drive(ledgers, ctx);
+            return DeduplicationChange::None;
+        }
+        // Allows the replayed entries to be trimmed even if nothing more is published.
+        self.save_sequences(ctx);
+        DeduplicationChange::Enabled
+    }
+
+    /// Whether this is the replay's read.
+    pub(crate) fn awaits_read(&self, op_id: u64) -> bool {
+        self.checkpoint
+            .as_ref()
+            .is_some_and(|checkpoint| checkpoint.awaits_read(op_id))
     }
 
     /// Handles one batch of replayed entries. A damaged entry is treated as never sent.
@@ -71,14 +62,20 @@ impl Deduplication {
         is_open: bool,
         ctx: &mut Context<'_>,
     ) -> DeduplicationChange {
-        let State::Replaying(up_to) = self.state else {
+        let Some(checkpoint) = &mut self.checkpoint else {
             return DeduplicationChange::None;
         };
-        let entries = match result {
-            Ok(entries) => entries,
+        if !is_open {
+            // Reads are expected to fail while the topic closes, so clients just retry.
+            reject_waiting_producers(ErrorCode::ServiceNotReady, "the topic is closing", ctx);
+            return DeduplicationChange::None;
+        }
+        let replayed = match checkpoint.on_read(result, damaged, ledgers.entry_ranges(), ctx) {
+            Ok(replayed) => replayed,
             Err(error) => {
-                let text = format!("entries cannot be read: {error}");
-                self.on_deduplication_failed(&text, is_open, ctx);
+                let text = format!("deduplication: entries cannot be read: {error}");
+                reject_waiting_producers(ErrorCode::PersistenceError, &text, ctx);
+                ctx.warn(text);
                 return DeduplicationChange::None;
             }
         };
@@ -88,24 +85,9 @@ impl Deduplication {
                 ctx.config.name
             ));
         }
-        for entry in &entries {
-            self.record_entry(entry, ctx.now.instant);
+        for entry in &replayed.entries {
+            self.sequences.replay(&entry.body, ctx.now.instant);
         }
-        let read = entries.iter().map(|entry| entry.position);
-        let last = read.chain(damaged.iter().copied()).max();
-        match last.filter(|last| *last > up_to) {
-            Some(last) => self.replay_sequences_after(ledgers, last, ctx),
-            None => {
-                self.on_deduplication_ready(ctx);
-                DeduplicationChange::Enabled
-            }
-        }
-    }
-}
-
-impl Deduplication {
-    fn record_entry(&mut self, entry: &StoredEntry, now: Instant) {
-        self.snapshots.record_entry(entry.position);
-        self.sequences.replay(&entry.body, now);
+        self.continue_recovery(ledgers, ctx)
     }
 }
