@@ -9,6 +9,8 @@
 
 pub mod admin;
 pub mod compaction;
+pub mod cursor_property;
+pub mod cursor_role;
 pub mod dead_letter;
 mod defaults;
 pub mod error;
@@ -28,6 +30,8 @@ pub mod transactions;
 pub use admin::{
     AdminOp, AdminResult, BacklogAnalysis, Control, EntrySelector, Expiry, Explanation,
 };
+pub use cursor_property::CursorProperty;
+pub use cursor_role::CursorRole;
 pub use dead_letter::{
     DEAD_LETTER_TOPIC, DeadLetterChunk, DeadLetterError, DeadLetterRequest, DeadLetterResponse,
 };

@@ -53,7 +53,6 @@ pub use hulse_compaction::CompactionSettings;
 pub use hulse_replicated_subscriptions::{ReplicatedSubscriptionSettings, SnapshotStats};
 pub use hulse_transactions::TransactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
-pub use publish::deduplication::CURSOR_NAME as DEDUPLICATION_CURSOR;
 pub use publish::deduplication::sequences::Sequences;
 pub use replicator_settings::ReplicatorSettings;
 pub use settings::{

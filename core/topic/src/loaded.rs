@@ -108,7 +108,10 @@ impl LoadedTopic {
             return false;
         }
         let matches_mode = match config.settings.inactive_topics.mode {
-            InactiveTopicMode::NoSubscriptions => !self.subscriptions.has_any_but_replicators(),
+            InactiveTopicMode::NoSubscriptions => {
+                let mut subscriptions = self.subscriptions.iter();
+                !subscriptions.any(|subscription| subscription.role().keeps_topic_active())
+            }
             InactiveTopicMode::SubscriptionsCaughtUp => {
                 (self.subscriptions.compaction_subscription())
                     .is_none_or(|found| found.is_caught_up(self.ledgers.entry_ranges()))

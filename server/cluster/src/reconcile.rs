@@ -4,6 +4,7 @@ use super::references::{Kind, References};
 use bytes::Bytes;
 use hulse_auto_recovery::restore::Survey;
 use hulse_auto_recovery::{Error, Store};
+use hulse_events::cursor_role::DEDUPLICATION_CURSOR;
 use hulse_events::transactions::{CURSOR_NAME as TRANSACTIONS_CURSOR, coordinator_of};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -15,8 +16,6 @@ use std::collections::BTreeSet;
 
 /// The label of a schema's ledger is this and the schema's id.
 pub const SCHEMA_LABEL: &str = "schemaId ";
-
-pub const DEDUPLICATION_CURSOR: &str = "pulsar.dedup";
 
 /// Puts back the schema versions that topics got after the backup, and returns their ledgers.
 /// Messages that survive have these version numbers, which other schemas would otherwise get.

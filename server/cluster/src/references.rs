@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hulse_auto_recovery::ledger::{BATCH_LEDGERS, StoredLedger};
 use hulse_auto_recovery::{Error, Store};
-use hulse_events::transactions;
+use hulse_events::cursor_role::{CursorRole, OnRestore};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -184,7 +184,10 @@ impl References {
                         cursor.all.iter().all(|it| *it < ledger)
                             && (is_current || !cursor.required.is_empty())
                     }
-                    None => is_current && name == transactions::CURSOR_NAME,
+                    None => {
+                        is_current
+                            && CursorRole::of(name).on_restore() == OnRestore::RollForwardOrCreate
+                    }
                 };
                 is_later.then_some(path)
             }

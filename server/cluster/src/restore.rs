@@ -6,7 +6,7 @@ use super::{Report, ledger_name, subject};
 use super::{new_topics, reconcile};
 use hulse_auto_recovery::restore::{self, Loss, Lost, Notes};
 use hulse_auto_recovery::{Error, Settings, Store, ledger, marks};
-use hulse_events::transactions;
+use hulse_events::{CursorRole, transactions};
 use hulse_model::paths;
 use serde_json::{Value, json};
 
@@ -218,8 +218,7 @@ fn line(lost: &Value) -> String {
 /// Whether this is the label of a cursor that is rebuilt from the entries.
 fn is_derived(label: &str) -> bool {
     let cursor = subject(label).rsplit([' ', '/']).next();
-    let derived = [reconcile::DEDUPLICATION_CURSOR, hulse_chunks::CURSOR_NAME];
-    !is_entries(label) && cursor.is_some_and(|it| derived.contains(&it))
+    !is_entries(label) && cursor.is_some_and(|name| CursorRole::of(name).is_derived())
 }
 
 /// A name for programs, and a text.

@@ -1,11 +1,12 @@
 //! Brings the topics of a backup up to date with the ledgers that they have written since, which
 //! [name them](Label). What is left is much like the state after a crash.
 
-use crate::reconcile::{DEDUPLICATION_CURSOR, update};
+use crate::reconcile::update;
 use crate::references::References;
 use hulse_auto_recovery::ledger::StoredLedger;
 use hulse_auto_recovery::restore::Survey;
 use hulse_auto_recovery::{Error, Store};
+use hulse_events::cursor_role::{CursorRole, OnRestore};
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
 use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -34,9 +35,12 @@ pub fn target(
     (ledger, label): (i64, &str),
     is_current: bool,
 ) -> Option<(String, Label)> {
-    // Deduplication is rebuilt from the entries, so that it forgets those that are lost.
-    let label = Label::parse(label)
-        .filter(|it| it.contents != Contents::Cursor(DEDUPLICATION_CURSOR.to_owned()))?;
+    let label = Label::parse(label)?;
+    if let Contents::Cursor(name) = &label.contents
+        && CursorRole::of(name).on_restore() == OnRestore::Rebuild
+    {
+        return None;
+    }
     Some((
         references.continued_by(pulsar, ledger, &label, is_current)?,
         label,

@@ -8,13 +8,15 @@ use anyhow::Result;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::replication::{Remotes, remote_of_cursor};
-use hulse_events::{BacklogQuota, BacklogQuotaPolicy, InactiveTopicMode};
+use hulse_events::{
+    BacklogQuota, BacklogQuotaPolicy, CursorProperty, CursorRole, InactiveTopicMode,
+};
 use hulse_managed_ledger::retention::expired_count;
 use hulse_model::{Position, TopicName};
 use hulse_topic::TopicSettings;
 use std::time::Duration;
 
-const REPLICATED: &str = "pulsar.replicated.subscription";
+const REPLICATED: &str = CursorProperty::Replicated.key();
 
 pub(crate) async fn report(
     pass: &Pass<'_>,
@@ -93,7 +95,7 @@ pub(crate) async fn report(
     }
     if !settings.subscription_expiry.is_zero() {
         for (name, cursor) in cursors.iter().filter(|(name, it)| {
-            remote_of_cursor(name).is_none() && !it.properties().contains_key(REPLICATED)
+            CursorRole::of(name) == CursorRole::User && !it.properties().contains_key(REPLICATED)
         }) {
             let (backlog, seconds) = (
                 entries(cursor.backlog(&ranges)),

@@ -13,10 +13,11 @@ use crate::report::FindingKind;
 use anyhow::{Context, Error, Result, bail, ensure};
 use bytes::Bytes;
 use hulse_cursor::{Cursor, EntryRanges, PositionSet};
-use hulse_events::dead_letter::{DEAD_LETTERS_PROPERTY, REDRIVE_PREFIX};
+use hulse_events::cursor_role::{CHUNKS_CURSOR, DEDUPLICATION_CURSOR};
+use hulse_events::dead_letter::DEAD_LETTERS_PROPERTY;
 use hulse_events::replication::{EDGE_REMOTE, remote_of_cursor};
 use hulse_events::transactions::CURSOR_NAME as TRANSACTIONS_CURSOR;
-use hulse_events::{AckKind, SavedCursor};
+use hulse_events::{AckKind, CursorProperty, CursorRole, SavedCursor};
 use hulse_managed_ledger::Settings;
 use hulse_managed_ledger::formats::compacted;
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
@@ -24,7 +25,7 @@ use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_managed_ledger::record::{self, Kind, Part};
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Instant, Position};
-use hulse_topic::{DEDUPLICATION_CURSOR, ResumePoint, Sequences};
+use hulse_topic::{ResumePoint, Sequences};
 use hulse_transactions::StoredBuffer;
 use std::sync::Arc;
 
@@ -35,27 +36,6 @@ const RESERVED: &str = "hulse.";
 const UNFINISHED: [(&str, &str); 2] = [
     ("hulse.deleting", "its deletion"),
     ("hulse.restored", "its restore"),
-];
-
-/// Prefixes of cursor properties whose effect ends with a hand-back.
-const ONLY_IN_HULSE: [(&str, &str); 5] = [
-    (
-        "hulse.paused",
-        "it is paused, and Pulsar will deliver to it",
-    ),
-    (
-        "hulse.released.",
-        "Pulsar will delay the messages again that were released early",
-    ),
-    (
-        "hulse.filter",
-        "Pulsar will ignore its filter, and deliver all messages",
-    ),
-    (
-        "hulse.dead-letter.",
-        "Pulsar will not move its dead letters, and delivers redriven ones to all subscriptions",
-    ),
-    ("hulse.redelivery.", "Pulsar will ignore its backoff"),
 ];
 
 /// Reads a topic. Transactions that a coordinator has decided are applied.
@@ -199,16 +179,16 @@ async fn add_cursor(
             format_args!("the subscription {name}: {text}"),
         )
     };
-    match name {
+    match CursorRole::of(name) {
         // Pulsar has no such index.
-        hulse_chunks::CURSOR_NAME => {}
-        _ if name.starts_with(REDRIVE_PREFIX) => warn(
+        CursorRole::Chunks => {}
+        CursorRole::Redrive => warn(
             "Pulsar will return no more dead letters, and which have been returned is forgotten",
         ),
-        _ if remote_of_cursor(name) == Some(EDGE_REMOTE) => {
+        CursorRole::Replicator if remote_of_cursor(name) == Some(EDGE_REMOTE) => {
             bail!("Pulsar has no edge link, and would drop its backlog")
         }
-        DEDUPLICATION_CURSOR => {
+        CursorRole::Deduplication => {
             let (up_to, mut sequences) =
                 Sequences::decode(&saved.snapshot, Instant(0)).map_err(Error::msg)?;
             // Hulse's brokers replay the later entries. Pulsar's would miss the positions of source clusters.
@@ -223,7 +203,7 @@ async fn add_cursor(
             .await?;
             log.sequences = Some((ranges.last().unwrap_or(up_to), sequences));
         }
-        TRANSACTIONS_CURSOR => {
+        CursorRole::Transactions => {
             let mut buffer = StoredBuffer::restore(saved, &ranges).map_err(Error::msg)?;
             log.scan(pass, buffer.last(), Position::LATEST, async |entry| {
                 buffer.replay(&entry, &ranges);
@@ -232,18 +212,17 @@ async fn add_cursor(
             .await?;
             log.aborted = Some(buffer.into_aborted(|id| coordinators.is_committed(id), &ranges));
         }
-        _ => {
+        CursorRole::User | CursorRole::Replicator | CursorRole::Compaction => {
             let mut cursor = with_committed_acks(
                 Cursor::restore(&saved.snapshot, &saved.deltas)?,
                 &ranges,
                 coordinators,
             );
             let mut names = Vec::from_iter(cursor.properties().keys().cloned());
-            for (prefix, text) in ONLY_IN_HULSE {
-                if names
-                    .iter()
-                    .chain(cursor.string_properties().keys())
-                    .any(|it| it.starts_with(prefix))
+            for property in CursorProperty::ALL {
+                let mut keys = names.iter().chain(cursor.string_properties().keys());
+                if let Some(text) = property.on_hand_back()
+                    && keys.any(|key| property.matches(key))
                 {
                     warn(text);
                 }
@@ -319,10 +298,8 @@ pub(crate) async fn write(pass: &Pass<'_>, log: &Log) -> Result<Nodes> {
     }
     let mut records = Vec::new();
     for (name, cursor) in &log.cursors {
-        let is_reserved = [TRANSACTIONS_CURSOR, hulse_chunks::CURSOR_NAME].contains(&&**name)
-            || name.starts_with(REDRIVE_PREFIX);
         ensure!(
-            !is_reserved,
+            CursorRole::of(name).exists_in_pulsar(),
             "Hulse reserves the name of its subscription {name}"
         );
         let mut cursor = cursor.clone();
@@ -343,7 +320,7 @@ pub(crate) async fn write(pass: &Pass<'_>, log: &Log) -> Result<Nodes> {
         )
     }));
     let chunks = chunks::index(pass, log).await.context("its last entries")?;
-    records.extend(chunks.map(|it| (hulse_chunks::CURSOR_NAME, it)));
+    records.extend(chunks.map(|it| (CHUNKS_CURSOR, it)));
     let mut nodes = Nodes {
         list: Some(list.encode()),
         ..Nodes::default()

@@ -14,6 +14,7 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use bytes::Bytes;
 use hulse_cursor::{Cursor, EntryRanges, PositionSet, Run};
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
+use hulse_events::cursor_role::{CursorRole, DEDUPLICATION_CURSOR};
 use hulse_events::replication::{REPLICATOR_PREFIX, remote_of_cursor};
 use hulse_managed_ledger::Settings;
 use hulse_managed_ledger::formats::compressed;
@@ -22,7 +23,7 @@ use hulse_managed_ledger::formats::proto::ManagedLedgerInfo;
 use hulse_managed_ledger::offload::{Driver, Location};
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Instant, Position};
-use hulse_topic::{DEDUPLICATION_CURSOR, Sequences};
+use hulse_topic::Sequences;
 use prost::Message;
 use std::sync::Arc;
 
@@ -194,8 +195,7 @@ pub(crate) async fn add_cursor(
         .for_each(|(key, _)| cursor.set_string_property(key, None));
     cursor.clamp(&ranges);
     if ranges.first().is_none_or(|first| mark_delete < first)
-        && remote_of_cursor(name).is_none()
-        && name != COMPACTION_SUBSCRIPTION
+        && CursorRole::of(name) == CursorRole::User
     {
         // Before a ledger's first entry, Pulsar starts a consumer at the beginning of the compacted view.
         let after = if mark_delete.entry == -1 {

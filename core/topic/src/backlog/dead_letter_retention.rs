@@ -33,10 +33,8 @@ impl BacklogView<'_> {
         let applies =
             has_retention && self.state.is_dead_letter_topic && !self.config.is_non_persistent();
         let mut subscriptions = self.subscriptions.iter();
-        let is_unsubscribed = applies
-            && !subscriptions.any(|subscription| {
-                subscription.has_durable_backlog() && !subscription.is_replicator()
-            });
+        let is_unsubscribed =
+            applies && !subscriptions.any(|subscription| subscription.is_durable_user());
         is_unsubscribed.then(|| {
             self.state
                 .dead_letters_released_to

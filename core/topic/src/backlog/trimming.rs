@@ -4,6 +4,7 @@
 use super::{BacklogManager, BacklogView};
 use crate::context::{Caller, Context, PendingOp, persistence_error};
 use crate::publish::Publisher;
+use crate::subscription::state::Subscription;
 use hulse_events::{AdminResult, LogError, LogRequest};
 use hulse_model::Position;
 
@@ -44,13 +45,17 @@ impl BacklogView<'_> {
     }
 
     pub(super) fn has_durable_subscription(&self) -> bool {
-        self.persisted_mark_deletes().next().is_some()
+        self.subscriptions
+            .iter()
+            .any(Subscription::has_durable_backlog)
     }
 
+    /// The stored positions of the subscriptions that retain entries.
     fn persisted_mark_deletes(&self) -> impl Iterator<Item = Position> {
-        let all = self.subscriptions.iter();
-        let durable = all.filter(|subscription| subscription.has_durable_backlog());
-        durable.map(|subscription| subscription.persisted_mark_delete())
+        self.subscriptions
+            .iter()
+            .filter(|found| found.cursor().is_durable() && found.role().retains_entries())
+            .map(Subscription::persisted_mark_delete)
     }
 
     /// Whether unloading would seal a partly filled ledger that must then be retained.
@@ -71,8 +76,7 @@ impl BacklogManager<'_> {
     pub(crate) fn update_trim_position(&mut self, ctx: &mut Context<'_>) {
         self.subscriptions.delete_acked_buckets(ctx);
         let up_to = self.view().trim_position(self.publisher);
-        let no_subscription = !self.view().has_durable_subscription()
-            && self.subscriptions.compaction_subscription().is_none()
+        let no_subscription = self.view().persisted_mark_deletes().next().is_none()
             && self.view().dead_letters_retained_after().is_none();
         if (up_to, no_subscription) != self.state.trimmed_to {
             let positions = self

@@ -11,7 +11,7 @@ use crate::dispatch::filtering::FilterTotals;
 use hulse_events::offload::OffloadStats;
 use hulse_events::replication::remote_of_cursor;
 use hulse_events::transaction_reports::{BufferStats, CoordinatorStats};
-use hulse_events::{AccessMode, SubscriptionType};
+use hulse_events::{AccessMode, CursorRole, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 use hulse_replicated_subscriptions::SnapshotStats;
 use serde::{Deserialize, Serialize};
@@ -202,7 +202,7 @@ pub struct SubscriptionStats {
 impl TopicStats {
     /// The subscriptions that are not replicators'.
     pub fn client_subscriptions(&self) -> impl Iterator<Item = &SubscriptionStats> {
-        self.subscriptions.iter().filter(|it| it.remote().is_none())
+        self.subscriptions.iter().filter(|it| it.role().is_listed())
     }
 
     /// The producers that are not replicators of other clusters.
@@ -220,11 +220,10 @@ impl ProducerStats {
 }
 
 impl SubscriptionStats {
-    /// Whether it is the broker's, and returns dead letters.
+    /// What the subscription is for.
     #[must_use]
-    pub fn is_redrive(&self) -> bool {
-        self.name
-            .starts_with(hulse_events::dead_letter::REDRIVE_PREFIX)
+    pub fn role(&self) -> CursorRole {
+        CursorRole::of(&self.name)
     }
 
     /// The remote, if this is a replicator's subscription.

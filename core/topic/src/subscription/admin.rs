@@ -14,12 +14,13 @@ use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
 use hulse_cursor::{AckError, Cursor};
 use hulse_events::{
-    AdminOp, AdminResult, Control, ErrorCode, Expiry, LogError, SeekTarget, StoredEntry,
+    AdminOp, AdminResult, Control, CursorProperty, CursorRole, ErrorCode, Expiry, LogError,
+    SeekTarget, StoredEntry,
 };
 use hulse_model::Position;
 
 /// The cursor property with which Pulsar marks a replicated subscription.
-const REPLICATED_PROPERTY: &str = "pulsar.replicated.subscription";
+const REPLICATED_PROPERTY: &str = CursorProperty::Replicated.key();
 
 /// A search by publish time for an admin operation.
 #[derive(Debug)]
@@ -125,7 +126,9 @@ impl Subscriptions {
         let now = ctx.now.wall;
         match until {
             // Only an explicit skip discards entries that are not compacted yet.
-            _ if found.is_for_compaction() => caller.respond(Ok(AdminResult::Done), ctx),
+            _ if found.role() == CursorRole::Compaction => {
+                caller.respond(Ok(AdminResult::Done), ctx)
+            }
             Expiry::OlderThanSeconds(_) if found.cursor().backlog(ledgers.entry_ranges()) == 0 => {
                 caller.respond(Ok(AdminResult::NotDone), ctx);
             }
@@ -300,7 +303,7 @@ impl Subscriptions {
                 return Err(format!("{} has no message {position}", view.topic));
             }
             match control {
-                _ if is_reserved(name) && !dispatcher.is_redrive() => {
+                _ if !CursorRole::of(name).is_controllable() => {
                     Err(format!("Subscription {name} belongs to the broker"))
                 }
                 Control::Pause(is_paused) => {
@@ -343,7 +346,7 @@ impl Subscriptions {
             return caller.reject(ErrorCode::NotAllowedError, text, ctx);
         }
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
-            if subscription.dispatcher.is_redrive() {
+            if subscription.role() == CursorRole::Redrive {
                 return Err(format!("Subscription {name} belongs to the broker"));
             }
             replace_properties(subscription.dispatcher.cursor_mut(), properties);

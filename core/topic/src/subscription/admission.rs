@@ -9,26 +9,10 @@ use crate::dispatch::consumer::Consumer;
 use crate::dispatch::filtering::Filters;
 use crate::dispatch::policy::check_properties;
 use crate::ledgers::Ledgers;
-use hulse_events::dead_letter::REDRIVE_PREFIX;
-use hulse_events::replication::REPLICATOR_PREFIX;
 use hulse_events::{AddConsumer, BrokerError, ErrorCode, SessionEvent, SubscriptionType};
 use hulse_model::SessionId;
 
-/// Names that Pulsar brokers reserve for internal cursors.
-const RESERVED_NAMES: [&str; 5] = [
-    "__compaction",
-    "pulsar.dedup",
-    "__pending_ack_state",
-    hulse_events::transactions::CURSOR_NAME,
-    hulse_chunks::CURSOR_NAME,
-];
-
-/// Whether clients may not use this subscription name.
-pub(crate) fn is_reserved(name: &str) -> bool {
-    RESERVED_NAMES.contains(&name)
-        || name.starts_with(REPLICATOR_PREFIX)
-        || name.starts_with(REDRIVE_PREFIX)
-}
+pub(crate) use hulse_events::cursor_role::is_reserved;
 
 /// The admission decision for a consumer.
 pub(crate) enum ConsumerAdmission {

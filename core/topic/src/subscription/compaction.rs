@@ -10,19 +10,6 @@ use hulse_cursor::Cursor;
 use hulse_events::LogError;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 
-impl Subscription {
-    /// Whether this is `__compaction`. It prevents trimming, but is no consumer's backlog: the TTL,
-    /// quotas and expiry ignore it.
-    pub fn is_for_compaction(&self) -> bool {
-        &**self.name() == COMPACTION_SUBSCRIPTION
-    }
-
-    /// Whether this is a durable subscription for consumers.
-    pub fn has_durable_backlog(&self) -> bool {
-        self.cursor().is_durable() && !self.is_for_compaction() && !self.dispatcher.is_redrive()
-    }
-}
-
 impl Subscriptions {
     pub(crate) fn compaction_subscription(&self) -> Option<&Subscription> {
         self.get(COMPACTION_SUBSCRIPTION)

@@ -11,18 +11,14 @@ use crate::ledgers::Ledgers;
 use hulse_collections::SmallMap;
 use hulse_cursor::{Cursor, CursorError};
 use hulse_entry_filter::PROPERTY;
-use hulse_events::{ErrorCode, LogError, LogRequest, SavedCursor};
+use hulse_events::{CursorRole, ErrorCode, LogError, LogRequest, SavedCursor};
 use std::sync::Arc;
 
 impl Subscriptions {
     pub(super) fn has_too_many_subscriptions(&self, config: &TopicConfig) -> bool {
         let max = config.settings.subscriptions_max;
-        let exempt = usize::from(self.compaction_subscription().is_some())
-            + self
-                .iter()
-                .filter(|it| it.is_replicator() || it.dispatcher.is_redrive())
-                .count();
-        max > 0 && self.by_name.len() - exempt >= max
+        let users = self.iter().filter(|found| found.role() == CursorRole::User);
+        max > 0 && users.count() >= max
     }
 
     /// Starts creating a subscription from `cursor`. Returns false if the subscription limit is

@@ -11,11 +11,11 @@ use super::unsubscribe::SubscriptionDeletion;
 use crate::TopicSettings;
 use crate::context::Context;
 use crate::ledgers::Ledgers;
+use hulse_events::CursorProperty;
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// The cursor property with the time since when there is no consumer, in Unix milliseconds.
-const UNUSED_SINCE_PROPERTY: &str = "hulse.unused-since";
+const UNUSED_SINCE_PROPERTY: &str = CursorProperty::UnusedSince.key();
 
 /// The expiry timer of a subscription without consumers.
 #[derive(Debug, Default)]
@@ -36,8 +36,7 @@ impl Subscription {
     fn may_expire(&self, settings: &TopicSettings) -> bool {
         !grace_period(settings).is_zero()
             && self.consumers().is_empty()
-            && self.has_durable_backlog()
-            && !self.is_replicator()
+            && self.is_durable_user()
             && !is_replicated(self.cursor())
     }
 

@@ -14,18 +14,18 @@ use crate::dispatch::TopicView;
 use crate::ledgers::Ledgers;
 use crate::stats::why::reason::Reason;
 use hulse_cursor::Cursor;
-use hulse_events::SessionEvent;
 use hulse_events::replication::{
     EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorOptions, ReplicatorRequest, ReplicatorUpdate,
     remote_of_cursor,
 };
+use hulse_events::{CursorProperty, SessionEvent};
 use hulse_model::WallTime;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 use std::sync::Arc;
 
 /// The cursor property with [`ReplicatorOptions::cursor_id`]: its creation time.
-const CURSOR_ID_PROPERTY: &str = "hulse.edge.cursor-id";
+const CURSOR_ID_PROPERTY: &str = CursorProperty::EdgeCursorId.key();
 
 /// Statistics of a replicator. Counters run from when it was started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,11 +187,6 @@ impl Subscriptions {
         running
             .filter_map(|it| Some((it.remote()?, !it.consumers().is_empty())))
             .filter(|(remote, _)| *remote != EDGE_REMOTE)
-    }
-
-    /// Whether any subscription is not a replicator's.
-    pub(crate) fn has_any_but_replicators(&self) -> bool {
-        self.iter().any(|found| !found.is_replicator())
     }
 
     /// Whether entries remain to be sent.

@@ -13,7 +13,7 @@ use crate::stats::snapshot::SubscriptionStats;
 use crate::stats::unloaded::SubscriptionCounters;
 use crate::stats::why::reason::Reason;
 use hulse_cursor::{Cursor, EntryRanges};
-use hulse_events::{AckId, AckKind, BrokerError, ErrorCode, Rate, SessionEvent};
+use hulse_events::{AckId, AckKind, BrokerError, CursorRole, ErrorCode, Rate, SessionEvent};
 use hulse_model::{Instant, Now, Position, RequestId};
 use std::sync::Arc;
 
@@ -73,6 +73,24 @@ impl Subscription {
 
     pub fn cursor(&self) -> &Cursor {
         self.dispatcher.cursor()
+    }
+
+    pub fn role(&self) -> CursorRole {
+        match CursorRole::of(self.name()) {
+            // An application has created this subscription before its name was reserved.
+            CursorRole::Redrive if !self.dispatcher.is_redrive() => CursorRole::User,
+            role => role,
+        }
+    }
+
+    /// Whether the backlog quota and the TTL apply to the subscription.
+    pub fn has_durable_backlog(&self) -> bool {
+        self.cursor().is_durable() && self.role().counts_as_backlog()
+    }
+
+    /// Whether the subscription is durable and belongs to an application.
+    pub fn is_durable_user(&self) -> bool {
+        self.cursor().is_durable() && self.role() == CursorRole::User
     }
 
     pub fn consumers(&self) -> &[Consumer] {

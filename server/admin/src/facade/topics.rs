@@ -4,9 +4,9 @@ use super::BrokerFacade;
 use super::topic_requests::{PostedMessage, TopicCall, TopicReply, TopicRequest};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_broker::handle::LastMessage;
-use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::{
-    AdminOp, AdminResult, EntrySelector, ErrorCode, SchemaRequest, StoredEntry, VersionedSchema,
+    AdminOp, AdminResult, CursorRole, EntrySelector, ErrorCode, SchemaRequest, StoredEntry,
+    VersionedSchema,
 };
 use hulse_model::{Domain, Position, TopicName};
 use hulse_shard::DetailedTopicStats;
@@ -220,15 +220,15 @@ impl BrokerFacade {
         }
     }
 
-    /// Clears the backlog of all subscriptions, or of `only` if it exists. `__compaction` must be
-    /// named: skipping its entries loses updates and tombstones, but keeps the older values.
+    /// Clears the backlog of all subscriptions, or of `only` if it exists.
     pub async fn clear_backlog(&self, topic: &TopicName, only: Option<&str>) -> ApiResult<()> {
         let names = match only {
             Some(name) => vec![name.to_owned()],
             None => {
                 let subscriptions = self.stats(topic).await?.stats.subscriptions;
                 let all = subscriptions.into_iter().map(|found| found.name);
-                all.filter(|name| name != COMPACTION_SUBSCRIPTION).collect()
+                all.filter(|name| CursorRole::of(name).is_cleared_with_topic())
+                    .collect()
             }
         };
         for subscription in names {

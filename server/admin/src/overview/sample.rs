@@ -6,7 +6,7 @@ use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
 use crate::metrics::{lag, process};
 use hulse_broker::handle::get;
-use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
+use hulse_events::CursorRole;
 use hulse_model::{SessionId, TopicName, WallTime};
 use hulse_resources::{is_coordinator, is_system_topic};
 use hulse_shard::TopicStatsEntry;
@@ -43,10 +43,7 @@ pub fn is_stalled(subscription: &SubscriptionStats, now: WallTime, seconds: u64)
 
 /// Whether an application is expected to acknowledge its messages.
 pub(super) fn is_users(subscription: &SubscriptionStats) -> bool {
-    subscription.is_durable
-        && subscription.name != COMPACTION_SUBSCRIPTION
-        && subscription.remote().is_none()
-        && !subscription.is_redrive()
+    subscription.is_durable && subscription.role() == CursorRole::User
 }
 
 pub(super) fn is_users_topic(topic: &TopicName) -> bool {
@@ -322,7 +319,7 @@ impl Sampler<'_> {
             ..Figures::default()
         };
         let key = key(topic, &subscription.name);
-        if subscription.name != COMPACTION_SUBSCRIPTION && key.matches(&selection.filter) {
+        if subscription.role().is_controllable() && key.matches(&selection.filter) {
             if figures.stalled {
                 self.overview.stalled.push(key.clone(), figures);
             }

@@ -47,7 +47,7 @@ async fn list(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<BTree
         .map_stats(&partitions, |found| found.stats.subscriptions)
         .await?;
     let subscriptions = all.into_iter().flat_map(|(_, subscriptions)| subscriptions);
-    let subscriptions = subscriptions.filter(|one| one.remote().is_none());
+    let subscriptions = subscriptions.filter(|one| one.role().is_listed());
     Ok(Json(subscriptions.map(|one| one.name).collect()))
 }
 

@@ -1,5 +1,6 @@
 //! Ledger and cursor stats in Pulsar's format: `/admin/v2/persistent/…/internalStats`.
 
+use hulse_events::CursorProperty;
 use hulse_events::compaction::{COMPACTION_SUBSCRIPTION, CompactedLedger};
 use hulse_managed_ledger::{LedgerDetails, LogDetails};
 use hulse_model::{Domain, Position};
@@ -200,7 +201,7 @@ fn cursor_json(
         .collect();
     let replicated = details
         .is_replicated
-        .then_some(("pulsar.replicated.subscription", 1));
+        .then_some((CursorProperty::Replicated.key(), 1));
     let compacted = compacted_ledger(topic).filter(|_| stats.name == COMPACTION_SUBSCRIPTION);
     let compacted = compacted.map(|compacted| ("CompactedTopicLedger", compacted.ledger));
     CursorStatsJson {

@@ -100,7 +100,7 @@ impl TopicStatsJson {
         } = snapshot;
         let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
         let subscriptions: BTreeMap<String, SubscriptionStatsJson> = detailed
-            .filter(|(stats, _)| stats.remote().is_none())
+            .filter(|(stats, _)| stats.role().is_listed())
             .map(|(stats, details)| {
                 let json = SubscriptionStatsJson::new(stats, details, log, domain, now);
                 (stats.name.clone(), json)

@@ -2,9 +2,8 @@
 
 use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
-use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::transactions::{COORDINATOR_TOPIC, COORDINATORS_MAX};
-use hulse_events::{AdminOp, Control, SeekTarget};
+use hulse_events::{AdminOp, Control, CursorRole, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
 use hulse_resources::ResourceRequest;
 
@@ -73,14 +72,20 @@ impl LeasedTopic {
         let snapshot = self.broker.stats(first).await?;
         let detailed = snapshot.details.subscriptions;
         for (stats, details) in snapshot.stats.subscriptions.iter().zip(detailed) {
-            let op = match stats.name.as_str() {
-                _ if !stats.is_durable || stats.remote().is_some() || stats.is_redrive() => {
-                    continue;
-                }
+            if !stats.is_durable {
+                continue;
+            }
+            let op = match stats.role() {
+                // A partition creates these when it needs them.
+                CursorRole::Replicator
+                | CursorRole::Redrive
+                | CursorRole::Deduplication
+                | CursorRole::Transactions
+                | CursorRole::Chunks => continue,
                 // Only a compaction creates it. Without it, a new partition would lose its keys.
-                COMPACTION_SUBSCRIPTION => AdminOp::Compact,
-                name => AdminOp::Subscribe {
-                    subscription: name.to_owned(),
+                CursorRole::Compaction => AdminOp::Compact,
+                CursorRole::User => AdminOp::Subscribe {
+                    subscription: stats.name.clone(),
                     start: SeekTarget::Id(Position::EARLIEST, None),
                     properties: details.properties,
                     is_replicated: details.is_replicated,

@@ -6,6 +6,7 @@ use crate::admin::api::Api;
 use crate::admin::report::{items, members};
 use crate::admin::target::namespace_path;
 use hulse_admin::overview::{Figures, Key, Overview, Sort};
+use hulse_events::CursorRole;
 use hulse_model::TopicName;
 use serde_json::Value;
 
@@ -41,7 +42,7 @@ fn convert(stats: &Value, arguments: &Arguments) -> Overview {
         };
         for (name, stats) in members(&stats["subscriptions"]) {
             let (key, figures) = (key(name), of_subscription(stats));
-            if name == "__compaction" {
+            if !CursorRole::of(name).is_controllable() {
                 continue;
             }
             total.add(&figures);

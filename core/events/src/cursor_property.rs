@@ -1,0 +1,86 @@
+//! The properties of a subscription's cursor that mean something to the broker.
+
+use crate::dead_letter::DEAD_LETTER_ROLE;
+
+/// Declares the enum together with its keys and the list of its variants, so that neither can miss one.
+macro_rules! cursor_properties {
+    ($($(#[$doc:meta])* $variant:ident = $key:expr,)*) => {
+        /// A reserved cursor property, or a family of them.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum CursorProperty {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl CursorProperty {
+            /// Every reserved property.
+            pub const ALL: &[CursorProperty] = &[$(Self::$variant),*];
+
+            /// The stored key. For a family it is the prefix of the keys, and ends with a dot.
+            #[must_use]
+            pub const fn key(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $key,)*
+                }
+            }
+        }
+    };
+}
+
+cursor_properties! {
+    /// An operator has paused the subscription.
+    Paused = "hulse.paused",
+    /// The delayed messages that an operator has released early.
+    Released = "hulse.released.",
+    /// The subscription's filter.
+    Filter = hulse_entry_filter::PROPERTY,
+    /// The broker-side dead-letter policy.
+    DeadLetterPolicy = "hulse.dead-letter.",
+    /// The role on whose behalf dead letters are published.
+    DeadLetterRole = DEAD_LETTER_ROLE,
+    /// The backoff before redeliveries.
+    Backoff = "hulse.redelivery.",
+    /// Where a redrive sends dead letters, and where it ends.
+    Redrive = "hulse.redrive.",
+    /// What has been read of the compacted view, where the topic's own entries are trimmed.
+    CompactedProgress = "hulse.compacted.",
+    /// The consumer acknowledges messages in the order in which it received them.
+    AcksInOrder = "hulse.acks-in-order",
+    /// Since when there is no consumer, in Unix milliseconds.
+    UnusedSince = "hulse.unused-since",
+    /// When the edge link's cursor was created, which tells it from earlier ones.
+    EdgeCursorId = "hulse.edge.cursor-id",
+    /// Other clusters follow the subscription. Pulsar uses the same key.
+    Replicated = "pulsar.replicated.subscription",
+}
+
+impl CursorProperty {
+    /// Whether a stored key is this property, or belongs to this family.
+    #[must_use]
+    pub fn matches(self, key: &str) -> bool {
+        if self.key().ends_with('.') {
+            key.starts_with(self.key())
+        } else {
+            key == self.key()
+        }
+    }
+
+    /// The warning about a subscription with this property when it is handed back to Apache Pulsar.
+    #[must_use]
+    pub fn on_hand_back(self) -> Option<&'static str> {
+        match self {
+            Self::Paused => Some("it is paused, and Pulsar will deliver to it"),
+            Self::Released => Some("Pulsar will delay the messages again that were released early"),
+            Self::Filter => Some("Pulsar will ignore its filter, and deliver all messages"),
+            Self::DeadLetterPolicy => Some(
+                "Pulsar will not move its dead letters, and delivers redriven ones to all subscriptions",
+            ),
+            Self::Backoff => Some("Pulsar will ignore its backoff"),
+            // The policy or the cursor that these belong to is reported.
+            Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => None,
+            // Pulsar has equivalents of these.
+            Self::CompactedProgress | Self::Replicated => None,
+            // These change no delivery.
+            Self::AcksInOrder | Self::UnusedSince => None,
+        }
+    }
+}
