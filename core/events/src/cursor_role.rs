@@ -94,8 +94,10 @@ impl CursorRole {
     #[must_use]
     pub fn keeps_topic_active(self) -> bool {
         match self {
-            User | Compaction | Redrive => true,
-            Replicator | Deduplication | Transactions | Chunks => false,
+            User | Compaction => true,
+            // These keep the topic only while they have entries to send.
+            Replicator | Redrive => false,
+            Deduplication | Transactions | Chunks => false,
         }
     }
 

@@ -118,7 +118,9 @@ impl LoadedTopic {
             }
         };
         let compacted = self.ledgers.compacted();
+        let mut redrives = self.subscriptions.unfinished_redrives(&self.ledgers);
         matches_mode
+            && redrives.next().is_none()
             && !self.has_transactions()
             && hulse_events::transactions::coordinator_of(&config.name).is_none()
             && compacted.is_none_or(|compacted| compacted.summary.entries == 0)

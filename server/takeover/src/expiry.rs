@@ -121,12 +121,15 @@ pub(crate) async fn report(
         ));
     }
     let policy = settings.inactive_topics;
-    let is_unused = match policy.mode {
-        InactiveTopicMode::NoSubscriptions => cursors.is_empty(),
-        InactiveTopicMode::SubscriptionsCaughtUp => {
-            cursors.values().all(|it| it.backlog(&ranges) == 0)
-        }
+    let has_backlog = |cursor: &Cursor| cursor.backlog(&ranges) > 0;
+    let matches_mode = match policy.mode {
+        InactiveTopicMode::NoSubscriptions => !log
+            .cursors
+            .keys()
+            .any(|name| CursorRole::of(name).keeps_topic_active()),
+        InactiveTopicMode::SubscriptionsCaughtUp => !compaction.as_ref().is_some_and(has_backlog),
     };
+    let is_unused = matches_mode && !cursors.values().any(has_backlog);
     let kept_for = if ranges.is_empty() {
         Some(Duration::ZERO)
     } else {

@@ -1,14 +1,15 @@
 //! Starts the return of this topic's dead letters to a subscription of another.
 
 use super::Subscriptions;
+use super::state::Subscription;
 use crate::admission_queue::{AdmissionRequest, WaitsFor, enqueue_admission};
 use crate::context::{Caller, Context};
 use crate::dispatch::Cut;
 use crate::dispatch::redrive::Redrive;
 use crate::ledgers::Ledgers;
 use hulse_cursor::Cursor;
-use hulse_events::AdminOp;
 use hulse_events::dead_letter::{RedriveRequest, redrive_cursor};
+use hulse_events::{AdminOp, CursorRole};
 use hulse_model::Position;
 
 impl Subscriptions {
@@ -75,9 +76,20 @@ impl Subscriptions {
         acked.filter(move |position| cursors.iter().all(|it| it.is_acked(*position)))
     }
 
-    /// Whether dead letters are still to be returned.
+    /// The redrives that still have dead letters to return.
+    pub(crate) fn unfinished_redrives(
+        &self,
+        ledgers: &Ledgers,
+    ) -> impl Iterator<Item = &Subscription> {
+        self.iter().filter(|found| {
+            found.role() == CursorRole::Redrive
+                && found.dispatcher().backlog(ledgers.entry_ranges()) > 0
+        })
+    }
+
+    /// Whether dead letters are being returned.
     pub(crate) fn is_redriving(&self, ledgers: &Ledgers) -> bool {
-        let mut all = self.iter().map(|it| it.dispatcher());
-        all.any(|it| it.is_redrive() && !it.is_paused() && it.backlog(ledgers.entry_ranges()) > 0)
+        self.unfinished_redrives(ledgers)
+            .any(|redrive| !redrive.dispatcher().is_paused())
     }
 }

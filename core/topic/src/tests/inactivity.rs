@@ -3,10 +3,11 @@
 
 use super::admin_ops::{assert_done, outcome, submit};
 use super::fixture::{Fixture, at};
+use super::subscription_control::{redrive, returned};
 use crate::TopicSettings;
 use hulse_events::InactiveTopicMode::{NoSubscriptions, SubscriptionsCaughtUp};
 use hulse_events::SubscriptionType::Shared;
-use hulse_events::{AdminOp, InactiveTopicMode, InactiveTopicPolicy, TopicCommand};
+use hulse_events::{AdminOp, Control, InactiveTopicMode, InactiveTopicPolicy, TopicCommand};
 use std::time::Duration;
 
 const MINUTE: u64 = 60_000;
@@ -273,4 +274,27 @@ fn a_replicated_subscription_does_not_expire() {
     );
     fixture.advance(60 * MINUTE);
     assert_eq!(fixture.log.cursors.len(), 1);
+}
+
+#[test]
+fn a_redrive_keeps_its_topic_only_until_it_has_finished() {
+    for mode in [NoSubscriptions, SubscriptionsCaughtUp] {
+        let mut fixture = deleting(mode);
+        fixture.consumer(1, 1, Shared);
+        publish_and_leave(&mut fixture, 1);
+        assert_done(&mut fixture, redrive());
+        fixture.unsubscribe(1, false);
+        let name = fixture.topic.stats().subscriptions.remove(0).name;
+        let pause = |is_paused| AdminOp::Control {
+            subscription: name.clone(),
+            control: Control::Pause(is_paused),
+        };
+        assert_done(&mut fixture, pause(true));
+        fixture.complete_dead_letter(Err("the source topic is full"));
+        assert_kept(&mut fixture);
+
+        assert_done(&mut fixture, pause(false));
+        assert_eq!(returned(&mut fixture), [0]);
+        assert_deleted_after(&mut fixture, 2 * MINUTE);
+    }
 }

@@ -258,6 +258,16 @@ fn a_check_reports_what_hulse_would_delete() {
         &inactive,
         ["the topic with its", "after 600 s without clients"],
     );
+    let compacting = deletions(&json!({"retention_policies": none}), |it| {
+        let cursor = it.get(&format!("{PLAIN}/cumulative"));
+        unsubscribe(it);
+        it.set(&format!("{PLAIN}/__compaction"), cursor);
+        it.settings.topics.inactive_topics.is_enabled = true;
+    });
+    assert!(
+        !compacting.concat().contains("without clients"),
+        "{compacting:?}"
+    );
     let replicator = deletions(&json!({}), |it| {
         it.set(
             &format!("{PLAIN}/pulsar.repl.gone"),
