@@ -27,7 +27,8 @@ pub enum LogRequest {
     /// Opens the log, creating it if `create` is set and the namespace exists. Reply: `Opened` or
     /// `OpenFailed`.
     Open { create: bool },
-    /// Appends an entry. Reply: `Stored` or `NotStored`, in request order.
+    /// Appends an entry. Reply: `Stored` or `NotStored`, in request order. `messages` is 0 for an
+    /// [auxiliary entry](LedgerMessages::auxiliary_entries).
     Append {
         op_id: OpId,
         body: Bytes,
@@ -155,7 +156,7 @@ pub enum LogReply {
     Opened {
         entry_ranges: Vec<(i64, i64)>,
         bytes: Vec<(i64, u64)>,
-        messages: Vec<(i64, u64)>,
+        messages: Vec<LedgerMessages>,
         delayed: Vec<(i64, u64)>,
         sealed: Vec<(i64, u64)>,
         cursors: Vec<SavedCursor>,
@@ -275,6 +276,17 @@ pub struct SavedCursor {
     /// Set, with the reason, if newer records were lost. The state is then stale, or unknown if the
     /// snapshot is empty. The next record must be a snapshot.
     pub lost: Option<String>,
+}
+
+/// What the writer of a ledger has counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LedgerMessages {
+    /// The ledger id.
+    pub ledger: i64,
+    /// The messages as Pulsar's entry index counts them: at least one for each entry.
+    pub messages: u64,
+    /// The entries that give a consumer no message: markers, and each chunk but the last.
+    pub auxiliary_entries: u64,
 }
 
 /// A recovered bucket.

@@ -41,7 +41,8 @@ impl ManagedLedger {
             self.next_index =
                 self.list.next_index.unwrap_or(0) + current.map_or(0, CurrentLedger::messages);
         }
-        self.next_index += u64::from(messages);
+        // As in Pulsar, markers and chunks take an index too.
+        self.next_index += u64::from(messages.max(1));
         let metadata = BrokerEntryMetadata {
             broker_timestamp: wanted.has_timestamp.then_some(now.wall.0),
             index: wanted.has_index.then(|| self.next_index.saturating_sub(1)),

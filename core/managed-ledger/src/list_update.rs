@@ -425,6 +425,7 @@ impl ManagedLedger {
                 listed.entries = last_entry + 1;
                 listed.size = i64::try_from(length).unwrap_or(i64::MAX);
                 listed.messages = Some(current.messages());
+                listed.auxiliary_entries = current.auxiliary_entries();
                 listed.delayed_until_ms = current.delayed_until_ms();
                 listed.closed_at_ms = i64::try_from(now.wall.0).unwrap_or(i64::MAX).max(1);
             }

@@ -27,7 +27,7 @@ use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger, Metadata};
 use crate::store::{CallId, StoreError, bodies};
 use find::{Found, find};
-use hulse_events::log::{SavedBucket, SavedCursor};
+use hulse_events::log::{LedgerMessages, SavedBucket, SavedCursor};
 use hulse_events::{LogError, LogReply};
 use hulse_model::ledger::{LedgerError, LedgerReply};
 use hulse_model::metadata::{Condition, MetadataReply};
@@ -348,7 +348,13 @@ impl ManagedLedger {
             .collect();
         let listed = self.list.ledgers.iter();
         let messages = listed
-            .filter_map(|listed| Some((listed.ledger, listed.messages?)))
+            .filter_map(|listed| {
+                Some(LedgerMessages {
+                    ledger: listed.ledger,
+                    messages: listed.messages?,
+                    auxiliary_entries: listed.auxiliary_entries,
+                })
+            })
             .collect();
         let listed = self.list.ledgers.iter();
         let delayed = listed

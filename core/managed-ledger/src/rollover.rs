@@ -30,8 +30,10 @@ pub(crate) struct CurrentLedger {
     /// Body bytes submitted; `bytes_confirmed` counts those up to `confirmed`.
     bytes: u64,
     bytes_confirmed: u64,
-    /// Messages of the entries up to `confirmed`.
+    /// Messages of the entries up to `confirmed`, where an auxiliary entry counts as one.
     messages: u64,
+    /// The entries up to `confirmed` that have no message.
+    auxiliary_entries: u64,
     /// The latest delivery time of any delayed entry.
     delayed_until_ms: Option<u64>,
     /// Appends awaiting a reply: operation, cumulative bytes and message count.
@@ -70,6 +72,7 @@ impl CurrentLedger {
             bytes: 0,
             bytes_confirmed: 0,
             messages: 0,
+            auxiliary_entries: 0,
             delayed_until_ms: None,
             pending: SmallQueue::default(),
             in_flight: 0,
@@ -138,7 +141,8 @@ impl CurrentLedger {
                     );
                     self.confirmed = entry;
                     self.bytes_confirmed = bytes;
-                    self.messages += u64::from(messages);
+                    self.messages += u64::from(messages.max(1));
+                    self.auxiliary_entries += u64::from(messages == 0);
                     Outcome::Stored(op_id, Position::new(self.ledger, entry))
                 }
             },
@@ -189,6 +193,11 @@ impl CurrentLedger {
     /// Messages of the confirmed entries.
     pub(crate) fn messages(&self) -> u64 {
         self.messages
+    }
+
+    /// The confirmed entries that have no message.
+    pub(crate) fn auxiliary_entries(&self) -> u64 {
+        self.auxiliary_entries
     }
 
     /// The latest delivery time of any delayed entry.

@@ -8,6 +8,7 @@ use hulse_chunks::ChunkIndex;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::StoredEntry;
 use hulse_events::compaction::CompactedLedger;
+use hulse_events::log::LedgerMessages;
 use hulse_model::{Now, Position, WallTime};
 use hulse_transactions::Buffer;
 use message_counts::MessageCounts;
@@ -39,7 +40,7 @@ impl Ledgers {
     pub fn new(
         entry_ranges: Vec<(i64, i64)>,
         bytes: Vec<(i64, u64)>,
-        messages: &[(i64, u64)],
+        messages: &[LedgerMessages],
         sealed: Vec<(i64, u64)>,
     ) -> Ledgers {
         let message_counts = MessageCounts::new(&entry_ranges, messages);

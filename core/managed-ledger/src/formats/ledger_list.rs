@@ -14,6 +14,9 @@ use prost::Message;
 /// The ledger property that holds the message count. Pulsar preserves unknown properties.
 const MESSAGES: &str = "hulse.messages";
 
+/// The ledger property that holds the number of auxiliary entries, unless that is 0.
+const AUXILIARY: &str = "hulse.auxiliary";
+
 /// The ledger property that holds the latest delivery time, in Unix milliseconds.
 const DELAYED_UNTIL: &str = "hulse.delayed-until";
 
@@ -48,6 +51,8 @@ pub struct ListedLedger {
     pub closed_at_ms: i64,
     /// Total messages in the ledger (a Hulse property); `None` if its writer did not seal it.
     pub messages: Option<u64>,
+    /// How many of `messages` are markers, or chunks before the last (a Hulse property).
+    pub auxiliary_entries: u64,
     /// The latest delivery time of any entry (a Hulse property); `None` if no entry is delayed or
     /// the writer did not seal the ledger.
     pub delayed_until_ms: Option<u64>,
@@ -94,6 +99,7 @@ impl ListedLedger {
             size: 0,
             closed_at_ms: 0,
             messages: None,
+            auxiliary_entries: 0,
             delayed_until_ms: None,
             copy: None,
             rest: None,
@@ -290,6 +296,7 @@ fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
         ));
     }
     let messages = take_number(&mut info.properties, MESSAGES);
+    let auxiliary_entries = take_number(&mut info.properties, AUXILIARY).unwrap_or(0);
     let delayed_until_ms = take_number(&mut info.properties, DELAYED_UNTIL);
     Ok(ListedLedger {
         ledger,
@@ -297,6 +304,7 @@ fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
         size,
         closed_at_ms,
         messages,
+        auxiliary_entries,
         delayed_until_ms,
         copy: None,
         rest: (!info.properties.is_empty() || info.offload_context.is_some())
@@ -329,8 +337,10 @@ fn take_number(properties: &mut Vec<KeyValue>, name: &str) -> Option<u64> {
 fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
     let rest = listed.rest.as_deref().cloned().unwrap_or_default();
     let mut properties = rest.properties;
+    let has_auxiliary = listed.messages.is_some() && listed.auxiliary_entries > 0;
     let own = [
         (MESSAGES, listed.messages),
+        (AUXILIARY, has_auxiliary.then_some(listed.auxiliary_entries)),
         (DELAYED_UNTIL, listed.delayed_until_ms),
     ];
     for (name, value) in own {

@@ -8,6 +8,7 @@
 
 mod refinement;
 
+use hulse_events::log::LedgerMessages;
 use hulse_model::Position;
 use std::collections::VecDeque;
 
@@ -187,10 +188,12 @@ impl MessageCounts {
 
     /// Builds the counts for existing ledgers from their last entry ids and, where known, their
     /// message totals.
-    pub fn new(entry_ranges: &[(i64, i64)], messages: &[(i64, u64)]) -> MessageCounts {
+    pub fn new(entry_ranges: &[(i64, i64)], messages: &[LedgerMessages]) -> MessageCounts {
         let known = entry_ranges.iter().filter_map(|(ledger, last)| {
-            let at = messages.binary_search_by_key(ledger, |(of, _)| *of).ok()?;
-            let (_, messages) = *messages.get(at)?;
+            let at = messages
+                .binary_search_by_key(ledger, |counted| counted.ledger)
+                .ok()?;
+            let messages = messages.get(at)?.messages;
             let entries = u64::try_from(*last + 1)
                 .ok()
                 .filter(|entries| *entries > 0)?;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hulse_events::compaction::CompactedLedger;
-use hulse_events::log::{BucketId, CursorRecord, SavedBucket, TopicExistence};
+use hulse_events::log::{BucketId, CursorRecord, LedgerMessages, SavedBucket, TopicExistence};
 use hulse_events::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,7 +14,7 @@ pub struct MemoryLog {
     pub is_open: bool,
     pub entries: BTreeMap<Position, Bytes>,
     /// Message count per ledger. Missing for ledgers that were open during a crash.
-    pub messages: BTreeMap<i64, u64>,
+    pub messages: BTreeMap<i64, LedgerMessages>,
     /// The latest delivery time per ledger.
     pub delayed: BTreeMap<i64, u64>,
     pub sealed: Vec<(i64, u64)>,
@@ -300,7 +300,7 @@ impl MemoryLog {
         LogReply::Opened {
             entry_ranges: ranges,
             bytes,
-            messages: self.messages.clone().into_iter().collect(),
+            messages: self.messages.values().copied().collect(),
             delayed: self.delayed.clone().into_iter().collect(),
             sealed: self.sealed.clone(),
             cursors: self.cursors.values().cloned().collect(),
@@ -338,7 +338,10 @@ impl MemoryLog {
             false => Position::new(self.last.ledger + 1, 0),
         };
         self.entries.insert(self.last, body);
-        *self.messages.entry(self.last.ledger).or_default() += u64::from(messages);
+        let counted = self.messages.entry(self.last.ledger).or_default();
+        counted.ledger = self.last.ledger;
+        counted.messages += u64::from(messages.max(1));
+        counted.auxiliary_entries += u64::from(messages == 0);
         LogReply::Stored {
             op_id,
             position: self.last,
