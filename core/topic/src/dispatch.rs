@@ -24,6 +24,7 @@ mod why;
 
 // The parts.
 mod ack_plan;
+mod begun;
 pub(crate) mod consumer;
 mod consumers;
 mod cursor;
@@ -83,7 +84,7 @@ pub(crate) struct TopicView<'a> {
     pub compacted: Option<&'a CompactedLedger>,
     pub delayed_index: Option<&'a DelayedIndex>,
     pub chunks: Option<&'a ChunkIndex>,
-    /// No entry after this one may be read, because a transaction or a dead letter is incomplete.
+    /// No entry after this one may be read, because a transaction is open or an index is being loaded.
     pub max_read_position: Position,
     pub buffer: Option<&'a hulse_transactions::Buffer>,
     /// No more entries will be published.
@@ -94,6 +95,12 @@ impl<'a> TopicView<'a> {
     /// The message that this entry is a chunk of.
     fn message(&self, position: Position) -> Option<&'a ChunkedMessage> {
         self.chunks?.message(position)
+    }
+
+    /// The position of an entry's message, and so of its row.
+    fn message_position(&self, position: Position) -> Position {
+        self.message(position)
+            .map_or(position, ChunkedMessage::last)
     }
 
     /// The messages that a cursor would cut by moving from `after` to `up_to`.
@@ -123,8 +130,8 @@ pub(crate) struct Dispatcher {
     /// Usually there is no policy for backoff and dead letters.
     dead_letters: Option<Box<DeadLetters>>,
     is_paused: bool,
-    /// Set while something waits for the end of the chunked messages that consumers have begun.
-    finishing: Option<Box<membership::Finishing>>,
+    /// Allocated at the first chunk.
+    chunks: Option<Box<chunks::Chunks>>,
     /// Allocated when a replicated subscription reads its first snapshot.
     snapshots: Option<Box<SnapshotCache>>,
     totals: SubscriptionTotals,
@@ -149,7 +156,7 @@ impl Dispatcher {
             dead_letters: DeadLetters::of(&cursor).or_else(|| is_redrive.then(Box::default)),
             is_paused: cursor.properties().contains_key(PAUSED_PROPERTY),
             cursor: SubscriptionCursor::new(cursor),
-            finishing: None,
+            chunks: None,
             snapshots: None,
             totals: SubscriptionTotals::default(),
             throttle: RateLimiter::new(rate),
@@ -206,6 +213,7 @@ impl Dispatcher {
     /// Restarts delivery after the mark-delete position. Shared and Key_Shared subscriptions rewind
     /// only without consumers.
     fn rewind(&mut self, settings: &TopicSettings) {
+        self.recall_unsent(None, settings);
         let active = self
             .mode
             .active_key()
@@ -218,7 +226,6 @@ impl Dispatcher {
             settings,
         );
         self.outstanding.end_deliveries();
-        self.finishing.take_if(|it| it.ends_with_rewind());
     }
 
     /// Has the reader find all unacknowledged messages again, except those in a state that `stays`.
@@ -241,7 +248,9 @@ impl Dispatcher {
         }
         self.delayed.forget_releases(self.cursor.get_mut());
         self.rewind(settings);
-        self.finishing = None;
+        if let Some(chunks) = &mut self.chunks {
+            chunks.end_closing();
+        }
         self.filters.clear_history();
     }
 
@@ -326,8 +335,11 @@ impl Dispatcher {
     /// Whether dispatch would miss this message if the topic's index forgot it.
     pub fn uses(&self, message: &ChunkedMessage) -> bool {
         let is_read = !self.consumers.is_empty() && message.first() <= self.reader.read_to();
-        let is_known = is_read || self.outstanding.get(message.first()).is_some();
-        is_known && !self.cursor().is_acked(message.last())
+        let is_known = is_read || self.outstanding.get(message.last()).is_some();
+        // The cursor counts a trimmed entry as acknowledged, although the compacted ledger has it.
+        let is_compacted_backlog = self.cursor.acked_to() < message.last()
+            && message.last() <= self.cursor().mark_delete();
+        is_known && (is_compacted_backlog || !self.cursor().is_acked(message.last()))
     }
 
     /// Applies changed dispatch rates, unacked limits and entry filters.
@@ -354,9 +366,9 @@ impl Dispatcher {
         self.throttled_until.take_if(|at| *at <= now);
         self.delayed.handle_timeout(now);
         self.filters.resume();
-        self.finishing
-            .iter_mut()
-            .for_each(|it| it.handle_timeout(now));
+        if let Some(chunks) = &mut self.chunks {
+            chunks.handle_timeout(now);
+        }
         self.dead_letters
             .iter_mut()
             .for_each(|it| it.handle_timeout(now));
@@ -378,7 +390,7 @@ impl Dispatcher {
             self.delayed.next_deadline(),
             self.outstanding.first_backoff().map(|(until, _)| until),
             self.filters.resumes_at(),
-            self.finishing.as_ref().and_then(|it| it.deadline()),
+            self.chunks.as_ref().and_then(|chunks| chunks.deadline()),
             self.dead_letters.as_ref().and_then(|it| it.retry_at()),
         ])
     }

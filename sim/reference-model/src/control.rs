@@ -24,17 +24,7 @@ impl Model {
 
     /// Nothing is dispatched while a subscription is paused, and no message after it was skipped.
     pub(crate) fn check_control(&mut self, session: &Session, delivery: Delivery) {
-        let is_ordered = self.subscriptions[session.subscription]
-            .settings
-            .kind
-            .is_ordered();
-        // The rest of a chunked message comes first, and for a single consumer what is between.
-        let may_finish = is_ordered && !self.logs[&session.log].chunks.is_empty();
-        let dispatched_after = session.started.max(if may_finish {
-            Duration::ZERO
-        } else {
-            self.messages[delivery.id].sent_at
-        });
+        let dispatched_after = session.started.max(self.messages[delivery.id].sent_at);
         let forbids = |change: &&Change| {
             let undoes = |it: &Change| match (change.effect, it.effect) {
                 _ if it.ended < change.started => false,

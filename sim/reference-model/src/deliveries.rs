@@ -262,9 +262,8 @@ impl Model {
         }
     }
 
-    /// Nothing is delivered from the first entry of an open transaction on, except the rest of a message.
+    /// Nothing is delivered from the first entry of an open transaction on.
     fn check_open_transactions(&mut self, log: Log, delivery: Delivery) {
-        let first = self.first_place(delivery, log);
         let mut transactions = self.logs[&log].transactions.iter();
         let holds = |&(&number, position): &(&usize, &Position)| {
             let is_discarded = || {
@@ -272,7 +271,7 @@ impl Model {
                     .iter()
                     .any(|discard| discard.log == log && discard.entries.contains(position))
             };
-            *position < first.0
+            *position < delivery.place.0
                 && self.is_open(number)
                 && !is_discarded()
                 && !self.may_have_removed(Scope::log(log), self.transactions[number].begun_at)
@@ -321,8 +320,7 @@ impl Model {
         if key.is_some() && message.content.delay.is_some() {
             return;
         }
-        // Among those of a key, a chunked message has the place of its first chunk.
-        let place = key.map_or(delivery.place, |_| self.first_place(delivery, session.log));
+        let place = delivery.place;
         let from = session.checked.entry(key).or_default();
         let from = std::mem::replace(from, place.max(*from)).min(place);
         let copies = self.logs[&session.log].copies.range(from..place);

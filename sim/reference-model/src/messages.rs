@@ -263,14 +263,6 @@ impl Model {
             .collect()
     }
 
-    /// Where a delivered message begins.
-    pub(crate) fn first_place(&self, delivery: Delivery, log: Log) -> Place {
-        let first = self.logs[&log].chunks.get(&(delivery.id, 0));
-        first.map_or(delivery.place, |position| {
-            delivery.place.min((*position, 0))
-        })
-    }
-
     /// A random stored message.
     pub fn some_message(&self, log: Log, choose: impl FnOnce(usize) -> usize) -> Option<Delivery> {
         let copies = &self.logs.get(&log)?.copies;

@@ -45,7 +45,6 @@ impl Model {
             .and_then(|last| stored.copies.get(&last))
             .filter(is_uncommitted);
         // Nobody sees when a transaction stops holding back later messages, except by their delivery.
-        // The rest of a chunked message is never held back.
         let has_transactions = self
             .messages
             .iter()
@@ -54,7 +53,7 @@ impl Model {
             let message = &self.messages[id];
             message.log == session.log
                 && message.confirmed_at.is_some_and(|at| at < asked_at)
-                && (!has_transactions || (session.has_seen(id) && message.content.chunks == 1))
+                && (!has_transactions || session.has_seen(id))
                 && self.is_stored_once(id, session.log)
         };
         let mut later = stored

@@ -2,19 +2,13 @@
 //! [`Dispatcher::take_range`] what an [`AckPlan`] says. Both take a chunked message whole or not at all.
 
 use super::ack_plan::{AckPlan, AckTarget, CutMessage, Obstacles, Part};
-use super::outstanding::{Begun, Row};
+use super::outstanding::Row;
 use super::resume_point::ResumePoint;
 use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, Context, broker_error};
-use hulse_chunks::ChunkedMessage;
 use hulse_cursor::{AckError, AckOutcome};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
 use hulse_model::{AckSet, Instant, Now, Position, WallTime};
-use std::time::Duration;
-
-/// Expectation: clients give up a message that stays incomplete for a minute, and acknowledge its
-/// chunks. Such an ack this long after the latest chunk has the message sent again.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
 
 /// What becomes of a message that begins before the position that a cursor moves to, and ends after.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +64,7 @@ impl Dispatcher {
         let mut first_error = None;
         let mut count = 0;
         for id in ids {
-            match self.apply_ack(kind, id, view, now.instant) {
+            match self.apply_ack(sender, kind, id, view, now.instant) {
                 Ok(acked) => count += acked.entries.max(u64::from(acked.messages)),
                 Err(error) => {
                     self.totals.acks_ignored += 1;
@@ -107,6 +101,7 @@ impl Dispatcher {
 
     fn apply_ack(
         &mut self,
+        sender: ClientKey,
         kind: AckKind,
         id: &AckId,
         view: &TopicView<'_>,
@@ -122,7 +117,7 @@ impl Dispatcher {
             }
         }
         match kind {
-            AckKind::Individual => self.ack_individually(target, view, now),
+            AckKind::Individual => self.ack_individually(sender, target, view, now),
             AckKind::Cumulative => {
                 self.give_back_passed(id.position, None, view, now);
                 self.take_processed(target, view)
@@ -141,23 +136,17 @@ impl Dispatcher {
 
     fn ack_individually(
         &mut self,
+        sender: ClientKey,
         target: AckTarget<'_>,
         view: &TopicView<'_>,
         now: Instant,
     ) -> Result<AckOutcome, AckError> {
         let position = target.position;
         // Only the ack of its last chunk takes a chunked message.
-        if let Some(message) = self.message(position, view)
+        if let Some(message) = view.message(position)
             && message.end() != position
         {
-            let is_given_up = |begun: Begun| now.since(begun.sent_at) >= GIVEN_UP_AFTER;
-            let begun = self
-                .outstanding
-                .begun_at(message.last())
-                .or(self.outstanding.begun_at(position));
-            if begun.is_some_and(is_given_up) {
-                self.give_back(self.row_position(position, view), view.settings);
-            }
+            self.on_earlier_chunk_acked(sender, message.end(), now);
             return Ok(AckOutcome::default());
         }
         // A held message must return if its transaction aborts.
@@ -167,37 +156,13 @@ impl Dispatcher {
         self.take_message(target, view)
     }
 
-    /// The chunked message of an entry. A replicator's receipts are for entries.
-    pub(super) fn message<'a>(
-        &self,
-        position: Position,
-        view: &TopicView<'a>,
-    ) -> Option<&'a ChunkedMessage> {
-        view.message(position).filter(|_| !self.is_replicator())
-    }
-
-    /// Where the row of an entry's message is.
-    pub(super) fn row_position(&self, position: Position, view: &TopicView<'_>) -> Position {
-        let Some(message) = self.message(position, view) else {
-            return position;
-        };
-        // The index may have learned of earlier chunks since the row was made.
-        let mut chunks = message.chunks().iter().copied();
-        chunks
-            .find(|chunk| self.outstanding.get(*chunk).is_some())
-            .unwrap_or(message.first())
-    }
-
     /// Acknowledges a message, or those of a batch that the target names and no transaction holds.
     pub(super) fn take_message(
         &mut self,
         target: AckTarget<'_>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
-        let Some(message) = view
-            .message(target.position)
-            .filter(|it| !self.is_replicator() || it.state() == hulse_chunks::State::Abandoned)
-        else {
+        let Some(message) = view.message(target.position) else {
             return self.take_entry(target, view);
         };
         let mut all = AckOutcome::default();

@@ -1,153 +1,490 @@
-//! Sends the rest of the chunked messages that consumers have begun, and skips those without an end.
+//! A chunked message exists from its last chunk on, and travels in one piece.
+//!
+//! Dispatch passes over the earlier chunks. The last one stands for the message: it has the row, and
+//! is filtered, delayed and ordered like any other entry. The consumer that is chosen for it gets all
+//! chunks, and nothing else between them. So a library never joins two messages at a time.
+//!
+//! Only the connection's speed holds up a [`Begun`] message. Like a batch, it needs one permit and
+//! may overdraw the rest. Libraries drop a message that stays incomplete for a minute, which would
+//! happen whenever a slow application ran out of permits within one.
 
+use super::begun::{Attempt, Begun};
 use super::delivery::Outbox;
-use super::mode::Mode;
-use super::outstanding::{Begun, Row, State};
-use super::permits::PermitCost;
-use super::reader::Source;
+use super::outstanding::{Row, State};
+use super::permits::{PermitCost, due_time};
+use super::reader::{ReadType, Source};
 use super::{Dispatcher, TopicView};
-use crate::context::Context;
-use hulse_chunks::{Chunk, ChunkedMessage, State as Chunks};
-use hulse_model::Position;
+use crate::TopicSettings;
+use crate::context::{ClientKey, Context};
+use bytes::Bytes;
+use hulse_chunks::{ChunkedMessage, State as MessageState};
+use hulse_compaction::decode_block;
+use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_model::{Instant, Position};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Expectation: clients give up a message that stays incomplete for a minute, and acknowledge its
+/// chunks. Such an ack this long after the first chunk has the message sent again.
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
+
+/// How long a seek or an unload waits for begun messages.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The state of a subscription that has met a chunk.
+#[derive(Debug, Default)]
+pub(super) struct Chunks {
+    begun: BTreeMap<ClientKey, Begun>,
+    /// The chunks of the latest read that were passed over. Their last chunks may follow in it.
+    passed: BTreeMap<Position, Bytes>,
+    /// The first chunks of passed messages of which the index does not know whether they have an end.
+    without_known_end: BTreeSet<Position>,
+    closing: Option<Closing>,
+}
+
+/// The consumers are to be closed, and get no new message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Closing {
+    WaitsUntil(Instant),
+    TimedOut,
+}
+
+impl Chunks {
+    pub fn begun_count(&self) -> usize {
+        self.begun.len()
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        match self.closing? {
+            Closing::WaitsUntil(deadline) => Some(deadline),
+            Closing::TimedOut => None,
+        }
+    }
+
+    pub fn handle_timeout(&mut self, now: Instant) {
+        if self.deadline().is_some_and(|deadline| deadline <= now) {
+            self.closing = Some(Closing::TimedOut);
+        }
+    }
+
+    pub fn end_closing(&mut self) {
+        self.closing = None;
+    }
+
+    pub fn remove_consumers(&mut self, client_keys: &BTreeSet<ClientKey>) {
+        self.begun
+            .retain(|consumer, _| !client_keys.contains(consumer));
+    }
+
+    pub fn drop_passed(&mut self) {
+        self.passed.clear();
+    }
+
+    /// Takes the result of a [`ReadType::Chunks`].
+    pub fn on_read(&mut self, consumer: ClientKey, wanted: &[Position], entries: &[StoredEntry]) {
+        let Some(begun) = self.begun.get_mut(&consumer) else {
+            return;
+        };
+        for entry in entries {
+            begun.offer(entry.position, &entry.body);
+        }
+        if let Some(missing) = begun.awaited()
+            && wanted.contains(&missing)
+        {
+            begun.on_trimmed(missing);
+        }
+    }
+
+    /// Takes the result of a [`ReadType::CompactedChunks`].
+    pub fn on_block(&mut self, consumer: ClientKey, block: Bytes) -> Result<(), LogError> {
+        let records = decode_block(block).map_err(|error| LogError::Damaged(error.to_string()))?;
+        if let Some(begun) = self.begun.get_mut(&consumer) {
+            begun.on_block(records);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a message whose last chunk has been read can be delivered.
+pub(super) enum Completeness {
+    Whole,
+    /// The index is looking for its earlier chunks.
+    Unknown,
+    /// Some chunks are gone for good.
+    Broken,
+}
 
 impl Dispatcher {
-    /// Whether a message would overtake one that this consumer has begun, where order matters.
-    pub(super) fn owes_chunk_before(
-        &self,
-        at: usize,
-        position: Position,
-        view: &TopicView<'_>,
-    ) -> bool {
-        let (client_key, passed) = (
-            self.consumers.get(at).map(|it| it.client_key),
-            self.reader.offered_to(),
-        );
-        let mut owed = self
-            .owed_chunks(view)
-            .filter(|(begun, _)| Some(begun.consumer) == client_key);
-        !matches!(self.mode, Mode::Shared(_))
-            && owed.any(|(_, rest)| rest[0] < position && rest[0] <= passed)
-    }
-
-    /// The begun messages that have more chunks in the log, with those.
-    pub(super) fn owed_chunks<'a>(
-        &self,
-        view: &TopicView<'a>,
-    ) -> impl Iterator<Item = (Begun, &'a [Position])> {
-        let all = self
-            .outstanding
-            .begun()
-            .filter_map(|(sent, begun)| Some((begun, view.message(sent)?.after(sent))));
-        all.filter(|(_, rest)| !rest.is_empty())
-    }
-
-    /// Sends a later chunk to the consumer that has the one before. Any other follows its message's
-    /// first chunk: it is read again when that is delivered, and acknowledged if that is.
-    pub(super) fn dispatch_chunk(
+    /// Passes over the chunk at the head of a buffer, which is not its message's last. Returns false
+    /// if it must stay there for now.
+    pub(super) fn pass_chunk(
         &mut self,
         source: Source,
-        (position, message): (Position, &ChunkedMessage),
+        position: Position,
+        message: &ChunkedMessage,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
-        outbox: &mut Outbox,
     ) -> bool {
-        // The delayed index gives each chunk a row.
-        if source == Source::Replayed && self.outstanding.state(position) == Some(State::Ready) {
-            self.set_row(position, None, view.settings);
+        let is_first = position == message.first();
+        let is_first_without_end = is_first
+            && matches!(
+                message.state(),
+                MessageState::PartlyRead | MessageState::Fragment
+            );
+        // Acknowledged entries are not read, so only a scan can find the chunks among them.
+        let needs_scan = is_first && message.lacks_start()
+            || is_first_without_end && self.cursor().has_acks_after(position)
+            || view
+                .chunks
+                .is_some_and(|index| index.may_precede_copies(position));
+        if needs_scan && ctx.must_look_around(position, view.chunks, view.entry_ranges) {
+            return false;
         }
-        let previous = message.before(position).unwrap_or(position);
-        if message.state() == Chunks::Abandoned || self.cursor.is_acked(previous, view) {
-            self.discard(position, view, ctx);
-            return self.reader.pop(source).is_some();
-        }
-        let begun = self.outstanding.begun_at(previous);
-        let at = begun.and_then(|begun| self.consumers.index_of(begun.consumer));
-        let Some((begun, at)) = begun.zip(at.filter(|at| self.consumers[*at].can_continue()))
-        else {
-            let must_wait = begun.is_some() && source == Source::New && !self.mode.is_shared();
-            return !must_wait && self.reader.pop(source).is_some();
-        };
         let Some(entry) = self.reader.pop(source) else {
             return false;
         };
-        let (row, is_last) = (self.outstanding.get(begun.first), position == message.end());
-        let chunk_id = Chunk::of(&entry.body).map_or(0, |it| it.id());
-        // A resent chunk is stored again if the index lacks it. Some clients would drop the message.
-        if chunk_id <= begun.chunk_id && !is_last {
-            self.outstanding.set_begun(previous, None);
-            self.outstanding.set_begun(position, Some(begun));
+        // The delayed index gives each chunk a row.
+        self.set_row(position, None, view.settings);
+        if self.cursor.is_acked(message.end(), view) {
+            self.discard(position, view, ctx);
             return true;
         }
-        let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
-        let cost = PermitCost {
-            is_chunk: true,
-            ..PermitCost::ONE
-        };
-        self.emit(
-            at,
-            entry,
-            cost,
-            row.map_or(0, |row| row.redeliveries),
-            ctx,
-            outbox,
-        );
-        if let Some(row) = row.filter(|row| row.holder().is_some()) {
-            let (messages, was_sent_whole) = (row.messages + 1, row.was_sent_whole || is_last);
-            self.set_row(
-                begun.first,
-                Some(Row {
-                    messages,
-                    was_sent_whole,
-                    ..row
-                }),
-                view.settings,
-            );
+        if is_first_without_end {
+            // The delayed index may have the other chunks, which are then not read before their time.
+            if self.mode.is_shared() && self.comes_at_due_time(source, &entry, view, ctx) {
+                return true;
+            }
+            if message.lacks_start() && !self.is_replicator() {
+                self.discard(position, view, ctx);
+                return true;
+            }
+            self.chunks
+                .get_or_insert_default()
+                .without_known_end
+                .insert(position);
         }
-        self.outstanding.set_begun(previous, None);
-        self.finishing
-            .iter_mut()
-            .for_each(|it| it.on_chunk_sent(ctx.now.instant));
-        let begun = Begun {
-            chunk_id,
-            bytes,
-            sent_at: ctx.now.instant,
-            ..begun
-        };
-        self.outstanding
-            .set_begun(position, (!is_last).then_some(begun));
+        self.chunks
+            .get_or_insert_default()
+            .passed
+            .insert(position, entry.body);
         true
     }
 
-    /// Acknowledges the fragments that a consumer or the dead-letter topic waits for. The index does not
-    /// know whether their rest is in the log, so this subscription must have read all of that.
-    pub(super) fn discard_fragments(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        let fragment = |position| {
-            let message = view.message(position)?;
-            (message.state() == Chunks::Fragment).then(|| message.first())
-        };
-        let begun = self.outstanding.begun().filter_map(|it| fragment(it.0));
-        let dead_letters = self.outstanding.dead_letters(Position::EARLIEST);
-        let all = begun.chain(dead_letters.map_while(|it| fragment(it.0)));
-        // The reader skips the rest of a delayed message, which is due at the same time.
-        let delayed = view.delayed_index.filter(|_| self.mode.is_shared());
-        let fragments = Vec::from_iter(all.filter(|first| {
-            let index = delayed.filter(|it| it.positions().contains(*first));
-            index.is_none_or(|it| {
-                self.outstanding.ready_count() == 0 && self.delayed.has_passed(*first, it)
-            })
-        }));
-        if fragments.is_empty()
-            || self.next_undecided(view).is_some()
-            || Some(self.read_limit(view)) < view.entry_ranges.last()
-        {
+    /// Leaves an entry to the delayed index, or has it wait if it is early. Returns whether it did.
+    fn comes_at_due_time(
+        &mut self,
+        source: Source,
+        entry: &StoredEntry,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        if self.delayed.is_indexed(entry.position, view) {
+            return source == Source::New;
+        }
+        self.delayed
+            .delay(entry.position, due_time(&entry.body), entry.body.len(), ctx)
+    }
+
+    /// Lets the reader skip the next entries that the index knows to be earlier chunks. They are read
+    /// once, when their message is delivered.
+    pub(super) fn skip_earlier_chunks(&mut self, view: &TopicView<'_>) {
+        // A compacted consumer's cursor passes whatever it has not read.
+        if view.chunks.is_none() || self.cursor.reads_compacted() {
             return;
         }
-        for first in fragments {
-            self.discard(first, view, ctx);
-            let (topic, name) = (view.topic, &self.name);
-            ctx.report(format!("{topic}: subscription '{name}': the chunked message at {first} has no end, and is skipped"));
+        while let Some((next, _)) = self.next_to_read(view)
+            && let Some(message) = view.message(next)
+            && matches!(message.state(), MessageState::Open | MessageState::Complete)
+            && next < message.end()
+            && !self.cursor.is_acked(message.end(), view)
+        {
+            self.reader.advance(next, []);
         }
-        self.outstanding
-            .end_begun(|sent| self.cursor.is_acked(sent, view));
+    }
+
+    /// The entries to read for these rows. A message that fits into the read comes with all its chunks.
+    pub(super) fn entries_of(&self, rows: Vec<Position>, view: &TopicView<'_>) -> Vec<Position> {
+        if view.chunks.is_none() {
+            return rows;
+        }
+        let entries_max = view.settings.read_entries_max as usize;
+        let mut entries = BTreeSet::new();
+        for position in rows {
+            let is_small = self.outstanding.get(position).is_some_and(|row| {
+                row.has_been_read() && row.bytes as usize <= view.settings.read_bytes_max
+            });
+            entries.insert(position);
+            if let Some(message) = view.message(position)
+                && is_small
+                && message.chunks().len() <= entries_max
+            {
+                entries.extend(message.chunks());
+            }
+            if entries.len() >= entries_max {
+                break;
+            }
+        }
+        entries.into_iter().collect()
+    }
+
+    pub(super) fn completeness(
+        &self,
+        message: &ChunkedMessage,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> Completeness {
+        if message.lacks_start() || message.has_gap() {
+            if ctx.must_look_around(message.last(), view.chunks, view.entry_ranges) {
+                return Completeness::Unknown;
+            }
+            return Completeness::Broken;
+        }
+        let is_compacted = self.cursor.reads_compacted() && message.first() <= view.horizon();
+        if is_compacted || view.entry_ranges.contains(message.first()) {
+            Completeness::Whole
+        } else {
+            Completeness::Broken
+        }
+    }
+
+    /// Reserves the consumer at this index for a message, until it has got these chunks.
+    pub(super) fn begin_message(
+        &mut self,
+        at: usize,
+        positions: &[Position],
+        last: &StoredEntry,
+        row: &Row,
+        now: Instant,
+    ) {
+        let consumer = &mut self.consumers[at];
+        let attempt = Attempt {
+            redeliveries: row.redeliveries,
+            epoch: consumer.epoch,
+            began_at: now,
+        };
+        let mut begun = Begun::new(positions, row.bytes, attempt);
+        begun.offer(last.position, &last.body);
+        let chunks = self.chunks.get_or_insert_default();
+        for position in positions {
+            if let Some(body) = chunks.passed.remove(position) {
+                begun.offer(*position, &body);
+            }
+        }
+        consumer.is_within_message = true;
+        chunks.begun.insert(consumer.client_key, begun);
+    }
+
+    /// Sends and reads the next chunks of all begun messages.
+    pub(super) fn continue_messages(
+        &mut self,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) {
+        let Some(chunks) = &self.chunks else { return };
+        // The oldest message gets the reader first, so that none starves.
+        let mut consumers = Vec::from_iter(chunks.begun.keys().copied());
+        consumers.sort_by_key(|consumer| chunks.begun[consumer].attempt().began_at);
+        for consumer in consumers {
+            if let Some(at) = self.consumers.index_of(consumer) {
+                self.continue_message(at, view, ctx, outbox);
+            }
+        }
+    }
+
+    /// Sends the chunks that have been read and that the connection takes, and reads the next ones.
+    pub(super) fn continue_message(
+        &mut self,
+        at: usize,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) {
+        let consumer = self.consumers[at].client_key;
+        let Some(mut begun) = self.chunks.get_or_insert_default().begun.remove(&consumer) else {
+            return;
+        };
+        self.consumers[at].is_within_message = false;
+        if self.cursor.is_acked(begun.last(), view) {
+            return;
+        }
+        let Attempt {
+            redeliveries,
+            epoch,
+            ..
+        } = begun.attempt();
+        while self.consumers[at].credit_bytes() > 0
+            && let Some(entry) = begun.pop()
+        {
+            let mut delivery = self.charge(at, entry, PermitCost::chunk(), redeliveries, ctx);
+            delivery.epoch = epoch;
+            outbox.entry(consumer).or_default().push(delivery);
+        }
+        if begun.is_finished() {
+            return;
+        }
+        if !self.read_chunks(at, &mut begun, view, ctx) {
+            return self.discard(begun.last(), view, ctx);
+        }
+        self.consumers[at].is_within_message = true;
+        self.chunks
+            .get_or_insert_default()
+            .begun
+            .insert(consumer, begun);
+    }
+
+    /// Reads the chunk that a message waits for, if the reader is free. Returns false if that is gone.
+    fn read_chunks(
+        &mut self,
+        at: usize,
+        begun: &mut Begun,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let Some(awaited) = begun.awaited() else {
+            return true;
+        };
+        if !self.reader.is_idle() {
+            return true;
+        }
+        let consumer = self.consumers[at].client_key;
+        if view.entry_ranges.contains(awaited) && !begun.is_trimmed(awaited) {
+            let settings = view.settings;
+            let positions =
+                begun.next_read(settings.read_entries_max as usize, settings.read_bytes_max);
+            let read_type = ReadType::Chunks {
+                consumer,
+                positions: positions.clone(),
+            };
+            self.reader
+                .read(read_type, &self.name, ctx, |op_id| LogRequest::ReadAt {
+                    op_id,
+                    positions,
+                });
+            return true;
+        }
+        if self.consumers[at].read_compacted
+            && let Some(compacted) = view.compacted
+            && let Some(block) = begun.next_block(compacted)
+        {
+            let bucket = compacted.ledger;
+            let read_type = ReadType::CompactedChunks { consumer };
+            self.reader
+                .read(read_type, &self.name, ctx, |op_id| LogRequest::ReadBlock {
+                    op_id,
+                    bucket,
+                    block,
+                });
+            return true;
+        }
+        false
+    }
+
+    /// The consumer that is being sent the message whose last chunk this is.
+    pub(super) fn receiver_of(&self, last: Position) -> Option<ClientKey> {
+        let mut all = self.chunks.as_ref()?.begun.iter();
+        let (consumer, _) = all.find(|(_, begun)| begun.last() == last)?;
+        Some(*consumer)
+    }
+
+    /// Takes back the messages whose first chunk is still being read, so that they do not overtake a
+    /// redelivery. Exclusive and Failover subscriptions must then rewind.
+    pub(super) fn recall_unsent(&mut self, only_from: Option<ClientKey>, settings: &TopicSettings) {
+        let Some(chunks) = &mut self.chunks else {
+            return;
+        };
+        let unsent = chunks.begun.extract_if(.., |consumer, begun| {
+            begun.has_sent_nothing() && only_from.is_none_or(|only| only == *consumer)
+        });
+        for (client_key, begun) in Vec::from_iter(unsent) {
+            if let Some(consumer) = self.consumers.find_mut(client_key) {
+                consumer.is_within_message = false;
+            }
+            if self.outstanding.state(begun.last()) == Some(State::Delivered(client_key)) {
+                self.set_state(begun.last(), State::Ready, settings);
+            }
+        }
+    }
+
+    /// Handles the ack of an earlier chunk, which takes nothing. A client that has given a begun
+    /// message up would acknowledge its rest unseen.
+    pub(super) fn on_earlier_chunk_acked(
+        &mut self,
+        sender: ClientKey,
+        last: Position,
+        now: Instant,
+    ) {
+        if !self.is_replicator()
+            && self
+                .consumers
+                .find(sender)
+                .is_some_and(|consumer| !consumer.acks_each_chunk())
+            && let Some(chunks) = &mut self.chunks
+            && let Some(begun) = chunks.begun.get_mut(&sender)
+            && begun.last() == last
+            && now.since(begun.attempt().began_at) >= GIVEN_UP_AFTER
+        {
+            begun.start_again(now);
+        }
+    }
+
+    /// Call before the consumers are closed. Returns true while that should wait for begun messages,
+    /// of which a library would keep the first half.
+    pub fn finish_messages(&mut self, _: super::Finish, _: &TopicView<'_>, now: Instant) -> bool {
+        let Some(chunks) = &mut self.chunks else {
+            return false;
+        };
+        if chunks.begun.is_empty() {
+            return false;
+        }
+        let waiting = Closing::WaitsUntil(now.after(FINISH_TIMEOUT));
+        *chunks.closing.get_or_insert(waiting) != Closing::TimedOut
+    }
+
+    /// Whether the consumers only get the rest of their messages, and are then closed.
+    pub(super) fn is_closing(&self) -> bool {
+        self.chunks
+            .as_ref()
+            .is_some_and(|chunks| chunks.closing.is_some())
+    }
+
+    /// Acknowledges the messages that the index has stopped waiting for without knowing whether the
+    /// log has their end. Only a subscription that has read the whole log can tell.
+    pub(super) fn discard_fragments(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        while let Some(chunks) = &self.chunks
+            && let Some(&first) = chunks.without_known_end.first()
+        {
+            match view.message(first).map(ChunkedMessage::state) {
+                _ if self.cursor.is_acked(first, view) => {}
+                Some(MessageState::PartlyRead) => return,
+                Some(MessageState::Fragment) => {
+                    if !self.has_read_everything(view) {
+                        return;
+                    }
+                    self.discard(first, view, ctx);
+                    let (topic, name) = (view.topic, &self.name);
+                    ctx.report(format!("{topic}: subscription '{name}': the chunked message at {first} has no end, and is skipped"));
+                }
+                _ => {}
+            }
+            self.chunks
+                .get_or_insert_default()
+                .without_known_end
+                .remove(&first);
+        }
+    }
+
+    /// Whether dispatch has seen every unacknowledged entry that is due. Call when it is idle.
+    fn has_read_everything(&self, view: &TopicView<'_>) -> bool {
+        // Whatever stops dispatch also keeps due entries in the delayed index.
+        let has_taken_due = self.may_start()
+            && self.may_read_new(view.settings)
+            && self.throttled_until.is_none()
+            && !self.delayed.awaits_block();
+        (has_taken_due || view.delayed_index.is_none())
+            && self.outstanding.ready_count() == 0
+            && self.next_undecided(view).is_none()
+            && !self.cursor.is_before_horizon(self.reader.read_to(), view)
+            && Some(self.read_limit(view)) >= view.entry_ranges.last()
     }
 }

@@ -3,6 +3,7 @@
 use super::messages_per_entry::MessagesPerEntry;
 use super::permits::PermitCost;
 use crate::context::ClientKey;
+use hulse_events::replication::LINK_VERSION_SUFFIX;
 use hulse_events::{AddConsumer, Delivery, StoredEntry};
 use hulse_model::{Instant, Now, WallTime};
 
@@ -27,7 +28,7 @@ pub(crate) struct Consumer {
     /// ACTIVE_CONSUMER_CHANGE has been sent at least once.
     pub(super) active_state_sent: bool,
     pub(super) drops_early_commands: bool,
-    /// Available permits. Can be negative by up to one batch.
+    /// Available permits. Can be negative by up to one batch or chunked message.
     pub(super) permits: i64,
     /// When the permits ran out, or the consumer connected. Only meaningful while it has none.
     pub(super) out_of_permits_since: Instant,
@@ -35,6 +36,8 @@ pub(crate) struct Consumer {
     pub(super) permits_while_blocked: u64,
     /// Blocked by the limit on unacknowledged messages.
     pub(super) blocked: bool,
+    /// It is being sent the chunks of a message, and gets nothing else meanwhile.
+    pub(super) is_within_message: bool,
     /// Bytes dispatched but not yet written to the connection.
     pub(super) unwritten_bytes: u64,
     /// Limit for `unwritten_bytes`. A single entry may exceed it.
@@ -105,6 +108,7 @@ impl Consumer {
             out_of_permits_since: now.instant,
             permits_while_blocked: 0,
             blocked: false,
+            is_within_message: false,
             unwritten_bytes: 0,
             unwritten_bytes_max,
             unacked: 0,
@@ -147,9 +151,12 @@ impl Consumer {
         self.unwritten_bytes_max = bytes;
     }
 
-    /// Whether the consumer can receive anything now.
+    /// Whether the consumer can receive another message now.
     pub fn is_available(&self) -> bool {
-        self.permits > 0 && !self.blocked && self.unwritten_bytes < self.unwritten_bytes_max
+        self.permits > 0
+            && !self.blocked
+            && !self.is_within_message
+            && self.unwritten_bytes < self.unwritten_bytes_max
     }
 
     /// Whether the consumer can receive an entry of this size now: it fits the byte credit, or
@@ -167,20 +174,13 @@ impl Consumer {
         is_first || (self.is_available() && self.permits > i64::from(messages) && within)
     }
 
-    /// Whether it has permits, also while it is blocked.
-    pub fn has_permits(&self) -> bool {
-        self.permits + self.permits_while_blocked as i64 > 0
-    }
-
-    /// Whether it can receive the next chunk of a message. It could not acknowledge that without.
-    pub fn can_continue(&self) -> bool {
-        self.has_permits() && self.credit_bytes() > 0
-    }
-
-    /// How many further chunks of this size it can receive now.
-    pub fn room_for_chunks(&self, bytes: u32) -> usize {
-        let permits = u64::try_from(self.permits + self.permits_while_blocked as i64).unwrap_or(0);
-        permits.min(self.credit_bytes().div_ceil(u64::from(bytes.max(1)))) as usize
+    /// Expectation: the edge link, the `pulsar` crate and pulsar-flex do not join chunks, and
+    /// acknowledge them one by one.
+    pub fn acks_each_chunk(&self) -> bool {
+        let version = &self.info.client_version;
+        version.ends_with(LINK_VERSION_SUFFIX)
+            || version.starts_with("pulsar-rs")
+            || version.starts_with("Pulsar-Flex")
     }
 
     /// Whether one of its hash ranges has this hash.

@@ -50,9 +50,9 @@ impl Consumers {
     }
 
     /// The consumer at this index, which is about to get a message.
-    pub fn select(&mut self, at: usize) -> Option<&mut Consumer> {
+    pub fn select(&mut self, at: usize) -> &mut Consumer {
         self.recent.set(at);
-        self.consumers.get_mut(at)
+        &mut self.consumers[at]
     }
 
     /// Adds a consumer after those of its priority level, or with `by_name` in the order of names.

@@ -39,6 +39,10 @@ impl SubscriptionCursor {
         self.compacted = reads_compacted.then(Box::default);
     }
 
+    pub fn reads_compacted(&self) -> bool {
+        self.compacted.is_some()
+    }
+
     fn resume_point(&self) -> Option<ResumePoint> {
         self.compacted.as_ref()?;
         ResumePoint::of(&self.cursor)

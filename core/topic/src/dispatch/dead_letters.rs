@@ -39,7 +39,7 @@ pub(super) struct DeadLetters {
 
 #[derive(Debug)]
 struct ChunkedCopy {
-    first: Position,
+    message: Position,
     uuid: String,
     /// The chunks up to here have been sent.
     sent_to: Position,
@@ -86,7 +86,7 @@ impl DeadLetters {
         self.last_taken = self
             .copy
             .as_ref()
-            .map(|it| it.first)
+            .map(|it| it.message)
             .or(positions.last().copied());
         self.read = Some((op_id, positions));
     }
@@ -98,21 +98,21 @@ impl DeadLetters {
 
     /// The chunked message that is being copied, and its last chunk that was sent.
     pub fn copy(&self) -> Option<(Position, Position)> {
-        self.copy.as_ref().map(|copy| (copy.first, copy.sent_to))
+        self.copy.as_ref().map(|copy| (copy.message, copy.sent_to))
     }
 
-    pub fn begin_copy(&mut self, first: Position, uuid: String) {
+    pub fn begin_copy(&mut self, message: Position, uuid: String) {
         self.copy = Some(ChunkedCopy {
-            first,
+            message,
             uuid,
-            sent_to: first.before(),
+            sent_to: Position::EARLIEST,
         });
     }
 
     /// Forgets the copy of a chunked message. Its next one starts from the first chunk.
     pub fn end_copy(&mut self) {
         if let Some(copy) = self.copy.take() {
-            self.sent.retain(|_, (first, _)| *first != copy.first);
+            self.sent.retain(|_, (message, _)| *message != copy.message);
             // Its result is of no use, but the next read must wait for it.
             self.read.iter_mut().for_each(|read| read.1.clear());
         }
@@ -128,10 +128,11 @@ impl DeadLetters {
         self.sent
             .insert(op_id, (self.copy().map_or(position, |it| it.0), is_last));
         let copy = self.copy.as_mut()?;
+        let is_first = copy.sent_to == Position::EARLIEST;
         copy.sent_to = position;
         Some(DeadLetterChunk {
             uuid: copy.uuid.clone(),
-            is_first: position == copy.first,
+            is_first,
             is_last,
         })
     }

@@ -9,7 +9,6 @@
 
 use super::TopicView;
 use super::index_cursor::IndexCursor;
-use super::permits::PermitCost;
 use super::releases::Releases;
 use crate::TopicSettings;
 use crate::context::Context;
@@ -241,13 +240,14 @@ impl DelayedTracker {
     pub fn delay(
         &mut self,
         position: Position,
-        cost: &PermitCost,
+        due_ms: Option<u64>,
         bytes: usize,
         ctx: &mut Context<'_>,
     ) -> bool {
-        let Some(due_ms) = cost.due_ms.filter(|_| !self.releases.contains(position)) else {
+        let Some(due_ms) = due_ms else { return false };
+        if self.releases.contains(position) {
             return false;
-        };
+        }
         let settings = &ctx.config.settings;
         let is_early = due_ms > settings.delivery_cutoff(ctx.now.wall);
         let Some(delayed) = DelayedEntry::new(due_ms, position, bytes as u64).filter(|_| is_early)
@@ -268,11 +268,10 @@ impl DelayedTracker {
             && !self.releases.contains(position)
     }
 
-    /// Whether the index has brought this entry, and all others with its delivery time.
-    pub fn has_passed(&self, position: Position, index: &DelayedIndex) -> bool {
-        self.index_cursor
-            .as_ref()
-            .is_some_and(|it| it.has_passed(position, index))
+    /// Whether due entries may be in a block of the index that has not been read yet.
+    pub fn awaits_block(&self) -> bool {
+        let index_cursor = self.index_cursor.as_ref();
+        self.is_reading() || index_cursor.is_some_and(|cursor| cursor.retry_at.is_some())
     }
 
     /// How far the reader may advance without reading, because the index has those entries.

@@ -1,18 +1,18 @@
 //! The dispatch loop: decides for each message whether it is delivered or waits.
 
+use super::chunks::Completeness;
 use super::filtering::Filtered;
 use super::mode::Mode;
-use super::outstanding::{Begun, Row, State, Wait};
-use super::permits::{Disposition, PermitCost, compute_cost};
+use super::outstanding::{Row, State, Wait};
+use super::permits::{Disposition, PermitCost, compute_cost, replication_cost};
 use super::reader::Source;
 use super::{Dispatcher, PLACEHOLDER_POSITION, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
 use crate::subscription::admin::is_replicated;
 use bytes::Bytes;
-use hulse_chunks::{ChunkedMessage, State as Chunks};
+use hulse_chunks::State as MessageState;
 use hulse_events::{Delivery, SessionEvent, StoredEntry};
-use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::replication::origin;
 use hulse_replicated_subscriptions::Marker;
@@ -25,19 +25,14 @@ pub(super) type Outbox = BTreeMap<ClientKey, Vec<Delivery>>;
 impl Dispatcher {
     /// Delivers and reads as far as permits, credit and limits allow.
     pub fn dispatch(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        if self.outstanding.has_begun() {
-            self.outstanding
-                .end_begun(|sent| self.cursor.is_acked(sent, view));
-        }
-        loop {
-            let mut outbox = Outbox::default();
-            while self.step(view, ctx, &mut outbox) {}
-            self.send(outbox, ctx);
-            if self.finishing.is_none() || !self.end_finishing(view, ctx) {
-                break;
+        let mut outbox = Outbox::default();
+        self.continue_messages(view, ctx, &mut outbox);
+        while self.step(view, ctx, &mut outbox) {}
+        self.send(outbox, ctx);
+        if let Some(chunks) = &mut self.chunks {
+            if self.reader.buffered() == 0 {
+                chunks.drop_passed();
             }
-        }
-        if view.chunks.is_some() {
             self.discard_fragments(view, ctx);
         }
         let is_polled = self.mode.is_shared() && !self.consumers.is_empty();
@@ -60,50 +55,23 @@ impl Dispatcher {
         }
     }
 
+    /// Whether a consumer could be sent another message.
+    pub(super) fn may_start(&self) -> bool {
+        if self.is_paused || self.is_closing() {
+            return false;
+        }
+        let eligible = self.mode.eligible(&self.consumers);
+        self.is_redrive() || eligible.iter().any(|consumer| consumer.is_available())
+    }
+
     /// One step; false when there is nothing to do until something changes.
     fn step(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>, outbox: &mut Outbox) -> bool {
-        let (may_start, has_begun) = (self.may_start(view), self.outstanding.has_begun());
-        if !(may_start || has_begun) || self.finishing.is_none() && self.check_throttled(ctx) {
+        if !self.may_start() || self.check_throttled(ctx) {
             return false;
         }
         if self.reader.head(Source::Replayed).is_some() {
-            return self.dispatch_head(Source::Replayed, may_start, view, ctx, outbox);
+            return self.dispatch_head(Source::Replayed, view, ctx, outbox);
         }
-        if has_begun && self.read_chunks(self.reader.offered_to(), view, ctx) {
-            return false;
-        }
-        if may_start && self.start_messages(view, ctx, outbox) {
-            return true;
-        }
-        // No limit holds back the rest of a begun message. Only the active consumer needs log order.
-        if has_begun && self.mode.is_shared() {
-            self.read_chunks(Position::LATEST, view, ctx);
-        }
-        false
-    }
-
-    /// Whether a consumer could be sent a message that it has not begun.
-    pub(super) fn may_start(&self, view: &TopicView<'_>) -> bool {
-        let is_allowed = match (&self.mode, &self.finishing) {
-            (Mode::Redrive(_), _) => return !self.is_paused,
-            // The rest of its messages comes in log order, with the entries between.
-            (Mode::SingleActive(_), Some(_)) => self.can_finish(view),
-            (_, finishing) => finishing.is_none() && !self.is_paused,
-        };
-        is_allowed
-            && self
-                .mode
-                .eligible(&self.consumers)
-                .iter()
-                .any(|it| it.is_available())
-    }
-
-    fn start_messages(
-        &mut self,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-        outbox: &mut Outbox,
-    ) -> bool {
         let (settings, is_by_key) = (view.settings, self.mode.keys().is_some());
         let has_ready = self.outstanding.ready_count() > 0;
         // With keys, what has been read goes on to its queue: a consumer may be waiting for it.
@@ -118,10 +86,13 @@ impl Dispatcher {
                 return true;
             }
             if self.reader.head(Source::New).is_some() {
-                return self.dispatch_head(Source::New, true, view, ctx, outbox);
+                return self.dispatch_head(Source::New, view, ctx, outbox);
             }
         }
         if self.reader.is_idle() {
+            if let Some(chunks) = &mut self.chunks {
+                chunks.drop_passed();
+            }
             self.read_next(view, ctx);
         }
         false
@@ -168,7 +139,6 @@ impl Dispatcher {
     fn dispatch_head(
         &mut self,
         source: Source,
-        may_start: bool,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
         outbox: &mut Outbox,
@@ -181,18 +151,22 @@ impl Dispatcher {
             self.pass_over(position, view);
             return self.reader.pop(source).is_some();
         }
-        if self.is_replicator() {
-            return self.replicate_head(ctx, outbox);
-        }
         let message = view.message(position);
-        if let Some(message) =
-            message.filter(|it| it.first() < position || it.state() == Chunks::Abandoned)
-        {
-            return self.dispatch_chunk(source, (position, message), view, ctx, outbox);
+        if let Some(message) = message {
+            if message.state() == MessageState::Abandoned {
+                self.discard(position, view, ctx);
+                return self.reader.pop(source).is_some();
+            }
+            if position < message.end() {
+                return self.pass_chunk(source, position, message, view, ctx);
+            }
+        }
+        if self.is_replicator() {
+            return self.replicate_head(view, ctx, outbox);
         }
         let previous = self.outstanding.get(position);
         let is_expected = match (source, previous.map(|row| row.state)) {
-            (Source::Replayed, state) => may_start && state == Some(State::Ready),
+            (Source::Replayed, state) => state == Some(State::Ready),
             (Source::New, None | Some(State::Unread)) => {
                 !(self.mode.is_shared() && self.delayed.is_indexed(position, view))
             }
@@ -231,24 +205,6 @@ impl Dispatcher {
             ctx.shared.unknown_chunk = Some(Box::new(entry.clone()));
             return false;
         }
-        if let Some(message) = message {
-            // A message's last chunk must not change after its delivery, or its ack would not take it.
-            let may_have_copies = view
-                .chunks
-                .is_some_and(|index| index.may_precede_copies(position));
-            // Acknowledged chunks are not read, so only the entries around can tell whether it has any.
-            let is_unsure = message.has_gap()
-                || may_have_copies
-                || matches!(message.state(), Chunks::PartlyRead | Chunks::Fragment)
-                    && self.cursor().has_acks_after(position);
-            if is_unsure && ctx.must_look_around(position, view.chunks, view.entry_ranges) {
-                return false;
-            }
-            if self.cursor.is_acked(message.end(), view) {
-                self.discard(position, view, ctx);
-                return self.reader.pop(source).is_some();
-            }
-        }
         if !is_held && self.filters.apply(view.settings) && !matches!(self.mode, Mode::Redrive(_)) {
             match self.filter(entry.clone(), view, ctx) {
                 Filtered::Unchanged => {}
@@ -263,22 +219,27 @@ impl Dispatcher {
         if !self.mode.is_shared() {
             row.hash = 0;
         }
-        let waits = if self.mode.is_shared() && self.delayed.delay(position, &cost, bytes, ctx) {
-            State::Unread
-        } else if is_held && self.mode.is_shared() {
-            State::Waiting(Wait::Transaction)
-        } else if is_held || is_outside || message.is_some_and(|it| self.leave_out_if_cut(it, view))
-        {
-            State::Unread
-        } else if message.is_some_and(ChunkedMessage::lacks_start) {
-            // Its first chunk is trimmed or acknowledged, or it would have been read.
-            self.discard(position, view, ctx);
-            return self.reader.pop(source).is_some();
-        } else if matches!(self.mode, Mode::Redrive(_)) || self.is_exhausted(position, &row) {
-            State::Waiting(Wait::DeadLetter)
-        } else {
-            return self.route(source, (row, cost), view, ctx, outbox);
-        };
+        let waits =
+            if self.mode.is_shared() && self.delayed.delay(position, cost.due_ms, bytes, ctx) {
+                State::Unread
+            } else if is_held && self.mode.is_shared() {
+                State::Waiting(Wait::Transaction)
+            } else if is_held || is_outside {
+                State::Unread
+            } else {
+                match message.map(|message| self.completeness(message, view, ctx)) {
+                    None | Some(Completeness::Whole) => {}
+                    Some(Completeness::Unknown) => return false,
+                    Some(Completeness::Broken) => {
+                        self.discard(position, view, ctx);
+                        return self.reader.pop(source).is_some();
+                    }
+                }
+                if !self.is_redrive() && !self.is_exhausted(position, &row) {
+                    return self.route(source, row, cost, view, ctx, outbox);
+                }
+                State::Waiting(Wait::DeadLetter)
+            };
         self.set_row(position, row.with(waits), view.settings);
         self.reader.pop(source).is_some()
     }
@@ -287,37 +248,33 @@ impl Dispatcher {
     fn route(
         &mut self,
         source: Source,
-        (row, cost): (Row, PermitCost),
+        row: Row,
+        cost: PermitCost,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
         outbox: &mut Outbox,
     ) -> bool {
-        let Some(position) = self.reader.head(source).map(|entry| entry.position) else {
+        let Some(head) = self.reader.head(source) else {
             return false;
         };
-        let chosen = self.choose(&row, view.settings);
+        let position = head.position;
+        let mut chosen = self.choose(head.body.len(), row.hash, view.settings);
         let keys = self.mode.keys();
-        let is_behind = keys.is_some_and(|keys| keys.has_earlier(row.hash, position))
-            || self.outstanding.has_begun()
-                && chosen.is_some_and(|at| self.owes_chunk_before(at, position, view));
-        let Some(at) = chosen.filter(|_| !is_behind) else {
-            let steps_aside = keys.is_some() || is_behind && source == Source::Replayed;
+        if keys.is_some_and(|keys| keys.has_earlier(row.hash, position)) {
+            chosen = None;
+        }
+        let Some(at) = chosen else {
+            let steps_aside = keys.is_some();
             if steps_aside {
                 self.reader.pop(source);
                 self.requeue(position, row, view.settings);
             }
             return steps_aside;
         };
-        let Some((entry, consumer)) = self
-            .reader
-            .pop(source)
-            .zip(self.consumers.get(at).map(|it| it.client_key))
-        else {
+        let Some(entry) = self.reader.pop(source) else {
             return false;
         };
-        let is_whole =
-            !cost.is_chunk || view.message(position).is_none_or(|it| it.end() == position);
-        self.emit(at, entry, cost, row.redeliveries, ctx, outbox);
+        let consumer = self.consumers[at].client_key;
         let state = match source {
             _ if self.mode.is_shared() => Some(State::Delivered(consumer)),
             Source::Replayed => Some(State::Resent {
@@ -327,66 +284,61 @@ impl Dispatcher {
             Source::New => None,
         };
         if let Some(state) = state {
-            let was_sent_whole = row.was_sent_whole || is_whole;
-            self.set_row(
-                position,
-                Some(Row {
-                    state,
-                    was_sent_whole,
-                    ..row
-                }),
-                view.settings,
-            );
+            self.set_row(position, Some(Row { state, ..row }), view.settings);
         }
-        if !is_whole {
-            let begun = Begun {
-                consumer,
-                first: position,
-                chunk_id: 0,
-                bytes: row.bytes,
-                sent_at: ctx.now.instant,
-            };
-            self.outstanding.set_begun(position, Some(begun));
+        match view.message(position) {
+            Some(message) => {
+                self.begin_message(at, message.chunks(), &entry, &row, ctx.now.instant);
+                self.continue_message(at, view, ctx, outbox);
+            }
+            None => {
+                let delivery = self.charge(at, entry, cost, row.redeliveries, ctx);
+                outbox.entry(consumer).or_default().push(delivery);
+            }
         }
         true
     }
 
-    fn choose(&mut self, row: &Row, settings: &TopicSettings) -> Option<usize> {
+    fn choose(&mut self, bytes: usize, hash: u16, settings: &TopicSettings) -> Option<usize> {
         // Waiting consumers take turns entry by entry, however many entries were stored together.
         let batch_max = if self.reader.is_tailing() {
             1
         } else {
             settings.round_robin_entries_max.max(1)
         };
-        self.mode
-            .choose((row.bytes as usize, row.hash), &self.consumers, batch_max)
+        self.mode.choose(bytes, hash, &self.consumers, batch_max)
     }
 
-    pub(super) fn emit(
+    /// Charges an entry to the rate limits and to the consumer at this index. The caller must send it.
+    pub(super) fn charge(
         &mut self,
         at: usize,
         entry: StoredEntry,
         cost: PermitCost,
         redeliveries: u32,
         ctx: &mut Context<'_>,
-        outbox: &mut Outbox,
-    ) {
+    ) -> Delivery {
         let bytes = entry.body.len() as u64;
-        let messages = if ctx.config.settings.throttle_by_entries {
-            1
+        if self.is_replicator() {
+            // An entry that came from another cluster is not sent on.
+            let is_local = |headers: EntryHeaders<'_>| origin(headers.metadata).cluster.is_none();
+            if self.throttle.is_limited() && EntryHeaders::parse(&entry.body).map_or(true, is_local)
+            {
+                self.throttle.consume(1, bytes, ctx.now.instant);
+            }
         } else {
-            u64::from(cost.permits)
-        };
-        self.totals.messages_out += u64::from(cost.batch_size);
-        self.totals.bytes_out += bytes;
-        self.consume_rate(messages, bytes, ctx);
-        if let Some(consumer) = self.consumers.select(at) {
-            let delivery = consumer.debit(entry, cost, redeliveries, ctx.now);
-            outbox
-                .entry(consumer.client_key)
-                .or_default()
-                .push(delivery);
+            let messages = if ctx.config.settings.throttle_by_entries {
+                1
+            } else {
+                u64::from(cost.permits)
+            };
+            self.totals.messages_out += u64::from(cost.batch_size);
+            self.totals.bytes_out += bytes;
+            self.consume_rate(messages, bytes, ctx);
         }
+        self.consumers
+            .select(at)
+            .debit(entry, cost, redeliveries, ctx.now)
     }
 
     fn consume_rate(&mut self, messages: u64, bytes: u64, ctx: &mut Context<'_>) {
@@ -432,31 +384,48 @@ impl Dispatcher {
         Filtered::Changed
     }
 
-    /// Sends the next entry to a replicator, if its window has room.
-    fn replicate_head(&mut self, ctx: &Context<'_>, outbox: &mut Outbox) -> bool {
-        let bytes = self
-            .reader
-            .head(Source::New)
-            .map_or(0, |entry| entry.body.len());
-        let consumer = self
-            .consumers
-            .first_mut()
-            .filter(|it| it.has_capacity_for(bytes));
-        let Some((consumer, entry)) =
-            consumer.and_then(|it| Some((it, self.reader.pop(Source::New)?)))
+    /// Sends the next message to a replicator, if its window has room.
+    fn replicate_head(
+        &mut self,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> bool {
+        let (Some(entry), Some(replicator)) =
+            (self.reader.head(Source::New), self.consumers.first())
         else {
             return false;
         };
-        // An entry that came from another cluster is not sent on.
-        let is_local = |headers: EntryHeaders<'_>| origin(headers.metadata).cluster.is_none();
-        if self.throttle.is_limited() && EntryHeaders::parse(&entry.body).map_or(true, is_local) {
-            self.throttle.consume(1, bytes as u64, ctx.now.instant);
+        let client_key = replicator.client_key;
+        let cost = replication_cost(&entry.body);
+        let message = view.message(entry.position);
+        if cost.is_chunk && message.is_none() {
+            ctx.shared.unknown_chunk = Some(Box::new(entry.clone()));
+            return false;
         }
-        let delivery = consumer.debit(entry, PermitCost::ONE, 0, ctx.now);
-        outbox
-            .entry(consumer.client_key)
-            .or_default()
-            .push(delivery);
+        let completeness = message.map(|message| self.completeness(message, view, ctx));
+        if !replicator.has_capacity_for(entry.body.len())
+            || matches!(completeness, Some(Completeness::Unknown))
+        {
+            return false;
+        }
+        let Some(entry) = self.reader.pop(Source::New) else {
+            return false;
+        };
+        match message {
+            Some(message) => {
+                // Pulsar and earlier releases replicate chunk by chunk, so the remote may have the
+                // trimmed ones and wait for the rest.
+                let stored = message.after(view.entry_ranges.start().min(entry.position.before()));
+                let row = Row::read(&cost, entry.body.len(), None);
+                self.begin_message(0, stored, &entry, &row, ctx.now.instant);
+                self.continue_message(0, view, ctx, outbox);
+            }
+            None => {
+                let delivery = self.charge(0, entry, cost, 0, ctx);
+                outbox.entry(client_key).or_default().push(delivery);
+            }
+        }
         true
     }
 
@@ -483,7 +452,7 @@ impl Dispatcher {
                 Disposition::Marker | Disposition::FullyAcked => return true,
             }
         }
-        let chosen = self.choose(&Row::read(&cost, body.len(), None), settings);
+        let chosen = self.choose(body.len(), cost.hash, settings);
         let Some(consumer) = chosen.and_then(|at| self.consumers.get_mut(at)) else {
             self.totals.messages_dropped += messages;
             return false;

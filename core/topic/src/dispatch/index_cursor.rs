@@ -83,14 +83,6 @@ impl IndexCursor {
         of_buckets || mutable.is_some_and(|next| next <= until)
     }
 
-    /// Whether this entry has been taken, and none that is due with a taken one is left.
-    pub fn has_passed(&self, position: Position, index: &DelayedIndex) -> bool {
-        let until = self.after.map(|it| DelayedEntry::upper_bound(it.due_ms));
-        self.taken.contains(position)
-            && self.ahead.is_empty()
-            && until.is_some_and(|until| !self.may_have_next_until(until, index))
-    }
-
     /// Whether the index has this entry, and it has not been taken.
     pub fn is_waiting(&self, position: Position, index: &DelayedIndex) -> bool {
         index.positions().contains(position) && !self.taken.contains(position)

@@ -1,5 +1,4 @@
-//! Adds and removes consumers. Whatever would interrupt a consumer first lets it have the rest of
-//! the chunked messages that it has begun.
+//! Adds and removes consumers and replicators, and takes their permits.
 
 use super::consumer::Consumer;
 use super::key_shared::policy::{KeySharingError, check_key_sharing};
@@ -9,69 +8,17 @@ use super::single_active::{SingleActive, ring_distance};
 use super::{Dispatcher, PAUSED_PROPERTY, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
-use hulse_chunks::ChunkedMessage;
 use hulse_events::replication::{ReplicatorProgress, WINDOW_BYTES_MIN};
 use hulse_events::{AckId, AckKind, AddConsumer, KeySharedPolicy, SessionEvent, SubscriptionType};
-use hulse_model::{Instant, Position};
+use hulse_model::Instant;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// The most entries in a replicator's window, however small they are.
 const WINDOW_ENTRIES_MAX: u32 = 32 * 1024;
 
-/// How long an interruption waits for begun messages.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A consumer without permits is waited for this long after its latest chunk. Its FLOW may be on the way.
-const PERMITS_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// What follows when the begun messages are complete. A later kind includes the earlier ones.
-///
-/// Expectation: the C++ client, and so Python's, keeps half a message through all of these. When the
-/// first chunk comes again, it drops the message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 pub(crate) enum Finish {
-    Pause,
-    /// Another consumer becomes the active one.
-    Failover,
-    /// The active consumer has asked for redelivery, with this new epoch.
-    Rewind {
-        epoch: Option<u64>,
-    },
-    /// The consumers are closed, for a seek or an unload. The caller does that.
     Close,
-}
-
-#[derive(Debug)]
-pub(super) struct Finishing {
-    then: Finish,
-    /// `None` once it has passed.
-    deadline: Option<Instant>,
-    awaits_permits_until: Option<Instant>,
-    /// The last entry to deliver, once a message that ends later has been left out. Anything later
-    /// could overtake that message, and a cumulative ack would then lose it.
-    last_entry: Option<Position>,
-}
-
-impl Finishing {
-    pub fn deadline(&self) -> Option<Instant> {
-        Instant::earliest(&[self.deadline, self.awaits_permits_until])
-    }
-
-    pub fn on_chunk_sent(&mut self, at: Instant) {
-        self.awaits_permits_until = self
-            .awaits_permits_until
-            .max(Some(at.after(PERMITS_TIMEOUT)));
-    }
-
-    pub fn handle_timeout(&mut self, now: Instant) {
-        self.deadline.take_if(|at| *at <= now);
-        self.awaits_permits_until.take_if(|at| *at <= now);
-    }
-
-    pub fn ends_with_rewind(&self) -> bool {
-        self.then != Finish::Close
-    }
 }
 
 impl Dispatcher {
@@ -134,6 +81,9 @@ impl Dispatcher {
             self.give_back(position, view.settings);
         }
         self.consumers.remove(client_keys);
+        if let Some(chunks) = &mut self.chunks {
+            chunks.remove_consumers(client_keys);
+        }
         if let Some(keys) = self.mode.keys_mut() {
             keys.remove_consumers(client_keys, &self.consumers);
         }
@@ -159,7 +109,7 @@ impl Dispatcher {
         }
         self.consumers = Default::default();
         self.rewind(settings);
-        self.finishing = None;
+        self.chunks = None;
     }
 
     /// Disconnects all consumers, or only the active one for Exclusive and Failover, as in Pulsar.
@@ -191,9 +141,7 @@ impl Dispatcher {
             return false;
         }
         let chosen = SingleActive::candidate(&self.consumers, view);
-        if chosen == self.mode.active_key()
-            || self.finish_messages(Finish::Failover, view, ctx.now.instant)
-        {
+        if chosen == self.mode.active_key() {
             return false;
         }
         if let Mode::SingleActive(active) = &mut self.mode {
@@ -229,129 +177,18 @@ impl Dispatcher {
         }
     }
 
-    /// While paused, consumers stay connected and may acknowledge, but receive nothing.
-    pub fn set_paused(&mut self, is_paused: bool, view: &TopicView<'_>, now: Instant) {
+    /// While paused, consumers stay connected and may acknowledge, but receive no new message.
+    pub fn set_paused(&mut self, is_paused: bool, _: &TopicView<'_>, _: Instant) {
         self.cursor
             .get_mut()
             .set_property(PAUSED_PROPERTY, is_paused.then_some(1));
-        if !std::mem::replace(&mut self.is_paused, is_paused) && is_paused {
-            self.finish_messages(Finish::Pause, view, now);
-        }
-        self.finishing
-            .take_if(|it| it.then == Finish::Pause && !is_paused);
-    }
-
-    /// Returns true if `then` must wait, because a consumer can still be sent the rest of a message.
-    pub fn finish_messages(&mut self, then: Finish, view: &TopicView<'_>, now: Instant) -> bool {
-        let is_new = self.finishing.is_none();
-        if is_new && self.outstanding.has_begun() {
-            let deadline = Some(now.after(FINISH_TIMEOUT));
-            let mut finishing = Finishing {
-                then,
-                deadline,
-                awaits_permits_until: None,
-                last_entry: None,
-            };
-            self.outstanding
-                .begun()
-                .for_each(|(_, begun)| finishing.on_chunk_sent(begun.sent_at));
-            finishing.handle_timeout(now);
-            self.finishing = Some(Box::new(finishing));
-        }
-        let must_wait = self.can_finish(view);
-        self.finishing.take_if(|_| is_new && !must_wait);
-        if let Some(finishing) = self
-            .finishing
-            .as_mut()
-            .filter(|_| must_wait || then == Finish::Close)
-        {
-            finishing.then = finishing.then.max(then);
-        }
-        must_wait
-    }
-
-    /// A consumer that stays without permits may be waiting for the very interruption.
-    pub(super) fn can_finish(&self, view: &TopicView<'_>) -> bool {
-        let Some(finishing) = self.finishing.as_ref().filter(|it| it.deadline.is_some()) else {
-            return false;
-        };
-        let can_receive = |client_key| {
-            let consumer = self.consumers.find(client_key);
-            consumer.is_some_and(|it| it.has_permits() || finishing.awaits_permits_until.is_some())
-        };
-        let last_entry = finishing.last_entry.unwrap_or(Position::LATEST);
-        let limit = last_entry.min(view.max_read_position);
-        let is_readable = |chunk| self.mode.is_shared() || chunk <= limit;
-        self.owed_chunks(view)
-            .any(|(begun, rest)| can_receive(begun.consumer) && is_readable(rest[0]))
-    }
-
-    /// Returns true if the active consumer must not begin this message, since a rewind would interrupt
-    /// it. From then on, new chunks do not delay the rewind.
-    pub(super) fn leave_out_if_cut(
-        &mut self,
-        message: &ChunkedMessage,
-        view: &TopicView<'_>,
-    ) -> bool {
-        let Some(finishing) = self
-            .finishing
-            .as_ref()
-            .filter(|it| it.then != Finish::Pause)
-        else {
-            return false;
-        };
-        let last_owed = self
-            .owed_chunks(view)
-            .filter_map(|(_, rest)| rest.last().copied())
-            .max();
-        let last_entry = finishing
-            .last_entry
-            .or(last_owed)
-            .unwrap_or(Position::EARLIEST);
-        let is_cut = last_entry < message.end();
-        if is_cut && let Some(finishing) = &mut self.finishing {
-            finishing.last_entry = Some(last_entry);
-        }
-        is_cut
-    }
-
-    /// Carries out what has waited for begun messages, once it need not. Returns whether it did.
-    pub(super) fn end_finishing(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> bool {
-        let is_over = !self.can_finish(view);
-        let then = self
-            .finishing
-            .as_ref()
-            .map(|it| it.then)
-            .filter(|then| is_over && *then != Finish::Close);
-        match then {
-            None => return false,
-            Some(Finish::Pause) => self.finishing = None,
-            Some(then) => {
-                let active = self
-                    .mode
-                    .active_key()
-                    .and_then(|it| self.consumers.find_mut(it));
-                if let (Finish::Rewind { epoch }, Some(consumer)) = (then, active) {
-                    consumer.epoch = epoch.or(consumer.epoch);
-                }
-                self.rewind(view.settings);
-                let has_changed = self.choose_active(view, ctx);
-                // The consumer that was to take over has left, so the active one starts again.
-                if let Some(active) = self
-                    .mode
-                    .active_key()
-                    .filter(|_| then == Finish::Failover && !has_changed)
-                {
-                    self.notify(active, ctx);
-                }
-            }
-        }
-        true
+        self.is_paused = is_paused;
     }
 
     /// Delivers all unacknowledged entries to a replicator, in place of any earlier one.
     pub fn attach_replicator(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         self.consumers = Default::default();
+        self.chunks = None;
         self.rewind(&ctx.config.settings);
         let add = AddConsumer {
             name: self.name.to_string(),

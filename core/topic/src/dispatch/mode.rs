@@ -119,7 +119,8 @@ impl Mode {
     /// The index of the consumer that can take a message of this size and hash now.
     pub fn choose(
         &mut self,
-        (bytes, hash): (usize, u16),
+        bytes: usize,
+        hash: u16,
         consumers: &Consumers,
         batch_max: u32,
     ) -> Option<usize> {

@@ -39,13 +39,13 @@ pub(super) enum Wait {
     Copy,
 }
 
-/// A message, a batch, or a chunked message at the position of its first chunk.
+/// A message, a batch, or a chunked message at the position of its last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub state: State,
-    /// The size of its entry.
+    /// The size of its entry, or of all its chunks.
     pub bytes: u32,
-    /// What is left of a batch, or how many chunks were delivered.
+    /// What is left of a batch; 1 for any other message.
     pub messages: u32,
     /// 0 until it has been read.
     pub batch_size: u32,
@@ -53,8 +53,6 @@ pub(super) struct Row {
     pub hash: u16,
     /// Counts requests and aborts, but not disconnects.
     pub redeliveries: u32,
-    /// A consumer has received all its chunks.
-    pub was_sent_whole: bool,
 }
 
 impl Row {
@@ -67,14 +65,15 @@ impl Row {
             batch_size: 0,
             hash: 0,
             redeliveries: 0,
-            was_sent_whole: false,
         }
     }
 
     /// The row of a message that has just been read, with the counts of its previous one.
     pub fn read(cost: &PermitCost, bytes: usize, previous: Option<Row>) -> Row {
         Row {
-            bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+            bytes: u32::try_from(bytes)
+                .unwrap_or(u32::MAX)
+                .max(cost.message_bytes),
             messages: cost.permits,
             batch_size: cost.batch_size,
             hash: cost.hash,
@@ -97,6 +96,11 @@ impl Row {
         })
     }
 
+    /// Whether `bytes` comes from the message itself, and is no estimate.
+    pub fn has_been_read(&self) -> bool {
+        self.batch_size > 0 || self.hash != 0
+    }
+
     /// The consumer that has the message.
     pub fn holder(&self) -> Option<ClientKey> {
         match self.state {
@@ -109,22 +113,6 @@ impl Row {
     pub fn is_in_key_queue(&self) -> bool {
         self.hash != 0 && matches!(self.state, State::Ready | State::Waiting(Wait::Backoff(_)))
     }
-
-    fn is_at_consumer(&self) -> bool {
-        matches!(self.state, State::Delivered(_) | State::Resent { .. })
-    }
-}
-
-/// A chunked message of which a consumer has the first chunks, and must get the others.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Begun {
-    pub consumer: ClientKey,
-    /// The position of its row.
-    pub first: Position,
-    /// The id and size of the chunk that was sent last, and when that was.
-    pub chunk_id: u32,
-    pub bytes: u32,
-    pub sent_at: Instant,
 }
 
 /// A message that a transaction tried to acknowledge.
@@ -145,8 +133,6 @@ pub(super) struct Outstanding {
     backoff: BTreeSet<(Instant, Position)>,
     /// Also those that are being copied.
     dead_letters: BTreeSet<Position>,
-    /// By the chunk that was sent last.
-    begun: BTreeMap<Position, Begun>,
     /// The messages whose acks an open transaction was refused.
     refused: BTreeMap<(TxnId, Position), Refused>,
     /// Of a batch that returns to the active consumer, the messages that an abort gave back, unless all.
@@ -185,12 +171,6 @@ impl Outstanding {
         };
         if let Some(old) = &old {
             self.index(position, old, false);
-            if self.has_begun()
-                && old.is_at_consumer()
-                && !row.is_some_and(|it| it.is_at_consumer())
-            {
-                self.begun.retain(|_, begun| begun.first != position);
-            }
         }
         match &row {
             Some(row) => self.index(position, row, true),
@@ -257,31 +237,6 @@ impl Outstanding {
         self.resent
     }
 
-    pub fn has_begun(&self) -> bool {
-        !self.begun.is_empty()
-    }
-
-    /// The begun messages, each with the chunk that was sent last.
-    pub fn begun(&self) -> impl Iterator<Item = (Position, Begun)> {
-        self.begun.iter().map(|(sent, begun)| (*sent, *begun))
-    }
-
-    pub fn begun_at(&self, sent: Position) -> Option<Begun> {
-        self.begun.get(&sent).copied()
-    }
-
-    pub fn set_begun(&mut self, sent: Position, begun: Option<Begun>) {
-        match begun {
-            Some(begun) => self.begun.insert(sent, begun),
-            None => self.begun.remove(&sent),
-        };
-    }
-
-    /// Drops the begun messages of which nothing more is to be sent.
-    pub fn end_begun(&mut self, has_ended: impl Fn(Position) -> bool) {
-        self.begun.retain(|sent, _| !has_ended(*sent));
-    }
-
     pub fn part(&self, position: Position) -> Option<&AckSet> {
         self.parts.get(&position)
     }
@@ -324,7 +279,7 @@ impl Outstanding {
 
     /// Call when no consumer has any message.
     pub fn end_deliveries(&mut self) {
-        (self.begun, self.refused, self.parts, self.resent) = Default::default();
+        (self.refused, self.parts, self.resent) = Default::default();
     }
 
     /// Asserts that the indexes match the rows.

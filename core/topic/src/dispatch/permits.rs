@@ -4,7 +4,7 @@
 use hulse_hash_ranges::KeyHasher;
 use hulse_model::AckSet;
 use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::sticky_key::NONE_KEY;
 
 /// What dispatch does with an entry.
@@ -29,6 +29,8 @@ pub(crate) struct PermitCost {
     /// The messages still to be delivered; `None` means all.
     pub ack_set: Option<AckSet>,
     pub is_chunk: bool,
+    /// The size of all chunks of its message, as its producer states it; otherwise 0.
+    pub message_bytes: u32,
     /// Earliest delivery time, in Unix milliseconds.
     pub due_ms: Option<u64>,
     /// Sticky key hash; 0 if not computed.
@@ -42,9 +44,44 @@ impl PermitCost {
         batch_size: 1,
         ack_set: None,
         is_chunk: false,
+        message_bytes: 0,
         due_ms: None,
         hash: 0,
     };
+
+    pub fn chunk() -> PermitCost {
+        PermitCost {
+            is_chunk: true,
+            ..PermitCost::ONE
+        }
+    }
+}
+
+fn metadata_of(entry: &[u8]) -> Option<MetadataPeek<'_>> {
+    peek(EntryHeaders::parse(entry).ok()?.metadata).ok()
+}
+
+/// An entry's earliest delivery time, in Unix milliseconds.
+pub(super) fn due_time(entry: &[u8]) -> Option<u64> {
+    u64::try_from(metadata_of(entry)?.deliver_at_time_ms?).ok()
+}
+
+fn message_bytes(metadata: &MetadataPeek<'_>) -> u32 {
+    match metadata.total_chunk_msg_size {
+        Some(bytes) if metadata.is_chunk() => bytes.unsigned_abs(),
+        _ => 0,
+    }
+}
+
+/// A replicator gets every entry for one permit, also markers and delayed messages.
+pub(super) fn replication_cost(entry: &[u8]) -> PermitCost {
+    match metadata_of(entry) {
+        Some(metadata) if metadata.is_chunk() => PermitCost {
+            message_bytes: message_bytes(&metadata),
+            ..PermitCost::chunk()
+        },
+        _ => PermitCost::ONE,
+    }
 }
 
 /// Computes an entry's cost, and its key hash if `hasher` is given. An entry with unreadable
@@ -86,6 +123,7 @@ pub(crate) fn compute_cost(
             batch_size,
             ack_set: remaining,
             is_chunk: metadata.is_chunk(),
+            message_bytes: message_bytes(&metadata),
             due_ms: metadata
                 .deliver_at_time_ms
                 .and_then(|due_ms| u64::try_from(due_ms).ok()),

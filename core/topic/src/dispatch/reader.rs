@@ -1,7 +1,7 @@
 //! Reads a subscription's entries from the log, with at most one read in flight and one read's worth
 //! buffered. The buffers only save reading again: what they hold keeps its state in the table.
 
-use crate::context::Context;
+use crate::context::{ClientKey, Context};
 use crate::stats::why::reason::Reason;
 use hulse_collections::SmallQueue;
 use hulse_events::{LogError, LogRequest, StoredEntry};
@@ -13,7 +13,7 @@ const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// The buffer that an entry comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// It was read for its row, or as the next chunk of a begun message.
+    /// It was read for its row.
     Replayed,
     /// It was read in log order.
     New,
@@ -28,6 +28,13 @@ pub(super) enum ReadType {
     Compacted,
     /// These entries, which are sorted.
     Replay(Vec<Position>),
+    /// The next chunks of this consumer's begun message.
+    Chunks {
+        consumer: ClientKey,
+        positions: Vec<Position>,
+    },
+    /// A block of the compacted ledger that may have those.
+    CompactedChunks { consumer: ClientKey },
 }
 
 /// The read state of a subscription.
@@ -169,7 +176,7 @@ impl Reader {
     ) -> Vec<Position> {
         (self.failures, self.error) = (0, None);
         match read_type {
-            ReadType::Compacted => {}
+            ReadType::Compacted | ReadType::Chunks { .. } | ReadType::CompactedChunks { .. } => {}
             ReadType::New { until } => {
                 let last = entries
                     .last()

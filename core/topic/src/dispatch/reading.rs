@@ -63,10 +63,17 @@ impl Dispatcher {
                 .reader
                 .read(ReadType::Compacted, &self.name, ctx, request);
         }
-        let new = may_read_new.then(|| self.next_to_read(view)).flatten();
-        if let Some(keys) = self.mode.keys_mut().filter(|_| !has_ready) {
+        let mut new = None;
+        if may_read_new {
+            self.skip_earlier_chunks(view);
+            new = self.next_to_read(view);
+        }
+        if let Some(keys) = self.mode.keys_mut()
+            && !has_ready
+        {
             let waiting = keys.next_read(new.is_some(), &self.consumers, settings);
-            self.reader.replay(waiting, &self.name, ctx);
+            self.reader
+                .replay(self.entries_of(waiting, view), &self.name, ctx);
         }
         if !self.reader.is_idle() || !has_ready && new.is_none() {
             return;
@@ -78,19 +85,18 @@ impl Dispatcher {
         let entries_max = permits.clamp(1, settings.read_entries_max.max(1).into()) as usize;
         let bytes_max = credit.min(settings.read_bytes_max as u64) as usize;
         let Some((from, until)) = new else {
+            let mut ready = Vec::new();
             let mut bytes = 0;
-            let ready = self
-                .outstanding
-                .ready()
-                .take(entries_max)
-                .enumerate()
-                .take_while(|(count, (_, row))| {
-                    bytes += row.bytes as usize;
-                    *count == 0 || bytes <= bytes_max
-                });
+            for (position, row) in self.outstanding.ready().take(entries_max) {
+                bytes += row.bytes as usize;
+                if bytes > bytes_max && !ready.is_empty() {
+                    break;
+                }
+                ready.push(position);
+            }
             return self
                 .reader
-                .replay(ready.map(|it| it.1.0).collect(), &self.name, ctx);
+                .replay(self.entries_of(ready, view), &self.name, ctx);
         };
         let entries_max = entries_max.min(self.look_ahead(settings)) as u32;
         let request = |op_id| LogRequest::Read {
@@ -102,35 +108,6 @@ impl Dispatcher {
         };
         self.reader
             .read(ReadType::New { until }, &self.name, ctx, request);
-    }
-
-    /// Reads the chunks up to a position that consumers of begun messages can receive now. Returns
-    /// whether there are any.
-    pub(super) fn read_chunks(
-        &mut self,
-        up_to: Position,
-        view: &TopicView<'_>,
-        ctx: &mut Context<'_>,
-    ) -> bool {
-        let (mut chosen, mut bytes) = (Vec::new(), 0);
-        for (begun, rest) in self.owed_chunks(view) {
-            let count = self
-                .consumers
-                .find(begun.consumer)
-                .map_or(0, |it| it.room_for_chunks(begun.bytes));
-            for chunk in rest.iter().take(count).take_while(|chunk| **chunk <= up_to) {
-                if chosen.len() < view.settings.read_entries_max.max(1) as usize
-                    && bytes < view.settings.read_bytes_max.max(1)
-                {
-                    chosen.push(*chunk);
-                    bytes += begun.bytes as usize;
-                }
-            }
-        }
-        chosen.sort_unstable();
-        let has_any = !chosen.is_empty();
-        self.reader.replay(chosen, &self.name, ctx);
-        has_any
     }
 
     /// Whether this is the read in flight for consumers.
@@ -147,7 +124,13 @@ impl Dispatcher {
         ctx: &mut Context<'_>,
     ) {
         if let Some(read_type) = self.reader.finish(op_id, ctx) {
-            let result = self.cursor.on_block(result, &mut self.reader, view);
+            let result = match read_type {
+                ReadType::CompactedChunks { consumer } => {
+                    let chunks = self.chunks.get_or_insert_default();
+                    result.and_then(|block| chunks.on_block(consumer, block))
+                }
+                _ => self.cursor.on_block(result, &mut self.reader, view),
+            };
             self.buffer_entries(read_type, result.map(|()| Vec::new()), &[], view, ctx);
         }
     }
@@ -191,7 +174,17 @@ impl Dispatcher {
     ) {
         match result {
             Ok(entries) => {
-                self.cursor.track_read(&entries);
+                if let ReadType::Chunks {
+                    consumer,
+                    positions,
+                } = &read_type
+                {
+                    self.chunks
+                        .get_or_insert_default()
+                        .on_read(*consumer, positions, &entries);
+                } else {
+                    self.cursor.track_read(&entries);
+                }
                 for position in self.reader.on_entries(read_type, entries, damaged) {
                     self.pass_over(position, view);
                 }
@@ -213,9 +206,6 @@ impl Dispatcher {
     pub(super) fn pass_over(&mut self, position: Position, view: &TopicView<'_>) {
         if self.outstanding.state(position) == Some(State::Ready) {
             self.set_state(position, State::Unread, view.settings);
-        }
-        if let Some(previous) = view.message(position).and_then(|it| it.before(position)) {
-            self.outstanding.set_begun(previous, None);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Has messages delivered again, at the request of a consumer or an operator.
 
 use super::outstanding::{Row, State, Wait};
-use super::{Dispatcher, Finish, TopicView};
+use super::{Dispatcher, TopicView};
 use crate::TopicSettings;
 use crate::context::ClientKey;
 use hulse_model::{Instant, Position};
@@ -20,6 +20,7 @@ impl Dispatcher {
         now: Instant,
     ) {
         if self.mode.is_shared() {
+            self.recall_unsent(Some(sender), view.settings);
             let named = match positions {
                 [] => self
                     .outstanding
@@ -27,7 +28,7 @@ impl Dispatcher {
                 _ => Vec::from_iter(
                     positions
                         .iter()
-                        .map(|position| self.row_position(*position, view)),
+                        .map(|position| view.message_position(*position)),
                 ),
             };
             for position in named {
@@ -45,9 +46,6 @@ impl Dispatcher {
             return;
         }
         let is_active = self.mode.active_key() == Some(sender);
-        if is_active && self.finish_messages(Finish::Rewind { epoch }, view, now) {
-            return;
-        }
         if let Some(consumer) = self.consumers.find_mut(sender) {
             consumer.epoch = epoch.or(known_epoch);
         }
@@ -88,6 +86,10 @@ impl Dispatcher {
         else {
             return;
         };
+        // The application cannot have failed on a message of which it lacks chunks.
+        if self.receiver_of(position) == Some(sender) {
+            return self.requeue(position, row, settings);
+        }
         let row = Row {
             redeliveries: row.redeliveries.saturating_add(1),
             messages: row.messages.max(1),
@@ -113,12 +115,6 @@ impl Dispatcher {
             .outstanding
             .get(position)
             .unwrap_or(Row::ready(256 * 1024));
-        let sent = self
-            .outstanding
-            .begun()
-            .find(|(_, begun)| begun.first == position)
-            .map(|it| it.0);
-        self.outstanding.end_begun(|other| Some(other) == sent);
         self.requeue(position, row, settings);
     }
 
@@ -139,7 +135,7 @@ impl Dispatcher {
             }
             return Ok(());
         };
-        let position = self.row_position(position, view);
+        let position = view.message_position(position);
         match self.outstanding.state(position) {
             _ if self.cursor().is_acked(position) => {}
             Some(State::Waiting(Wait::Backoff(_))) => {

@@ -124,7 +124,7 @@ impl Dispatcher {
             }
         }
         let unacked = |position| {
-            let state = self.outstanding.state(self.row_position(position, view));
+            let state = self.outstanding.state(view.message_position(position));
             let is_gone = position > view.entry_ranges.end()
                 || self.cursor.is_acked(position, view)
                 || matches!(state, Some(State::Waiting(Wait::DeadLetter | Wait::Copy)));
@@ -171,7 +171,7 @@ impl Dispatcher {
         let named = ack.ids.iter().map(|(id, _)| id.position);
         let positions = match ack.kind {
             AckKind::Individual => named
-                .map(|position| self.row_position(position, view))
+                .map(|position| view.message_position(position))
                 .collect(),
             AckKind::Cumulative if self.mode.active_key() != Some(sender) => BTreeSet::new(),
             AckKind::Cumulative => named
@@ -205,7 +205,7 @@ impl Dispatcher {
         let all = std::iter::successors(next(&cursor.mark_delete()), next);
         let is_whole = |position: &Position| {
             view.message(*position)
-                .is_none_or(|it| it.first() == *position && it.end() <= up_to)
+                .is_none_or(|it| it.end() == *position)
         };
         let covered = all.filter(|position| !later.contains(position) && is_whole(position));
         Vec::from_iter(covered.take(view.settings.transactions.pending_acks_max + 1))
@@ -219,7 +219,7 @@ impl Dispatcher {
         remaining: Option<&AckSet>,
         view: &TopicView<'_>,
     ) -> Vec<Position> {
-        let own = || self.row_position(up_to, view);
+        let own = || view.message_position(up_to);
         // The ack is for a later message of the same batch.
         let follows = |part: &AckSet, state| match remaining.and_then(first_of) {
             Some(next) => !part.contains(next.wrapping_sub(1)),
@@ -307,7 +307,7 @@ impl Dispatcher {
                 (AckKind::Individual, true) => _ = self.take_message(target, view),
                 (AckKind::Cumulative, true) => _ = self.take_processed(target, view),
                 (AckKind::Individual, false) => {
-                    returned.push((self.row_position(position, view), part, None))
+                    returned.push((view.message_position(position), part, None))
                 }
                 (AckKind::Cumulative, false) => returned.extend(
                     self.covered_by(position, view)

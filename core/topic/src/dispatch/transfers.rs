@@ -9,7 +9,6 @@ use super::redrive::Redrive;
 use super::{Dispatcher, TopicView};
 use crate::context::Context;
 use crate::{TopicEffect, TopicSettings};
-use hulse_chunks::State as Chunks;
 use hulse_events::dead_letter::COPY_UUID_PREFIX;
 use hulse_events::{
     DeadLetterError, DeadLetterRequest, DeadLetterResponse, LogError, LogRequest, StoredEntry,
@@ -32,10 +31,7 @@ impl Dispatcher {
         let is_over_limit = self
             .policy()
             .is_some_and(|policy| policy.is_exhausted(row.redeliveries));
-        is_over_limit
-            && self.mode.is_shared()
-            && row.was_sent_whole
-            && !self.cursor.is_held(position)
+        is_over_limit && self.mode.is_shared() && !self.cursor.is_held(position)
     }
 
     /// Whether a policy depends on redelivery counts, which would be lost if the topic were
@@ -50,9 +46,9 @@ impl Dispatcher {
         let policy = RetryPolicy::from_cursor(self.cursor.get());
         let dead_letters = self.dead_letters.get_or_insert_default();
         if dead_letters.set_policy(policy)
-            && let Some((first, _)) = dead_letters.copy()
+            && let Some((copied, _)) = dead_letters.copy()
         {
-            self.set_state(first, QUEUED, settings);
+            self.set_state(copied, QUEUED, settings);
         }
         self.end_backoffs(Instant(u64::MAX), settings);
         for position in self.outstanding.positions(|row| row.state == QUEUED) {
@@ -105,9 +101,9 @@ impl Dispatcher {
 
     /// Gives up the copy of a chunked message, which keeps the producer to itself.
     pub fn cancel_copy(&mut self, ctx: &mut Context<'_>) {
-        if let Some((first, _)) = self.dead_letters.as_ref().and_then(|it| it.copy()) {
+        if let Some((copied, _)) = self.dead_letters.as_ref().and_then(|it| it.copy()) {
             self.dead_letters.iter_mut().for_each(|it| it.end_copy());
-            self.copy_again(first, &ctx.config.settings);
+            self.copy_again(copied, &ctx.config.settings);
             ctx.effects.push(TopicEffect::CancelDeadLetters);
         }
     }
@@ -119,7 +115,7 @@ impl Dispatcher {
         };
         if dead_letters
             .copy()
-            .is_some_and(|(first, _)| self.outstanding.state(first) != Some(COPIED))
+            .is_some_and(|(copied, _)| self.outstanding.state(copied) != Some(COPIED))
         {
             self.cancel_copy(ctx);
         }
@@ -146,31 +142,24 @@ impl Dispatcher {
         let window = |row: &Row| {
             (2 * view.settings.read_bytes_max / row.bytes.max(1) as usize).clamp(2, IN_FLIGHT_MAX)
         };
-        if let Some((first, sent_to)) = dead_letters.copy() {
+        if let Some((copied, sent_to)) = dead_letters.copy() {
             let rest = view
-                .message(first)
+                .message(copied)
                 .map_or(&[][..], |message| message.after(sent_to));
             let room = self
                 .outstanding
-                .get(first)
+                .get(copied)
                 .map_or(0, |row| window(&row).saturating_sub(in_flight));
             return Vec::from_iter(rest.iter().copied().take(room));
         }
         let mut chosen = Vec::new();
-        let is_whole = |position| {
-            view.message(position)
-                .is_none_or(|it| it.state() == Chunks::Complete)
-        };
         // A redrive keeps the order, even if a message is refused.
         let after = if matches!(self.mode, Mode::Redrive(_)) {
             Position::EARLIEST
         } else {
             dead_letters.last_taken()
         };
-        let mut queued = self
-            .outstanding
-            .dead_letters(after)
-            .filter(|it| is_whole(it.0));
+        let mut queued = self.outstanding.dead_letters(after);
         let chunked = loop {
             match queued
                 .next()
@@ -182,13 +171,13 @@ impl Dispatcher {
             }
         };
         drop(queued);
-        if let Some((first, _)) = chunked {
+        if let Some((copied, _)) = chunked {
             let (source, time, id) = (view.topic, ctx.now.wall.0, ctx.next_op_id());
             dead_letters.begin_copy(
-                first,
+                copied,
                 format!("{COPY_UUID_PREFIX}{source}-{}-{time}-{id}", self.name),
             );
-            self.set_state(first, COPIED, view.settings);
+            self.set_state(copied, COPIED, view.settings);
             return self.next_to_copy(view, ctx);
         }
         chosen
@@ -207,7 +196,7 @@ impl Dispatcher {
     ) {
         let copy = self.dead_letters.as_ref().and_then(|it| it.copy());
         for position in positions {
-            let first = copy.map_or(position, |it| it.0);
+            let copied = copy.map_or(position, |it| it.0);
             let entry = result
                 .as_ref()
                 .map_err(ToString::to_string)
@@ -218,16 +207,16 @@ impl Dispatcher {
                         .ok_or_else(|| format!("entry {position} is damaged"))
                 });
             match entry.and_then(|entry| Ok((entry, self.dead_letter_topic(view.topic)?))) {
-                _ if self.outstanding.state(first) != Some(COPIED) => {}
+                _ if self.outstanding.state(copied) != Some(COPIED) => {}
                 Ok(_) if ctx.in_flight.dead_letters_until.is_some() => {
-                    self.on_copy_failed(first, None, view, ctx)
+                    self.on_copy_failed(copied, None, view, ctx)
                 }
                 Ok((entry, target)) => {
                     self.send_dead_letter(entry, target, copy.is_some(), view, ctx)
                 }
                 Err(reason) => {
                     self.cancel_copy(ctx);
-                    self.on_copy_failed(first, Some(reason), view, ctx);
+                    self.on_copy_failed(copied, Some(reason), view, ctx);
                 }
             }
         }

@@ -21,26 +21,26 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Now,
     ) -> Reason {
-        let first = self.row_position(position, view);
-        let row = self.outstanding.get(first);
+        let message = view.message_position(position);
+        let row = self.outstanding.get(message);
         self.why_done(position, view)
             .or(busy.map(|operation| Reason::Busy { operation }))
-            .or_else(|| self.why_held(position, row))
+            .or_else(|| self.why_held(message, row))
             .or_else(|| self.why_chunk_waits(position, view, now))
-            .or_else(|| self.why_in_state(first, row, view, now))
-            .or_else(|| self.why_not_eligible(position, view, now))
+            .or_else(|| self.why_in_state(message, row, view, now))
+            .or_else(|| self.why_not_eligible(message, view, now))
             .or_else(|| {
-                self.why_delayed(first, view, now)
+                self.why_delayed(message, view, now)
                     .filter(|it| it.1)
                     .map(|it| it.0)
             })
-            .or_else(|| self.why_key_waits(first, row, view, now))
-            .or_else(|| self.why_queued(first, row, view, now))
+            .or_else(|| self.why_key_waits(message, row, view, now))
+            .or_else(|| self.why_queued(message, row, view, now))
             // It is due by the wall clock, but its timer has not fired yet.
             .or_else(|| {
                 self.delayed
                     .next_deadline()
-                    .and(self.why_delayed(first, view, now))
+                    .and(self.why_delayed(message, view, now))
                     .map(|it| it.0)
             })
             // It is acknowledged when it is read.
@@ -70,7 +70,7 @@ impl Dispatcher {
                     }
                     _ if self
                         .filters
-                        .has_rejected(self.row_position(position, view), None) =>
+                        .has_rejected(view.message_position(position), None) =>
                     {
                         Reason::Filtered
                     }
@@ -97,27 +97,39 @@ impl Dispatcher {
             .then_some(Reason::PendingAck { id })
     }
 
-    /// A consumer has the first chunks of its message, and not this one.
+    /// Its message is incomplete, or on its way to a consumer.
     fn why_chunk_waits(
         &self,
         position: Position,
         view: &TopicView<'_>,
         now: Now,
     ) -> Option<Reason> {
-        let (begun, rest) = self
-            .owed_chunks(view)
-            .find(|(_, rest)| rest.contains(&position))?;
-        let consumer = self.consumers.find(begun.consumer)?;
-        if consumer.can_continue() {
-            let waits = self
-                .why_rate_limited(now)
-                .or_else(|| self.why_reader_waits(now));
-            let waits = waits.or_else(|| self.why_not_eligible(rest[0], view, now));
-            return waits
-                .or_else(|| self.why_queued(position, None, view, now))
-                .or(Some(Reason::Unknown));
+        let message = view.message(position)?;
+        match message.state() {
+            Chunks::Open | Chunks::Abandoning => return Some(Reason::Incomplete),
+            Chunks::PartlyRead | Chunks::Fragment if message.last() <= self.reader.offered_to() => {
+                return Some(Reason::Incomplete);
+            }
+            _ => {}
         }
-        why_unavailable(consumer, "it has the other chunks", now)
+        let consumer = self.consumers.find(self.receiver_of(message.last())?)?;
+        self.why_unavailable(consumer, "it has the other chunks", now)
+    }
+
+    fn why_unavailable(
+        &self,
+        consumer: &Consumer,
+        basis: &'static str,
+        now: Now,
+    ) -> Option<Reason> {
+        if awaits_chunk(consumer) {
+            return self.why_reader_waits(now);
+        }
+        Some(Reason::ConsumerUnavailable {
+            basis,
+            name: consumer.name.clone(),
+            unavailability: unavailability(consumer, now)?,
+        })
     }
 
     fn why_in_state(
@@ -127,15 +139,9 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Now,
     ) -> Option<Reason> {
-        let is_open = view
-            .message(position)
-            .is_some_and(|it| it.state() != Chunks::Complete);
-        let delivered = |consumer: &Consumer, left| match is_open {
-            true => Reason::Incomplete,
-            false => Reason::Delivered {
-                to: consumer.name.clone(),
-                left: view.message(position).map_or(left, |_| 1),
-            },
+        let delivered = |consumer: &Consumer, left| Reason::Delivered {
+            to: consumer.name.clone(),
+            left,
         };
         let has_passed = self.is_single_active() && position <= self.reader.offered_to();
         Some(match row.map_or(State::Unread, |row| row.state) {
@@ -161,7 +167,7 @@ impl Dispatcher {
             State::Waiting(Wait::Backoff(until)) => Reason::Backoff {
                 left: until.since(now.instant),
             },
-            State::Waiting(Wait::Copy | Wait::DeadLetter) if self.is_redrive() && !is_open => {
+            State::Waiting(Wait::Copy | Wait::DeadLetter) if self.is_redrive() => {
                 Reason::Returning {
                     error: self.copy_error().map(str::to_owned),
                 }
@@ -175,7 +181,6 @@ impl Dispatcher {
                 .copy_error()
                 .zip(self.dead_letters.as_ref()?.retry_at())
             {
-                _ if is_open => Reason::Incomplete,
                 Some((cause, at)) => Reason::DeadLetterFailed {
                     cause: cause.to_owned(),
                     left: at.since(now.instant),
@@ -217,7 +222,7 @@ impl Dispatcher {
             _ if self.is_paused => Some(Reason::Paused),
             Mode::Redrive(redrive) => (position > redrive.until).then_some(Reason::AfterRedrive),
             _ if self.consumers.is_empty() => Some(Reason::NoConsumer),
-            _ if self.finishing.is_some() => Some(Reason::Finishing),
+            _ if self.is_closing() => Some(Reason::Finishing),
             Mode::SingleActive(active) => Some(Reason::FailoverDelay {
                 left: active
                     .starts_at()
@@ -275,8 +280,9 @@ impl Dispatcher {
             return Some(keys.why_no_recipient(hash, &self.outstanding, &self.consumers));
         };
         let (basis, consumer) = ("by its key", self.consumers.get(recipient)?);
-        if let Some(reason) =
-            why_unavailable(consumer, basis, now).or_else(|| self.why_reader_waits(now))
+        if let Some(reason) = self
+            .why_unavailable(consumer, basis, now)
+            .or_else(|| self.why_reader_waits(now))
         {
             return Some(reason);
         }
@@ -298,7 +304,7 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Now,
     ) -> Option<Reason> {
-        if !self.may_start(view) {
+        if !self.may_start() {
             return self.why_no_available_consumer(now);
         }
         let is_new = row.is_none_or(|row| row.state != State::Ready);
@@ -377,7 +383,10 @@ impl Dispatcher {
     fn why_no_available_consumer(&self, now: Now) -> Option<Reason> {
         let eligible = self.mode.eligible(&self.consumers);
         if self.is_single_active() {
-            return why_unavailable(eligible.first()?, "it is the active consumer", now);
+            return self.why_unavailable(eligible.first()?, "it is the active consumer", now);
+        }
+        if eligible.iter().any(awaits_chunk) {
+            return self.why_reader_waits(now);
         }
         let all = eligible
             .iter()
@@ -394,7 +403,7 @@ impl Dispatcher {
                 let unavailable = self
                     .consumers
                     .iter()
-                    .find_map(|it| why_unavailable(it, "by its key", now));
+                    .find_map(|it| self.why_unavailable(it, "by its key", now));
                 unavailable.or(keys.has_unassigned().then_some(Reason::UnassignedKey))
             }
             None if self
@@ -429,16 +438,14 @@ impl Dispatcher {
         let (rows, cursor) = (self.outstanding.iter(), self.cursor());
         let acked = rows.filter(|(position, _)| cursor.is_acked(*position));
         let by_key = self.replay_entries() - self.outstanding.ready_count();
+        // A reader may be within a message that the subscriptions have skipped.
+        let begun = match &self.chunks {
+            Some(chunks) if cursor.is_durable() => chunks.begun_count(),
+            _ => 0,
+        };
         let all = [
             ("outstanding messages", acked.count() + by_key),
-            // A reader may be within one that the subscriptions have skipped.
-            (
-                "begun messages",
-                self.outstanding
-                    .begun()
-                    .filter(|_| self.cursor().is_durable())
-                    .count(),
-            ),
+            ("begun messages", begun),
             ("entries read and not delivered", self.reader.buffered()),
             (
                 "delayed entries tracked as taken",
@@ -465,12 +472,9 @@ fn slow_connection(consumer: &Consumer) -> (String, Unavailability) {
     )
 }
 
-fn why_unavailable(consumer: &Consumer, basis: &'static str, now: Now) -> Option<Reason> {
-    Some(Reason::ConsumerUnavailable {
-        basis,
-        name: consumer.name.clone(),
-        unavailability: unavailability(consumer, now)?,
-    })
+/// Whether a consumer waits for the read of its next chunk.
+fn awaits_chunk(consumer: &Consumer) -> bool {
+    consumer.is_within_message && consumer.credit_bytes() > 0
 }
 
 /// Why a consumer cannot receive anything.
@@ -478,11 +482,13 @@ fn unavailability(consumer: &Consumer, now: Now) -> Option<Unavailability> {
     if consumer.is_available() {
         return None;
     }
-    Some(if consumer.blocked {
+    // Neither permits nor limits hold up the rest of a message.
+    let is_limited = !consumer.is_within_message;
+    Some(if is_limited && consumer.blocked {
         Unavailability::Blocked {
             unacked: consumer.unacked,
         }
-    } else if consumer.permits <= 0 {
+    } else if is_limited && consumer.permits <= 0 {
         Unavailability::NoPermits {
             permits: consumer.permits,
             received: consumer.totals.spent,

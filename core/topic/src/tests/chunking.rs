@@ -1,104 +1,180 @@
-//! Chunked messages whose consumer runs out of permits.
+//! A chunked message travels in one piece.
 
-use super::fixture::{Fixture, at, chunk_entry};
+use super::fixture::{Fixture, at, chunk_entry, sized_chunk_entry, subscribe};
 use crate::TopicSettings;
-use hulse_events::SubscriptionType::{KeyShared, Shared};
-use hulse_model::Position;
+use hulse_events::SubscriptionType::{self, Exclusive, Failover, KeyShared, Shared};
+use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
+use hulse_events::{AddConsumer, LogRequest, TopicCommand};
 use std::time::Duration;
 
-/// Consumer 1 has the first chunk and no permits; consumer 2 has permits. Publishes the other
-/// chunks and an ordinary message.
-fn with_stuck_consumer(chunks: i32, change: impl FnOnce(&mut TopicSettings)) -> Fixture {
+const KINDS: [SubscriptionType; 4] = [Exclusive, Failover, Shared, KeyShared];
+const NOTHING: [i64; 0] = [];
+
+/// Publishes one chunk of each of sixteen messages, which is more than Java joins at a time.
+fn publish_round(fixture: &mut Fixture, chunk: i32) {
+    for message in 0..16 {
+        fixture.publish_entry(900, 1, 0, chunk_entry(&format!("m{message}"), chunk, 3));
+    }
+}
+
+#[test]
+fn interleaved_messages_come_one_after_the_other_and_so_do_their_redeliveries() {
+    for kind in KINDS {
+        let mut fixture = Fixture::without_failover_delay();
+        fixture.publish_many(0);
+        fixture.consumer(1, 1, kind);
+        fixture.flow(1, 1, 1000);
+        publish_round(&mut fixture, 0);
+        publish_round(&mut fixture, 1);
+        assert_eq!(fixture.take_entry_ids(1), NOTHING, "{kind:?}");
+        assert_eq!(fixture.reason(0), "incomplete");
+
+        publish_round(&mut fixture, 2);
+        let whole = Vec::from_iter((0..16).flat_map(|first| [first, first + 16, first + 32]));
+        assert_eq!(fixture.take_entry_ids(1), whole, "{kind:?}");
+        fixture.redeliver(1, 1, &Vec::from_iter((0..48).map(at)), None);
+        assert_eq!(fixture.take_entry_ids(1), whole, "{kind:?}");
+    }
+}
+
+#[test]
+fn one_permit_brings_a_whole_message_and_every_chunk_is_charged() {
+    for kind in KINDS {
+        let mut fixture = Fixture::without_failover_delay();
+        fixture.publish_many(0);
+        fixture.consumer(1, 1, kind);
+        (0..3).for_each(|chunk| publish_round(&mut fixture, chunk));
+        fixture.flow(1, 1, 1);
+        assert_eq!(fixture.take_entry_ids(1), [0, 16, 32], "{kind:?}");
+        fixture.flow(1, 1, 2);
+        assert_eq!(fixture.take_entry_ids(1), NOTHING, "{kind:?}");
+        fixture.flow(1, 1, 1);
+        assert_eq!(fixture.take_entry_ids(1), [1, 17, 33], "{kind:?}");
+    }
+}
+
+#[test]
+fn the_redelivery_of_small_messages_takes_one_read() {
+    for kind in [Shared, KeyShared] {
+        let mut fixture = Fixture::new();
+        fixture.publish_many(0);
+        fixture.consumer(1, 1, kind);
+        fixture.flow(1, 1, 1000);
+        (0..3).for_each(|chunk| publish_round(&mut fixture, chunk));
+        fixture.take_events();
+        fixture.auto_complete_log = false;
+        fixture.redeliver(1, 1, &[], None);
+        assert!(matches!(
+            fixture.pending_requests()[..],
+            [LogRequest::ReadAt { .. }]
+        ));
+        fixture.complete(0);
+        assert_eq!(fixture.take_entry_ids(1).len(), 48, "{kind:?}");
+    }
+}
+
+/// Consumer 1 has the first of three chunks, which fills its connection. Entry 3 is an ordinary message.
+fn with_slow_connection(
+    kind: SubscriptionType,
+    change: impl FnOnce(&mut TopicSettings),
+) -> Fixture {
     let mut fixture = Fixture::with(change);
     fixture.publish_many(0);
-    fixture.consumer(1, 1, Shared);
-    fixture.flow(1, 1, 1);
-    fixture.publish_entry(900, 1, 0, chunk_entry("m", 0, chunks));
-    fixture.consumer(2, 1, Shared);
-    fixture.flow(2, 1, 1000);
-    for chunk in 1..chunks {
-        fixture.publish_entry(900, 1, 0, chunk_entry("m", chunk, chunks));
+    fixture.subscribe(
+        1,
+        AddConsumer {
+            epoch: Some(0),
+            ..subscribe(1, kind)
+        },
+    );
+    fixture.flow(1, 1, 100);
+    fixture.auto_complete_writes = false;
+    for (chunk, bytes) in [(0, UNWRITTEN_BYTES_MAX as usize), (1, 10), (2, 10)] {
+        fixture.publish_entry(900, 1, 0, sized_chunk_entry("m", chunk, 3, bytes));
     }
     fixture.publish(900, 1, 1);
     assert_eq!(fixture.take_entry_ids(1), [0]);
+    fixture.auto_complete_writes = true;
     fixture
 }
 
-fn why(fixture: &Fixture, position: Position) -> (String, String) {
-    let now = fixture.topic.why("sub", Some(position), fixture.now());
-    now.map(|why| (why.reason, why.text)).unwrap()
-}
-
-#[test]
-fn chunks_waiting_for_one_consumer_do_not_block_others() {
-    let mut fixture = with_stuck_consumer(5_000, |settings| settings.deferred_max = 10);
-    assert_eq!(fixture.take_entry_ids(2), [5_000]);
-    let (reason, text) = why(&fixture, at(20));
-    assert!(
-        reason == "no-permits" && text.contains("other chunks"),
-        "{text}"
+fn catch_up(fixture: &mut Fixture) {
+    let bytes = fixture.log.entries[&at(0)].len() as u64;
+    fixture.send(
+        1,
+        TopicCommand::Written {
+            consumer_id: 1,
+            bytes,
+        },
     );
-    fixture.flow(1, 1, 10_000);
-    assert_eq!(fixture.take_entry_ids(1), Vec::from_iter(1..5_000));
 }
 
 #[test]
-fn chunks_read_for_closed_consumer_do_not_overtake_first_chunk() {
-    let mut fixture = with_stuck_consumer(3, |_| {});
+fn a_slow_connection_holds_up_no_other_consumer() {
+    let mut fixture = with_slow_connection(Shared, |_| {});
+    fixture.consumer(2, 1, Shared);
+    fixture.flow(2, 1, 100);
     assert_eq!(fixture.take_entry_ids(2), [3]);
-    fixture.auto_complete_log = false;
-    fixture.flow(1, 1, 10);
+    assert_eq!(fixture.find_unexplained(), None);
+    catch_up(&mut fixture);
+    assert_eq!(fixture.take_entry_ids(1), [1, 2]);
+}
+
+#[test]
+fn the_message_of_a_closed_consumer_begins_again() {
+    let mut fixture = with_slow_connection(Shared, |_| {});
+    fixture.consumer(2, 1, Shared);
     fixture.close_consumer(1, 1);
-    while !fixture.pending_requests().is_empty() {
-        fixture.complete_all();
-    }
-    assert_eq!(fixture.take_entry_ids(2), [0, 1, 2]);
-}
-
-/// These chunks were never delivered, so only their positions show that they belong together.
-#[test]
-fn a_chunk_that_is_being_read_does_not_overtake_one_that_has_to_be_read_again() {
-    let mut fixture = with_stuck_consumer(5, |settings| settings.read_entries_max = 1);
-    assert_eq!(fixture.take_entry_ids(2), [5]);
-    fixture.auto_complete_log = false;
-    // Each flow starts another chunk read, because no read has completed yet.
-    fixture.flow(1, 1, 1);
-    fixture.flow(2, 1, 1);
-    fixture.flow(2, 1, 1);
-    fixture.complete(0);
-    assert_eq!(fixture.take_entry_ids(1), [1]);
-    // The second read completes without a permit left; the third is in flight when a new permit
-    // arrives.
-    fixture.complete(0);
-    fixture.flow(1, 1, 1);
-    while !fixture.pending_requests().is_empty() {
-        fixture.complete(0);
-    }
-    assert_eq!(fixture.take_entry_ids(1), [2]);
-    fixture.auto_complete_log = true;
-    fixture.flow(1, 1, 10);
-    assert_eq!(fixture.take_entry_ids(1), [3, 4]);
+    fixture.flow(2, 1, 100);
+    assert_eq!(fixture.take_entry_ids(2), [0, 1, 2, 3]);
 }
 
 #[test]
-fn expired_waiting_chunks_leave_no_state() {
-    for kind in [Shared, KeyShared] {
-        let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(60));
-        fixture.publish_many(0);
-        fixture.consumer(1, 1, kind);
-        fixture.flow(1, 1, 1);
-        for chunk in 0..3 {
-            fixture.publish_entry(900, 1, 0, chunk_entry("m", chunk, 4));
-        }
-        assert_eq!(fixture.take_entry_ids(1), [0]);
+fn a_redelivery_request_follows_the_rest_of_a_message_in_its_old_epoch() {
+    let mut fixture = with_slow_connection(Exclusive, |_| {});
+    fixture.redeliver(1, 1, &[], Some(1));
+    catch_up(&mut fixture);
+    let deliveries = fixture.take_deliveries(1);
+    let found = Vec::from_iter(
+        deliveries
+            .iter()
+            .map(|sent| (sent.position.entry, sent.epoch.unwrap())),
+    );
+    assert_eq!(found, [(1, 0), (2, 0), (0, 1), (1, 1), (2, 1), (3, 1)]);
+}
+
+#[test]
+fn half_a_message_counts_as_no_failed_delivery() {
+    let mut fixture = with_slow_connection(Shared, |_| {});
+    fixture.redeliver(1, 1, &[], None);
+    catch_up(&mut fixture);
+    let deliveries = fixture.take_deliveries(1);
+    assert_eq!(
+        Vec::from_iter(deliveries.iter().map(|sent| sent.redelivery_count)),
+        [0; 6]
+    );
+}
+
+#[test]
+fn a_message_that_its_consumer_gave_up_waiting_for_begins_again() {
+    for (waited_ms, expected) in [(1000, &[1, 2, 3][..]), (60_000, &[0, 1, 2, 3])] {
+        let mut fixture = with_slow_connection(Shared, |_| {});
+        fixture.advance(waited_ms);
+        fixture.ack(1, 1, &[at(0)]);
+        catch_up(&mut fixture);
+        assert_eq!(fixture.take_entry_ids(1), expected);
+    }
+}
+
+#[test]
+fn an_expired_begun_message_leaves_no_state() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        let mut fixture = with_slow_connection(kind, |settings| {
+            settings.message_ttl = Duration::from_secs(60)
+        });
         fixture.advance(600_000);
-        let stats = &fixture.topic.stats().subscriptions[0];
-        let left = (stats.backlog_entries, stats.unacked_messages);
-        assert_eq!((left, stats.replay_entries), ((0, 0), 0), "{kind:?}");
-        fixture.publish(900, 1, 1);
-        fixture.flow(1, 1, 10);
-        assert_eq!(fixture.take_entry_ids(1), [3], "{kind:?}");
-        fixture.ack(1, 1, &[at(3)]);
+        catch_up(&mut fixture);
+        assert_eq!(fixture.take_entry_ids(1), NOTHING, "{kind:?}");
         assert_eq!(fixture.topic.find_leak(), None);
     }
 }

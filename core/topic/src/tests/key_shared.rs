@@ -295,7 +295,7 @@ fn chunk_at(time: u64, uuid: &str, chunk_id: i32) -> bytes::Bytes {
 }
 
 #[test]
-fn key_moves_only_after_last_chunk() {
+fn a_chunked_message_has_the_owner_and_place_of_its_last_chunk() {
     let mut fixture = fixture();
     join(&mut fixture, 1, 100);
     fixture.publish_entry(900, 1, 0, chunk("m", 0));
@@ -304,63 +304,12 @@ fn key_moves_only_after_last_chunk() {
     publish(&mut fixture, &[KEY_OF_C2]);
     fixture.publish_entry(900, 1, 0, chunk("m", 2));
     publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 3]);
-    assert_eq!(fixture.take_entry_ids(2), NOTHING);
-    fixture.ack(1, 1, &[at(3)]);
-    assert_eq!(fixture.take_entry_ids(2), [2, 4]);
+    assert_eq!(fixture.take_entry_ids(1), NOTHING);
+    assert_eq!(fixture.take_entry_ids(2), [2, 0, 1, 3, 4]);
 }
 
 #[test]
-fn key_does_not_move_while_any_chunked_message_is_incomplete() {
-    let mut fixture = fixture();
-    join(&mut fixture, 1, 100);
-    fixture.publish_entry(900, 1, 0, chunk("m", 0));
-    fixture.publish_entry(900, 1, 0, chunk("n", 0));
-    join(&mut fixture, 2, 100);
-    for (uuid, chunk_id) in [("m", 1), ("m", 2), ("n", 1), ("n", 2)] {
-        fixture.publish_entry(900, 1, 0, chunk(uuid, chunk_id));
-    }
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4, 5]);
-    assert_eq!(fixture.take_entry_ids(2), NOTHING);
-}
-
-/// The consumer with the first chunk left. Its successor must also keep the key until the last
-/// chunk.
-#[test]
-fn redelivered_chunked_message_stays_with_new_consumer() {
-    let mut fixture = fixture();
-    join(&mut fixture, 2, 100);
-    fixture.publish_entry(900, 1, 0, chunk("m", 0));
-    join(&mut fixture, 1, 100);
-    assert_eq!(fixture.take_entry_ids(2), [0]);
-    fixture.send(2, TopicCommand::SessionClosed);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
-    join(&mut fixture, 2, 100);
-    fixture.publish_entry(900, 1, 0, chunk("m", 1));
-    fixture.publish_entry(900, 1, 0, chunk("m", 2));
-    assert_eq!(fixture.take_entry_ids(1), [1, 2]);
-    assert_eq!(fixture.take_entry_ids(2), NOTHING);
-}
-
-#[test]
-fn a_key_moves_when_its_incomplete_message_is_abandoned() {
-    let mut fixture = fixture();
-    join(&mut fixture, 1, 100);
-    fixture.publish_entry(900, 1, 0, chunk("m", 0));
-    publish(&mut fixture, &[KEY_OF_C2]);
-    join(&mut fixture, 2, 100);
-    publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    fixture.ack(1, 1, &[at(1)]);
-    assert_eq!(fixture.take_entry_ids(2), NOTHING);
-    fixture.advance(300_000);
-    assert_eq!(fixture.take_entry_ids(2), [2]);
-}
-
-/// The complete message was negatively acknowledged, and only its first chunk was redelivered
-/// before a late ack.
-#[test]
-fn busy_key_moves_after_partly_redelivered_chunked_message_is_acked() {
+fn busy_key_moves_after_redelivered_chunked_message_is_acked() {
     let mut fixture = fixture();
     join(&mut fixture, 1, 4);
     (0..3).for_each(|id| fixture.publish_entry(900, 1, 0, chunk("m", id)));
@@ -368,7 +317,7 @@ fn busy_key_moves_after_partly_redelivered_chunked_message_is_acked() {
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3]);
     fixture.redeliver(1, 1, &[at(2)], None);
     fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
     fixture.ack(1, 1, &[at(0), at(1), at(2)]);
     fixture.flow(1, 1, 100);
     join(&mut fixture, 2, 100);
@@ -389,11 +338,11 @@ fn key_stays_for_redelivered_chunks_when_same_uuid_is_acked() {
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4, 5]);
     fixture.redeliver(1, 1, &[at(5)], None);
     fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [3]);
+    assert_eq!(fixture.take_entry_ids(1), [3, 4, 5]);
     fixture.ack(1, 1, &[at(0), at(1), at(2)]);
     join(&mut fixture, 2, 100);
-    fixture.flow(1, 1, 100);
-    assert_eq!(fixture.take_entry_ids(1), [4, 5]);
+    publish(&mut fixture, &[KEY_OF_C2]);
+    assert_eq!(fixture.take_entry_ids(2), NOTHING);
 }
 
 /// Joins with out-of-order delivery allowed.
@@ -417,12 +366,7 @@ fn chunks_stay_together_with_out_of_order_delivery() {
         fixture.publish_entry(900, 1, 0, chunk(uuid, chunk_id));
     }
     publish(&mut fixture, &[KEY_OF_C2]);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
-    assert_eq!(fixture.take_entry_ids(2), [1, 3, 5, 6]);
-    fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [2]);
-    fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [4]);
+    assert_eq!(fixture.take_entry_ids(2), [0, 2, 4, 1, 3, 5, 6]);
     assert_eq!(fixture.find_unexplained(), None);
 }
 

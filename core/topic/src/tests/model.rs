@@ -29,6 +29,8 @@ const LOOK_AHEAD_MAX: usize = 15;
 struct ConsumerModel {
     granted: i64,
     emitted: i64,
+    /// The chunks that it must get next.
+    owed_chunks: Vec<Position>,
     /// The delivered, unacknowledged messages of each entry.
     held: BTreeMap<Position, AckSet>,
     unwritten: u64,
@@ -338,18 +340,6 @@ impl Model {
 
     fn redeliver(&mut self, session: u64, variant: u8) {
         let is_individual = self.is_individual();
-        let got = self
-            .consumers
-            .get(&session)
-            .map(|it| &it.delivered_since_reset);
-        // Otherwise the rest of a message may come first, once its read succeeds.
-        if got.is_some_and(|got| got.iter().any(|it| !got.contains(&self.end_of(*it)))) {
-            self.run_until_idle();
-            for _ in 0..=self.fixture.log.reads_to_fail {
-                self.fixture.advance(10_000);
-                self.run_until_idle();
-            }
-        }
         let Some(consumer) = self.consumers.get_mut(&session) else {
             return;
         };
@@ -522,7 +512,48 @@ impl Model {
         self.active = Some(session);
     }
 
+    /// A chunked message counts as delivered with its first chunk, at the position of its last.
     fn delivered(&mut self, session: u64, delivery: &Delivery) {
+        let position = delivery.position;
+        let begins_message = self.chunk_id(position).is_none_or(|id| id == 0);
+        let consumer = &self.consumers[&session];
+        let mut owed = consumer.owed_chunks.clone();
+        if begins_message {
+            assert!(
+                consumer.granted > consumer.emitted,
+                "{position} came without a permit"
+            );
+            let is_owed = |last: &Position| {
+                self.fixture.log.entries.contains_key(last) && self.is_unacked(*last)
+            };
+            assert!(
+                !owed.last().is_some_and(is_owed),
+                "{position} came before {owed:?}"
+            );
+            owed = self.entries_of(position);
+            let end = self.end_of(position);
+            assert_ne!(
+                end,
+                Position::LATEST,
+                "{position} is part of an incomplete message"
+            );
+            self.message_delivered(
+                session,
+                &Delivery {
+                    position: end,
+                    ..delivery.clone()
+                },
+            );
+        }
+        assert_eq!(owed.remove(0), position);
+        let consumer = self.consumers.get_mut(&session).unwrap();
+        consumer.owed_chunks = owed;
+        consumer.emitted += i64::from(delivery.permits);
+        consumer.unwritten += delivery.entry.len() as u64;
+        self.delivered.insert(position);
+    }
+
+    fn message_delivered(&mut self, session: u64, delivery: &Delivery) {
         let position = delivery.position;
         let is_individual = self.is_individual();
         self.check_key(session, delivery);
@@ -570,9 +601,6 @@ impl Model {
             );
             consumer.held.insert(position, set);
         }
-        consumer.emitted += i64::from(delivery.permits);
-        consumer.unwritten += delivery.entry.len() as u64;
-        self.delivered.insert(position);
     }
 }
 
@@ -592,10 +620,6 @@ fn due_ms(body: &[u8]) -> u64 {
     let headers = EntryHeaders::parse(body).unwrap();
     let metadata = peek(headers.metadata).unwrap();
     metadata.deliver_at_time_ms.unwrap_or(0) as u64
-}
-
-fn is_chunk(body: &[u8]) -> bool {
-    uuid_of(body).is_some()
 }
 
 /// The uuid of a chunk's message.

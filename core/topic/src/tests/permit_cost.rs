@@ -16,6 +16,7 @@ fn cost(permits: u32, batch_size: u32, ack_set: Option<AckSet>) -> Disposition {
         batch_size,
         ack_set,
         is_chunk: false,
+        message_bytes: 0,
         due_ms: None,
         hash: 0,
     })

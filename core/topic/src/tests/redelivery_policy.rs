@@ -529,12 +529,8 @@ fn messages_with_same_uuid_are_redelivered_separately() {
     let publish_other = |fixture: &mut Fixture, id| {
         fixture.publish_entry(900, 1, 0, sized_chunk_entry("big", id, 3, 6))
     };
-    (0..2).for_each(|id| publish_other(&mut fixture, id));
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4]);
-    // The second message is incomplete.
-    fixture.redeliver(1, 1, &[at(4)], None);
-    assert_eq!(fixture.take_entry_ids(1), [3, 4]);
-    publish_other(&mut fixture, 2);
+    (0..3).for_each(|id| publish_other(&mut fixture, id));
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4, 5]);
     fixture.redeliver(1, 1, &[at(5)], None);
     (3..6).for_each(|chunk| {
         assert_eq!(
@@ -575,37 +571,18 @@ fn partly_dead_lettered_message_stays_whole_when_policy_changes() {
     assert_eq!(fixture.topic.find_leak(), None);
 }
 
-/// The first two chunks were redelivered once more than the last one.
 #[test]
 fn chunks_share_one_backoff() {
     let mut fixture = with_chunks(Shared, &[BACKOFF]);
-    publish_chunks(&mut fixture, 0..2);
-    fixture.redeliver(1, 1, &[at(1)], None);
+    publish_chunks(&mut fixture, 0..3);
+    fixture.redeliver(1, 1, &[at(0), at(1), at(2)], None);
     fixture.advance(100);
-    publish_chunks(&mut fixture, 2..3);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 0, 1, 2]);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 0, 1, 2]);
     fixture.redeliver(1, 1, &[at(2)], None);
     fixture.advance(199);
     assert_eq!(fixture.take_entry_ids(1), NOTHING);
     fixture.advance(1);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
-}
-
-/// A client that receives the last chunk first discards it.
-#[test]
-fn chunk_does_not_overtake_chunks_in_backoff() {
-    let mut fixture = with_chunks(Shared, &[BACKOFF]);
-    fixture.subscribe(2, subscribe(1, Shared));
-    publish_chunks(&mut fixture, 0..2);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    fixture.redeliver(1, 1, &[], None);
-    fixture.close_consumer(1, 1);
-    fixture.flow(2, 1, 10);
-    publish_chunks(&mut fixture, 2..3);
-    fixture.publish(900, 1, 9);
-    assert_eq!(fixture.take_entry_ids(2), [3], "no other message waits");
-    fixture.advance(100);
-    assert_eq!(fixture.take_entry_ids(2), [0, 1, 2]);
 }
 
 #[test]
@@ -688,20 +665,6 @@ fn ack_during_dead_lettering_leaves_no_state() {
     fixture.ack_with(2, 1, None, AckKind::Cumulative, at(2), None);
     (0..2).for_each(|_| drop(fixture.complete_dead_letter(Ok(()))));
     assert_eq!(fixture.topic.find_leak(), None);
-}
-
-/// A redeliver-all request may cover only some chunks of a message.
-#[test]
-fn incompletely_delivered_message_is_not_dead_lettered() {
-    let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
-    publish_chunks(&mut fixture, 0..2);
-    fixture.take_events();
-    fixture.redeliver(1, 1, &[], None);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    publish_chunks(&mut fixture, 2..3);
-    assert_eq!(fixture.take_entry_ids(1), [2]);
-    fixture.redeliver(1, 1, &[], None);
-    assert_eq!(fixture.dead_letter_requests.len(), 3);
 }
 
 #[test]

@@ -314,24 +314,6 @@ fn all_chunks_of_a_message_go_to_one_consumer() {
 }
 
 #[test]
-fn waiting_chunk_does_not_block_other_consumers() {
-    let mut fixture = two_consumers(0);
-    fixture.flow(1, 1, 1);
-    fixture.publish_entry(900, 1, 0, chunk_entry("m", 0, 3));
-    fixture.flow(2, 1, 100);
-    fixture.publish_entry(900, 1, 0, chunk_entry("m", 1, 3));
-    fixture.publish_entry(900, 1, 0, chunk_entry("m", 2, 3));
-    fixture.publish(900, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
-    assert_eq!(fixture.take_entry_ids(2), [3]);
-    fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [1]);
-    fixture.flow(1, 1, 1);
-    assert_eq!(counts(&mut fixture, 1), [(2, 0)]);
-    assert_eq!(fixture.find_unexplained(), None);
-}
-
-#[test]
 fn a_small_chunk_does_not_overtake_a_large_one() {
     let mut fixture = two_consumers(0);
     fixture.flow(1, 1, 100);

@@ -274,14 +274,13 @@ fn explains_rate_limit() {
 fn explains_chunk_waiting_for_permits() {
     let mut fixture = Fixture::new();
     fixture.consumer(1, 1, Shared);
-    fixture.consumer(2, 1, Shared);
-    fixture.flow(1, 1, 1);
     fixture.producer(9, 1, None);
     for chunk in 0..3 {
         fixture.publish_entry(9, 1, 0, chunk_entry("u", chunk, 3));
     }
-    fixture.flow(2, 1, 10);
-    assert!(assert_reason(&fixture, 1, "no-permits").contains("it has the other chunks"));
+    assert_reason(&fixture, 1, "no-permits");
+    fixture.flow(1, 1, 1);
+    assert_reason(&fixture, 1, "delivered");
 }
 
 #[test]

@@ -14,15 +14,10 @@ use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use hulse_reference_model::{
-    Delivery, Known, Log, MessageId, Path, Place, Position, SchemaFault, Session,
+    Delivery, Log, MessageId, Path, Place, Position, SchemaFault, Session,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-const SHARED_UUID: Known = Known::pin(
-    "SharedUuid",
-    "A reused sequence id gives two chunked messages one uuid. The broker interleaves them, and a library mixes them up.",
-);
 
 /// A whole message.
 #[derive(Clone, Debug)]
@@ -52,6 +47,8 @@ pub struct Arrival {
 /// An entry, or the chunks of a message so far.
 #[derive(Default)]
 struct Joined {
+    id: MessageId,
+    uuid: String,
     positions: Vec<Position>,
     payload: Vec<u8>,
 }
@@ -74,10 +71,8 @@ pub struct Receiver {
     pub route: Route,
     /// `None` on a topic that the model does not know.
     pub session: Option<(Log, Session)>,
-    /// The first chunks of messages, by uuid and message.
-    incomplete: BTreeMap<(String, MessageId), Joined>,
-    /// The message that began last, by uuid.
-    last_begun: BTreeMap<String, MessageId>,
+    /// The message whose chunks are arriving. Any other entry ends it.
+    incomplete: Option<Joined>,
     /// Deliveries of an earlier epoch are dropped.
     epoch: u64,
     pub is_leaving: bool,
@@ -130,8 +125,7 @@ impl Receiver {
         Ok(Receiver {
             route,
             session: of.map(attach),
-            incomplete: BTreeMap::new(),
-            last_begun: BTreeMap::new(),
+            incomplete: None,
             epoch: 0,
             is_leaving: false,
             world,
@@ -169,7 +163,7 @@ impl Receiver {
         if let Some((_, session)) = &mut self.session {
             session.restart();
         }
-        self.incomplete.clear();
+        self.incomplete = None;
         self.epoch += 1;
         self.epoch
     }
@@ -213,10 +207,13 @@ impl Receiver {
             let word = command.ack_set.get(*index as usize / 64);
             command.ack_set.is_empty() || word.is_some_and(|word| word >> (index % 64) & 1 == 1)
         };
+        // As a batch does, a chunked message needs a permit only to begin.
+        if self.permits <= 0 && metadata.chunk_id() == 0 {
+            self.fail("delivery without a permit", position);
+        }
         self.use_permits(
             command,
             (0..batch_size.unwrap_or(1)).filter(is_unacked).count(),
-            position,
         );
         let mut arrival = Arrival::default();
         if command
@@ -340,10 +337,7 @@ impl Receiver {
         }));
     }
 
-    fn use_permits(&mut self, command: &CommandMessage, cost: usize, position: Position) {
-        if self.permits <= 0 {
-            self.fail("delivery without a permit", position);
-        }
+    fn use_permits(&mut self, command: &CommandMessage, cost: usize) {
         if command
             .message_permits
             .is_some_and(|it| it as usize != cost)
@@ -356,8 +350,7 @@ impl Receiver {
         self.permits -= cost as i64;
     }
 
-    /// The message or batch that an entry completes. It tolerates no repeated chunk but the first, with
-    /// which a redelivery begins.
+    /// The message or batch that an entry completes. A later chunk must directly follow the one before.
     fn join(
         &mut self,
         metadata: &MessageMetadata,
@@ -368,10 +361,12 @@ impl Receiver {
             metadata.chunk_id() as usize,
             metadata.num_chunks_from_msg().max(1) as usize,
         );
+        let mut joined = self.incomplete.take().unwrap_or_default();
         if count == 1 {
             return Some(Joined {
                 positions: vec![position],
                 payload: payload.to_vec(),
+                ..Joined::default()
             });
         }
         let id = self.id_of(&metadata.properties, position);
@@ -385,32 +380,28 @@ impl Receiver {
             self.world
                 .model(|model| model.locate_chunk(id, chunk, log, position));
         }
-        let key = (metadata.uuid().to_owned(), id);
-        let mut joined = self.incomplete.remove(&key).unwrap_or_default();
         if chunk == 0 {
-            joined = Joined::default();
-            self.last_begun.insert(metadata.uuid().to_owned(), id);
-        } else if chunk != joined.positions.len() {
+            joined = Joined {
+                id,
+                uuid: metadata.uuid().to_owned(),
+                ..Joined::default()
+            };
+        } else if chunk != joined.positions.len()
+            || id != joined.id
+            || metadata.uuid() != joined.uuid
+        {
             let text = format!("{text} after {:?}", joined.positions);
             self.world
                 .model(|model| model.deliver_part(id, self.site, log, text));
             self.acknowledge(position);
             return None;
-        } else if self.last_begun[metadata.uuid()] != id {
-            // The broker chooses the uuids of dead letters itself.
-            let is_original = log.is_some() && addressee(metadata).is_none();
-            outcome::violated(
-                "half a message delivered",
-                text,
-                is_original.then_some(SHARED_UUID),
-            );
         }
         joined.positions.push(position);
         joined.payload.extend_from_slice(payload);
         if joined.positions.len() == count {
             return Some(joined);
         }
-        self.incomplete.insert(key, joined);
+        self.incomplete = Some(joined);
         None
     }
 

@@ -1,6 +1,6 @@
 //! Invariants of the real topic, checked against the model.
 
-use super::{CHUNK_TIMEOUT, CONSUMERS, Model, due_ms, is_chunk};
+use super::{CHUNK_TIMEOUT, CONSUMERS, Model, due_ms};
 use hulse_events::SubscriptionType;
 use hulse_model::{AckSet, Position};
 
@@ -26,7 +26,10 @@ impl Model {
                     .iter()
                     .map(|(position, set)| set.count_within(self.stored[position]))
                     .sum();
-                assert_eq!(consumer.unacked_messages, u64::from(held));
+                // A chunked message is the consumer's already while its first chunk is being read.
+                let is_reading = self.reads_may_fail || !self.fixture.log.requests.is_empty();
+                let most = u64::from(held) + u64::from(is_reading);
+                assert!((u64::from(held)..=most).contains(&consumer.unacked_messages));
             }
         }
         if !self.is_individual() {
@@ -51,21 +54,20 @@ impl Model {
                 ready && consumer.unwritten_bytes == 0
             })
             .collect();
-        let (any, all) = (can_receive.contains(&true), !can_receive.contains(&false));
+
         let active = subscription
             .active
             .and_then(|(session, _)| self.consumers.get(&session.0));
         for (position, body) in &self.fixture.log.entries {
-            if !self.is_unacked(*position) || self.is_retried(*position) {
+            let is_message = self.end_of(*position) == *position;
+            if !is_message || !self.is_unacked(*position) || self.is_retried(*position) {
                 continue;
             }
             if self.kind == SubscriptionType::KeyShared {
                 self.check_key_not_stalled(*position, body, subscription, &can_receive);
             } else if self.kind == SubscriptionType::Shared {
-                // A chunk may wait for its own consumer, so it is only checked when all consumers
-                // can receive.
-                let can_receive = any && (all || !is_chunk(body));
-                let can_receive = can_receive && due_ms(body) <= self.fixture.now().wall.0;
+                let can_receive =
+                    can_receive.contains(&true) && due_ms(body) <= self.fixture.now().wall.0;
                 let held = self
                     .consumers
                     .values()

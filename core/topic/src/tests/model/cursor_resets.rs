@@ -51,7 +51,7 @@ impl Model {
     pub(super) fn reset_to(&mut self, target: Position) {
         self.reset_retries();
         for (position, size) in &self.stored {
-            if self.end_of(*position) < target || target == Position::LATEST {
+            if self.end_of(*position) < target {
                 self.unacked.insert(*position, AckSet::default());
                 self.confirmed.insert(*position, AckSet::default());
             } else if *size > 0 {

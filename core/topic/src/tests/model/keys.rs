@@ -44,11 +44,7 @@ impl Model {
                     "{position} was delivered to {session} while {holder} has {other} of its key"
                 );
             }
-            // A message has its place in the order from its first chunk, and a later nack does not recall it.
-            let is_before = *other < position
-                && position == self.first_of(position)
-                && *other == self.first_of(*other)
-                && due_ms(body) == 0;
+            let is_before = *other < position && *other == self.end_of(*other) && due_ms(body) == 0;
             assert!(
                 !is_before
                     || self.is_dead_lettered(*other)

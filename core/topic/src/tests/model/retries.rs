@@ -1,6 +1,6 @@
 //! Redelivery backoff and dead-lettering in the model, including dead-letter producer failures.
 
-use super::{Model, is_chunk, uuid_of};
+use super::{Model, uuid_of};
 use hulse_events::Delivery;
 use hulse_model::{AckSet, Position};
 use std::collections::BTreeSet;
@@ -102,10 +102,8 @@ impl Model {
             return;
         }
         let position = delivery.position;
-        // Chunks are redelivered until a consumer has seen the whole message; see
-        // `tests::redelivery_policy`.
         assert!(
-            delivery.redelivery_count < DELIVERIES_MAX || is_chunk(&delivery.entry),
+            delivery.redelivery_count < DELIVERIES_MAX,
             "{position} was delivered too often"
         );
         let is_in_flight = self.fixture.dead_letter_requests.iter().any(|request| {

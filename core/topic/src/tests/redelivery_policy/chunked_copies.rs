@@ -118,10 +118,10 @@ fn a_policy_set_during_a_redelivery_waits_for_its_end() {
         fixture.producer(900, 1, None);
         publish_chunks(&mut fixture, 0..3);
         fixture.redeliver(1, 1, &[at(2)], None);
-        assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 0]);
+        assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 0, 1, 2]);
         set_properties(&mut fixture, &[ONE_DELIVERY]);
         fixture.flow(1, 1, 10);
-        assert_eq!(fixture.take_entry_ids(1), [1, 2]);
+        assert!(fixture.dead_letter_requests.is_empty());
         fixture.redeliver(1, 1, &[at(2)], None);
         assert_eq!(finish(fixture, Vec::new()), [[0, 1, 2]]);
     }

@@ -26,7 +26,7 @@ fn a_message_is_delivered_whole_after_a_restart_when_only_earlier_chunks_were_ac
             let mut fixture = fixture_with(&[0, 1, 2]);
             fixture.consumer(1, 1, kind);
             fixture.flow(1, 1, 2);
-            assert_eq!(fixture.take_entry_ids(1), [0, 1]);
+            assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
             for entry in [0, 1] {
                 fixture.ack_with(1, 1, Some(1), Individual, at(entry), None);
             }
@@ -68,7 +68,7 @@ fn an_incomplete_message_is_abandoned_visibly() {
     let mut fixture = fixture_with(&[0, 1]);
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 10);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
+    assert_eq!(fixture.take_entry_ids(1), [2]);
     fixture.ack(1, 1, &[at(2)]);
     let why = |fixture: &Fixture| {
         fixture

@@ -2,36 +2,20 @@
 
 use crate::client::library::{ConsumerOptions, Library};
 use crate::client::receiver::Received;
-use hulse_reference_model::{Delivery, Known, MessageId, Position};
-use std::collections::{BTreeMap, VecDeque};
-
-const INTERLEAVED_CHUNKS: Known = Known::pin(
-    "InterleavedChunks",
-    "Producers interleave more chunked messages than a library joins at a time, and the broker delivers them so.",
-);
-
-const INTERLEAVED_REDELIVERY: Known = Known::pin(
-    "InterleavedRedelivery",
-    "The broker redelivers the first chunks of many messages before their rest, so a library gives them up.",
-);
+use hulse_reference_model::{Delivery, Known, MessageId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const HALF_JOINED_MESSAGE: Known = Known::exception(
     "HalfJoinedMessage",
     "C++ keeps a message's first chunks over a reconnect, and then gives the message up when it begins again.",
 );
 
-enum Cause {
-    /// The first chunk at this position has exceeded the limit.
-    Evicted(Position),
-    BegunTwice,
-}
-
 pub struct ChunkLimits {
     options: ConsumerOptions,
     /// The oldest comes first.
     pending: VecDeque<MessageId>,
     /// The messages whose further chunks are orphans.
-    given_up: BTreeMap<MessageId, Cause>,
+    given_up: BTreeSet<MessageId>,
     /// The messages that the broker has sent in full on this connection, and the application has not got.
     undelivered: BTreeMap<MessageId, Known>,
     /// The cause of each permit that is lost on this connection.
@@ -43,7 +27,7 @@ impl ChunkLimits {
         ChunkLimits {
             options,
             pending: VecDeque::new(),
-            given_up: BTreeMap::new(),
+            given_up: BTreeSet::new(),
             undelivered: BTreeMap::new(),
             leaked_permits: Vec::new(),
         }
@@ -54,14 +38,14 @@ impl ChunkLimits {
         self.pending.retain(|id| *id != first.id);
         self.given_up.remove(&first.id);
         if was_pending && self.options.library == Library::Cpp {
-            self.given_up.insert(first.id, Cause::BegunTwice);
+            self.given_up.insert(first.id);
             return;
         }
         self.pending.push_back(first.id);
         if self.pending.len() > self.options.pending_chunked_max
             && let Some(oldest) = self.pending.pop_front()
         {
-            self.given_up.insert(oldest, Cause::Evicted(first.place.0));
+            self.given_up.insert(oldest);
         }
     }
 
@@ -70,12 +54,8 @@ impl ChunkLimits {
         let id = message.delivery.id;
         self.pending.retain(|other| *other != id);
         self.undelivered.remove(&id);
-        let in_log = message.positions[0]..message.delivery.place.0;
-        let known = match self.given_up.remove(&id)? {
-            Cause::BegunTwice => HALF_JOINED_MESSAGE,
-            Cause::Evicted(by) if in_log.contains(&by) => INTERLEAVED_CHUNKS,
-            Cause::Evicted(_) => INTERLEAVED_REDELIVERY,
-        };
+        self.given_up.take(&id)?;
+        let known = HALF_JOINED_MESSAGE;
         if !self.options.acks_orphan_chunks {
             self.undelivered.insert(id, known);
         }
