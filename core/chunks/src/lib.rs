@@ -24,4 +24,4 @@ pub use inherited::InheritedChunks;
 pub use message::{ChunkedMessage, State};
 
 /// The cursor that keeps the index.
-pub const CURSOR_NAME: &str = "__hulse_chunks";
+pub const CURSOR_NAME: &str = hulse_events::cursor_role::CHUNKS_CURSOR;

@@ -2,8 +2,7 @@
 
 use super::LoadedTopic;
 use crate::context::Context;
-use crate::publish::deduplication;
-use hulse_events::LogReply;
+use hulse_events::{CursorRole, LogReply};
 
 /// A part of the topic that derives its state from the log.
 #[derive(Clone, Copy, Debug)]
@@ -18,11 +17,14 @@ impl LoadedTopic {
     #[inline]
     pub(super) fn checkpoint_owner(&self, reply: &LogReply) -> Option<CheckpointOwner> {
         match reply {
-            LogReply::CursorSaved { name, .. } => match name.as_str() {
-                hulse_chunks::CURSOR_NAME => Some(CheckpointOwner::Chunks),
-                deduplication::CURSOR_NAME => Some(CheckpointOwner::Deduplication),
-                hulse_events::transactions::CURSOR_NAME => Some(CheckpointOwner::Transactions),
-                _ => None,
+            LogReply::CursorSaved { name, .. } => match CursorRole::of(name) {
+                CursorRole::Chunks => Some(CheckpointOwner::Chunks),
+                CursorRole::Deduplication => Some(CheckpointOwner::Deduplication),
+                CursorRole::Transactions => Some(CheckpointOwner::Transactions),
+                CursorRole::User
+                | CursorRole::Replicator
+                | CursorRole::Compaction
+                | CursorRole::Redrive => None,
             },
             LogReply::Read { op_id, .. } => {
                 let (chunks, buffer) = (self.ledgers.chunks(), self.ledgers.buffer());

@@ -7,10 +7,9 @@ use crate::context::Context;
 use crate::ledgers::Ledgers;
 use crate::lifecycle::termination::Termination;
 use crate::properties::TopicProperties;
-use crate::publish::deduplication::CURSOR_NAME;
 use crate::stats::unloaded::RetainedStats;
 use hulse_events::log::SavedBucket;
-use hulse_events::{ErrorCode, LogRequest, SavedCursor};
+use hulse_events::{CursorRole, ErrorCode, LogRequest, SavedCursor};
 use hulse_model::Position;
 
 /// What the log reports when it has opened. Empty for a non-persistent topic.
@@ -47,21 +46,22 @@ impl LoadedTopic {
         }
         self.properties = TopicProperties::restore(log.properties);
         self.backlog.restore_dead_letter_retention(&self.properties);
-        let (dedup_cursors, mut cursors): (Vec<_>, Vec<_>) = log
-            .cursors
-            .into_iter()
-            .partition(|saved| saved.name == CURSOR_NAME);
-        let transactions = cursors
-            .extract_if(.., |saved| {
-                saved.name == hulse_events::transactions::CURSOR_NAME
-            })
-            .next();
+        let (mut sequences, mut transactions, mut chunks) = (None, None, None);
+        let mut cursors = Vec::new();
+        for saved in log.cursors {
+            match CursorRole::of(&saved.name) {
+                CursorRole::Deduplication => sequences = Some(saved),
+                CursorRole::Transactions => transactions = Some(saved),
+                CursorRole::Chunks => chunks = Some(saved),
+                CursorRole::User
+                | CursorRole::Replicator
+                | CursorRole::Compaction
+                | CursorRole::Redrive => cursors.push(saved),
+            }
+        }
         if let Some(Err(text)) = transactions.map(|saved| self.restore_transactions(&saved, ctx)) {
             return self.abort_open(&text, ctx);
         }
-        let chunks = cursors
-            .extract_if(.., |saved| saved.name == hulse_chunks::CURSOR_NAME)
-            .next();
         if let Err(text) = self
             .subscriptions
             .restore_subscriptions(&self.ledgers, &cursors, ctx)
@@ -85,7 +85,7 @@ impl LoadedTopic {
         }
         let change = self.publisher.deduplication_mut().restore_deduplication(
             &self.ledgers,
-            dedup_cursors.first(),
+            sequences.as_ref(),
             ctx,
         );
         if retained.inactivity().is_some() {

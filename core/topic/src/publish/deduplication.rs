@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The cursor that keeps the sequence ids.
-pub const CURSOR_NAME: &str = "pulsar.dedup";
+const CURSOR_NAME: &str = hulse_events::cursor_role::DEDUPLICATION_CURSOR;
 
 const POLICY: Policy = Policy {
     cursor: CURSOR_NAME,
