@@ -133,6 +133,16 @@ impl ChunkIndex {
             .is_some_and(|it| it.state == State::Abandoned)
     }
 
+    /// The chunks that complete no message.
+    pub fn earlier_chunks(&self) -> impl Iterator<Item = Position> {
+        let chunks = self.messages.between(Position::EARLIEST, Position::LATEST);
+        chunks
+            .filter(|(position, message)| {
+                message.state != State::Complete || *position < message.last()
+            })
+            .map(|(position, _)| position)
+    }
+
     /// The messages that count as acknowledged.
     pub fn abandoned(&self) -> impl Iterator<Item = &ChunkedMessage> {
         let all = self.messages.iter().map(|(_, message)| message);

@@ -18,6 +18,9 @@ use time_search::{Age, publish_time};
 /// How far a producer's clock may be ahead before it is distrusted.
 const CLOCK_SKEW_MS_MAX: u64 = 60_000;
 
+/// Limits the work of finding the first message of a backlog.
+const AUXILIARY_SKIPPED_MAX: usize = 10_000;
+
 /// The positions, sizes, message counts and store times of the entries in the log.
 #[derive(Debug, Default)]
 pub(crate) struct Ledgers {
@@ -102,7 +105,25 @@ impl Ledgers {
     }
 
     pub fn set_chunks(&mut self, index: ChunkIndex) {
+        for position in index.earlier_chunks() {
+            self.message_counts.set_auxiliary(position);
+        }
         self.chunks = Some(Box::new(index));
+    }
+
+    /// A cursor's first unacknowledged entry that is not known to be a marker or an earlier chunk.
+    pub fn first_unacked_message(&self, cursor: &Cursor) -> Option<Position> {
+        let mut position = cursor.mark_delete();
+        for _ in 0..AUXILIARY_SKIPPED_MAX {
+            position = cursor.next_unacked(&self.entry_ranges, position)?;
+            // After a crash, only the index knows the latest chunks.
+            let message = self.chunks().and_then(|index| index.message(position));
+            let is_earlier_chunk = message.is_some_and(|message| position < message.end());
+            if !is_earlier_chunk && !self.message_counts.is_auxiliary(position) {
+                break;
+            }
+        }
+        Some(position)
     }
 
     /// Takes a cursor that has just been placed back to the start of the messages that it cuts.

@@ -7,6 +7,7 @@ mod model;
 
 mod acks;
 mod admin_ops;
+mod auxiliary_entries;
 mod backlog_analysis;
 mod backlog_quota;
 mod broker_unacked_limit;

@@ -5,9 +5,15 @@
 //! size and for the newest other spans; older spans keep only their sum. For entries stored before
 //! the topic was loaded, the sum per ledger is known, except for a ledger left open by a crash.
 //! There the average batch size is assumed until a `recount`.
+//!
+//! Spans count every entry as at least one message, so that a marker does not end a uniform span.
+//! The [`auxiliary`] entries are subtracted afterwards.
 
+mod auxiliary;
 mod refinement;
 
+use auxiliary::AuxiliaryEntries;
+use hulse_cursor::Run;
 use hulse_events::log::LedgerMessages;
 use hulse_model::Position;
 use std::collections::VecDeque;
@@ -35,6 +41,8 @@ pub(crate) struct MessageCounts {
     batch_sizes_len: usize,
     /// Number of spans after the last merge. Spans of different ledgers cannot be merged.
     len_after_merge: usize,
+    /// Most topics have none.
+    auxiliary: Option<Box<AuxiliaryEntries>>,
 }
 
 /// Consecutive entries of one ledger.
@@ -189,11 +197,26 @@ impl MessageCounts {
     /// Builds the counts for existing ledgers from their last entry ids and, where known, their
     /// message totals.
     pub fn new(entry_ranges: &[(i64, i64)], messages: &[LedgerMessages]) -> MessageCounts {
+        let mut auxiliary: Option<Box<AuxiliaryEntries>> = None;
         let known = entry_ranges.iter().filter_map(|(ledger, last)| {
             let at = messages
                 .binary_search_by_key(ledger, |counted| counted.ledger)
                 .ok()?;
-            let messages = messages.get(at)?.messages;
+            let LedgerMessages {
+                messages,
+                auxiliary_entries,
+                ..
+            } = *messages.get(at)?;
+            if auxiliary_entries > 0 {
+                let whole = Run {
+                    ledger: *ledger,
+                    first: 0,
+                    last: *last,
+                };
+                auxiliary
+                    .get_or_insert_default()
+                    .add_ledger(whole, auxiliary_entries);
+            }
             let entries = u64::try_from(*last + 1)
                 .ok()
                 .filter(|entries| *entries > 0)?;
@@ -215,12 +238,29 @@ impl MessageCounts {
         spans.shrink_to_fit();
         MessageCounts {
             spans,
+            auxiliary,
             ..MessageCounts::default()
         }
     }
 
-    /// Records a stored entry. Entries must arrive in order.
+    /// Records that an entry gives a consumer no message.
+    pub fn set_auxiliary(&mut self, position: Position) {
+        self.auxiliary.get_or_insert_default().insert(position);
+    }
+
+    /// Whether an entry is known to give a consumer no message.
+    pub fn is_auxiliary(&self, position: Position) -> bool {
+        self.auxiliary
+            .as_ref()
+            .is_some_and(|entries| entries.contains(position))
+    }
+
+    /// Records a stored entry, with 0 messages if it is auxiliary. Entries must arrive in order.
     pub fn on_stored(&mut self, position: Position, messages: u32, now_ms: u64) {
+        if messages == 0 {
+            self.set_auxiliary(position);
+        }
+        let messages = messages.max(1);
         let last = self.spans.back_mut();
         let last = last.filter(|last| {
             let since = last.since_ms;
@@ -290,6 +330,9 @@ impl MessageCounts {
 
     /// Drops the spans of ledgers before that of `first`.
     pub fn on_trimmed(&mut self, first: Position) {
+        if let Some(auxiliary) = &mut self.auxiliary {
+            auxiliary.remove_before(first.ledger);
+        }
         while let Some(span) = self.spans.pop_front_if(|span| span.ledger < first.ledger) {
             self.batch_sizes_len -= span.batch_sizes_len();
         }
@@ -304,6 +347,9 @@ impl MessageCounts {
             })
         {
             self.batch_sizes_len -= span.batch_sizes_len();
+            if let Some(auxiliary) = &mut self.auxiliary {
+                auxiliary.remove_before(span.ledger);
+            }
         }
         if self.spans.capacity() > 4 * self.spans.len() {
             self.spans.shrink_to(2 * self.spans.len());
@@ -321,7 +367,17 @@ impl MessageCounts {
             next = span.last + 1;
         }
         count.add(self.estimate(next, last));
-        count
+        match &self.auxiliary {
+            Some(auxiliary) => auxiliary.subtract_from(
+                count,
+                Run {
+                    ledger,
+                    first,
+                    last,
+                },
+            ),
+            None => count,
+        }
     }
 
     /// The spans that overlap entries `first..=last` of a ledger, in order.

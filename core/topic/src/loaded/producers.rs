@@ -179,8 +179,12 @@ impl LoadedTopic {
         };
         // The delayed index is maintained after each of its entries, so that no bucket overflows.
         ctx.run_continues &= append.deliver_at_ms.is_none();
-        self.ledgers
-            .on_stored(position, append.messages, append.bytes, ctx.now.wall);
+        self.ledgers.on_stored(
+            position,
+            append.whole_messages(),
+            append.bytes,
+            ctx.now.wall,
+        );
         self.record_append(append.transaction(), Some((position, append.bytes)), ctx);
         if let Some((index, _)) = self.ledgers.chunks_mut() {
             index.on_stored(

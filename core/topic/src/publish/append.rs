@@ -39,6 +39,19 @@ pub(crate) struct PendingAppend {
 }
 
 impl PendingAppend {
+    /// The messages that the entry adds to a lag. A chunked message counts with its last chunk.
+    pub fn whole_messages(&self) -> u32 {
+        if self.marker.is_some() || self.is_earlier_chunk() {
+            0
+        } else {
+            self.messages
+        }
+    }
+
+    fn is_earlier_chunk(&self) -> bool {
+        self.chunk.as_ref().is_some_and(|chunk| !chunk.is_last())
+    }
+
     pub fn transaction(&self) -> Option<TxnId> {
         self.transaction.as_ref().map(|using| using.id)
     }
@@ -157,7 +170,7 @@ impl Publisher {
             ctx.send_log_request(LogRequest::Append {
                 op_id: append.op_id,
                 body,
-                messages: append.messages,
+                messages: append.whole_messages(),
                 deliver_at_ms: append.deliver_at_ms,
             });
         }
@@ -311,6 +324,7 @@ impl Publisher {
             .record_sequence_id(append.identity.as_ref(), position, ctx);
         let messages = append.marker.as_ref().map_or(append.messages, |_| 0);
         ctx.shared.totals.messages_in += u64::from(messages);
+        ctx.shared.totals.earlier_chunks_in += u64::from(append.is_earlier_chunk());
         ctx.shared.totals.entries_in += 1;
         ctx.shared.totals.bytes_in += append.bytes;
         let latency = ctx.now.instant.since(append.since);

@@ -10,7 +10,7 @@ use hulse_model::Position;
 use serde::{Deserialize, Serialize};
 
 /// The lag of a subscription. Each unacknowledged message is counted in one of the first four
-/// fields.
+/// fields. A chunked message counts once, from its last chunk on, and a marker not at all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lag {
     /// Messages that can be delivered now, including those that an entry filter will reject.
@@ -51,6 +51,12 @@ impl Lag {
 }
 
 impl TopicStats {
+    /// The messages stored, counted as in a [`Lag`].
+    #[must_use]
+    pub fn whole_messages_in(&self) -> u64 {
+        self.messages_in.saturating_sub(self.earlier_chunks_in)
+    }
+
     /// The messages published, and those acknowledged by `subscription`, since an earlier snapshot
     /// of the same topic. The latter is 0 if the subscription did not exist then.
     #[must_use]
@@ -60,7 +66,9 @@ impl TopicStats {
             let found = all.find(|one| one.name == subscription)?;
             Some(found.lag.messages())
         };
-        let published = self.messages_in.saturating_sub(before.messages_in);
+        let published = self
+            .whole_messages_in()
+            .saturating_sub(before.whole_messages_in());
         let acked = lag_of(before).zip(lag_of(self));
         let acked = acked.map_or(0, |(before, now)| (before + published).saturating_sub(now));
         (published, acked)

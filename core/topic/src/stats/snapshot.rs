@@ -25,8 +25,10 @@ pub struct TopicStats {
     pub is_open: bool,
     /// The last entry stored.
     pub last_position: Option<Position>,
-    /// Messages stored.
+    /// Messages stored. As in Pulsar, each chunk is one.
     pub messages_in: u64,
+    /// The chunks among them that were not the last of their message.
+    pub earlier_chunks_in: u64,
     /// Entries stored (a batch is one).
     pub entries_in: u64,
     /// Bytes of entries stored.
@@ -348,6 +350,7 @@ impl Inspector<'_> {
             is_open,
             last_position: self.ledgers.entry_ranges().last(),
             messages_in: shared.totals.messages_in,
+            earlier_chunks_in: shared.totals.earlier_chunks_in,
             entries_in: shared.totals.entries_in,
             bytes_in: shared.totals.bytes_in,
             has_chunks: shared.totals.has_chunks,

@@ -70,6 +70,7 @@ pub(crate) struct SubscriptionCounters {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicTotals {
     pub messages_in: u64,
+    pub earlier_chunks_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
     pub has_chunks: bool,
@@ -248,6 +249,7 @@ impl UnloadedStats {
             .map(|subscription| subscription.bytes_out);
         TopicStats {
             messages_in: totals.messages_in,
+            earlier_chunks_in: totals.earlier_chunks_in,
             entries_in: totals.entries_in,
             bytes_in: totals.bytes_in,
             has_chunks: totals.has_chunks,

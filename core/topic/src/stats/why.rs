@@ -10,7 +10,8 @@ pub(crate) mod reason;
 
 use super::Inspector;
 use crate::context::Context;
-use hulse_events::{AdminResult, Explanation};
+use crate::subscription::state::Subscription;
+use hulse_events::{AdminResult, CursorRole, Explanation};
 use hulse_model::{Now, Position};
 use reason::Reason;
 use std::sync::Arc;
@@ -52,6 +53,7 @@ impl Inspector<'_> {
                 None => {
                     explanations.extend(self.why(name, None, now));
                     explanations.extend(self.why_next_undelivered(name, now));
+                    explanations.extend(self.why_incomplete(name, now));
                     explanations.extend(self.why_policy_inactive(name));
                     explanations.extend(self.why_acks_not_stored(name));
                 }
@@ -76,8 +78,7 @@ impl Inspector<'_> {
     }
 
     /// Explains why an entry is not being delivered to a subscription. The default is the first
-    /// unacknowledged entry, which also holds back the mark-delete position. Returns `None` if the
-    /// subscription does not exist.
+    /// unacknowledged message. Returns `None` if the subscription does not exist.
     pub(crate) fn why(
         &self,
         subscription: &str,
@@ -86,11 +87,7 @@ impl Inspector<'_> {
     ) -> Option<Explanation> {
         let found = self.subscriptions.get(subscription)?;
         let view = self.subscriptions.view(self.ledgers, self.config);
-        let first = || {
-            found
-                .cursor()
-                .next_unacked(self.ledgers.entry_ranges(), found.cursor().mark_delete())
-        };
+        let first = || self.first_to_explain(found);
         let Some(position) = position.or_else(first) else {
             return Some(Explanation {
                 about: format!("subscription '{subscription}'"),
@@ -106,6 +103,28 @@ impl Inspector<'_> {
             reason: reason.code().to_owned(),
             text: reason.to_string(),
         })
+    }
+
+    /// An application waits only for messages. The broker's cursors have work with every entry.
+    fn first_to_explain(&self, subscription: &Subscription) -> Option<Position> {
+        let cursor = subscription.cursor();
+        if subscription.role() == CursorRole::User {
+            self.ledgers.first_unacked_message(cursor)
+        } else {
+            cursor.next_unacked(self.ledgers.entry_ranges(), cursor.mark_delete())
+        }
+    }
+
+    /// Explains an incomplete message that holds back the mark-delete position. It is in no lag.
+    fn why_incomplete(&self, subscription: &str, now: Now) -> Option<Explanation> {
+        let found = self.subscriptions.get(subscription)?;
+        let cursor = found.cursor();
+        let first = cursor.next_unacked(self.ledgers.entry_ranges(), cursor.mark_delete())?;
+        let is_complete = self.ledgers.chunks()?.message(first)?.end() < Position::LATEST;
+        if is_complete || found.role() != CursorRole::User {
+            return None;
+        }
+        self.why(subscription, Some(first), now)
     }
 
     /// Explains one message of a batch, by zero-based index. It may be acknowledged while others in
@@ -150,9 +169,7 @@ impl Inspector<'_> {
     pub(crate) fn why_next_undelivered(&self, subscription: &str, now: Now) -> Option<Explanation> {
         let found = self.subscriptions.get(subscription)?;
         let view = self.subscriptions.view(self.ledgers, self.config);
-        let first = found
-            .cursor()
-            .next_unacked(self.ledgers.entry_ranges(), found.cursor().mark_delete())?;
+        let first = self.first_to_explain(found)?;
         let mut next = Some(first);
         for _ in 0..SCAN_ENTRIES_MAX {
             let position = next?;

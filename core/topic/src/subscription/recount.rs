@@ -101,7 +101,7 @@ impl Subscriptions {
             for entry in &entries {
                 let at = usize::try_from(entry.position.entry - run.first);
                 if let Some(size) = at.ok().and_then(|at| batch_sizes.get_mut(at)) {
-                    *size = message_count(&entry.body);
+                    *size = whole_messages(&entry.body);
                 }
             }
             ledgers.record_batch_sizes(Position::new(run.ledger, run.first), batch_sizes);
@@ -185,6 +185,18 @@ impl Subscriptions {
     }
 }
 
+/// The messages that an entry adds to a lag.
+fn whole_messages(entry: &[u8]) -> u32 {
+    let headers = EntryHeaders::parse(entry).ok();
+    match headers.and_then(|headers| peek(headers.metadata).ok()) {
+        Some(metadata) if metadata.marker_type.is_some() => 0,
+        Some(metadata) if metadata.is_chunk() && metadata.is_non_final_chunk() => 0,
+        Some(metadata) => metadata.message_count(),
+        None => 1,
+    }
+}
+
+/// The messages of an entry as Pulsar counts them.
 pub(super) fn message_count(entry: &[u8]) -> u32 {
     let headers = EntryHeaders::parse(entry).ok();
     let metadata = headers.and_then(|headers| peek(headers.metadata).ok());

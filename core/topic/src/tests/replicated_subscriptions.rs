@@ -17,7 +17,7 @@ const PRODUCER: u64 = 2;
 const INBOUND: u64 = 3;
 
 /// A topic with connected replicators, a producer and another cluster's replicator.
-fn replicated_to(remotes: &[&str]) -> Fixture {
+pub(super) fn replicated_to(remotes: &[&str]) -> Fixture {
     let names = remotes.iter().map(|name| (*name).to_owned()).collect();
     let mut fixture =
         Fixture::with(|settings| settings.replicators.remotes = Remotes::Known(names));
@@ -52,7 +52,7 @@ fn subscribe_replicated(fixture: &mut Fixture) -> String {
 }
 
 /// Stores a marker as from the replicator of a cluster.
-fn receive(fixture: &mut Fixture, from: &str, marker: Marker) {
+pub(super) fn receive(fixture: &mut Fixture, from: &str, marker: Marker) {
     let entry = marker.encode(None, WallTime(1));
     let headers = EntryHeaders::parse(&entry).unwrap();
     let mut metadata = MessageMetadata::decode(headers.metadata).unwrap();
@@ -69,7 +69,7 @@ fn respond(fixture: &mut Fixture, cluster: &str, id: &str, entry: i64) {
     receive(fixture, cluster, response);
 }
 
-fn update(subscription: &str, positions: &[(&str, Position)]) -> Marker {
+pub(super) fn update(subscription: &str, positions: &[(&str, Position)]) -> Marker {
     let positions = positions.iter().map(|(name, at)| ((*name).to_owned(), *at));
     Marker::Update {
         subscription: subscription.to_owned(),

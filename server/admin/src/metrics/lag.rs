@@ -8,7 +8,7 @@ use hulse_topic::{Lag, TopicStats};
 /// acknowledged plus an arbitrary offset.
 pub fn totals(stats: &TopicStats, lag: &Lag) -> [u64; 2] {
     const OFFSET: u64 = 1 << 60;
-    let published = stats.messages_in;
+    let published = stats.whole_messages_in();
     [
         published,
         (OFFSET + published).saturating_sub(lag.messages()),

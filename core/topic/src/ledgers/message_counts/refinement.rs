@@ -9,14 +9,16 @@ use hulse_model::Position;
 const RECOUNTED_SPANS_MAX: usize = SPANS_MAX / 4;
 
 impl MessageCounts {
-    /// All estimated ranges in `run`, in order. See [`MessageCounts::first_estimated_run`].
+    /// All estimated ranges in `run`. See [`MessageCounts::first_estimated_run`].
     pub fn estimated_runs(&self, run: Run) -> impl Iterator<Item = Run> + '_ {
         let mut first = run.first;
-        std::iter::from_fn(move || {
+        let batches = std::iter::from_fn(move || {
             let found = self.first_estimated_run(Run { first, ..run })?;
             first = found.last + 1;
             Some(found)
-        })
+        });
+        let auxiliary = self.auxiliary.as_ref();
+        batches.chain(auxiliary.and_then(|entries| entries.to_recount(run)))
     }
 
     /// The first estimated range in `run`. A partly covered `SumOnly` span is returned whole, or
@@ -43,10 +45,30 @@ impl MessageCounts {
 
     /// Records the batch sizes of entries starting at `from`, a prefix of a range from
     /// [`MessageCounts::first_estimated_run`]. Counts that became exact meanwhile are kept.
-    pub fn record_batch_sizes(&mut self, from: Position, batch_sizes: Vec<u32>) {
+    /// An auxiliary entry has the size 0.
+    pub fn record_batch_sizes(&mut self, from: Position, mut batch_sizes: Vec<u32>) {
+        for (entry, size) in (from.entry..).zip(&mut batch_sizes) {
+            if *size == 0 {
+                self.set_auxiliary(Position::new(from.ledger, entry));
+                *size = 1;
+            }
+        }
         let Some(mut recounted) = Span::from_batch_sizes(from, batch_sizes) else {
             return;
         };
+        if let Some(auxiliary) = &mut self.auxiliary {
+            let Span {
+                ledger,
+                first,
+                last,
+                ..
+            } = recounted;
+            auxiliary.on_recounted(Run {
+                ledger,
+                first,
+                last,
+            });
+        }
         let at = self
             .spans
             .partition_point(|span| (span.ledger, span.last) < (from.ledger, from.entry));

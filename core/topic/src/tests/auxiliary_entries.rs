@@ -1,0 +1,72 @@
+//! Markers, and each chunk but the last, are no messages: they add nothing to a lag.
+
+use super::admin_ops::assert_done;
+use super::fixture::{Fixture, at, chunk_entry, entry};
+use super::replicated_subscriptions::{receive, replicated_to, update};
+use crate::Lag;
+use hulse_events::AdminOp;
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+
+const RELOADS: [fn(&mut Fixture); 3] = [
+    |_| {},
+    |fixture| assert_done(fixture, AdminOp::Unload),
+    Fixture::crash,
+];
+
+/// A replicated topic with the subscription `sub`, which has no consumer, and these entries: `m` is a
+/// message, `-` a marker, and `A0` the first of two chunks.
+fn with_entries(entries: &str) -> Fixture {
+    let mut fixture = replicated_to(&["east"]);
+    fixture.consumer(1, 1, Exclusive);
+    fixture.close_consumer(1, 1);
+    fixture.publish_many(0);
+    for name in entries.split(' ') {
+        match name.split_at(1) {
+            ("-", _) => receive(&mut fixture, "east", update("sub", &[])),
+            ("m", _) => fixture.publish_entry(900, 1, 0, entry(0, 1)),
+            (uuid, id) => {
+                fixture.publish_entry(900, 1, 0, chunk_entry(uuid, id.parse().unwrap(), 2))
+            }
+        }
+    }
+    fixture
+}
+
+fn lag(fixture: &Fixture) -> Lag {
+    let stats = fixture.topic.stats_at(fixture.now());
+    stats.client_subscriptions().next().unwrap().lag
+}
+
+/// Acknowledges the first entry durably.
+fn consume_first(fixture: &mut Fixture) {
+    fixture.consumer(1, 1, Shared);
+    fixture.flow(1, 1, 1);
+    fixture.ack(1, 1, &[at(0)]);
+    fixture.close_consumer(1, 1);
+    fixture.advance(1000);
+}
+
+#[test]
+fn a_recount_leaves_out_markers_and_earlier_chunks() {
+    for reload in RELOADS {
+        let mut fixture = with_entries("m A0 - B0 m A1 - C0 B1 -");
+        assert_eq!(fixture.topic.stats().whole_messages_in(), 4);
+        consume_first(&mut fixture);
+        reload(&mut fixture);
+        assert_done(&mut fixture, AdminOp::ComputeLag);
+        let lag = lag(&fixture);
+        assert_eq!((lag.messages(), lag.estimated), (3, 0));
+    }
+}
+
+#[test]
+fn chunks_and_whole_ledgers_need_no_recount_after_an_unload() {
+    let mut partly_acked = with_entries("m A0 B0 A1 C0 B1");
+    consume_first(&mut partly_acked);
+    for mut fixture in [partly_acked, with_entries("m - A0 - A1")] {
+        assert_done(&mut fixture, AdminOp::Unload);
+        assert_done(&mut fixture, AdminOp::Open);
+        let lag = lag(&fixture);
+        assert_eq!((lag.messages(), lag.estimated), (2, 0));
+    }
+}
