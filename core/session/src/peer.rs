@@ -86,6 +86,12 @@ impl Peer {
         self.library.name != Name::Go
     }
 
+    /// `Expectation:` the Go client returns the joined or decrypted payload only if the entry states an
+    /// uncompressed size. Otherwise it returns the entry's own bytes: the last chunk, or the ciphertext.
+    pub fn needs_uncompressed_size(&self) -> bool {
+        self.library.name == Name::Go
+    }
+
     pub fn supports_active_consumer_change(&self) -> bool {
         self.protocol_version >= 12
     }

@@ -7,11 +7,18 @@ use crate::session::{Context, Session};
 use bytes::Bytes;
 use hulse_events::Delivery;
 use hulse_model::ConsumerId;
-use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum, strip_broker_entry_metadata};
+use hulse_pulsar_wire::entry::{
+    EntryHeaders, add_checksum, set_uncompressed_size, strip_broker_entry_metadata,
+};
+use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
+    CompressionType,
 };
+
+/// What AES-GCM adds to an encrypted payload.
+const AUTHENTICATION_TAG_BYTES: usize = 16;
 
 /// Drops deliveries to a closing consumer. The topic redelivers them after the close.
 pub(crate) fn deliver(
@@ -66,13 +73,43 @@ impl Session {
         };
         let lacks_checksum = headers.checksum.is_none();
         let is_exposed = self.settings.exposes_entry_metadata && self.peer.supports_entry_metadata;
-        if headers.broker_entry_metadata.is_some() && !is_exposed {
+        let has_hidden_metadata = headers.broker_entry_metadata.is_some() && !is_exposed;
+        if self.peer.needs_uncompressed_size()
+            && let Some(size) = missing_uncompressed_size(&headers)
+        {
+            entry = set_uncompressed_size(&entry, size).unwrap_or(entry);
+        }
+        if has_hidden_metadata {
             entry = strip_broker_entry_metadata(&entry).unwrap_or(entry);
         }
         match lacks_checksum {
             true => add_checksum(&entry).unwrap_or(entry),
             false => entry,
         }
+    }
+}
+
+/// The size of the message that a last chunk or an encrypted entry yields, unless the entry states it.
+///
+/// `Expectation:` the C++ client, which Python and Node.js wrap, states the size only if it compresses.
+fn missing_uncompressed_size(headers: &EntryHeaders<'_>) -> Option<u32> {
+    let metadata = peek(headers.metadata).ok()?;
+    let is_compressed = metadata.compression != CompressionType::None as i32;
+    if metadata.uncompressed_size > 0 || is_compressed || metadata.is_non_final_chunk() {
+        return None;
+    }
+    if metadata.is_chunk() {
+        u32::try_from(metadata.total_chunk_msg_size?).ok()
+    } else if metadata.encrypted {
+        u32::try_from(
+            headers
+                .payload
+                .len()
+                .checked_sub(AUTHENTICATION_TAG_BYTES)?,
+        )
+        .ok()
+    } else {
+        None
     }
 }
 

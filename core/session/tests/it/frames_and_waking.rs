@@ -14,7 +14,7 @@ use hulse_session::{AllowAll, CloseReason, Session, SessionEffect, SessionInput,
 use std::sync::Arc;
 use std::time::Duration;
 
-fn session() -> Session {
+pub(crate) fn session() -> Session {
     let settings = SessionSettings::with_service_urls("pulsar://localhost:6650".to_owned(), None);
     let (settings, authorization) = (Arc::new(settings), Arc::new(AllowAll));
     Session::new(
@@ -35,13 +35,17 @@ fn connect() -> Cmd {
     })
 }
 
-fn handle(session: &mut Session, millis: u64, input: SessionInput) -> Vec<SessionEffect> {
+pub(crate) fn handle(
+    session: &mut Session,
+    millis: u64,
+    input: SessionInput,
+) -> Vec<SessionEffect> {
     let mut effects = Vec::new();
     session.handle(Now::at_millis(millis), input, &mut effects);
     effects
 }
 
-fn frame(command: Cmd) -> SessionInput {
+pub(crate) fn frame(command: Cmd) -> SessionInput {
     SessionInput::Frame(Frame {
         command: BaseCommand::new(command),
         payload: None,

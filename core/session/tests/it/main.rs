@@ -3,4 +3,5 @@
 mod any_order;
 mod authentication;
 mod conversations;
+mod delivered_entries;
 mod frames_and_waking;

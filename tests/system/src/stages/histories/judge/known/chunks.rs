@@ -1,7 +1,7 @@
 //! Known faults of chunked messages.
 
 use super::{Case, Dispatch, GO_STOPPED, LOST, MISSING, OVERTAKEN, Rule};
-use crate::stages::histories::application::{Compression, FaultKind};
+use crate::stages::histories::application::FaultKind;
 use crate::stages::histories::library::Library;
 use crate::stages::histories::record::Event;
 use hulse_reference_model::Known;
@@ -51,15 +51,6 @@ pub(super) const RULES: &[Rule] = &[
         ),
         checks: MISSING,
         applies: |case| repeated_beginning(case).is_some(),
-    },
-    Rule {
-        known: Known::pin(
-            "GoKeepsOnlyLastChunk",
-            "Python's uncompressed chunks state no uncompressed size. Go then returns the last \
-             chunk as the message.",
-        ),
-        checks: &["message changed"],
-        applies: is_cut_by_go,
     },
     Rule {
         known: Known::pin(
@@ -147,20 +138,6 @@ fn has_broken_connection(case: &Case<'_>, period: Range<usize>) -> bool {
             }
         )
     })
-}
-
-fn is_cut_by_go(case: &Case<'_>) -> bool {
-    let message = case.message();
-    let is_cut = |(_, event): (usize, &Event)| match event {
-        Event::Received {
-            consumer, content, ..
-        } => case.library(*consumer) == Library::Go && content.bytes < message.content.bytes,
-        _ => false,
-    };
-    message.chunks() > 1
-        && message.options.library == Library::Python
-        && message.options.compression == Compression::None
-        && case.trail().any(is_cut)
 }
 
 fn is_interleaved_with_twin(case: &Case<'_>) -> bool {
