@@ -6,6 +6,7 @@
 pub mod ack_set;
 pub mod backoff;
 pub mod bundle;
+pub mod deleted_topics;
 pub mod hash;
 pub mod ids;
 pub mod ledger;

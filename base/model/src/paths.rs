@@ -25,6 +25,9 @@ pub fn topic_state(topic: &TopicName) -> String {
     format!("{DELETIONS}/{}", url_encode(topic.base()))
 }
 
+/// The parent of the nodes of [`crate::deleted_topics`]. Hulse only.
+pub const DELETED_PARTITIONED_TOPICS: &str = "/hulse/deleted-partitioned-topics";
+
 /// The leases of running deletions and partition increases. Hulse only.
 pub const TOPIC_LEASES: &str = "/hulse/topic-leases";
 

@@ -8,10 +8,12 @@ use hulse_metadata_store::{
 };
 
 /// The subtrees that Pulsar keeps in the configuration store, which several clusters may share.
-pub(crate) const CONFIGURATION_PATHS: [&str; 6] = [
+pub(crate) const CONFIGURATION_PATHS: [&str; 7] = [
     "/admin/clusters",
     "/admin/flags",
     "/admin/partitioned-topics",
+    // Every cluster that has seen a partitioned topic must know of its deletion.
+    hulse_model::paths::DELETED_PARTITIONED_TOPICS,
     "/admin/policies",
     "/admin/resourcegroups",
     "/admin/topic-policies/global",

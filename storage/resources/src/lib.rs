@@ -236,6 +236,8 @@ pub enum ResourceRequest {
     HasLogs { topic: TopicName },
     /// Sets or clears Pulsar's `deleted` flag, if the topic is partitioned.
     MarkPartitionedDeleted { topic: TopicName, deleted: bool },
+    /// Adds a topic to [`hulse_model::deleted_topics`], if it is persistent and partitioned.
+    RecordDeletedName { topic: TopicName },
     /// Deletes the node of a partitioned or non-persistent topic, if it has one.
     DeleteTopicNode { topic: TopicName },
     /// Whether a topic exists in the store, partitioned or not.

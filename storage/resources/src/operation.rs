@@ -324,6 +324,7 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         ResourceRequest::MarkPartitionedDeleted { topic, deleted } => {
             topics::mark_partitioned_deleted(view, topic, *deleted)
         }
+        ResourceRequest::RecordDeletedName { topic } => topics::record_deleted_name(view, topic),
         ResourceRequest::DeleteTopicNode { topic } => topics::delete_node(view, topic),
         ResourceRequest::TopicExists { topic } => topics::exists(view, topic),
         ResourceRequest::AcquireLease { lease } => leases::acquire(view, lease),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hulse_events::TOO_MANY_TOPICS;
 use hulse_events::transactions::COORDINATOR_TOPIC;
 use hulse_model::name::{url_decode, url_encode};
-use hulse_model::{Domain, NamespaceName, TopicName};
+use hulse_model::{Domain, NamespaceName, TopicName, deleted_topics};
 use serde_json::{Value, json};
 
 /// Name suffixes of system topics (Pulsar's `SystemTopicNames`).
@@ -351,6 +351,20 @@ pub(crate) fn mark_partitioned_deleted(
         found.version,
         value,
     )])
+}
+
+pub(crate) fn record_deleted_name(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    if topic.domain() != Domain::Persistent || view.node(&paths::partitioned(topic))?.is_none() {
+        return respond(Value::Null);
+    }
+    let path = deleted_topics::path(topic);
+    let write = match view.node(&path)? {
+        Some((value, version)) => {
+            Write::update(path, version, deleted_topics::add(&value, topic).into())
+        }
+        None => Write::new(path, deleted_topics::add(&[], topic).into()),
+    };
+    change(vec![write])
 }
 
 pub(crate) fn delete_node(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {

@@ -5,8 +5,9 @@ use crate::store::StoreError;
 use bytes::Bytes;
 use hulse_events::LogError;
 use hulse_events::topic_state::TopicState;
+use hulse_events::transactions::coordinator_of;
 use hulse_model::metadata::{Condition, Expect, Stat};
-use hulse_model::{TopicName, paths};
+use hulse_model::{TopicName, deleted_topics, paths};
 use serde::Deserialize;
 
 pub(super) enum Found {
@@ -75,13 +76,25 @@ pub(super) async fn find(
     let error = match (topic.partition(), parent) {
         (None, None) => None,
         (None, Some(_)) => Some(LogError::IsPartitioned(name())),
-        (Some(_), None) => Some(LogError::NoParent(name())),
+        (Some(_), None) if needs_parent(&stores, &topic).await? => Some(LogError::NoParent(name())),
+        (Some(_), None) => None,
         (Some(index), Some((value, _))) => match Partitioned::decode(&path, &value)? {
             parent if parent.deleted => Some(LogError::BeingDeleted(name())),
             parent => (index >= parent.partitions).then(|| LogError::NoSuchTopic(name())),
         },
     };
     error.map_or(Ok(Found::Missing(conditions)), Err)
+}
+
+/// Whether a partition may be created only as part of a partitioned topic. Call after finding none: a deletion
+/// records the name before it removes that topic's node.
+async fn needs_parent(stores: &Stores, partition: &TopicName) -> Result<bool, LogError> {
+    if coordinator_of(partition).is_some() {
+        return Ok(true);
+    }
+    let path = deleted_topics::path(partition);
+    let node = get(stores, partition, path, &mut Vec::new()).await?;
+    Ok(node.is_some_and(|(value, _)| deleted_topics::contains(&value, partition)))
 }
 
 /// Reads a node, and adds the condition that it has not changed.

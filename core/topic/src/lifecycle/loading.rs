@@ -158,7 +158,7 @@ impl Lifecycle {
     }
 
     /// A partition may be created exactly if its index is below the partition count. Without
-    /// partition metadata, the log refuses to create it.
+    /// partition metadata it is treated like any topic, unless the log finds that its topic was deleted.
     fn may_be_created(
         &self,
         config: &TopicConfig,

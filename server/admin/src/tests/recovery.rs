@@ -368,7 +368,6 @@ async fn an_interrupted_deletion_for_inactivity_is_taken_back() {
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
 }
 
-/// Older releases let clients create those.
 #[tokio::test]
 async fn a_partition_without_its_topic_opens_and_only_a_remote_cluster_takes_it_over() {
     let folder = tempfile::tempdir().unwrap();

@@ -85,10 +85,20 @@ impl LeasedTopic {
             (None, true) => self.delete(Condition::Always).await,
             (None, false) => self.delete(Condition::Unused).await,
             (Some(_), _) => {
-                self.delete_if(Condition::Empty).await?;
+                if !self.has_partitions_without_topic().await? {
+                    self.delete_if(Condition::Empty).await?;
+                }
                 Err(ApiError::topic_not_found(topic))
             }
         }
+    }
+
+    /// Whether clients have created partitions of this missing topic. They use its schemas and policies.
+    async fn has_partitions_without_topic(&self) -> ApiResult<bool> {
+        let namespace = self.topic.namespace();
+        let names = self.broker.persistent_topics(namespace, true).await?;
+        let mut topics = names.iter().flat_map(|name| TopicName::parse(name));
+        Ok(topics.any(|topic| topic.base() == self.topic.as_str()))
     }
 
     /// Like `delete`, but returns false if the condition does not hold.
@@ -200,6 +210,7 @@ impl LeasedTopic {
             (!state.inactive).then(|| ResourceRequest::DeleteTopicPermissions { topic: topic() });
         for request in grants.into_iter().chain([
             ResourceRequest::DeleteTopicPolicies { topic: topic() },
+            ResourceRequest::RecordDeletedName { topic: topic() },
             ResourceRequest::DeleteTopicNode { topic: topic() },
             ResourceRequest::ClearTopicState { topic: topic() },
         ]) {

@@ -33,7 +33,7 @@ pub(crate) async fn create(
         Some(_) => {
             let record = endpoints.metadata.get(&paths::partitioned(&base)).await;
             let Some((record, _)) = record.map_err(|error| error.to_string())? else {
-                // An orphan from an older release: the remote must have it already.
+                // The REST API creates no partition without its topic.
                 return Ok(false);
             };
             let record: Value = serde_json::from_slice(&record).unwrap_or_default();

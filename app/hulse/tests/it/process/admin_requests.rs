@@ -87,6 +87,30 @@ fn a_producer_does_not_create_the_partitions_of_a_deleted_topic_again() {
 }
 
 #[test]
+fn a_producer_creates_a_partition_of_a_topic_that_never_existed() {
+    let (_folder, broker) = start(&[]);
+    producer(&broker, "t-partition-2");
+    assert_eq!(
+        get_json(&broker, "persistent/public/default"),
+        json!(["persistent://public/default/t-partition-2"])
+    );
+
+    let schema = "schemas/public/default/t/schema";
+    expect(&broker, 200, "POST", schema, r#"{"type":"STRING"}"#);
+    expect(&broker, 404, "DELETE", TOPIC, "");
+    assert_eq!(get_json(&broker, schema)["type"], "STRING");
+
+    expect(
+        &broker,
+        204,
+        "DELETE",
+        &format!("{TOPIC}-partition-2?force=true"),
+        "",
+    );
+    producer(&broker, "t-partition-2");
+}
+
+#[test]
 fn a_partitioned_topic_is_not_created_over_a_plain_one() {
     let (_folder, broker) = start(&[]);
     expect(&broker, 204, "PUT", &format!("{TOPIC}2/partitions"), "2");
