@@ -75,13 +75,13 @@ pub enum AdminOp {
     /// Starts offloading the sealed ledgers before the ledger of `before`. Result: `Done`, or
     /// `NotDone` if an earlier request is still running.
     Offload { before: Position },
-    /// The topic's schema versions are numbered anew. Makes the replicators to and from it, which
-    /// translate the numbers, start again. Result: `Done`.
-    ForgetSchemaVersions,
     /// The topic's schema versions are deleted, and keep their numbers. Makes the replicators to it
     /// register their schemas again. Result: `Done`.
     DisconnectLinkProducers,
     /// Disconnects all clients, persists state and closes the log. Result: `Done`.
+    ///
+    /// Release 0.2.0 sends the alias after it has freed a topic's schema versions, so that links start again.
+    #[serde(alias = "ForgetSchemaVersions")]
     Unload,
     /// Unloads a topic that is closing, so that no client can join it. Fails with `NotAllowedError` if it
     /// has clients, or if it `must_be_inactive` and was used since it reported that. Result: `Done`.

@@ -125,7 +125,7 @@ pub enum SchemaRequest {
     /// Deletes all versions by appending a tombstone. Returns the tombstone's version, without a
     /// definition.
     Delete {
-        /// Removes the stored history instead of appending a tombstone. No version is returned.
+        /// Also removes the versions from storage, even unreadable ones. No version is returned.
         force: bool,
     },
     /// Removes the stored history of a deleted topic. The metadata store checks the conditions

@@ -4,6 +4,8 @@
 //! /schemas/<tenant>/<namespace>/<url-encoded local name>  SchemaLocator: the newest version, and each version's position
 //! ledger N, entry 0                                       SchemaEntry: a SchemaInfo, and the versions before it
 //! ```
+//!
+//! After a forced deletion, the locator starts with a tombstone whose version is not 0.
 
 use crate::schema_type::EXTERNAL;
 use bytes::Bytes;
@@ -181,12 +183,33 @@ impl Locator {
     pub fn up_to(ledger: i64, value: &Bytes) -> Result<Locator, FormatError> {
         let schema = StoredSchema::decode(value)?.schema.unwrap_or_default();
         let index = SchemaEntry::decode(value.clone()).map_or(Vec::new(), |entry| entry.index);
-        let before = index.iter().filter_map(VersionLocation::from_index_entry);
-        let locations = before.filter(|it| it.ledger >= 0).collect();
+        let listed = index.iter().filter_map(VersionLocation::from_index_entry);
+        let (locations, itself): (Vec<_>, Vec<_>) =
+            listed.partition(|location| location.ledger >= 0);
         let mut locator = Locator { locations };
-        let location = VersionLocation::new(locator.next_version(), ledger, &schema);
-        locator.locations.push(location);
+        let version = match itself.first() {
+            Some(itself) if locator.locations.is_empty() => itself.version,
+            _ => locator.next_version(),
+        };
+        locator
+            .locations
+            .push(VersionLocation::new(version, ledger, &schema));
         Ok(locator)
+    }
+
+    /// Adds the versions of a later state of the same history. Returns `None` if `later` is no such state.
+    /// Versions that a forced deletion has removed meanwhile stay listed, hidden by its tombstone.
+    #[must_use]
+    pub fn continued_by(&self, later: &Locator) -> Option<Locator> {
+        let first = later.locations.first()?;
+        let removed = self
+            .locations
+            .iter()
+            .take_while(|own| own.version < first.version && own.ledger < first.ledger);
+        let locations = Vec::from_iter(removed.chain(&later.locations).cloned());
+        locations
+            .starts_with(&self.locations)
+            .then_some(Locator { locations })
     }
 
     /// Removes the versions whose ledgers are lost. Messages and clients may have their numbers, so
@@ -242,6 +265,21 @@ impl StoredSchema {
     /// Encodes the entry of a new version as Pulsar does. A `schema` of `None` encodes a tombstone.
     #[must_use]
     pub fn encode(id: &str, schema: Option<&SchemaData>, now_ms: u64, before: &Locator) -> Bytes {
+        Self::encode_entry(id, schema, now_ms, before.next_version(), &before.locations)
+    }
+
+    /// Encodes the tombstone of a forced deletion, which has no versions before it.
+    pub(crate) fn encode_first_tombstone(id: &str, version: i64, now_ms: u64) -> Bytes {
+        Self::encode_entry(id, None, now_ms, version, &[])
+    }
+
+    fn encode_entry(
+        id: &str,
+        schema: Option<&SchemaData>,
+        now_ms: u64,
+        version: i64,
+        before: &[VersionLocation],
+    ) -> Bytes {
         let deleted = schema.is_none();
         let schema = &schema.cloned().unwrap_or_default();
         let pairs = schema.properties.iter();
@@ -263,16 +301,13 @@ impl StoredSchema {
                 })
                 .collect(),
         };
-        let mut index: Vec<IndexEntry> = before
-            .locations
-            .iter()
-            .map(VersionLocation::to_index_entry)
-            .collect();
+        let mut index: Vec<IndexEntry> =
+            before.iter().map(VersionLocation::to_index_entry).collect();
         if index.is_empty() {
             // In Pulsar the first version's index holds the version itself, at position -1:-1.
             let itself = VersionLocation {
                 entry: -1,
-                ..VersionLocation::new(0, -1, schema)
+                ..VersionLocation::new(version, -1, schema)
             };
             index.push(itself.to_index_entry());
         }

@@ -3,6 +3,10 @@
 //! A new version is written in this order: create a ledger, append, seal, then add it to the
 //! locator by compare-and-set. A crash in between leaves an unreferenced ledger.
 //!
+//! A version number is never used twice while its topic lives, because messages and clients keep it. A forced
+//! deletion therefore replaces all versions by a tombstone with the next number. Only the *purge* of a deleted
+//! topic removes the locator.
+//!
 //! A locator that is deleted and created again repeats its node's versions, so compare-and-set alone
 //! would let a paused broker overwrite it. On shared stores, a writer therefore creates a *guard* key,
 //! reads the locator once more, and writes only while its guard exists. A purge deletes all guards.
@@ -56,7 +60,7 @@ pub(crate) struct SchemaHistory {
     node_version: Option<i64>,
     /// The versions read so far, in locator order.
     stored: Vec<StoredSchema>,
-    /// Ledgers we wrote whose locator update has an unknown outcome. Such an update may still take
+    /// The ledgers that a locator update of unknown outcome adds or removes. Such an update may still take
     /// effect for as long as the node stays at `node_version`.
     unconfirmed_ledgers: Vec<i64>,
 }
@@ -173,6 +177,10 @@ impl SchemaHistory {
                         self.tries = 0;
                         self.node_version = Some(stat.version);
                         let version = location.version;
+                        if self.is_deleting_by_force() {
+                            self.locator.locations.clear();
+                            self.stored.clear();
+                        }
                         self.locator.locations.push(location);
                         self.stored.push(stored);
                         self.delete_unlisted_ledgers(ctx);
@@ -265,12 +273,12 @@ impl SchemaHistory {
         if self.node_version != version_before {
             self.delete_unlisted_ledgers(ctx);
         }
-        if !self.start_queued_purge(ctx) {
+        if !self.start_queued_removal(ctx) {
             self.read_next(ctx);
         }
     }
 
-    /// Deletes the ledgers whose locator update has failed. Call after the node's version changed.
+    /// Deletes the unconfirmed ledgers that the locator does not list. Call after the node's version changed.
     fn delete_unlisted_ledgers(&mut self, ctx: &mut Context<'_>) {
         let locations = &self.locator.locations;
         for ours in self.unconfirmed_ledgers.drain(..) {
@@ -280,17 +288,17 @@ impl SchemaHistory {
         }
     }
 
-    /// Moves a purge to the front of the queue and starts it. It needs none of the stored versions,
-    /// which may be unreadable.
-    fn start_queued_purge(&mut self, ctx: &mut Context<'_>) -> bool {
-        let is_purge = |pending: &PendingRequest| {
+    /// Moves a purge or a forced deletion to the front of the queue and starts it. It needs none of the
+    /// stored versions, which may be unreadable.
+    fn start_queued_removal(&mut self, ctx: &mut Context<'_>) -> bool {
+        let is_removal = |pending: &PendingRequest| {
             use SchemaRequest::{Delete, Purge};
             matches!(pending.request, Delete { force: true } | Purge { .. })
         };
         if self.node_version.is_none() {
             return false;
         }
-        let found = self.waiting.iter().position(is_purge);
+        let found = self.waiting.iter().position(is_removal);
         let Some(pending) = found.and_then(|at| self.waiting.remove(at)) else {
             return false;
         };
@@ -298,7 +306,7 @@ impl SchemaHistory {
             overtaken.progress = Progress::default();
         }
         self.waiting.push_front(pending);
-        self.start_purge(ctx);
+        self.start_removal(ctx);
         true
     }
 
@@ -325,7 +333,7 @@ impl SchemaHistory {
                 .next()
                 .map(|entry| entry.body)
                 .unwrap_or_default(),
-            Err(_) if self.start_queued_purge(ctx) => return,
+            Err(_) if self.start_queued_removal(ctx) => return,
             // Another broker may have deleted the schemas since the locator was read.
             Err(error @ LedgerError::NoSuchLedger(_)) => {
                 return self.retry_or_fail(code, &error, ctx, SchemaHistory::read_locator);
@@ -338,7 +346,7 @@ impl SchemaHistory {
                 self.stored.push(stored);
                 self.read_next(ctx);
             }
-            Err(_) if self.start_queued_purge(ctx) => {}
+            Err(_) if self.start_queued_removal(ctx) => {}
             Err(error) => {
                 let text = format!("a schema of {} is damaged: {error}", self.id);
                 self.fail(code, &text, ctx);
@@ -376,7 +384,7 @@ impl SchemaHistory {
                         None => Ok(None),
                         Some(_) => {
                             self.waiting.push_front(pending);
-                            return self.start_purge(ctx);
+                            return self.start_removal(ctx);
                         }
                     }
                 }
@@ -513,8 +521,13 @@ impl SchemaHistory {
                 .unwrap_or_default(),
             stored_ms: i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX),
         };
+        let response = if self.is_deleting_by_force() {
+            None
+        } else {
+            Some(found)
+        };
         if let Some(pending) = self.waiting.pop_front() {
-            ctx.respond(&pending, Ok(Some(found)));
+            ctx.respond(&pending, Ok(response));
         }
     }
 
@@ -550,7 +563,16 @@ impl SchemaHistory {
         );
     }
 
-    fn start_purge(&mut self, ctx: &mut Context<'_>) {
+    fn is_deleting_by_force(&self) -> bool {
+        let request = self.waiting.front().map(|pending| &pending.request);
+        request == Some(&SchemaRequest::Delete { force: true })
+    }
+
+    /// Starts the first queued request, which is a purge or a forced deletion.
+    fn start_removal(&mut self, ctx: &mut Context<'_>) {
+        if self.is_deleting_by_force() {
+            return self.create(ctx);
+        }
         if !ctx.has_shared_stores {
             return self.purge(ctx);
         }
@@ -641,6 +663,14 @@ impl SchemaHistory {
     }
 
     fn body(&self, ctx: &Context<'_>) -> Option<Bytes> {
+        if self.is_deleting_by_force() {
+            let version = self.locator.next_version();
+            return Some(StoredSchema::encode_first_tombstone(
+                &self.id,
+                version,
+                ctx.now.wall.0,
+            ));
+        }
         let schema = self.schema_to_store()?;
         Some(StoredSchema::encode(
             &self.id,
@@ -676,6 +706,11 @@ impl SchemaHistory {
         let hashed = schema.clone().unwrap_or_default();
         let location = VersionLocation::new(self.locator.next_version(), ledger, &hashed);
         let mut locator = self.locator.clone();
+        if self.is_deleting_by_force() {
+            let removed = locator.locations.drain(..);
+            self.unconfirmed_ledgers
+                .extend(removed.map(|location| location.ledger));
+        }
         locator.locations.push(location.clone());
         let stored_ms = i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX);
         self.step = Step::WritingLocator(location, StoredSchema { schema, stored_ms });

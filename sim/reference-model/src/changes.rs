@@ -26,10 +26,7 @@ pub enum Effect {
     /// A cursor moves to just before the first entry that was published at this time or later.
     SeekTime(Duration),
     /// A topic's schemas are deleted.
-    SchemaDeletion {
-        /// Whether their version numbers are freed.
-        is_forced: bool,
-    },
+    SchemaDeletion,
     /// Dispatch stops.
     Pause,
     /// A pause ends.
@@ -149,7 +146,7 @@ impl Change {
                 "skip"
             }
             Effect::Seek(_) | Effect::SeekTime(_) => "seek",
-            Effect::SchemaDeletion { .. } => "schema deletion",
+            Effect::SchemaDeletion => "schema deletion",
             Effect::Pause | Effect::Resume => "pause",
             Effect::Release(_) => "release",
             Effect::Termination => "termination",
@@ -178,7 +175,7 @@ impl Change {
                 | Effect::Resume
                 | Effect::Release(_)
                 | Effect::HandBack
-                | Effect::SchemaDeletion { .. }
+                | Effect::SchemaDeletion
         )
     }
 

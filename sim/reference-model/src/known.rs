@@ -60,11 +60,6 @@ pub(crate) const MISSED_TOMBSTONE: Known = Known::pin(
     "Compaction removes a tombstone before a reader has got it, so that reader keeps the deleted key.",
 );
 
-pub(crate) const REUSED_SCHEMA_VERSION: Known = Known::pin(
-    "ReusedSchemaVersion",
-    "A forced deletion frees the version numbers. Stored messages, and the caches of consumers and links, then mistake the next schemas.",
-);
-
 pub(crate) const DEAD_LETTER_LOSES_SCHEMA: Known = Known::pin(
     "DeadLetterLosesSchema",
     "A dead letter is stored without its schema version if its new topic refuses the schema.",

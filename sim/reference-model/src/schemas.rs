@@ -1,7 +1,7 @@
 //! The version that a message names is the schema that it was written with.
 
 use crate::changes::Change;
-use crate::known::{DEAD_LETTER_LOSES_SCHEMA, REDRIVE_LOSES_SCHEMA, REUSED_SCHEMA_VERSION};
+use crate::known::{DEAD_LETTER_LOSES_SCHEMA, REDRIVE_LOSES_SCHEMA};
 use crate::{Effect, Log, MessageId, Model, Scope};
 use std::time::Duration;
 
@@ -47,40 +47,21 @@ impl Model {
         if self.was_deleted(log.topic) && self.may_have_forgotten_since(since, id, log) {
             return;
         }
-        let was_deleted = |is_forced| {
-            let deletes = |change: &Change| {
-                // A restore brings back the versions that a deletion had freed.
-                let is_undone = || {
-                    self.changes_of(change.scope)
-                        .any(|restore| restore.undoes(change.ended) && restore.ended > since)
-                };
-                change.effect == Effect::SchemaDeletion { is_forced }
-                    && (change.ended > since || is_undone())
+        let deletes = |change: &Change| {
+            // A restore brings deleted versions back until it is accepted.
+            let is_undone = || {
+                self.changes_of(change.scope)
+                    .any(|restore| restore.undoes(change.ended) && restore.ended > since)
             };
-            let mut sites = self.settings.topology.route(message.log.site, site);
-            sites.any(|site| self.changes_of(Scope::topic(site, log.topic)).any(deletes))
+            change.effect == Effect::SchemaDeletion && (change.ended > since || is_undone())
         };
-        // A link remembers that a version was missing, also once a new schema has got its number.
-        let is_freed =
-            |change: &Change| change.effect == Effect::SchemaDeletion { is_forced: true };
-        let may_have_met_freed_number =
-            self.settings
-                .topology
-                .route(message.log.site, site)
-                .any(|source| {
-                    source != site
-                        && self
-                            .changes_of(Scope::topic(source, log.topic))
-                            .any(is_freed)
-                });
+        let was_deleted = self
+            .settings
+            .topology
+            .route(message.log.site, site)
+            .any(|site| self.changes_of(Scope::topic(site, log.topic)).any(deletes));
         let known = match (fault, path) {
-            (SchemaFault::Other, _) if was_deleted(true) => Some(REUSED_SCHEMA_VERSION),
-            (SchemaFault::NoVersion | SchemaFault::NotFound, _)
-                if was_deleted(true) || was_deleted(false) =>
-            {
-                return;
-            }
-            (SchemaFault::NoVersion, _) if may_have_met_freed_number => Some(REUSED_SCHEMA_VERSION),
+            (SchemaFault::NoVersion | SchemaFault::NotFound, _) if was_deleted => return,
             (SchemaFault::NoVersion, Path::DeadLetter) if self.has_rejected_other_schema(id) => {
                 Some(DEAD_LETTER_LOSES_SCHEMA)
             }

@@ -68,7 +68,7 @@ pub const RESTORE_LEAKS_LEDGER: Known = Known::pin(
 
 pub const SCHEMA_DELETION_LEAKS: Known = Known::pin(
     "SchemaDeletionLeaks",
-    "A schema's key is deleted before its ledgers, so an interruption leaves them.",
+    "A schema's ledgers are unlisted before they are deleted, so an interruption leaves them.",
 );
 
 pub const RESTORE_LEAVES_FEWER_COPIES: Known = Known::pin(

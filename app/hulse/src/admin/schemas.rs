@@ -47,8 +47,7 @@ pub enum Command {
     Delete {
         #[command(flatten)]
         topic: Name,
-        /// Remove them from storage, also if they are unreadable. Version numbers then start again, so
-        /// stored messages and connected producers name the wrong schema once there is a new one
+        /// Remove them from storage, also if they are unreadable. Their version numbers are not used again
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -459,7 +459,7 @@ fn a_tombstone_hides_earlier_versions() {
 }
 
 #[test]
-fn purge_removes_the_locator_and_ledgers() {
+fn a_forced_deletion_removes_the_versions_and_keeps_their_numbers() {
     let mut fixture = Fixture::default();
     fixture.put(1, schema_data(4, INT));
     fixture.send(2, "t", SchemaRequest::Delete { force: false });
@@ -468,14 +468,14 @@ fn purge_removes_the_locator_and_ledgers() {
     fixture.send(3, "t", SchemaRequest::Delete { force: true });
     fixture.send(4, "t", SchemaRequest::Get { version: None });
     assert_eq!(fixture.settle(), ["3: none", "4: none"]);
-    assert!(fixture.ledgers.is_empty() && fixture.nodes.is_empty());
+    assert_eq!(fixture.ledgers.len(), 1, "only the tombstone is left");
     fixture.send(5, "t", SchemaRequest::Delete { force: true });
     fixture.put(6, schema_data(4, INT));
-    assert_eq!(fixture.settle(), ["5: none", "6: 0"]);
+    assert_eq!(fixture.settle(), ["5: none", "6: 4"]);
 }
 
 #[test]
-fn unreadable_schemas_can_be_purged() {
+fn unreadable_schemas_can_be_deleted_by_force() {
     let mut fixture = Fixture::default();
     fixture.put(1, schema_data(4, INT));
     fixture.settle();
@@ -483,26 +483,51 @@ fn unreadable_schemas_can_be_purged() {
         *body = Bytes::from_static(b"\xff\xff");
     }
     fixture.send(2, "t", SchemaRequest::Get { version: None });
-    // The purge arrives during the read and is served first.
+    // The deletion arrives during the read and is served first.
     fixture.step();
     fixture.send(3, "t", SchemaRequest::Delete { force: true });
     assert_eq!(fixture.settle(), ["3: none", "2: none"]);
-    assert!(fixture.ledgers.is_empty() && fixture.nodes.is_empty());
+    assert_eq!(fixture.ledgers.len(), 1, "only the tombstone is left");
     fixture.put(4, schema_data(4, INT));
-    assert_eq!(fixture.settle(), ["4: 0"]);
+    assert_eq!(fixture.settle(), ["4: 2"]);
 }
 
 #[test]
-fn a_failed_purge_is_retried() {
+fn a_restore_finds_the_numbers_after_a_forced_deletion_in_the_newest_ledger() {
+    let newest = |fixture: &mut Fixture| {
+        fixture.settle();
+        let (ledger, (body, _)) = fixture.ledgers.last_key_value().unwrap();
+        Locator::up_to(*ledger, body).unwrap()
+    };
+    let mut fixture = Fixture::default();
+    fixture.put(1, schema_data(4, INT));
+    let backup = newest(&mut fixture);
+    fixture.send(2, "t", SchemaRequest::Delete { force: true });
+    assert_eq!(newest(&mut fixture).next_version(), 2);
+    fixture.put(3, schema_data(1, ""));
+    let later = newest(&mut fixture);
+
+    let restored = backup.continued_by(&later).unwrap();
+    let versions = restored.locations.iter().map(|location| location.version);
+    assert_eq!(Vec::from_iter(versions), [0, 1, 2]);
+    assert_eq!(restored.continued_by(&later), Some(restored));
+    assert_eq!(later.continued_by(&backup), None);
+
+    // The topic is deleted and created again, while bookies still have its old ledgers.
+    fixture.nodes.clear();
+    fixture.put(4, schema_data(4, INT));
+    assert_eq!(newest(&mut fixture).continued_by(&later), None);
+}
+
+#[test]
+fn a_forced_deletion_of_unknown_outcome_leaves_no_ledger() {
     let mut fixture = Fixture::default();
     fixture.put(1, schema_data(4, INT));
     fixture.settle();
     fixture.send(2, "t", SchemaRequest::Delete { force: true });
-    fixture.step();
-    fixture.step();
-    fixture.failures = 1;
+    fixture.put_times_out = true;
     assert_eq!(fixture.settle(), ["2: none"]);
-    assert!(fixture.ledgers.is_empty() && fixture.nodes.is_empty());
+    assert_eq!(fixture.ledgers.len(), 1, "only the tombstone is left");
 }
 
 /// The expected digest is the FIPS 180 test vector for "abc".
@@ -551,5 +576,5 @@ fn a_full_locator_takes_no_further_version() {
 
     fixture.send(5, "t", SchemaRequest::Delete { force: true });
     fixture.put(6, schema_data(4, INT));
-    assert_eq!(fixture.settle(), ["5: none", "6: 0"]);
+    assert_eq!(fixture.settle(), ["5: none", "6: 3"]);
 }

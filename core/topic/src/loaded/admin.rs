@@ -104,11 +104,6 @@ impl LoadedTopic {
                 caller.respond(Ok(AdminResult::TxnReport(report)), ctx);
             }
             AdminOp::Unload | AdminOp::UnloadUnused { .. } => self.unload(caller, ctx),
-            AdminOp::ForgetSchemaVersions => {
-                self.disconnect_link_producers(ctx);
-                self.subscriptions.restart_links(&self.ledgers, ctx);
-                caller.respond(Ok(AdminResult::Done), ctx);
-            }
             AdminOp::DisconnectLinkProducers => {
                 self.disconnect_link_producers(ctx);
                 caller.respond(Ok(AdminResult::Done), ctx);

@@ -219,28 +219,6 @@ impl Subscriptions {
         }
     }
 
-    /// Makes the replicators start again, and closes the consumers of edge links.
-    pub(crate) fn restart_links(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
-        self.stop_replicators(ctx);
-        self.run_replicators(ctx);
-        let view = view_of(
-            ledgers,
-            ctx.config,
-            self.delayed_index.as_deref(),
-            self.is_terminated,
-        );
-        for subscription in self
-            .by_name
-            .values_mut()
-            .filter(|it| it.dispatcher.has_link_consumer())
-        {
-            for key in subscription.dispatcher.disconnect_for_seek(&view, ctx) {
-                self.consumers.remove(&key);
-            }
-            self.timers.update(subscription);
-        }
-    }
-
     /// Closes the consumers of each subscription once they have the rest of their messages.
     pub(crate) fn close_consumers(
         &mut self,

@@ -1072,7 +1072,7 @@ fn a_held_chunk_is_stored_although_other_producers_are_disconnected() {
     fixture.auto_complete_log = false;
     // The first chunk waits for the index to be stored.
     fixture.publish_entry(900, 1, 0, chunk_entry("A", 0, 2));
-    assert_done(&mut fixture, AdminOp::ForgetSchemaVersions);
+    assert_done(&mut fixture, AdminOp::DisconnectLinkProducers);
     let events = fixture.take_events_for(900);
     assert!(
         matches!(events[..], [SessionEvent::Stored { .. }]),

@@ -167,17 +167,13 @@ async fn delete(
     let found = broker
         .schema(&topic, SchemaRequest::Delete { force })
         .await?;
-    // A link would go on giving new messages the numbers of the deleted versions. Without force, the
-    // links from this topic keep running, because only they still know what those versions stood for.
-    let op = if force {
-        AdminOp::ForgetSchemaVersions
-    } else {
-        AdminOp::DisconnectLinkProducers
-    };
+    // A link to this topic would go on giving new messages the numbers of the deleted versions. The links
+    // from it keep running, because only they still know what those versions stood for.
+    let op = AdminOp::DisconnectLinkProducers;
     let owner = schema_owner(&topic).map_err(|error| ApiError::new(412, error.to_string()))?;
     match broker.execute_on_partitions(&owner, op).await {
         // During an upgrade, a partition's broker may not know this operation.
-        Err(error) if !force && error.has_code(ErrorCode::UnknownError) => {}
+        Err(error) if error.has_code(ErrorCode::UnknownError) => {}
         Err(error) if !error.is_not_found() => return Err(error),
         _ => {}
     }

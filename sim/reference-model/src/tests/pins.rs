@@ -57,24 +57,18 @@ fn an_unload_stores_no_ack_that_the_library_has_withheld() {
 }
 
 #[test]
-fn only_a_forced_deletion_explains_a_version_of_another_schema() {
-    for (is_forced, pin) in [(false, None), (true, Some("ReusedSchemaVersion"))] {
-        let mut history = History::with_backlog(1);
-        let see = |history: &mut History, fault| {
-            history
-                .next()
-                .see_schema_fault(0, 0, Path::Direct, fault, Duration::ZERO);
-            history.explanations()
-        };
-        assert_eq!(see(&mut history, SchemaFault::NotFound), [None]);
-        history.change(
-            Scope::topic(0, 0),
-            Effect::SchemaDeletion { is_forced },
-            Answer::Done,
-        );
-        assert_eq!(see(&mut history, SchemaFault::NotFound), []);
-        assert_eq!(see(&mut history, SchemaFault::Other), [pin]);
-    }
+fn a_deletion_explains_a_missing_schema_but_not_another_one() {
+    let mut history = History::with_backlog(1);
+    let see = |history: &mut History, fault| {
+        history
+            .next()
+            .see_schema_fault(0, 0, Path::Direct, fault, Duration::ZERO);
+        history.explanations()
+    };
+    assert_eq!(see(&mut history, SchemaFault::NotFound), [None]);
+    history.change(Scope::topic(0, 0), Effect::SchemaDeletion, Answer::Done);
+    assert_eq!(see(&mut history, SchemaFault::NotFound), []);
+    assert_eq!(see(&mut history, SchemaFault::Other), [None]);
 }
 
 #[test]

@@ -68,7 +68,7 @@ async fn act_on(world: &'static World, site: usize, topic: usize, action: Switch
             change(
                 world,
                 Scope::topic(site, topic),
-                Effect::SchemaDeletion { is_forced },
+                Effect::SchemaDeletion,
                 &request,
                 Value::Null,
             )
@@ -269,10 +269,7 @@ pub async fn change(
     }
     let change = world.model(|it| it.begin_change(scope, effect));
     // A deletion that has begun goes on without its caller, and that of a schema has two steps.
-    let seconds = if matches!(
-        effect,
-        Effect::Deletion { .. } | Effect::SchemaDeletion { .. }
-    ) {
+    let seconds = if matches!(effect, Effect::Deletion { .. } | Effect::SchemaDeletion) {
         200
     } else {
         0

@@ -488,7 +488,7 @@ fn json_is_encoded_and_decoded_by_the_topics_schema() {
         assert_eq!(json(it, "schemas list NS/t").as_array().unwrap().len(), 1);
         ok(it, "schemas delete NS/t --force -y");
         ok(it, "schemas create NS/t -t string");
-        assert_eq!(json(it, "schemas list NS/t")[0]["version"], 0);
+        assert_eq!(json(it, "schemas list NS/t")[0]["type"], "STRING");
     });
 }
 

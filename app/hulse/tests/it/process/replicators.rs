@@ -262,7 +262,8 @@ fn a_replica_names_the_right_schema_after_a_forced_deletion_on_either_side() {
             a.run(&format!("schemas create t -t {kind}"));
         }
         a.run("produce t --encode -m 1");
-        assert_eq!(peeked(&a)["schemaVersion"], 0);
+        let own_version = if deleted_on.is_some() { 2 } else { 0 };
+        assert_eq!(peeked(&a)["schemaVersion"], own_version);
         wait_for(|| stats(&b, "t")["msgInCounter"].take(), count);
         let version = &peeked(&b)["schemaVersion"];
         assert_eq!(
