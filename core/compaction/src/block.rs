@@ -7,12 +7,20 @@
 //!
 //! All numbers of a record are varints. Flag 1 marks a chunk of an incomplete message. The words are
 //! a bit set of the messages that remain in a batch; without any, all remain.
+//!
+//! Flag 2 marks a record whose tombstones are only for consumers with older values. With flag 4, no
+//! cursor has needed them since the Unix time in seconds that the flags have from bit 8 on. Release
+//! 0.2.0 ignores these flags, and delivers the tombstones to all.
 
+use crate::tombstones::TombstoneState;
 use bytes::{Buf, Bytes};
 use hulse_model::{AckSet, Position, varint};
 
 const VERSION: u8 = 1;
 const FLAG_INCOMPLETE: u64 = 1;
+const FLAG_TOMBSTONES: u64 = 2;
+const FLAG_UNNEEDED: u64 = 4;
+const UNNEEDED_SINCE_SHIFT: u32 = 8;
 
 /// An entry of the topic, as compaction reads and stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +33,8 @@ pub struct Record {
     pub kept: Option<AckSet>,
     /// It is a chunk of a message whose last chunk had not been stored.
     pub is_incomplete: bool,
+    /// Set if it has tombstones that new consumers do not receive.
+    pub tombstones: Option<TombstoneState>,
 }
 
 /// Why a block cannot be decoded.
@@ -60,11 +70,19 @@ fn take_record(block: &mut Bytes) -> Option<Record> {
     let words = (0..number()?).map(|_| number().map(u64::cast_signed));
     let words: Vec<i64> = words.collect::<Option<_>>()?;
     let length = usize::try_from(number()?).ok()?;
+    let tombstones = if flags & FLAG_TOMBSTONES == 0 {
+        None
+    } else if flags & FLAG_UNNEEDED == 0 {
+        Some(TombstoneState::Needed)
+    } else {
+        Some(TombstoneState::UnneededSince(flags >> UNNEEDED_SINCE_SHIFT))
+    };
     (length <= block.len()).then(|| Record {
         position,
         body: block.split_to(length),
         kept: (!words.is_empty()).then(|| AckSet::from_wire(&words)),
         is_incomplete: flags & FLAG_INCOMPLETE != 0,
+        tombstones,
     })
 }
 
@@ -94,7 +112,14 @@ impl BlockBuilder {
         let fits = self.is_empty() || self.bytes.len() + record.body.len() <= self.bytes_max;
         let full = (!fits).then(|| self.finish());
         let (ledger, entry) = record.position.to_wire();
-        let flags = u64::from(record.is_incomplete) * FLAG_INCOMPLETE;
+        let mut flags = u64::from(record.is_incomplete) * FLAG_INCOMPLETE;
+        flags |= match record.tombstones {
+            None => 0,
+            Some(TombstoneState::Needed) => FLAG_TOMBSTONES,
+            Some(TombstoneState::UnneededSince(since)) => {
+                FLAG_TOMBSTONES | FLAG_UNNEEDED | (since << UNNEEDED_SINCE_SHIFT)
+            }
+        };
         let words = record.kept.as_ref().map_or(&[][..], AckSet::words);
         let numbers = [ledger, entry, flags, words.len() as u64];
         let length = record.body.len() as u64;

@@ -64,6 +64,12 @@ pub(crate) struct Message<'a> {
     pub is_tombstone: bool,
 }
 
+impl Message<'_> {
+    pub(crate) fn deletes_key(self) -> bool {
+        self.is_tombstone && self.key.is_some()
+    }
+}
+
 /// A decompressed batch.
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {

@@ -34,6 +34,7 @@ impl Record {
                 body,
                 kept,
                 is_incomplete: false,
+                tombstones: None,
             },
             last,
         )

@@ -5,8 +5,8 @@
 //! the previous compacted ledger and of those entries to a new one. Memory therefore does not depend
 //! on the number of keys: more keys take more rounds.
 //!
-//! This crate does no I/O. Start with [`Round`], then `selection` for the rules, `entry` for how
-//! entries are read and rewritten, and `block` for the stored bytes.
+//! This crate does no I/O. Start with [`Round`], then `selection` and `tombstones` for the rules,
+//! `entry` for how entries are read and rewritten, and `block` for the stored bytes.
 
 mod block;
 mod entry;
@@ -17,11 +17,13 @@ mod search;
 mod selection;
 mod settings;
 mod source;
+mod tombstones;
 
 pub use block::{BlockBuilder, BlockError, Record, decode_block};
 pub use round::{Log, Outcome, Round, RoundStats};
 pub use search::BlockSearch;
 pub use settings::CompactionSettings;
+pub use tombstones::{TombstoneRetention, TombstoneState};
 
 #[cfg(test)]
 mod tests;

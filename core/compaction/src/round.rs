@@ -7,6 +7,7 @@ use crate::block::BlockBuilder;
 use crate::selection::Selection;
 use crate::settings::CompactionSettings;
 use crate::source::Source;
+use crate::tombstones::TombstoneRetention;
 use bytes::Bytes;
 use hulse_events::compaction::{CompactedLedger, CompactedSummary, CompactionRequest};
 use hulse_events::log::OpId;
@@ -57,6 +58,7 @@ pub struct RoundStats {
 #[derive(Debug)]
 pub struct Round {
     settings: CompactionSettings,
+    retention: TombstoneRetention,
     previous: Option<CompactedLedger>,
     summary: CompactedSummary,
     phase: Phase,
@@ -79,6 +81,8 @@ struct Passes {
     source: Source,
     selection: Selection,
     block: BlockBuilder,
+    /// The work that a new consumer's read takes to remove the tombstones from that block.
+    tombstone_work: usize,
     /// The appends in flight, each with its size and start.
     appends: VecDeque<(OpId, usize, Instant)>,
     pending_bytes: usize,
@@ -90,11 +94,13 @@ impl Round {
         previous: Option<CompactedLedger>,
         until: Position,
         settings: CompactionSettings,
+        retention: TombstoneRetention,
         log: &mut impl Log,
     ) -> Round {
         let op_id = log.send(|op_id| LogRequest::Compaction(CompactionRequest::Create { op_id }));
         Round {
             settings,
+            retention,
             previous,
             summary: CompactedSummary {
                 horizon: until,
@@ -102,6 +108,7 @@ impl Round {
                 entries: 0,
                 bytes: 0,
                 last: None,
+                last_tombstone: None,
             },
             phase: Phase::Creating(op_id),
             runnable_since: None,
@@ -157,8 +164,9 @@ impl Round {
                 self.phase = Phase::Running(Box::new(Passes {
                     is_copying: false,
                     source: Source::new(None, horizon_of(self.previous), self.summary.horizon),
-                    selection: Selection::new(&self.settings, now.0),
+                    selection: Selection::new(&self.settings, self.retention, now.0),
                     block: BlockBuilder::new(self.settings.block_bytes),
+                    tombstone_work: 0,
                     appends: VecDeque::new(),
                     pending_bytes: 0,
                 }))
@@ -225,8 +233,9 @@ impl Round {
             passes.append(block, &mut self.summary, log);
         }
         if passes.appends.is_empty() {
-            let last = passes.selection.last;
-            self.summary.last = last;
+            self.summary.entries = passes.selection.entries;
+            self.summary.last = passes.selection.last;
+            self.summary.last_tombstone = passes.selection.last_tombstone;
             let summary = self.summary;
             let commit = |op_id| CompactionRequest::Commit { op_id, summary };
             self.phase = Phase::Committing(log.send(|op_id| LogRequest::Compaction(commit(op_id))));
@@ -266,11 +275,19 @@ impl Passes {
             && self.pending_bytes < PENDING_BYTES_MAX
             && let Some(record) = self.source.pop()
         {
+            let work_before = self.selection.work;
             let Some(copy) = self.selection.copy(&record, record.position > new_after) else {
                 continue;
             };
-            summary.entries += 1;
             if let Some(block) = self.block.push(&copy) {
+                self.append(block, summary, log);
+            }
+            if copy.tombstones.is_some() {
+                self.tombstone_work += self.selection.work - work_before;
+            }
+            // A block is read in one step, however well its batches are compressed.
+            if self.tombstone_work >= STEP_WORK {
+                let block = self.block.finish();
                 self.append(block, summary, log);
             }
         }
@@ -278,6 +295,7 @@ impl Passes {
 
     fn append(&mut self, block: Bytes, summary: &mut CompactedSummary, log: &mut impl Log) {
         let bytes = block.len();
+        self.tombstone_work = 0;
         summary.blocks += 1;
         summary.bytes += bytes as u64;
         self.pending_bytes += bytes;

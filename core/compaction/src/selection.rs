@@ -7,6 +7,7 @@ use crate::block::Record;
 use crate::entry::{Batch, Content, Entry, Message};
 use crate::key_table::{KeyTable, Name};
 use crate::settings::CompactionSettings;
+use crate::tombstones::TombstoneRetention;
 use hulse_events::compaction::LastCompacted;
 use hulse_model::AckSet;
 
@@ -26,15 +27,20 @@ pub(crate) struct Selection {
     table: KeyTable,
     table_bytes_max: usize,
     retain_null_keys: bool,
+    retention: TombstoneRetention,
     scanned: Pass,
     copied: Pass,
     /// An entry with unknown keys was kept. It may hold a value that a later tombstone deletes, so
-    /// consumers need that tombstone.
+    /// all consumers need that tombstone.
     has_opaque: bool,
-    /// The number of messages that were not kept.
+    /// The number of messages that new consumers no longer receive.
     pub removed: u64,
-    /// The last message that was kept.
+    /// The number of entries that new consumers receive.
+    pub entries: u64,
+    /// The last message that they receive.
     pub last: Option<LastCompacted>,
+    /// The last tombstone that is kept for other consumers.
+    pub last_tombstone: Option<LastCompacted>,
     /// Grows with the time that the entries took.
     pub work: usize,
 }
@@ -47,17 +53,33 @@ struct Pass {
     number: u32,
 }
 
+/// What becomes of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Decision {
+    Keep,
+    /// It is kept for consumers that may have an older value of its key.
+    KeepTombstone,
+    Remove,
+}
+
 impl Selection {
-    pub(crate) fn new(settings: &CompactionSettings, seed: u64) -> Selection {
+    pub(crate) fn new(
+        settings: &CompactionSettings,
+        retention: TombstoneRetention,
+        seed: u64,
+    ) -> Selection {
         Selection {
             table: KeyTable::new(seed),
             table_bytes_max: settings.memory_bytes / 4 * 3,
             retain_null_keys: settings.retain_null_keys,
+            retention,
             scanned: Pass::default(),
             copied: Pass::default(),
             has_opaque: false,
             removed: 0,
+            entries: 0,
             last: None,
+            last_tombstone: None,
             work: 0,
         }
     }
@@ -112,47 +134,80 @@ impl Selection {
     pub(crate) fn copy(&mut self, record: &Record, is_new: bool) -> Option<Record> {
         self.copied.entries += u64::from(is_new);
         let entry = self.read(&record.body);
-        let copy = match entry.content {
+        let last = LastCompacted {
+            position: record.position,
+            batch_index: entry.batch_size.map(|size| size - 1),
+            publish_time_ms: entry.publish_time_ms,
+        };
+        let mut copy = match entry.content {
             Content::Marker => {
                 self.removed += 1;
                 None
             }
             Content::Opaque => {
                 self.has_opaque = true;
+                self.last = Some(last);
                 Some(record.clone())
             }
-            Content::Single(message) => self.keeps(message, is_new).then(|| record.clone()),
+            Content::Single(message) => self
+                .keeps(message, last, record, is_new)
+                .then(|| record.clone()),
             Content::Chunk { key, uuid, is_last } => {
                 self.copied.number += u32::from(is_new && is_last && key.is_some());
                 let copy = self.copy_chunk(record, key, uuid, is_last, is_new);
                 self.removed += u64::from(is_last && copy.is_none());
-                if !is_last {
-                    return copy;
+                if is_last && copy.is_some() {
+                    self.last = Some(last);
                 }
                 copy
             }
-            Content::Batch(batch) => self.copy_batch(record, &batch, entry.batch_size?, is_new),
+            Content::Batch(batch) => self.copy_batch(record, &batch, last, is_new),
         }?;
-        let length = copy.kept.as_ref().map(|kept| kept.length() as u32);
-        self.last = Some(LastCompacted {
-            position: record.position,
-            batch_index: length.or(entry.batch_size).map(|length| length - 1),
-            publish_time_ms: entry.publish_time_ms,
-        });
+        let is_in_record = |message: LastCompacted| message.position == record.position;
+        let has_tombstone = self.last_tombstone.is_some_and(is_in_record);
+        copy.tombstones = if has_tombstone {
+            self.retention.next_state(record)
+        } else {
+            None
+        };
+        self.entries += u64::from(!has_tombstone || self.last.is_some_and(is_in_record));
         Some(copy)
     }
 
-    fn keeps(&mut self, message: Message<'_>, is_new: bool) -> bool {
-        let is_kept = match message.key {
+    /// Decides on the message with this `id`, and updates the totals.
+    fn keeps(
+        &mut self,
+        message: Message<'_>,
+        id: LastCompacted,
+        record: &Record,
+        is_new: bool,
+    ) -> bool {
+        self.copied.number += u32::from(is_new && message.key.is_some());
+        let decision = self.decide(message, record, is_new);
+        match decision {
+            Decision::Keep => self.last = Some(id),
+            Decision::KeepTombstone => self.last_tombstone = Some(id),
+            Decision::Remove => {}
+        }
+        let was_counted = message.deletes_key() && record.tombstones.is_some();
+        self.removed += u64::from(decision != Decision::Keep && !was_counted);
+        decision != Decision::Remove
+    }
+
+    fn decide(&self, message: Message<'_>, record: &Record, is_new: bool) -> Decision {
+        let is_current = match message.key {
+            Some(key) => self.table.get(Name::Key(key)) == is_new.then_some(self.copied.number),
             None => self.retain_null_keys,
-            Some(key) => {
-                self.copied.number += u32::from(is_new);
-                let own = is_new.then_some(self.copied.number);
-                self.table.get(Name::Key(key)) == own && (!message.is_tombstone || self.has_opaque)
-            }
         };
-        self.removed += u64::from(!is_kept);
-        is_kept
+        if !is_current {
+            Decision::Remove
+        } else if !message.deletes_key() || self.has_opaque {
+            Decision::Keep
+        } else if self.retention.next_state(record).is_some() {
+            Decision::KeepTombstone
+        } else {
+            Decision::Remove
+        }
     }
 
     /// A message's chunks are kept or removed together, and it counts from its last chunk on. Until
@@ -177,34 +232,48 @@ impl Selection {
         })
     }
 
+    /// `last` is the id of the batch's last message.
     fn copy_batch(
         &mut self,
         record: &Record,
         batch: &Batch<'_>,
-        size: u32,
+        last: LastCompacted,
         is_new: bool,
     ) -> Option<Record> {
+        let size = last.batch_index? + 1;
         let before = record.kept.clone().unwrap_or_else(|| AckSet::full(size));
         let mut kept = before.clone();
         for (index, message) in (0..).zip(batch.messages()) {
-            let message = message.filter(|_| before.contains(index));
-            if !message.is_some_and(|message| self.keeps(message, is_new)) {
+            let id = LastCompacted {
+                batch_index: Some(index),
+                ..last
+            };
+            let is_kept = before.contains(index)
+                && message.is_some_and(|message| self.keeps(message, id, record, is_new));
+            if !is_kept {
                 kept.clear(index);
             }
-        }
-        if kept.is_empty() {
-            return None;
         }
         if kept == before {
             return Some(record.clone());
         }
+        record.reduced_to(kept, batch)
+    }
+}
+
+impl Record {
+    /// The record with only these messages of its batch, unless there are none.
+    pub(crate) fn reduced_to(&self, kept: AckSet, batch: &Batch<'_>) -> Option<Record> {
+        if kept.is_empty() {
+            return None;
+        }
         // If the original bytes stay, consumers skip the removed messages by the ack set alone.
-        let bytes_max = record.body.len().max(LARGE_ENTRY_BYTES) + GROWTH_BYTES_MAX;
+        let bytes_max = self.body.len().max(LARGE_ENTRY_BYTES) + GROWTH_BYTES_MAX;
         let body = batch.rewrite(&kept).filter(|body| body.len() <= bytes_max);
         Some(Record {
-            body: body.unwrap_or_else(|| record.body.clone()),
+            body: body.unwrap_or_else(|| self.body.clone()),
             kept: Some(kept),
-            ..*record
+            ..*self
         })
     }
 }

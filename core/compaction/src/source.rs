@@ -103,6 +103,7 @@ impl Source {
                     body: entry.body,
                     kept: None,
                     is_incomplete: false,
+                    tombstones: None,
                 });
                 records.collect()
             }

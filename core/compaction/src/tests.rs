@@ -3,12 +3,13 @@
 
 use crate::key_table::{KeyTable, Name};
 use crate::{
-    BlockError, BlockSearch, CompactionSettings, Log, Outcome, Record, Round, decode_block,
+    BlockError, BlockSearch, CompactionSettings, Log, Outcome, Record, Round, TombstoneRetention,
+    decode_block,
 };
 use bytes::Bytes;
 use hulse_events::compaction::{CompactedLedger, CompactionRequest};
 use hulse_events::{LogReply, LogRequest, StoredEntry};
-use hulse_model::{Instant, Position};
+use hulse_model::{Instant, Position, WallTime};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::batch::{BatchBuilder, BatchIter};
 use hulse_pulsar_wire::compression::{compress, decompress};
@@ -22,6 +23,7 @@ use std::time::Duration;
 #[derive(Default)]
 struct Fixture {
     settings: CompactionSettings,
+    retention: TombstoneRetention,
     entries: BTreeMap<Position, Bytes>,
     damaged: Vec<Position>,
     compacted: Option<CompactedLedger>,
@@ -66,7 +68,7 @@ impl Fixture {
 
     fn start(&mut self) -> Round {
         let (previous, until) = (self.compacted, self.last());
-        Round::start(previous, until, self.settings, self)
+        Round::start(previous, until, self.settings, self.retention, self)
     }
 
     /// Gives the round one input.
@@ -109,7 +111,13 @@ impl Fixture {
         self.records().iter().flat_map(describe).collect()
     }
 
+    /// What a new consumer receives.
     fn records(&self) -> Vec<Record> {
+        let stored = self.stored_records().into_iter();
+        stored.filter_map(Record::without_tombstones).collect()
+    }
+
+    fn stored_records(&self) -> Vec<Record> {
         let blocks = self.blocks.iter().cloned();
         blocks.flat_map(|it| decode_block(it).unwrap()).collect()
     }
@@ -484,7 +492,13 @@ fn a_read_without_a_reply_fails_the_round() {
 
 #[test]
 fn a_search_finds_every_position_in_few_reads() {
-    let values = (0..200).map(|at| format!("{at}={}", if at % 3 == 0 { "" } else { "v" }));
+    let values = (0..200).map(|at| {
+        if at % 3 == 0 {
+            "=without a key".to_owned()
+        } else {
+            format!("{at}=v")
+        }
+    });
     let mut fixture = Fixture::with(values.map(|message| single(&message)));
     fixture.settings.block_bytes = 100;
     fixture.try_compact().unwrap();
@@ -521,4 +535,45 @@ fn blocks_have_a_fixed_layout_and_bad_ones_are_refused() {
         );
     }
     assert_eq!(decode_block(block.slice(1..)), Err(BlockError::Version));
+}
+
+#[test]
+fn a_tombstone_stays_until_no_cursor_has_needed_it_for_an_hour() {
+    let mut fixture = Fixture::with([
+        single("a=1"),
+        single("a="),
+        batch(CompressionType::Lz4, &["b=1", "c=1", "b="]),
+    ]);
+    let both = ["1 a=", "2.1 c=1", "2.2 b="];
+    for (minute, passed_entry, stored) in [
+        (0, None, &both[..]),
+        (60, None, &both),
+        // A slow reader has reconnected.
+        (70, Some(0), &both),
+        (500, Some(1), &both),
+        (561, None, &both[1..]),
+        (622, Some(2), &["2.1 c=1"]),
+    ] {
+        fixture.retention = TombstoneRetention {
+            needed_after: passed_entry.map(|entry| Position::new(1, entry)),
+            now: WallTime(minute * 60_000),
+        };
+        fixture.publish([single("=without a key")]);
+        assert_eq!(fixture.compact(), ["2.1 c=1"]);
+        let found = Vec::from_iter(fixture.stored_records().iter().flat_map(describe));
+        assert_eq!(found, stored, "minute {minute}");
+        assert_eq!(fixture.last_message(), Some((2, Some(1))));
+        assert_eq!(fixture.compacted.unwrap().summary.entries, 1);
+    }
+}
+
+#[test]
+fn large_batches_with_tombstones_share_no_block() {
+    let large = |key| {
+        let value = format!("{key}={}", "x".repeat(600_000));
+        batch(CompressionType::Lz4, &[value, format!("deleted-{key}=")])
+    };
+    let mut fixture = Fixture::with(["a", "b"].map(large));
+    fixture.try_compact().unwrap();
+    assert_eq!(fixture.blocks.len(), 2);
 }

@@ -47,12 +47,15 @@ pub struct CompactedSummary {
     pub horizon: Position,
     /// The number of blocks.
     pub blocks: u32,
-    /// The number of the topic's entries in them.
+    /// The number of the topic's entries that a new consumer receives from them.
     pub entries: u64,
     /// The size of the blocks.
     pub bytes: u64,
-    /// The last message that a consumer receives from it.
+    /// The last message that a new consumer receives from it.
     pub last: Option<LastCompacted>,
+    /// The last of the tombstones that only consumers with older values receive.
+    #[serde(default)]
+    pub last_tombstone: Option<LastCompacted>,
 }
 
 /// The last message of a compacted ledger.

@@ -289,9 +289,8 @@ impl ManagedLedger {
                 } => {
                     *is_written = true;
                     let (ledger, summary) = (*ledger, *summary);
-                    let value = compacted::encode(&CompactedLedger { ledger, summary });
                     self.drop_named(COMPACTED);
-                    compacted::set(&mut self.list, COMPACTED, Some(value));
+                    compacted::store(&mut self.list, &CompactedLedger { ledger, summary });
                     compacted::set(&mut self.list, COMPACTING, None);
                 }
                 _ => {}

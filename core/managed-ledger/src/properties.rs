@@ -23,6 +23,7 @@ pub(crate) fn is_reserved(key: &str) -> bool {
         buckets::PROPERTY,
         compacted::COMPACTED,
         compacted::COMPACTING,
+        compacted::LAST_TOMBSTONE,
         dropped_ledgers::PROPERTY,
         crate::open::restored::PROPERTY,
     ]

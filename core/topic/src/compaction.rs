@@ -1,10 +1,11 @@
 //! Starts compactions, on request or by the threshold, and runs their rounds.
 
+pub(crate) mod baseline;
 pub(crate) mod stats;
 
 use crate::context::Context;
 use crate::ledgers::Ledgers;
-use hulse_compaction::{Log, Outcome, Round};
+use hulse_compaction::{Log, Outcome, Round, TombstoneRetention};
 use hulse_events::compaction::{CompactedLedger, CompactionRequest};
 use hulse_events::log::OpId;
 use hulse_events::{LogReply, LogRequest};
@@ -25,7 +26,11 @@ enum Activity {
     /// The threshold is exceeded, and a compaction starts then.
     Due(Instant),
     /// Rounds follow each other until the horizon is at `until`.
-    Running { round: Round, until: Position },
+    Running {
+        round: Round,
+        until: Position,
+        retention: TombstoneRetention,
+    },
 }
 
 impl Log for Context<'_> {
@@ -83,18 +88,26 @@ impl Compaction {
         }
     }
 
-    /// Starts compacting all entries that consumers can read now.
-    pub fn start(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
+    /// Starts compacting all entries that consumers can read now. Some cursor needs the tombstones after
+    /// `needed_after`.
+    pub fn start(
+        &mut self,
+        ledgers: &Ledgers,
+        needed_after: Option<Position>,
+        ctx: &mut Context<'_>,
+    ) {
         let now = ctx.now.wall;
         stats_of(ctx).on_started(now);
         let until = ledgers.last_readable().unwrap_or(Position::EARLIEST);
-        self.start_round(ledgers.compacted().copied(), until, ctx);
+        let retention = TombstoneRetention { needed_after, now };
+        self.start_round(ledgers.compacted().copied(), until, retention, ctx);
     }
 
     fn start_round(
         &mut self,
         previous: Option<CompactedLedger>,
         until: Position,
+        retention: TombstoneRetention,
         ctx: &mut Context<'_>,
     ) {
         self.activity = None;
@@ -107,8 +120,12 @@ impl Compaction {
             return report_failure(DISK_FULL, ctx);
         }
         let settings = &ctx.config.settings;
-        let round = Round::start(previous, until, settings.compaction, ctx);
-        self.activity = Some(Box::new(Activity::Running { round, until }));
+        let round = Round::start(previous, until, settings.compaction, retention, ctx);
+        self.activity = Some(Box::new(Activity::Running {
+            round,
+            until,
+            retention,
+        }));
     }
 
     pub fn awaits(&self, reply: &LogReply) -> bool {
@@ -124,12 +141,18 @@ impl Compaction {
         self.drive(ctx, |round, ctx| round.handle_reply(reply, ctx))
     }
 
-    pub fn handle_timeout(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
+    /// `needed_after` is asked only if a compaction [starts](Self::start).
+    pub fn handle_timeout(
+        &mut self,
+        ledgers: &Ledgers,
+        needed_after: impl FnOnce() -> Option<Position>,
+        ctx: &mut Context<'_>,
+    ) {
         if self.next_deadline().is_none_or(|at| at > ctx.now.instant) {
             return;
         }
         match self.round() {
-            None => self.start(ledgers, ctx),
+            None => self.start(ledgers, needed_after(), ctx),
             Some(round) if ctx.config.disk_is_full && !round.is_committing() => {
                 self.abort(DISK_FULL, ctx)
             }
@@ -142,14 +165,20 @@ impl Compaction {
         ctx: &mut Context<'a>,
         input: impl FnOnce(&mut Round, &mut Context<'a>) -> Option<Outcome>,
     ) -> Option<CompactedLedger> {
-        let Activity::Running { round, until } = self.activity.as_deref_mut()? else {
+        let Activity::Running {
+            round,
+            until,
+            retention,
+        } = self.activity.as_deref_mut()?
+        else {
             return None;
         };
-        let (outcome, until) = (input(round, ctx), *until);
+        let (until, retention) = (*until, *retention);
+        let outcome = input(round, ctx);
         stats_of(ctx).add(&round.take_stats());
         match outcome? {
             Outcome::Committed(compacted) => {
-                self.start_round(Some(compacted), until, ctx);
+                self.start_round(Some(compacted), until, retention, ctx);
                 Some(compacted)
             }
             Outcome::Failed(reason) => {

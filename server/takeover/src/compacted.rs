@@ -2,6 +2,8 @@
 //!
 //! Pulsar's has one entry of the topic in each of its own: the length of a `MessageIdData`, that id, the
 //! length of the entry, and the entry. The lengths have four bytes.
+//!
+//! The tombstones that Hulse keeps for lagging consumers are copied too. Pulsar delivers them to all.
 
 use crate::context::{Mode, Pass, Target};
 use crate::log::Log;
@@ -99,6 +101,7 @@ impl Compacted {
             entries: 0,
             bytes: 0,
             last: None,
+            last_tombstone: None,
         };
         let (mut blocks, mut digest) = (
             BlockBuilder::new(pass.broker().topics.compaction.block_bytes),

@@ -55,11 +55,6 @@ pub(crate) const STALE_ACK_TAKES_ABORTED: Known = Known::pin(
     "A rewind forgets what an abort has returned, so the cumulative ack of a message from before the rewind takes it.",
 );
 
-pub(crate) const MISSED_TOMBSTONE: Known = Known::pin(
-    "MissedTombstone",
-    "Compaction removes a tombstone before a reader has got it, so that reader keeps the deleted key.",
-);
-
 pub(crate) const DEAD_LETTER_LOSES_SCHEMA: Known = Known::pin(
     "DeadLetterLosesSchema",
     "A dead letter is stored without its schema version if its new topic refuses the schema.",

@@ -1,6 +1,5 @@
 //! What a new consumer of a topic's name finds at the end: the partitions, and the compacted view.
 
-use crate::known::MISSED_TOMBSTONE;
 use crate::{Delivery, Known, Log, MessageId, Model, Place, Subscription, SubscriptionKind};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,10 +62,14 @@ impl Model {
     /// values of a new reader, which has got `fresh`.
     pub fn has_caught_up(&self, live: &[Delivery], fresh: &[Delivery]) -> bool {
         let (live, fresh) = (self.table_of(live), self.table_of(fresh));
-        fresh.iter().all(|(key, value)| {
-            live.get(key)
-                .is_some_and(|own| own.place >= value.place || own.id == value.id)
-        })
+        let has_deleted_key = live.iter().any(|(key, value)| {
+            !fresh.contains_key(key) && self.messages[value.id].content.bytes > 0
+        });
+        !has_deleted_key
+            && fresh.iter().all(|(key, value)| {
+                live.get(key)
+                    .is_some_and(|own| own.place >= value.place || own.id == value.id)
+            })
     }
 
     /// Like [`Model::check_table`], for that reader.
@@ -80,13 +83,14 @@ impl Model {
         let (mut live, fresh) = (self.table_of(live), self.table_of(fresh));
         // The new reader's check has shown that a key which it lacks may be gone.
         for (key, value) in live.extract_if(.., |key, _| !fresh.contains_key(key)) {
-            if self.messages[value.id].content.bytes > 0 && self.duty(table, value.id).is_owed() {
+            let duty = self.duty(table, value.id);
+            if self.messages[value.id].content.bytes > 0 && duty.is_owed() {
                 self.find_for(
                     "wrong table",
                     table,
                     value.id,
                     &format!(" keeps key {key}"),
-                    Some(MISSED_TOMBSTONE),
+                    duty.known(),
                 );
             }
         }

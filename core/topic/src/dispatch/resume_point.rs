@@ -3,6 +3,7 @@
 //! The mark-delete position cannot be before the log's first entry. A cursor that is has the real
 //! position in its properties, where only consumers with `readCompacted` look for it.
 
+use crate::compaction::baseline::Baseline;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::compaction::CompactedLedger;
 use hulse_model::Position;
@@ -58,10 +59,25 @@ impl ResumePoint {
         compacted: Option<&CompactedLedger>,
     ) {
         let last = compacted.and_then(|compacted| compacted.summary.last);
-        let is_needed = last.is_some_and(|last| {
+        let has_trimmed_values = last.is_some_and(|last| {
             self.after < last.position.min(entry_ranges.start())
                 && self.since_ms <= Some(last.publish_time_ms)
         });
+        let mut may_have_trimmed_tombstones = false;
+        if let Some(compacted) = compacted {
+            Baseline::resume(cursor, self.after, entry_ranges);
+            let needed_after = Baseline::of(cursor, entry_ranges)
+                .position()
+                .max(self.after);
+            let last_time_ms = compacted
+                .summary
+                .last_tombstone
+                .map(|last| last.publish_time_ms);
+            may_have_trimmed_tombstones = needed_after
+                < compacted.summary.horizon.min(entry_ranges.start())
+                && self.since_ms <= last_time_ms;
+        }
+        let is_needed = has_trimmed_values || may_have_trimmed_tombstones;
         cursor.forget_trimmed(Position::EARLIEST, Position::LATEST);
         ResumePoint::store(is_needed.then_some(self), cursor);
     }

@@ -62,6 +62,11 @@ impl SubscriptionTotals {
 }
 
 impl Dispatcher {
+    /// The consumers may still need the tombstones after this position.
+    pub fn tombstones_needed_after(&self, ranges: &EntryRanges) -> Position {
+        self.cursor.tombstones_needed_after(ranges)
+    }
+
     /// The statistics, without those of cursor persistence.
     pub fn stats(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionStats {
         let mut consumers = Vec::from_iter(self.consumers.iter().map(consumer_stats));

@@ -15,7 +15,8 @@ impl LoadedTopic {
             return caller.respond(Ok(AdminResult::NotDone), ctx);
         }
         self.retain_uncompacted(ctx);
-        self.compaction.start(&self.ledgers, ctx);
+        let needed_after = self.subscriptions.tombstones_needed_after(&self.ledgers);
+        self.compaction.start(&self.ledgers, needed_after, ctx);
         caller.respond(Ok(AdminResult::Done), ctx);
     }
 

@@ -333,7 +333,9 @@ impl LoadedTopic {
             self.backlog_manager(ctx.config).expire_if_due(ctx);
             if self.compaction.next_deadline().is_some_and(|at| at <= now) {
                 self.prepare_compaction(ctx);
-                self.compaction.handle_timeout(&self.ledgers, ctx);
+                let needed_after = || self.subscriptions.tombstones_needed_after(&self.ledgers);
+                self.compaction
+                    .handle_timeout(&self.ledgers, needed_after, ctx);
             }
         }
     }

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use hulse_cursor::Cursor;
 use hulse_events::LogError;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
+use hulse_events::cursor_role::CursorRole;
+use hulse_model::Position;
 
 impl Subscriptions {
     pub(crate) fn compaction_subscription(&self) -> Option<&Subscription> {
@@ -21,6 +23,16 @@ impl Subscriptions {
             .subscription_of(client_key)
             .and_then(|found| found.dispatcher.consumer(client_key));
         consumer.is_some_and(|it| it.read_compacted)
+    }
+
+    /// Some subscription or reader may still need the tombstones after this position.
+    pub(crate) fn tombstones_needed_after(&self, ledgers: &Ledgers) -> Option<Position> {
+        let ranges = ledgers.entry_ranges();
+        self.by_name
+            .values()
+            .filter(|subscription| subscription.role() == CursorRole::User)
+            .map(|subscription| subscription.dispatcher.tombstones_needed_after(ranges))
+            .min()
     }
 
     /// Moves `__compaction` to the horizon. Returns true if it had to be created.

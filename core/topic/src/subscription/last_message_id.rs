@@ -3,6 +3,7 @@
 
 use super::Subscriptions;
 
+use crate::compaction::baseline::Baseline;
 use crate::context::{Caller, Context, NO_CONSUMER, PendingOp};
 use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
@@ -217,7 +218,10 @@ impl LastMessageLookup {
         if let Some(compacted) = ledgers.compacted()
             && subscriptions.reads_compacted(caller.client_key)
         {
-            let last = compacted.summary.last.map(|last| LastMessage {
+            let baseline =
+                subscription.map(|found| Baseline::of(found.cursor(), ledgers.entry_ranges()));
+            let last = baseline.and_then(|baseline| baseline.last_message(&compacted.summary));
+            let last = last.map(|last| LastMessage {
                 position: last.position,
                 batch_index: last.batch_index,
             });

@@ -4,6 +4,7 @@
 use super::Subscriptions;
 use super::cursor_persistence::CursorPersistence;
 use super::state::Subscription;
+use crate::compaction::baseline::Baseline;
 use crate::context::Context;
 use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
@@ -36,6 +37,10 @@ impl Subscriptions {
         cursor.clamp(ledgers.entry_ranges());
         if start.is_some_and(|start| start <= ledgers.entry_ranges().end()) {
             ledgers.leave_whole(&mut cursor);
+        }
+        if add.read_compacted {
+            // The topic's first compaction may come before the reader's first read.
+            Baseline::resume(&mut cursor, point.after, ledgers.entry_ranges());
         }
         point.place(&mut cursor, ledgers.entry_ranges(), ledgers.compacted());
         let cursor = cursor.with_string_properties(&add.properties);

@@ -645,6 +645,7 @@ fn a_restore_abandons_no_message_that_the_compacted_ledger_has() {
         reload(&mut fixture, "unload");
         fixture.log.entries.retain(|it, _| it.ledger != 2);
         let summary = CompactedSummary {
+            last_tombstone: None,
             horizon,
             blocks: 1,
             entries: 1,

@@ -72,12 +72,12 @@ fn a_deletion_explains_a_missing_schema_but_not_another_one() {
 }
 
 #[test]
-fn a_live_table_is_pinned_for_a_removed_tombstone_but_not_for_an_old_value() {
+fn nothing_explains_an_old_value_or_a_deleted_key_in_a_live_table() {
     let mut history = History::new(SubscriptionKind::Table);
     let [old, new] = [PLAIN; 2].map(|content| history.store(content));
     history.next().check_live_table(0, LOG, &[old], &[new]);
     assert_eq!(history.explanations(), [None]);
     history.store(Content { bytes: 0, ..PLAIN });
     history.next().check_live_table(0, LOG, &[old, new], &[]);
-    assert_eq!(history.explanations(), [Some("MissedTombstone")]);
+    assert_eq!(history.explanations(), [None]);
 }

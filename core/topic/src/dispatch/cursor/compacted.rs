@@ -5,12 +5,14 @@
 //! that is still unacknowledged.
 
 use super::SubscriptionCursor;
+use crate::compaction::baseline::Baseline;
 use crate::dispatch::TopicView;
 use crate::dispatch::reader::Reader;
 use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::time_search::publish_time;
 use bytes::Bytes;
 use hulse_compaction::{BlockSearch, Record, decode_block};
+use hulse_cursor::EntryRanges;
 use hulse_events::log::BucketId;
 use hulse_events::{LogError, StoredEntry};
 use hulse_model::{AckSet, Position};
@@ -230,6 +232,20 @@ impl SubscriptionCursor {
         })
     }
 
+    /// The consumers may still need the tombstones after this position.
+    pub fn tombstones_needed_after(&self, ranges: &EntryRanges) -> Position {
+        let point = ResumePoint::of(&self.cursor);
+        let mut passed = point.map_or(self.cursor.mark_delete(), |point| point.after);
+        // Some readers never acknowledge, and would keep every tombstone while they are connected.
+        if !self.cursor.is_durable()
+            && let Some(reader) = &self.compacted
+            && let Some((_, last)) = reader.untracked
+        {
+            passed = passed.max(last);
+        }
+        passed.max(Baseline::of(&self.cursor, ranges).position())
+    }
+
     /// The block to read next, if the consumer is before the horizon.
     pub fn next_block(
         &mut self,
@@ -274,7 +290,12 @@ impl SubscriptionCursor {
             Some(_) => records.last().map_or(after, |record| record.position),
             None => view.horizon().max(after),
         };
-        let wanted = records.into_iter().filter_map(
+        let baseline = Baseline::of(&self.cursor, view.entry_ranges);
+        Baseline::lower(&mut self.cursor, baseline.position().min(view.horizon()));
+        let visible = records
+            .into_iter()
+            .filter_map(|record| baseline.view_of(record));
+        let wanted = visible.filter_map(
             |Record {
                  position,
                  body,
@@ -301,6 +322,9 @@ impl SubscriptionCursor {
     /// Tracks entries that were read from the log. A compaction may pass them before their acks.
     pub fn track_read(&mut self, entries: &[StoredEntry]) {
         if let Some(reader) = &mut self.compacted {
+            if let Some(first) = entries.first() {
+                Baseline::lower(&mut self.cursor, first.position.before());
+            }
             for StoredEntry { position, .. } in entries {
                 if !self.cursor.is_acked(*position) && !reader.unacked.contains_key(position) {
                     reader.track(*position, None);

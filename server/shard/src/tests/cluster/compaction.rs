@@ -120,6 +120,25 @@ impl Cluster {
         assert_eq!(self.compaction(broker).status, CompactionStatus::Succeeded);
     }
 
+    /// Compacts twice, so far apart that only the tombstones stay that a cursor needs.
+    fn compact_past_grace_period(&mut self) {
+        self.compact(A);
+        self.advance(A, 2 * 3_600_000);
+        self.put_entry(b"without a key", |_| {});
+        self.compact(A);
+    }
+
+    fn receive_one(&mut self) -> Vec<Position> {
+        let (consumer_id, permits) = (2, 1);
+        positions(&self.send(
+            A,
+            TopicCommand::Flow {
+                consumer_id,
+                permits,
+            },
+        ))
+    }
+
     /// Deletes every ledger that no subscription needs, and returns how many entries remain.
     pub(super) fn trim_all(&mut self, broker: usize) -> u64 {
         self.admin_op(broker, AdminOp::Unload);
@@ -234,8 +253,9 @@ fn compacted_readers_get_the_latest_values_then_the_tail() {
     cluster.compact(A);
     let [tail] = cluster.put(["a=3"]);
     assert_eq!(cluster.table(A), [all[1], all[2], tail]);
-    assert_eq!(cluster.read_all(A, reader(all[2])), [all[2], tail]);
-    assert_eq!(cluster.read_all(A, reader(all[3])), [tail]);
+    // A reader that starts at an id may be resuming, so it gets the tombstone.
+    assert_eq!(cluster.read_all(A, reader(all[2])), [all[2], all[4], tail]);
+    assert_eq!(cluster.read_all(A, reader(all[3])), [all[4], tail]);
     let plain = AddConsumer {
         read_compacted: false,
         ..reader(Position::EARLIEST)
@@ -656,4 +676,65 @@ fn a_reader_reaches_the_end_of_a_terminated_topic_that_compaction_has_emptied() 
         let is_end = |it: &SessionEvent| matches!(it, SessionEvent::ReachedEndOfTopic { .. });
         assert_eq!(cluster.send(A, flow(2)).iter().any(is_end), is_empty);
     }
+}
+
+#[test]
+fn a_slow_reader_gets_only_the_tombstones_of_values_that_it_may_have() {
+    let mut cluster = cluster();
+    let [a, b, ..] = cluster.put(["a=1", "b=1", "c=1", "c="]);
+    cluster.compact(A);
+    cluster.attach(A, reader(Position::EARLIEST));
+    assert_eq!(cluster.receive_one(), [a]);
+    let [tombstone] = cluster.put(["a="]);
+    cluster.compact_past_grace_period();
+    assert_eq!(cluster.last_message_id().0, tombstone);
+    assert_eq!(positions(&cluster.send(A, flow(2))), [b, tombstone]);
+    cluster.detach(A);
+    assert_eq!(cluster.table(A), [b]);
+}
+
+#[test]
+fn a_reader_that_was_disconnected_during_a_compaction_gets_the_tombstone() {
+    let mut cluster = cluster();
+    let [a, tombstone] = cluster.put(["a=1", "a="]);
+    cluster.compact(A);
+    assert_eq!(cluster.trim_all(A), 0);
+    cluster.attach(A, reader(a));
+    assert_eq!(cluster.last_message_id().0, tombstone);
+    assert_eq!(positions(&cluster.send(A, flow(2))), [tombstone]);
+    cluster.detach(A);
+    assert_eq!(cluster.table(A), []);
+}
+
+#[test]
+fn a_subscription_keeps_a_tombstone_from_its_first_read_until_its_ack() {
+    let mut cluster = cluster();
+    let unread = AddConsumer {
+        subscription: "unread".to_owned(),
+        ..consumer()
+    };
+    assert_eq!(cluster.read_all(A, unread.clone()), []);
+    cluster.attach(A, consumer());
+    let [a] = cluster.put(["a=1"]);
+    assert_eq!(cluster.receive_one(), [a]);
+    let [tombstone] = cluster.put(["a="]);
+    cluster.advance(A, 1000);
+    cluster.release(A, false);
+    cluster.expire(A);
+    cluster.acquire(A);
+    cluster.producer(A);
+    cluster.compact_past_grace_period();
+    assert_eq!(cluster.read_all(A, unread), []);
+
+    cluster.attach(A, consumer());
+    assert_eq!(cluster.receive_one(), [tombstone]);
+    cluster.send(A, ack(&[tombstone], None));
+    cluster.detach(A);
+    cluster.put_entry(b"without a key", |_| {});
+    cluster.compact_past_grace_period();
+    let late = AddConsumer {
+        subscription: "late".to_owned(),
+        ..reader(a)
+    };
+    assert_eq!(cluster.read_all(A, late), []);
 }

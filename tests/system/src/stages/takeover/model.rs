@@ -128,6 +128,11 @@ impl Topic {
         Ok(builder.subscription_type(kind).subscribe().await?)
     }
 
+    fn has_tombstone(&self, key: &str) -> bool {
+        let deletes = |sent: &Sent| sent.bytes == 0 && sent.key.as_deref() == Some(key);
+        self.messages.iter().any(deletes)
+    }
+
     /// Fails unless the next messages are exactly these. Those that are not delayed come in order, so any other
     /// would come before the last.
     async fn expect(
@@ -143,6 +148,12 @@ impl Topic {
             let message = tokio::time::timeout(TIMEOUT, receive())
                 .await
                 .with_context(|| format!("the messages {due:?} are missing"))??;
+            // Hulse keeps tombstones for subscriptions that have read older values, and hands them back.
+            if message.payload().is_empty()
+                && message.key().is_some_and(|key| self.has_tombstone(key))
+            {
+                continue;
+            }
             let (text, id) = (
                 String::from_utf8_lossy(message.payload()),
                 id_text(message.id()),
