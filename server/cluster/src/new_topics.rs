@@ -10,7 +10,8 @@ use hulse_events::transactions::coordinator_of;
 use hulse_managed_ledger::formats::label::{Contents, Label};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_metadata_store::Expect;
-use hulse_model::{TopicName, paths};
+use hulse_model::{TopicName, deleted_topics, paths};
+use std::collections::BTreeSet;
 
 /// The topic of a ledger and its creation time, if a restore could add it. The namespace and the
 /// partition count of any other topic may be unknown.
@@ -52,6 +53,37 @@ pub async fn keep(
         references.add_topic(&path, &value);
         if !is_dry_run {
             pulsar.write(&path, value, Expect::Absent).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Records the partitioned topics that the restore loses as deleted, so that their producers cannot create
+/// partitions without them.
+pub async fn record_lost_names(
+    pulsar: &Store,
+    references: &References,
+    survey: &Survey,
+) -> Result<(), Error> {
+    let labels = survey
+        .lost
+        .iter()
+        .filter_map(|lost| Label::parse(&lost.label));
+    let logs = labels.map(|label| format!("{}/{}", paths::MANAGED_LEDGERS, label.log));
+    for log in BTreeSet::from_iter(logs) {
+        if let Some(topic) = paths::topic_of_log(&log)
+            && topic.partition().is_some()
+            && !references.has(&pulsar.pulsar_path(&log))
+        {
+            let path = pulsar.pulsar_path(&deleted_topics::path(&topic));
+            let add = |value: &[u8]| deleted_topics::add(value, &topic).into();
+            if pulsar
+                .write(&path, add(&[]), Expect::Absent)
+                .await?
+                .is_none()
+            {
+                crate::reconcile::update(pulsar, &path, |value| Some(add(&value))).await?;
+            }
         }
     }
     Ok(())

@@ -34,22 +34,29 @@ pub async fn keep_newer_schemas(
             || listed.binary_search(ledger).is_ok() && !unusable.contains(ledger)
     };
     let ledgers = |it: &Locator| Vec::from_iter(it.locations.iter().map(|at| at.ledger));
-    // The newest version lists all others.
+    // The newest version lists all others since the last forced deletion.
     for (&ledger, newest) in survey.salvage.iter().rev() {
         let Some(id) = newest.label.strip_prefix(SCHEMA_LABEL) else {
             continue;
         };
-        let (true, Ok(locator)) = (ids.contains(id), Locator::up_to(ledger, &newest.body)) else {
+        let (true, Ok(mut later)) = (ids.contains(id), Locator::up_to(ledger, &newest.body)) else {
             continue;
         };
-        let (path, all) = (pulsar.pulsar_path(&paths::schema(id)), ledgers(&locator));
+        let path = pulsar.pulsar_path(&paths::schema(id));
         let old = pulsar.get(&path).await?;
-        let old = old.and_then(|(value, _)| Locator::decode(&value).ok());
-        let mut old = ledgers(&old.unwrap_or_default());
-        old.retain(is_usable);
-        if !all.starts_with(&old) || !all.iter().all(is_usable) {
-            continue;
+        let mut old = old
+            .and_then(|(value, _)| Locator::decode(&value).ok())
+            .unwrap_or_default();
+        // A lost version must not free the numbers of those after it.
+        for locator in [&mut old, &mut later] {
+            locator
+                .locations
+                .retain(|version| is_usable(&version.ledger));
         }
+        let Some(locator) = old.continued_by(&later) else {
+            continue;
+        };
+        let all = ledgers(&locator);
         ids.remove(id);
         if !is_dry_run {
             pulsar

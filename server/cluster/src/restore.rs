@@ -149,6 +149,7 @@ pub async fn run(
         .await?;
         plan.apply(stores, &survey, hulse_model::WallTime(marks::now_ms()))
             .await?;
+        new_topics::record_lost_names(pulsar, &references, &survey).await?;
         reconcile::remove_lost(pulsar, &survey, &references).await?;
         next_ledger = Some(restore::accept(store, &survey).await?);
     }
