@@ -31,6 +31,7 @@ mod inactivity;
 mod inbound_replication;
 mod key_shared;
 mod lag;
+mod last_message;
 mod loading;
 mod many_consumers;
 mod message_policies;

@@ -4,6 +4,8 @@
 //! subscription's (stored in its properties) and that of the connected consumers. A message that
 //! cannot be evaluated is delivered and counted.
 
+pub(crate) mod selection;
+
 use crate::TopicSettings;
 use bytes::Bytes;
 use hulse_cursor::Cursor;
@@ -20,7 +22,7 @@ const REJECTED_HISTORY_MAX: usize = 1000;
 const REJECTED_BATCH_SIZE_MAX: u64 = 4096;
 
 /// Work allowed at one instant before a subscription yields. A unit is about a nanosecond.
-const WORK_BUDGET: usize = 1 << 18;
+pub(crate) const WORK_BUDGET: usize = 1 << 18;
 
 /// The filters of a subscription and their results. Most have none.
 #[derive(Debug, Default)]

@@ -6,6 +6,7 @@ use crate::backlog::trimming::on_trim_complete;
 use crate::context::{Caller, Context, PendingOp};
 use crate::subscription::Subscriptions;
 use crate::subscription::consumers::confirm_close_consumer;
+use crate::subscription::last_message_id::SearchRead;
 use crate::subscription::unsubscribe::CursorDeletion;
 use hulse_events::{DeadLetterResponse, ErrorCode, LogError, LogReply, StoredEntry, TopicCommand};
 use hulse_model::{Position, SessionId};
@@ -167,6 +168,15 @@ impl LoadedTopic {
             // The compaction was aborted.
             LogReply::Compaction { .. } => {}
             LogReply::BlockRead { op_id, result }
+                if matches!(
+                    ctx.in_flight.pending_ops.get(&op_id),
+                    Some(PendingOp::LastMessageId)
+                ) =>
+            {
+                ctx.in_flight.pending_ops.remove(&op_id);
+                self.on_last_message_read(op_id, result.map(SearchRead::Block), ctx)
+            }
+            LogReply::BlockRead { op_id, result }
                 if self.subscriptions.is_compacted_read(op_id, ctx) =>
             {
                 self.subscriptions
@@ -261,10 +271,9 @@ impl LoadedTopic {
                     .on_seek_search_read(&self.ledgers, &name, op_id, result, ctx);
                 self.continue_seek(&name, ctx);
             }
-            Some(PendingOp::LastMessageId) => self
-                .last_message_lookup
-                .get_or_insert_default()
-                .on_last_entries_read(&self.ledgers, &self.subscriptions, op_id, result, ctx),
+            Some(PendingOp::LastMessageId) => {
+                self.on_last_message_read(op_id, result.map(SearchRead::Entries), ctx)
+            }
             Some(PendingOp::AdminTimeSearch(search)) => {
                 self.subscriptions
                     .on_time_search_read(&self.ledgers, *search, result, ctx)
@@ -300,6 +309,17 @@ impl LoadedTopic {
                 self.subscriptions
                     .on_read_complete(&self.ledgers, op_id, result, damaged, ctx)
             }
+        }
+    }
+
+    fn on_last_message_read(
+        &mut self,
+        op_id: u64,
+        result: Result<SearchRead, LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(lookup) = &mut self.last_message_lookup {
+            lookup.on_read(&self.ledgers, &self.subscriptions, op_id, result, ctx);
         }
     }
 

@@ -1,60 +1,73 @@
-//! GET_LAST_MESSAGE_ID: finds the last entry that a consumer can receive. Trailing server markers
-//! and unreadable entries are skipped, because a client would wait for them forever.
+//! GET_LAST_MESSAGE_ID: finds the last message that a consumer can receive.
+//!
+//! Expectation: a reader waits for more until it has received the message with that id. So the id is
+//! never that of a marker, or of a message that is aborted, incomplete, unreadable or outside the
+//! subscription's [`Selection`].
+
+mod search;
 
 use super::Subscriptions;
-
+use super::state::Subscription;
 use crate::compaction::baseline::Baseline;
 use crate::context::{Caller, Context, NO_CONSUMER, PendingOp};
+use crate::dispatch::filtering::selection::Selection;
 use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
+use bytes::Bytes;
+use hulse_compaction::decode_block;
 use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry};
 use hulse_model::Position;
-use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::peek;
+use search::{LastMessage, Query, Search, Step};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
-/// Entries per read, after the first read.
-const READ_ENTRIES_MAX: usize = 100;
+/// How many entries before its mark-delete position are searched for a consumer that selects messages.
+/// It waits for none of those, and a filter that nothing passes must not have the whole topic read.
+const ACKED_ENTRIES_MAX: u64 = 10_000;
 
-/// Pending requests and the cached result.
+/// The pending requests of a topic, and the results of earlier ones.
 #[derive(Debug, Default)]
 pub(crate) struct LastMessageLookup {
-    cached: Option<Box<CachedResult>>,
-    search: Option<Box<Search>>,
-    /// Each caller with the last entry at the time of its request.
-    waiting: Vec<(Caller, Position)>,
+    groups: BTreeMap<GroupKey, Box<Group>>,
 }
 
-/// The last message among the entries up to `up_to`.
-#[derive(Clone, Copy, Debug)]
-struct CachedResult {
-    up_to: Position,
-    message: Option<LastMessage>,
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey {
+    /// `None` for plain readers and admin clients.
+    subscription: Option<Arc<str>>,
+    reads_compacted: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct LastMessage {
-    position: Position,
-    batch_index: Option<u32>,
-}
-
+/// The callers that share a search.
 #[derive(Debug)]
-struct Search {
-    op_id: u64,
-    up_to: Position,
-    /// The first position of the read in flight.
-    from: Position,
+struct Group {
+    search: Search,
+    /// The id of the read in flight.
+    read: Option<u64>,
+    waiting: VecDeque<Request>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    caller: Caller,
+    /// The last readable entry at the time of the request.
+    end: Position,
+}
+
+/// What a read of a search returns.
+pub(crate) enum SearchRead {
+    Entries(Vec<StoredEntry>),
+    Block(Bytes),
 }
 
 impl LastMessageLookup {
     /// Fails all pending requests when the log is closed or lost.
     pub fn fail_all(&mut self, reason: &str, ctx: &mut Context<'_>) {
-        for (caller, _) in std::mem::take(self).waiting {
-            caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
+        for mut group in std::mem::take(&mut self.groups).into_values() {
+            group.fail(ErrorCode::ServiceNotReady, reason, ctx);
         }
     }
-}
 
-impl LastMessageLookup {
     /// Handles GET_LAST_MESSAGE_ID.
     pub(crate) fn get_last_message_id(
         &mut self,
@@ -63,202 +76,209 @@ impl LastMessageLookup {
         caller: Caller,
         ctx: &mut Context<'_>,
     ) {
-        let last = ledgers.last_readable();
-        let reads_compacted = subscriptions.reads_compacted(caller.client_key);
-        match last.filter(|last| !reads_compacted || *last > ledgers.horizon()) {
-            Some(last) => {
-                self.waiting.push((caller, last));
-                self.continue_last_message_lookup(ledgers, subscriptions, ctx);
-            }
-            None => self.send_last_message_id(ledgers, subscriptions, caller, None, ctx),
-        }
-    }
-
-    /// Responds to the requests that the cache covers and starts a search for the rest.
-    fn continue_last_message_lookup(
-        &mut self,
-        ledgers: &Ledgers,
-        subscriptions: &Subscriptions,
-        ctx: &mut Context<'_>,
-    ) {
-        if self.search.is_some() {
-            return;
-        }
-        if let Some(cached) = self.cached.as_deref().copied() {
-            let waiting = std::mem::take(&mut self.waiting);
-            for (caller, last) in waiting {
-                match last <= cached.up_to {
-                    true => self.send_last_message_id(
-                        ledgers,
-                        subscriptions,
-                        caller,
-                        cached.message,
-                        ctx,
-                    ),
-                    false => self.waiting.push((caller, last)),
+        let query = query_of(caller, ledgers, subscriptions, ctx);
+        let key = GroupKey {
+            subscription: match subscriptions.subscription_of(caller.client_key) {
+                Some(found) if query.selection != Selection::default() => {
+                    Some(Arc::clone(found.name()))
                 }
-            }
-        }
-        if !self.waiting.is_empty() {
-            match ledgers.last_readable() {
-                Some(last) => self.read_last_entries(last, vec![last], ctx),
-                None => {
-                    for (caller, _) in std::mem::take(&mut self.waiting) {
-                        self.send_last_message_id(ledgers, subscriptions, caller, None, ctx);
-                    }
-                }
-            }
-        }
-    }
-
-    fn read_last_entries(
-        &mut self,
-        up_to: Position,
-        positions: Vec<Position>,
-        ctx: &mut Context<'_>,
-    ) {
-        let Some(from) = positions.first().copied() else {
-            return;
+                _ => None,
+            },
+            reads_compacted: query.compacted.is_some(),
         };
-        let op_id = ctx.next_op_id();
-        ctx.in_flight
-            .pending_ops
-            .insert(op_id, PendingOp::LastMessageId);
-        self.search = Some(Box::new(Search { op_id, up_to, from }));
-        ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+        if !self.groups.contains_key(&key) {
+            self.groups.retain(|key, group| {
+                let name = key.subscription.as_ref();
+                group.read.is_some() || name.is_none_or(|name| subscriptions.get(name).is_some())
+            });
+        }
+        let group = self.groups.entry(key).or_insert_with(|| {
+            Box::new(Group {
+                search: Search::new(query),
+                read: None,
+                waiting: VecDeque::new(),
+            })
+        });
+        let end = ledgers.last_readable().unwrap_or(Position::EARLIEST);
+        group.waiting.push_back(Request { caller, end });
+        group.serve(ledgers, subscriptions, ctx);
     }
 
-    pub(crate) fn on_last_entries_read(
+    pub(crate) fn on_read(
         &mut self,
         ledgers: &Ledgers,
         subscriptions: &Subscriptions,
         op_id: u64,
-        result: Result<Vec<StoredEntry>, LogError>,
+        result: Result<SearchRead, LogError>,
         ctx: &mut Context<'_>,
     ) {
-        let Some(search) = self.search.take_if(|search| search.op_id == op_id) else {
+        let Some(group) = self
+            .groups
+            .values_mut()
+            .find(|group| group.read == Some(op_id))
+        else {
             return;
         };
-        let entries = match result {
-            Ok(entries) => entries,
-            Err(error) => {
-                for (caller, _) in std::mem::take(&mut self.waiting) {
-                    let text = format!("Failed to get batch size for entry {error}");
-                    caller.reject(ErrorCode::MetadataError, text, ctx);
-                }
-                return;
-            }
-        };
-        let before = self.cached.as_deref().copied();
-        let mut message = entries.iter().rev().find_map(last_message);
-        if message.is_none() {
-            let cached_to = before.map_or(Position::EARLIEST, |cached| cached.up_to);
-            let positions = self.entries_between(ledgers, cached_to, search.from);
-            if !positions.is_empty() {
-                return self.read_last_entries(search.up_to, positions, ctx);
-            }
-            message = before.and_then(|cached| cached.message);
+        group.read = None;
+        // A compaction deletes the ledger that it replaces. The search then starts again.
+        let compacted = group.search.query().compacted;
+        let is_replaced = compacted.is_some() && compacted.as_ref() != ledgers.compacted();
+        if !is_replaced && let Err(error) = result.and_then(|read| group.examine(read)) {
+            let text = format!("Failed to get batch size for entry {error}");
+            group.fail(ErrorCode::MetadataError, &text, ctx);
         }
-        self.cached = Some(Box::new(CachedResult {
-            up_to: search.up_to,
-            message,
-        }));
-        self.continue_last_message_lookup(ledgers, subscriptions, ctx);
-    }
-
-    /// The last entries strictly between `after` and `before`, in order.
-    fn entries_between(
-        &self,
-        ledgers: &Ledgers,
-        after: Position,
-        before: Position,
-    ) -> Vec<Position> {
-        let earlier = |at: &Position| {
-            ledgers
-                .entry_ranges()
-                .last_before(*at)
-                .filter(|at| *at > after)
-        };
-        let mut positions: Vec<Position> = std::iter::successors(earlier(&before), earlier)
-            .filter(|at| {
-                !ledgers
-                    .buffer()
-                    .is_some_and(|buffer| buffer.aborted().contains(*at))
-            })
-            .take(READ_ENTRIES_MAX)
-            .collect();
-        positions.reverse();
-        positions
-    }
-
-    fn send_last_message_id(
-        &mut self,
-        ledgers: &Ledgers,
-        subscriptions: &Subscriptions,
-        caller: Caller,
-        message: Option<LastMessage>,
-        ctx: &mut Context<'_>,
-    ) {
-        let (session, consumer_id) = caller.client_key;
-        let subscription = subscriptions.subscription_of(caller.client_key);
-        let mark_delete = match subscription {
-            Some(subscription) => subscription.cursor().mark_delete(),
-            None if consumer_id == NO_CONSUMER => Position::EARLIEST,
-            None => return caller.reject_unknown_consumer(ctx),
-        };
-        // The cached message may have been trimmed, along with everything before it.
-        let mut message = message.filter(|found| ledgers.entry_ranges().contains(found.position));
-        // Report at least the start of the log: a mark-delete position of (-1, -1) would not be sent.
-        let mut mark_delete = mark_delete.max(ledgers.entry_ranges().start());
-        // Expectation: Java's inclusive reader at the end sees no message if its cursor is beyond the
-        // last one, as it is after open or aborted entries.
-        if let (Some(found), Some(_)) = (&message, ledgers.buffer()) {
-            mark_delete = mark_delete.min(found.position);
-        }
-        if let Some(compacted) = ledgers.compacted()
-            && subscriptions.reads_compacted(caller.client_key)
-        {
-            let baseline =
-                subscription.map(|found| Baseline::of(found.cursor(), ledgers.entry_ranges()));
-            let last = baseline.and_then(|baseline| baseline.last_message(&compacted.summary));
-            let last = last.map(|last| LastMessage {
-                position: last.position,
-                batch_index: last.batch_index,
-            });
-            message = message
-                .filter(|found| found.position > compacted.summary.horizon)
-                .or(last);
-            if let Some(point) = subscription.and_then(|found| ResumePoint::of(found.cursor())) {
-                mark_delete = point.after.max(Position::new(0, -1));
-            }
-        }
-        ctx.send_event(
-            session,
-            SessionEvent::LastMessageId {
-                request_id: caller.request_id,
-                consumer_id,
-                position: message.map_or(Position::EARLIEST, |found| found.position),
-                batch_index: message.and_then(|found| found.batch_index),
-                mark_delete,
-            },
-        );
+        group.serve(ledgers, subscriptions, ctx);
     }
 }
 
-/// The last message of an entry, unless it is a marker, a returned dead letter or an earlier chunk.
-fn last_message(entry: &StoredEntry) -> Option<LastMessage> {
-    let headers = EntryHeaders::parse(&entry.body).ok();
-    let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
-    if metadata.is_some_and(|it| {
-        it.marker_type.is_some()
-            || it.only_for.is_some()
-            || it.is_chunk() && it.is_non_final_chunk()
-    }) {
-        return None;
+impl Group {
+    /// Answers requests in order, until one needs a read.
+    fn serve(&mut self, ledgers: &Ledgers, subscriptions: &Subscriptions, ctx: &mut Context<'_>) {
+        while self.read.is_none()
+            && let Some(&Request { caller, end }) = self.waiting.front()
+        {
+            let (_, consumer_id) = caller.client_key;
+            let subscription = subscriptions.subscription_of(caller.client_key);
+            if subscription.is_none() && consumer_id != NO_CONSUMER {
+                self.waiting.pop_front();
+                caller.reject_unknown_consumer(ctx);
+                continue;
+            }
+            let query = query_of(caller, ledgers, subscriptions, ctx);
+            let floor = match subscription {
+                Some(found) if query.selection.is_narrow() => ledgers
+                    .entry_ranges()
+                    .back_from(found.cursor().mark_delete(), ACKED_ENTRIES_MAX),
+                _ => Position::EARLIEST,
+            };
+            if query != *self.search.query() {
+                self.search = Search::new(query);
+            }
+            match self.search.step(end, floor, ledgers) {
+                Step::ReadEntries(positions) => {
+                    self.start_read(|op_id| LogRequest::ReadAt { op_id, positions }, ctx);
+                }
+                Step::ReadBlock {
+                    ledger: bucket,
+                    block,
+                } => {
+                    self.start_read(
+                        |op_id| LogRequest::ReadBlock {
+                            op_id,
+                            bucket,
+                            block,
+                        },
+                        ctx,
+                    );
+                }
+                Step::Done(message) => {
+                    self.waiting.pop_front();
+                    respond(
+                        caller,
+                        subscription,
+                        self.search.query(),
+                        message,
+                        ledgers,
+                        ctx,
+                    );
+                }
+            }
+        }
     }
-    let count = metadata.and_then(|metadata| metadata.num_messages_in_batch);
-    Some(LastMessage {
-        position: entry.position,
-        batch_index: count.and_then(|count| u32::try_from(count).ok()?.checked_sub(1)),
-    })
+
+    fn start_read(&mut self, request: impl FnOnce(u64) -> LogRequest, ctx: &mut Context<'_>) {
+        let op_id = ctx.next_op_id();
+        self.read = Some(op_id);
+        ctx.in_flight
+            .pending_ops
+            .insert(op_id, PendingOp::LastMessageId);
+        ctx.send_log_request(request(op_id));
+    }
+
+    fn examine(&mut self, read: SearchRead) -> Result<(), LogError> {
+        match read {
+            SearchRead::Entries(entries) => self.search.on_entries(&entries),
+            SearchRead::Block(block) => {
+                let records =
+                    decode_block(block).map_err(|error| LogError::Damaged(error.to_string()))?;
+                self.search.on_block(records);
+            }
+        }
+        Ok(())
+    }
+
+    fn fail(&mut self, code: ErrorCode, text: &str, ctx: &mut Context<'_>) {
+        for request in self.waiting.drain(..) {
+            request.caller.reject(code, text, ctx);
+        }
+    }
+}
+
+fn query_of(
+    caller: Caller,
+    ledgers: &Ledgers,
+    subscriptions: &Subscriptions,
+    ctx: &Context<'_>,
+) -> Query {
+    let mut query = Query::default();
+    let Some(subscription) = subscriptions.subscription_of(caller.client_key) else {
+        return query;
+    };
+    query.selection = subscription.dispatcher().selection(&ctx.config.settings);
+    if subscriptions.reads_compacted(caller.client_key) {
+        query.compacted = ledgers.compacted().copied();
+    }
+    if query.compacted.is_some() && query.selection.is_narrow() {
+        query.baseline = Some(Baseline::of(subscription.cursor(), ledgers.entry_ranges()));
+    }
+    query
+}
+
+fn respond(
+    caller: Caller,
+    subscription: Option<&Subscription>,
+    query: &Query,
+    mut message: Option<LastMessage>,
+    ledgers: &Ledgers,
+    ctx: &mut Context<'_>,
+) {
+    let (cursor, ranges) = (
+        subscription.map(Subscription::cursor),
+        ledgers.entry_ranges(),
+    );
+    // Report at least the start of the log: a mark-delete position of (-1, -1) would not be sent.
+    let mut mark_delete = cursor.map_or(ranges.start(), |cursor| {
+        cursor.mark_delete().max(ranges.start())
+    });
+    // Expectation: Java's inclusive reader at the end sees no message if its cursor is beyond the
+    // last one, as it is after open, aborted or rejected entries.
+    if let Some(found) = message
+        && (ledgers.buffer().is_some() || query.selection.is_narrow())
+    {
+        mark_delete = mark_delete.min(found.position);
+    }
+    if let (Some(compacted), Some(cursor)) = (&query.compacted, cursor) {
+        if message.is_none() && !query.selection.is_narrow() {
+            let last = Baseline::of(cursor, ranges).last_message(&compacted.summary);
+            message = last.map(|last| LastMessage {
+                position: last.position,
+                batch_index: last.batch_index,
+                earlier_chunks: 0,
+            });
+        }
+        if let Some(point) = ResumePoint::of(cursor) {
+            mark_delete = point.after.max(Position::new(0, -1));
+        }
+    }
+    let (session, consumer_id) = caller.client_key;
+    ctx.send_event(
+        session,
+        SessionEvent::LastMessageId {
+            request_id: caller.request_id,
+            consumer_id,
+            position: message.map_or(Position::EARLIEST, |found| found.position),
+            batch_index: message.and_then(|found| found.batch_index),
+            mark_delete,
+        },
+    );
 }

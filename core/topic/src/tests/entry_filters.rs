@@ -18,7 +18,7 @@ use std::sync::Arc;
 const EU: &str = "properties.region == 'eu'";
 
 /// An entry with one message per region; a batch if there are several.
-fn entry_for_regions(regions: &[&str]) -> Bytes {
+pub(super) fn entry_for_regions(regions: &[&str]) -> Bytes {
     let region = |region: &&str| KeyValue {
         key: Some("region".to_owned()),
         value: Some((*region).to_owned()),
