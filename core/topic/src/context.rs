@@ -54,6 +54,7 @@ impl InFlight {
                 | PendingOp::Properties(caller, _) => vec![caller],
                 PendingOp::SeekSearch(_)
                 | PendingOp::LastMessageId
+                | PendingOp::Markers(..)
                 | PendingOp::BacklogAge(_)
                 | PendingOp::AgeSearch(..) => continue,
             };
@@ -105,6 +106,8 @@ pub(crate) enum PendingOp {
     /// A search by time for this subscription's seek.
     SeekSearch(Arc<str>),
     LastMessageId,
+    /// A look for markers in this subscription's backlog, from this entry on.
+    Markers(Arc<str>, Position),
     AdminTimeSearch(Box<AdminTimeSearch>),
     AdminRead(Caller),
     Analysis(Box<Analysis>),

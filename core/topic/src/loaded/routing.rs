@@ -274,6 +274,11 @@ impl LoadedTopic {
             Some(PendingOp::LastMessageId) => {
                 self.on_last_message_read(op_id, result.map(SearchRead::Entries), ctx)
             }
+            Some(PendingOp::Markers(..)) if !is_open => {}
+            Some(PendingOp::Markers(name, from)) => {
+                self.subscriptions
+                    .on_markers_read(&self.ledgers, &name, from, result, ctx)
+            }
             Some(PendingOp::AdminTimeSearch(search)) => {
                 self.subscriptions
                     .on_time_search_read(&self.ledgers, *search, result, ctx)

@@ -2,6 +2,7 @@
 
 use super::cursor_persistence::{AckWaiter, CursorPersistence};
 use super::expiry::ExpiryTimer;
+use super::markers::MarkerCheck;
 use super::replicators::RunningReplicator;
 use super::seek::Seek;
 use super::unsubscribe::SubscriptionDeletion;
@@ -38,6 +39,8 @@ pub(crate) struct Subscription {
     pub(super) timer: Option<Instant>,
     /// The cursor counts all of the topic's aborted and abandoned entries as acknowledged.
     pub(super) has_skipped_aborted: bool,
+    /// Set once it has looked for markers, which it does while it has no consumer.
+    pub(super) marker_check: Option<Box<MarkerCheck>>,
     /// A cumulative ack that waits for the index of chunked messages.
     pub(super) waiting_ack: Option<Box<(AckSender, Vec<AckId>)>>,
 }
@@ -59,6 +62,7 @@ impl Subscription {
             replicator: None,
             timer: None,
             has_skipped_aborted: false,
+            marker_check: None,
             waiting_ack: None,
         }
     }
@@ -210,6 +214,7 @@ impl Subscription {
         if !self.is_halted() {
             self.dispatcher.report_passed_snapshot(ctx);
         }
+        self.look_for_markers(view, ctx);
         self.update_expiry(ctx);
         self.save_if_due(view, ctx);
         self.maybe_delete_cursor(ctx);
@@ -224,6 +229,7 @@ impl Subscription {
             self.persistence.due_at().filter(|_| !self.is_halted()),
             self.reconnect_deadline,
             self.expiry.due,
+            self.marker_retry_deadline(),
         ])
     }
 

@@ -197,3 +197,55 @@ fn updates_that_could_discard_messages_are_ignored() {
     fixture.publish_entry(PRODUCER, 1, 1, from_client);
     assert_eq!(names.map(|name| mark_delete(&fixture, name)), before);
 }
+
+#[test]
+fn a_subscription_without_consumers_passes_markers_but_no_message() {
+    let mut fixture = replicated_to(&["east"]);
+    fixture.publish(PRODUCER, 1, 0);
+    receive(
+        &mut fixture,
+        "east",
+        update("sub", &[(LOCAL, Position::EARLIEST)]),
+    );
+    fixture.publish(PRODUCER, 1, 1);
+    receive(&mut fixture, "east", update("sub", &[(LOCAL, at(0))]));
+    assert_eq!(mark_delete(&fixture, "sub"), Some(at(1)));
+
+    // The markers are found after a crash and a failed read too.
+    fixture.log.reads_to_fail = u32::MAX;
+    receive(&mut fixture, "east", update("sub", &[(LOCAL, at(2))]));
+    fixture.advance(1000);
+    fixture.crash();
+    fixture.producer(PRODUCER, 1, None);
+    assert_eq!(mark_delete(&fixture, "sub"), Some(at(2)));
+    fixture.log.reads_to_fail = 0;
+    fixture.advance(10_000);
+    assert_eq!(
+        mark_delete(&fixture, "sub"),
+        fixture.topic.stats().last_position
+    );
+}
+
+#[test]
+fn a_subscription_without_consumers_moves_no_other_cluster() {
+    let mut fixture = replicated_to(&["east"]);
+    let id = subscribe_replicated(&mut fixture);
+    fixture.close_consumer(CONSUMER, 1);
+    respond(&mut fixture, "east", &id, 5);
+    assert_eq!(
+        mark_delete(&fixture, "sub"),
+        fixture.topic.stats().last_position
+    );
+    assert!(matches!(
+        markers(&fixture).last(),
+        Some(Marker::Snapshot { .. })
+    ));
+
+    fixture.advance(1000);
+    let id = subscribe_replicated(&mut fixture);
+    respond(&mut fixture, "east", &id, 6);
+    assert_eq!(
+        markers(&fixture).last(),
+        Some(&update("sub", &[("east", Position::new(9, 6))]))
+    );
+}
