@@ -5,6 +5,7 @@ use super::consumer::Consumer;
 use super::mode::Mode;
 use crate::Lag;
 use crate::context::Caller;
+use crate::ledgers::Ledgers;
 use crate::ledgers::message_counts::{Count, MessageCounts};
 use crate::stats::details::SubscriptionDetails;
 use crate::stats::snapshot::{ConsumerStats, SubscriptionStats, ThrottleEvents};
@@ -86,7 +87,7 @@ impl Dispatcher {
             replay_entries: self.replay_entries() - behind,
             retried_entries: self.outstanding.retried_count() + behind,
             dead_letters: self.totals.dead_letters,
-            delayed_entries: lag.delayed,
+            delayed_entries: lag.delayed_entries(),
             delayed_index_bytes: self.delayed.bytes(),
             messages_out: self.totals.messages_out,
             bytes_out: self.totals.bytes_out,
@@ -218,10 +219,11 @@ impl Dispatcher {
 
     pub fn lag(
         &self,
-        entry_ranges: &EntryRanges,
-        message_counts: &MessageCounts,
-        (delayed_index, delivery_cutoff): (Option<&DelayedIndex>, u64),
+        ledgers: &Ledgers,
+        delayed_index: Option<&DelayedIndex>,
+        delivery_cutoff: u64,
     ) -> Lag {
+        let (entry_ranges, message_counts) = (ledgers.entry_ranges(), ledgers.message_counts());
         if self.is_redrive() {
             return Lag {
                 deliverable: self.backlog(entry_ranges),
@@ -230,6 +232,14 @@ impl Dispatcher {
         }
         let mut all =
             self.messages_after(self.cursor().mark_delete(), entry_ranges, message_counts);
+        let first_entry = self
+            .cursor()
+            .next_unacked(entry_ranges, self.cursor().mark_delete());
+        let oldest = ledgers.first_unacked_message(self.cursor());
+        if oldest.is_none() {
+            // An estimate would count the chunks of incomplete messages.
+            all = Count::default();
+        }
         let in_flight = match self.mode.is_shared() {
             true => self.unacked(),
             false => {
@@ -244,18 +254,28 @@ impl Dispatcher {
                     .saturating_sub(undelivered.messages + given_back.sum::<u64>())
             }
         };
-        // Clients do not batch delayed messages, so entries equal messages.
         // If no consumer has connected since the topic was loaded, assume a shared type.
-        let delayed = self.delayed.count_after(
-            delivery_cutoff,
-            delayed_index.filter(|_| !self.is_single_active()),
-            self.cursor(),
-        );
+        let index = if self.is_single_active() {
+            None
+        } else {
+            delayed_index
+        };
+        let delayed_entries = self
+            .delayed
+            .count_after(delivery_cutoff, index, self.cursor());
+        // Clients do not batch delayed messages, but they do chunk them.
+        let delayed = match message_counts.auxiliary_positions() {
+            Some(auxiliary) if delayed_entries > 0 && ledgers.chunks().is_some() => {
+                let mut only_messages = self.cursor().clone();
+                only_messages.ack_unrecorded(entry_ranges, auxiliary);
+                self.delayed
+                    .count_after(delivery_cutoff, index, &only_messages)
+                    .min(all.messages)
+            }
+            _ => delayed_entries,
+        };
         let retried = self.outstanding.retried().map(|row| row.messages);
         let in_backoff = retried.chain(self.behind_backoff()).map(u64::from).sum();
-        let oldest = self
-            .cursor()
-            .next_unacked(entry_ranges, self.cursor().mark_delete());
         let since_ms = oldest.and_then(|oldest| message_counts.store_time_ms(oldest));
         let estimated_ms = oldest.and_then(|oldest| message_counts.estimated_store_time_ms(oldest));
         Lag {
@@ -269,6 +289,13 @@ impl Dispatcher {
             oldest: oldest.map(|oldest| (oldest, since_ms)),
             oldest_estimated_ms: estimated_ms.filter(|_| since_ms.is_none()),
             oldest_sealed_ms: 0,
+            delayed_chunks: delayed_entries.saturating_sub(delayed),
+            older_entry: match first_entry {
+                Some(first) if first_entry != oldest => {
+                    Some((first, message_counts.estimated_store_time_ms(first)))
+                }
+                _ => None,
+            },
         }
     }
 

@@ -13,7 +13,7 @@ mod auxiliary;
 mod refinement;
 
 use auxiliary::AuxiliaryEntries;
-use hulse_cursor::Run;
+use hulse_cursor::{PositionSet, Run};
 use hulse_events::log::LedgerMessages;
 use hulse_model::Position;
 use std::collections::VecDeque;
@@ -253,6 +253,11 @@ impl MessageCounts {
         self.auxiliary
             .as_ref()
             .is_some_and(|entries| entries.contains(position))
+    }
+
+    /// The entries of which that is known.
+    pub fn auxiliary_positions(&self) -> Option<&PositionSet> {
+        self.auxiliary.as_deref().map(AuxiliaryEntries::located)
     }
 
     /// Records a stored entry, with 0 messages if it is auxiliary. Entries must arrive in order.

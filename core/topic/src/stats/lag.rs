@@ -23,12 +23,18 @@ pub struct Lag {
     pub in_flight: u64,
     /// How many of the messages above are estimated.
     pub estimated: u64,
-    /// The first unacknowledged entry and, if known, when it was stored (Unix milliseconds).
+    /// The first unacknowledged message and, if known, when it was stored (Unix milliseconds).
     pub oldest: Option<(Position, Option<u64>)>,
     /// An estimate of that time if it is not known exactly.
     pub oldest_estimated_ms: Option<u64>,
     /// Without either, when the entry's ledger was sealed; otherwise 0.
     pub oldest_sealed_ms: u64,
+    /// For Pulsar's statistics: the delayed chunks that `delayed` leaves out.
+    #[serde(default)]
+    pub delayed_chunks: u64,
+    /// For Pulsar's statistics: like `oldest`, if the backlog begins with a marker or an earlier chunk.
+    #[serde(default)]
+    pub older_entry: Option<(Position, Option<u64>)>,
 }
 
 impl Lag {
@@ -36,6 +42,25 @@ impl Lag {
     #[must_use]
     pub fn messages(&self) -> u64 {
         self.deliverable + self.delayed + self.in_backoff + self.in_flight
+    }
+
+    /// The entries that wait for their delivery time.
+    #[must_use]
+    pub fn delayed_entries(&self) -> u64 {
+        self.delayed + self.delayed_chunks
+    }
+
+    /// The first unacknowledged entry and, if known, when it was stored (Unix milliseconds).
+    #[must_use]
+    pub fn oldest_entry(&self) -> Option<(Position, Option<u64>)> {
+        self.older_entry.or(self.oldest)
+    }
+
+    /// When that entry was stored, or else an estimate.
+    #[must_use]
+    pub fn oldest_entry_millis(&self) -> Option<u64> {
+        let (_, stored_ms) = self.oldest_entry()?;
+        stored_ms.or(self.oldest_estimated_ms)
     }
 
     /// Time until the backlog is empty at these rates, in messages per second. `None` means never.
@@ -79,11 +104,9 @@ impl Inspector<'_> {
     /// Messages due after `delivery_cutoff` (Unix milliseconds) count as delayed.
     pub(super) fn lag(&self, subscription: &Subscription, delivery_cutoff: u64) -> Lag {
         let delayed_index = self.subscriptions.delayed_index();
-        let mut lag = subscription.dispatcher().lag(
-            self.ledgers.entry_ranges(),
-            self.ledgers.message_counts(),
-            (delayed_index, delivery_cutoff),
-        );
+        let mut lag = subscription
+            .dispatcher()
+            .lag(self.ledgers, delayed_index, delivery_cutoff);
         if let (Some((oldest, None)), None) = (lag.oldest, lag.oldest_estimated_ms) {
             lag.oldest_sealed_ms = self.ledgers.sealed_at_ms(oldest.ledger).unwrap_or(0);
         }

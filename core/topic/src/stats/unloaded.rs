@@ -306,7 +306,7 @@ fn stats_of(unloaded: &UnloadedSubscription) -> SubscriptionStats {
         replay_entries: 0,
         retried_entries: 0,
         dead_letters: counters.totals.dead_letters,
-        delayed_entries: counters.lag.delayed,
+        delayed_entries: counters.lag.delayed_entries(),
         delayed_index_bytes: 0,
         messages_out: counters.totals.messages_out,
         bytes_out: counters.totals.bytes_out,

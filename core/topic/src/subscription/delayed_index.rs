@@ -151,7 +151,9 @@ impl DelayedIndex {
         let later = match mutable.first().is_some_and(|first| *first <= after) {
             true => {
                 let later = mutable.range((Bound::Excluded(after), Bound::Unbounded));
-                later.count() as u64
+                later
+                    .filter(|delayed| !cursor.is_acked(delayed.position()))
+                    .count() as u64
             }
             false => u64::MAX,
         };

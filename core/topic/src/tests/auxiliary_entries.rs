@@ -1,7 +1,7 @@
 //! Markers, and each chunk but the last, are no messages: they add nothing to a lag.
 
 use super::admin_ops::assert_done;
-use super::fixture::{Fixture, at, chunk_entry, entry};
+use super::fixture::{Fixture, at, chunk_entry, entry, with_deliver_at};
 use super::replicated_subscriptions::{receive, replicated_to, update};
 use crate::Lag;
 use hulse_events::AdminOp;
@@ -69,4 +69,51 @@ fn chunks_and_whole_ledgers_need_no_recount_after_an_unload() {
         let lag = lag(&fixture);
         assert_eq!((lag.messages(), lag.estimated), (2, 0));
     }
+}
+
+#[test]
+fn a_chunked_message_is_in_flight_once_and_an_incomplete_one_leaves_nothing_to_wait_for() {
+    for kind in [Exclusive, Shared] {
+        for reload in RELOADS {
+            let mut fixture = with_entries("A0 B0 B1");
+            fixture.consumer(1, 1, kind);
+            fixture.flow(1, 1, 10);
+            assert_eq!((lag(&fixture).messages(), lag(&fixture).in_flight), (1, 1));
+            fixture.ack(1, 1, &[at(2)]);
+            fixture.advance(1000);
+            reload(&mut fixture);
+            assert_done(&mut fixture, AdminOp::Open);
+            let lag = lag(&fixture);
+            assert_eq!((lag.messages(), lag.oldest), (0, None));
+            assert_eq!(lag.oldest_entry().unwrap().0, at(0));
+            let why = fixture.topic.why("sub", None, fixture.now()).unwrap();
+            assert_eq!(why.reason, "caught-up");
+        }
+    }
+}
+
+#[test]
+fn a_chunked_message_is_delayed_once() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Shared);
+    fixture.publish_many(0);
+    for (uuid, id, delay) in [
+        ("A", 0, 5000),
+        ("A", 1, 5000),
+        ("B", 0, 60_000),
+        ("B", 1, 60_000),
+        ("C", 0, 60_000),
+    ] {
+        let due_ms = fixture.now().wall.0.cast_signed() + delay;
+        fixture.publish_entry(
+            900,
+            1,
+            0,
+            with_deliver_at(&chunk_entry(uuid, id, 2), due_ms),
+        );
+    }
+    let counts = |lag: Lag| (lag.deliverable, lag.delayed, lag.delayed_entries());
+    assert_eq!(counts(lag(&fixture)), (0, 2, 5));
+    fixture.advance(10_000);
+    assert_eq!(counts(lag(&fixture)), (1, 1, 3));
 }

@@ -169,7 +169,7 @@ async fn earliest_publish_time(
     topic: &TopicName,
     subscription: &SubscriptionStats,
 ) -> ApiResult<i64> {
-    let time = match subscription.lag.oldest {
+    let time = match subscription.lag.oldest_entry() {
         None => return Ok(-1),
         Some((_, Some(time))) => Some(time),
         Some((position, None)) => broker.publish_time(topic, position).await?,

@@ -45,8 +45,8 @@ impl<'a> Replication<'a> {
     /// The age of the oldest entry in the backlog, or 0 if it is not known.
     pub fn delay_seconds(&self, now: WallTime) -> u64 {
         let lag = self.outbound.map(|it| it.lag).unwrap_or_default();
-        let since_ms = lag.oldest.and_then(|(_, since_ms)| since_ms);
-        (since_ms.or(lag.oldest_estimated_ms)).map_or(0, |ms| now.0.saturating_sub(ms) / 1000)
+        lag.oldest_entry_millis()
+            .map_or(0, |ms| now.0.saturating_sub(ms) / 1000)
     }
 
     /// Messages and bytes in, messages and bytes out, and messages expired.

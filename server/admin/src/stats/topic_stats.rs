@@ -232,7 +232,7 @@ pub fn oldest_backlog(stats: &TopicStats) -> Option<(&str, u64)> {
         return Some((name, *since_ms));
     }
     let known = stats.subscriptions.iter().filter_map(|one| {
-        let since_ms = one.lag.oldest?.1.or(one.lag.oldest_estimated_ms)?;
+        let since_ms = one.lag.oldest_entry_millis()?;
         Some((one.name.as_str(), since_ms))
     });
     known.min_by_key(|(_, since_ms)| *since_ms)

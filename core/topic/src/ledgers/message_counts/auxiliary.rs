@@ -49,6 +49,10 @@ impl AuxiliaryEntries {
         }
     }
 
+    pub fn located(&self) -> &PositionSet {
+        &self.located
+    }
+
     pub fn contains(&self, position: Position) -> bool {
         self.located.contains(position)
     }
