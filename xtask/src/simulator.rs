@@ -12,10 +12,7 @@ pub const PROGRAM: &str = "hulse-simulator";
 const CUTS_PER_SEED: u64 = 10;
 
 /// Pinned faults that the long search must find by itself. A fix removes its pin from here too.
-const PINS: [&str; 8] = [
-    "CumulativeAckTakesAbortedPart",
-    "InterleavedChunks",
-    "InterleavedRedelivery",
+const PINS: [&str; 5] = [
     "RedriveLosesSchema",
     "RepairWithinOneRack",
     "RestoreLeavesFewerCopies",

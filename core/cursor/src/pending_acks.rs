@@ -98,6 +98,12 @@ impl PendingAcks {
             .map(|(id, hold)| (*id, hold.position))
     }
 
+    /// Like [`Self::cumulative`], with the part of its batch that the ack leaves.
+    #[must_use]
+    pub fn cumulative_hold(&self) -> Option<(TxnId, &Hold)> {
+        self.cumulative.as_ref().map(|(id, hold)| (*id, hold))
+    }
+
     /// A transaction that holds any message of this entry.
     #[must_use]
     pub fn holder(&self, position: Position) -> Option<TxnId> {

@@ -45,6 +45,8 @@ cursor_properties! {
     CompactedProgress = "hulse.compacted.",
     /// The consumer acknowledges messages in the order in which it received them.
     AcksInOrder = "hulse.acks-in-order",
+    /// Which consumer acknowledges cumulatively in transactions, and what aborts have given back to it.
+    Rollback = "hulse.rollback.",
     /// Since when there is no consumer, in Unix milliseconds.
     UnusedSince = "hulse.unused-since",
     /// When the edge link's cursor was created, which tells it from earlier ones.
@@ -79,6 +81,8 @@ impl CursorProperty {
             Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => None,
             // Pulsar has equivalents of these.
             Self::CompactedProgress | Self::Replicated => None,
+            // A hand-back needs transactional applications to have stopped.
+            Self::Rollback => None,
             // These change no delivery.
             Self::AcksInOrder | Self::UnusedSince => None,
         }

@@ -118,6 +118,13 @@ pub enum TopicCommand {
         /// The consumer's new epoch, if sent (Exclusive and Failover).
         epoch: Option<u64>,
     },
+    /// ACK with `ChecksumMismatch`: the consumer has dropped these entries unseen. It has no response.
+    ChecksumMismatch {
+        /// The consumer's id.
+        consumer_id: ConsumerId,
+        /// The entries.
+        positions: Vec<Position>,
+    },
     /// CLOSE_CONSUMER. Response: `ConsumerClosed`.
     CloseConsumer {
         /// The id of the request.

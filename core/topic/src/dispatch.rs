@@ -12,8 +12,11 @@
 
 // The steps, each of which involves several parts.
 mod acks;
+mod checksums;
 mod chunks;
+mod cumulative;
 mod delivery;
+mod index_acks;
 mod membership;
 mod reading;
 mod redelivery;
@@ -37,11 +40,14 @@ mod messages_per_entry;
 mod mode;
 mod outstanding;
 pub(crate) mod permits;
+mod places;
 pub(crate) mod policy;
 mod reader;
 pub(crate) mod redrive;
 mod releases;
 pub(crate) mod resume_point;
+mod rollback;
+mod rollbacks;
 mod shared;
 mod single_active;
 
@@ -125,6 +131,11 @@ pub(crate) struct Dispatcher {
     consumers: Consumers,
     reader: Reader,
     outstanding: Outstanding,
+    rollbacks: rollbacks::Rollbacks,
+    /// The last entry that was sent before the latest rewind. `None` until it is first needed after a load.
+    sent_before_rewind: Option<Position>,
+    damaged: checksums::Damaged,
+    ignored_index_acks: index_acks::IgnoredIndexAcks,
     delayed: DelayedTracker,
     filters: Filters,
     /// Usually there is no policy for backoff and dead letters.
@@ -151,6 +162,10 @@ impl Dispatcher {
             consumers: Consumers::default(),
             reader: Reader::at(cursor.mark_delete()),
             outstanding: Outstanding::default(),
+            rollbacks: Default::default(),
+            sent_before_rewind: None,
+            damaged: Default::default(),
+            ignored_index_acks: Default::default(),
             delayed: DelayedTracker::new(&cursor),
             filters: Filters::default(),
             dead_letters: DeadLetters::of(&cursor).or_else(|| is_redrive.then(Box::default)),
@@ -220,6 +235,15 @@ impl Dispatcher {
             .and_then(|key| self.consumers.find(key));
         self.cursor
             .restart(active.is_some_and(|it| it.read_compacted));
+        if let Some(active) = active {
+            self.damaged.keep_only_those_of(active.identity);
+        }
+        if let Some(sent) = &mut self.sent_before_rewind {
+            *sent = self.reader.offered_to().max(*sent);
+        }
+        self.rollbacks.on_rewind();
+        // Their messages come again, and may then be acknowledged in a transaction.
+        self.ignored_index_acks = Default::default();
         let has_policy = !self.mode.is_single_active();
         self.reread(
             |state| has_policy && matches!(state, State::Waiting(Wait::DeadLetter | Wait::Copy)),
@@ -247,6 +271,8 @@ impl Dispatcher {
             self.set_row(position, None, settings);
         }
         self.delayed.forget_releases(self.cursor.get_mut());
+        self.rollbacks.clear(self.cursor.get_mut());
+        self.damaged = Default::default();
         self.rewind(settings);
         if let Some(chunks) = &mut self.chunks {
             chunks.end_closing();
@@ -363,6 +389,7 @@ impl Dispatcher {
             active.handle_timeout(&mut self.consumers, ctx);
         }
         self.reader.handle_timeout(now);
+        self.rollbacks.handle_timeout(now);
         self.throttled_until.take_if(|at| *at <= now);
         self.delayed.handle_timeout(now);
         self.filters.resume();
@@ -386,6 +413,7 @@ impl Dispatcher {
         Instant::earliest(&[
             self.mode.next_deadline(),
             self.reader.retry_at(),
+            self.rollbacks.next_deadline(),
             self.throttled_until,
             self.delayed.next_deadline(),
             self.outstanding.first_backoff().map(|(until, _)| until),

@@ -11,6 +11,7 @@ mod auxiliary_entries;
 mod backlog_analysis;
 mod backlog_quota;
 mod broker_unacked_limit;
+mod checksums;
 mod chunking;
 mod clock_jumps;
 mod consumer_requests;

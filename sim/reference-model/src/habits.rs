@@ -1,7 +1,5 @@
 //! What a client library does between the application and the broker.
 
-use crate::known::{CUMULATIVE_ACK_TAKES_ABORTED_PART, STALE_ACK_TAKES_ABORTED};
-use crate::subscriptions::Threat;
 use crate::{Delivery, Known, MessageId, Model, Position, Session};
 
 impl Model {
@@ -22,11 +20,8 @@ impl Model {
     /// A consumer's library has dropped a message in a way that can lose it.
     pub fn see_dropped(&mut self, session: &Session, id: MessageId, known: Known) {
         self.progress(session.subscription, id)
-            .threats
-            .push(Threat {
-                known,
-                needs_abort_of: None,
-            });
+            .threat
+            .get_or_insert(known);
     }
 
     /// A message is about to be confirmed as a duplicate of another message, for a known cause.
@@ -34,70 +29,31 @@ impl Model {
         self.messages[id].threat = Some(known);
     }
 
-    /// The cumulative ack that was just sent names `position`. It `is_stale` if the application got its
-    /// message before a rewind or a reconnect.
-    pub fn see_cumulative_ack(
-        &mut self,
-        session: &Session,
-        position: Position,
-        transaction: Option<usize>,
-        is_stale: bool,
-    ) {
+    /// A cumulative ack names a message that the application got before a rewind or a reconnect.
+    pub fn see_stale_cumulative_ack(&mut self, session: &Session, position: Position) {
         let state = &self.subscriptions[session.subscription];
         let Some(stored) = self.logs.get(&session.log) else {
             return;
         };
-        let may_abort = |number| Some(number) != transaction && !self.is_committed(number);
-        let (mut may_be_returned, mut rewound) = (Vec::new(), Vec::new());
+
+        let mut rewound = Vec::new();
         for (&place, &id) in stored.copies.range(..=(position, u32::MAX)) {
-            let Some(progress) = state.messages.get(&id) else {
-                continue;
-            };
-            if progress.acks.is_empty() {
-                if is_stale && !progress.rewound_at.is_zero() {
-                    rewound.push(Delivery { id, place });
-                }
-            } else if progress
-                .acks
-                .iter()
-                .all(|ack| ack.transaction.is_some_and(may_abort))
+            if let Some(progress) = state.messages.get(&id)
+                && progress.acks.is_empty()
+                && !progress.rewound_at.is_zero()
             {
-                may_be_returned.push(id);
+                rewound.push(Delivery { id, place });
             }
         }
-        let names_returned_entry = state.holds.iter().any(|hold| {
-            hold.log == session.log && hold.up_to.0 >= position && may_abort(hold.transaction)
-        });
         // As in Pulsar, such an ack undoes a seek.
         self.process(session, &rewound);
-        let known = if is_stale {
-            STALE_ACK_TAKES_ABORTED
-        } else if names_returned_entry {
-            CUMULATIVE_ACK_TAKES_ABORTED_PART
-        } else {
-            return;
-        };
-        for id in may_be_returned {
-            let progress = self.progress(session.subscription, id);
-            let needs_abort_of = progress.acks.last().and_then(|ack| ack.transaction);
-            progress.threats.push(Threat {
-                known,
-                needs_abort_of,
-            });
-        }
     }
 
     /// The known fault of a library's habits that may have kept a message from a subscription.
     pub(crate) fn threat_of_habit(&self, subscription: usize, id: MessageId) -> Option<Known> {
         let progress = self.subscriptions[subscription].messages.get(&id);
-        let mut threats = progress.into_iter().flat_map(|progress| &progress.threats);
-        let threat = threats.find(|threat| {
-            !threat
-                .needs_abort_of
-                .is_some_and(|number| self.is_committed(number))
-        });
         self.messages[id]
             .threat
-            .or(threat.map(|threat| threat.known))
+            .or(progress.and_then(|progress| progress.threat))
     }
 }

@@ -45,16 +45,6 @@ pub(crate) const FORMER_OWNER: Known = Known::exception(
     "A broker that has not noticed the end of its lease delivers what was acknowledged at the new owner.",
 );
 
-pub(crate) const CUMULATIVE_ACK_TAKES_ABORTED_PART: Known = Known::pin(
-    "CumulativeAckTakesAbortedPart",
-    "After an abort has returned part of a batch, a cumulative ack of the prefetched rest takes what was returned.",
-);
-
-pub(crate) const STALE_ACK_TAKES_ABORTED: Known = Known::pin(
-    "StaleAckTakesAborted",
-    "A rewind forgets what an abort has returned, so the cumulative ack of a message from before the rewind takes it.",
-);
-
 pub(crate) const DEAD_LETTER_LOSES_SCHEMA: Known = Known::pin(
     "DeadLetterLosesSchema",
     "A dead letter is stored without its schema version if its new topic refuses the schema.",

@@ -91,14 +91,6 @@ pub(crate) struct Hold {
     pub sent_at: Duration,
 }
 
-/// The event of a known fault has hit a message.
-#[derive(Clone, Copy)]
-pub(crate) struct Threat {
-    pub known: Known,
-    /// The fault needs the abort of this transaction.
-    pub needs_abort_of: Option<usize>,
-}
-
 pub(crate) struct Attachment {
     pub log: Log,
     pub attached: Duration,
@@ -121,7 +113,8 @@ pub(crate) struct Progress {
     pub rewound_at: Duration,
     /// The cursor was seen past it while it was owed, and it had been processed.
     pub is_judged: bool,
-    pub threats: Vec<Threat>,
+    /// A habit of a library that may lose the message.
+    pub threat: Option<Known>,
 }
 
 pub(crate) struct Ack {

@@ -14,7 +14,7 @@ use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
 
 /// `Expectation:` pulsar-flex requests an ACK_RESPONSE for every ACK and waits ten seconds for it.
 /// Pulsar sends none for an unknown consumer; Hulse sends an error.
-pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandAck) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandAck) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id);
     let (topic, transaction) = match validate(session, &command) {
         Ok(valid) => valid,
@@ -25,6 +25,24 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     };
     if command.validation_error.is_some() {
         session.counters.acks_with_validation_error += 1;
+    }
+    if command.validation_error == Some(command_ack::ValidationError::ChecksumMismatch as i32) {
+        // What is left of the command acknowledges nothing, and only gets its response.
+        let dropped = command.message_id.drain(..);
+        let positions = dropped
+            .map(|id| Position::from_wire(id.ledger_id(), id.entry_id()))
+            .collect();
+        session.send_to_topic(
+            ctx,
+            &topic,
+            TopicCommand::ChecksumMismatch {
+                consumer_id,
+                positions,
+            },
+        );
+        if request_id.is_none() {
+            return;
+        }
     }
     let kind = match command.ack_type() {
         command_ack::AckType::Individual => AckKind::Individual,

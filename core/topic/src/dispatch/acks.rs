@@ -107,12 +107,16 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Instant,
     ) -> Result<AckOutcome, AckError> {
-        let mut target = AckTarget::new(id.position, id.remaining.as_ref());
+        let named = AckTarget::new(id.position, id.remaining.as_ref());
+        let mut target = named;
         if self.ignores_index_ack(target, view) {
             self.cursor
                 .ack_compacted(id.position, target.remaining, self.reader.read_to(), view);
             match kind {
-                AckKind::Individual => return Ok(AckOutcome::default()),
+                AckKind::Individual => {
+                    self.note_ignored_index_ack(named, view);
+                    return Ok(AckOutcome::default());
+                }
                 AckKind::Cumulative => target = AckTarget::whole(id.position.before()),
             }
         }
@@ -120,18 +124,9 @@ impl Dispatcher {
             AckKind::Individual => self.ack_individually(sender, target, view, now),
             AckKind::Cumulative => {
                 self.give_back_passed(id.position, None, view, now);
-                self.take_processed(target, view)
+                self.ack_cumulatively(sender, named, target, view)
             }
         }
-    }
-
-    /// Without `acknowledgmentAtBatchIndexLevelEnabled` the client eventually acknowledges the whole
-    /// entry, unless a filter or a commit has acknowledged its other messages.
-    fn ignores_index_ack(&self, target: AckTarget<'_>, view: &TopicView<'_>) -> bool {
-        let Some(remaining) = target.remaining else {
-            return false;
-        };
-        !view.settings.batch_index_acks && !self.cursor.is_completed_by(target.position, remaining)
     }
 
     fn ack_individually(
@@ -147,6 +142,12 @@ impl Dispatcher {
             && message.end() != position
         {
             self.on_earlier_chunk_acked(sender, message.end(), now);
+            return Ok(AckOutcome::default());
+        }
+        // A library counts the messages that its copy of a split batch lacks as acknowledged.
+        let is_split = !self.rollbacks.is_empty() && self.end_split(sender, position);
+        if is_split || self.damaged.distrusts_ack(position) {
+            self.send_again(sender, position, view);
             return Ok(AckOutcome::default());
         }
         // A held message must return if its transaction aborts.
@@ -219,6 +220,7 @@ impl Dispatcher {
     pub(super) fn take_processed(
         &mut self,
         target: AckTarget<'_>,
+        given_back: Vec<(Position, Part)>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
         let mut obstacles = Obstacles {
@@ -231,11 +233,13 @@ impl Dispatcher {
                 .cut_messages
                 .extend(self.messages_cut_at(held_to, view));
         }
-        for position in self.given_back(target.position, target.remaining, view) {
-            let part = self.outstanding.part(position).cloned();
+        for (position, part) in given_back {
+            let entries = view
+                .message(position)
+                .map_or(std::slice::from_ref(&position), |message| message.chunks());
             obstacles
                 .given_back
-                .push((position, part.map_or(Part::Whole, Part::Messages)));
+                .extend(entries.iter().map(|entry| (*entry, part.clone())));
         }
         let plan = AckPlan::for_processed(target, obstacles);
         self.take_range(&plan, view)
@@ -289,7 +293,7 @@ impl Dispatcher {
             return Ok(());
         }
         match cut {
-            Cut::Leave => _ = self.take_processed(AckTarget::whole(up_to), view)?,
+            Cut::Leave => _ = self.take_processed(AckTarget::whole(up_to), Vec::new(), view)?,
             Cut::Take => {
                 let plan = AckPlan::for_discard(up_to, &self.messages_cut_at(up_to, view));
                 self.take_range(&plan, view)?;

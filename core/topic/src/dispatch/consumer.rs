@@ -5,12 +5,27 @@ use super::permits::PermitCost;
 use crate::context::ClientKey;
 use hulse_events::replication::LINK_VERSION_SUFFIX;
 use hulse_events::{AddConsumer, Delivery, StoredEntry};
+use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, Now, WallTime};
+
+/// Tells one application's consumer from others, also after a reconnect. It is stored.
+///
+/// Expectation: a library keeps a consumer's name and id for as long as the consumer exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Identity(pub i64);
+
+impl Identity {
+    fn new(name: &str, consumer_id: u64) -> Identity {
+        let hash = u64::from(murmur3_32(name.as_bytes()));
+        Identity(((hash << 32) ^ consumer_id).cast_signed())
+    }
+}
 
 /// An admitted consumer. Its permits are discarded when it disconnects.
 #[derive(Debug)]
 pub(crate) struct Consumer {
     pub client_key: ClientKey,
+    pub(super) identity: Identity,
     pub(super) name: String,
     pub(super) priority_level: i32,
     /// Requested hash ranges, if any. On an Exclusive subscription they filter what is delivered.
@@ -94,6 +109,7 @@ impl Consumer {
     ) -> Consumer {
         Consumer {
             client_key,
+            identity: Identity::new(&add.name, add.consumer_id),
             name: add.name,
             priority_level: add.priority_level,
             hash_ranges: add.keys.hash_ranges,
@@ -181,6 +197,10 @@ impl Consumer {
         version.ends_with(LINK_VERSION_SUFFIX)
             || version.starts_with("pulsar-rs")
             || version.starts_with("Pulsar-Flex")
+    }
+
+    pub fn has_got_batches(&self) -> bool {
+        self.totals.messages_out > self.totals.entries_out
     }
 
     /// Whether one of its hash ranges has this hash.

@@ -13,6 +13,7 @@ use crate::subscription::admin::is_replicated;
 use bytes::Bytes;
 use hulse_chunks::State as MessageState;
 use hulse_events::{Delivery, SessionEvent, StoredEntry};
+use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::replication::origin;
 use hulse_replicated_subscriptions::Marker;
@@ -25,6 +26,7 @@ pub(super) type Outbox = BTreeMap<ClientKey, Vec<Delivery>>;
 impl Dispatcher {
     /// Delivers and reads as far as permits, credit and limits allow.
     pub fn dispatch(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        self.prune_rollbacks(view);
         let mut outbox = Outbox::default();
         self.continue_messages(view, ctx, &mut outbox);
         while self.step(view, ctx, &mut outbox) {}
@@ -178,13 +180,32 @@ impl Dispatcher {
         if self.cursor.is_held_cumulatively(position) {
             return false;
         }
+        if self.damaged.is_beyond_repair(entry) {
+            self.discard(position, view, ctx);
+            return self.reader.pop(source).is_some();
+        }
         let (hasher, is_held) = (
             self.mode.hasher(&self.consumers),
             self.cursor.is_held(position),
         );
-        let remaining = self
+        let mut remaining = self
             .cursor
             .without_held(position, self.cursor.delivered_ack_set(position));
+        if let Some(own) = self.active_rollback() {
+            if source == Source::New && own.holds_back(position).is_some() {
+                return false;
+            }
+            if source == Source::Replayed
+                && let Some(part) = own.missing_part(position)
+            {
+                let wanted = remaining.get_or_insert_with(|| part.clone());
+                wanted.intersect(&part);
+                if wanted.is_empty() {
+                    self.pass_over(position, view);
+                    return self.reader.pop(source).is_some();
+                }
+            }
+        }
         let (cost, is_held) = match compute_cost(&entry.body, remaining, hasher, &self.name) {
             Disposition::Deliver(cost) => (cost, false),
             Disposition::FullyAcked if is_held => {
@@ -275,16 +296,14 @@ impl Dispatcher {
             return false;
         };
         let consumer = self.consumers[at].client_key;
-        let state = match source {
-            _ if self.mode.is_shared() => Some(State::Delivered(consumer)),
-            Source::Replayed => Some(State::Resent {
-                after: self.reader.offered_to(),
-                order: self.outstanding.next_order(),
-            }),
-            Source::New => None,
-        };
-        if let Some(state) = state {
-            self.set_row(position, Some(Row { state, ..row }), view.settings);
+        if self.mode.is_shared() {
+            self.set_row(
+                position,
+                row.with(State::Delivered(consumer)),
+                view.settings,
+            );
+        } else {
+            self.on_sent_to_active(at, source, position, view.settings);
         }
         match view.message(position) {
             Some(message) => {
@@ -297,6 +316,25 @@ impl Dispatcher {
             }
         }
         true
+    }
+
+    /// What the active consumer has needs no row.
+    fn on_sent_to_active(
+        &mut self,
+        at: usize,
+        source: Source,
+        position: Position,
+        settings: &TopicSettings,
+    ) {
+        if source == Source::Replayed {
+            self.set_state(position, State::Unread, settings);
+        }
+        if let Some(own) = self.rollbacks.get_mut(self.consumers[at].identity) {
+            match source {
+                Source::New => own.on_sent_in_order(position),
+                Source::Replayed => own.on_sent_again(position),
+            }
+        }
     }
 
     fn choose(&mut self, bytes: usize, hash: u16, settings: &TopicSettings) -> Option<usize> {

@@ -39,6 +39,7 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
+        self.restore_rollbacks(view);
         if self.consumers.is_empty() {
             self.mode = Mode::new(kind, sharing, view.settings);
             self.rewind(view.settings);
@@ -127,12 +128,6 @@ impl Dispatcher {
         }
         self.remove_consumers(&removed.iter().copied().collect(), view, ctx);
         removed
-    }
-
-    /// Whether an edge link pulls from the subscription.
-    pub fn has_link_consumer(&self) -> bool {
-        let suffix = hulse_events::replication::LINK_VERSION_SUFFIX;
-        (self.consumers.iter()).any(|it| it.info.client_version.ends_with(suffix))
     }
 
     /// Reselects the active consumer. Returns whether it has changed.

@@ -3,9 +3,8 @@
 use super::permits::PermitCost;
 use crate::context::ClientKey;
 use hulse_collections::SmallMap;
-use hulse_cursor::pending_acks::union;
 use hulse_events::transactions::TxnId;
-use hulse_model::{AckSet, Instant, Position};
+use hulse_model::{Instant, Position};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where an outstanding message is.
@@ -17,12 +16,6 @@ pub(super) enum State {
     Ready,
     /// This Shared or Key_Shared consumer has it.
     Delivered(ClientKey),
-    /// The active consumer got it again after an abort, when it had the entries up to `after`.
-    /// `order` counts these deliveries.
-    Resent {
-        after: Position,
-        order: u32,
-    },
     Waiting(Wait),
 }
 
@@ -115,15 +108,6 @@ impl Row {
     }
 }
 
-/// A message that a transaction tried to acknowledge.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Refused {
-    pub position: Position,
-    /// How many messages of its batch a cumulative ack was for, unless all.
-    pub leading: Option<u32>,
-    pub sender: ClientKey,
-}
-
 /// The rows, with an index for each state that is a queue.
 #[derive(Debug, Default)]
 pub(super) struct Outstanding {
@@ -133,11 +117,8 @@ pub(super) struct Outstanding {
     backoff: BTreeSet<(Instant, Position)>,
     /// Also those that are being copied.
     dead_letters: BTreeSet<Position>,
-    /// The messages whose acks an open transaction was refused.
-    refused: BTreeMap<(TxnId, Position), Refused>,
-    /// Of a batch that returns to the active consumer, the messages that an abort gave back, unless all.
-    parts: BTreeMap<Position, AckSet>,
-    resent: u32,
+    /// The messages whose individual acks an open transaction was refused, and who sent those.
+    refused: BTreeMap<(TxnId, Position), ClientKey>,
 }
 
 impl Outstanding {
@@ -160,7 +141,8 @@ impl Outstanding {
 
     /// Scans all rows.
     pub fn positions(&self, matches: impl Fn(&Row) -> bool) -> Vec<Position> {
-        Vec::from_iter(self.iter().filter(|it| matches(it.1)).map(|it| it.0))
+        let matching = self.iter().filter(|(_, row)| matches(row));
+        matching.map(|(position, _)| position).collect()
     }
 
     /// Replaces a row and returns the old one. Only for `Dispatcher::set_row`.
@@ -172,9 +154,8 @@ impl Outstanding {
         if let Some(old) = &old {
             self.index(position, old, false);
         }
-        match &row {
-            Some(row) => self.index(position, row, true),
-            None => _ = self.parts.remove(&position),
+        if let Some(row) = &row {
+            self.index(position, row, true);
         }
         old
     }
@@ -222,7 +203,7 @@ impl Outstanding {
         let all = self
             .backoff
             .iter()
-            .map(|it| &it.1)
+            .map(|(_, position)| position)
             .chain(&self.dead_letters);
         all.filter_map(|position| self.get(*position))
     }
@@ -231,30 +212,10 @@ impl Outstanding {
         self.backoff.len() + self.dead_letters.len()
     }
 
-    /// The order of the next [`State::Resent`].
-    pub fn next_order(&mut self) -> u32 {
-        self.resent = self.resent.saturating_add(1);
-        self.resent
-    }
-
-    pub fn part(&self, position: Position) -> Option<&AckSet> {
-        self.parts.get(&position)
-    }
-
-    /// Call before the message is given back.
-    pub fn add_part(&mut self, position: Position, part: Option<AckSet>) {
-        let old = self.parts.remove(&position);
-        let part = match self.get(position).filter(|row| row.state != State::Unread) {
-            Some(_) => part.zip(old).map(|(part, old)| union(&part, &old)),
-            None => part,
-        };
-        self.parts.extend(part.map(|part| (position, part)));
-    }
-
     /// Notes a refused ack, unless there are `max` already.
-    pub fn refuse(&mut self, id: TxnId, refused: Refused, max: usize) {
+    pub fn refuse(&mut self, id: TxnId, position: Position, sender: ClientKey, max: usize) {
         if self.refused.len() < max {
-            self.refused.insert((id, refused.position), refused);
+            self.refused.insert((id, position), sender);
         }
     }
 
@@ -265,21 +226,22 @@ impl Outstanding {
             .is_some()
     }
 
-    pub fn take_refused(&mut self, id: TxnId) -> Vec<Refused> {
-        let own = (id, Position::EARLIEST)..=(id, Position::LATEST);
-        Vec::from_iter(self.refused.extract_if(own, |_, _| true).map(|it| it.1))
-    }
-
-    /// Takes the refused acks up to a position, except those of one transaction.
-    pub fn take_refused_up_to(&mut self, up_to: Position, except: Option<TxnId>) -> Vec<Refused> {
-        let passed =
-            (self.refused).extract_if(.., |(id, at), _| *at <= up_to && Some(*id) != except);
-        Vec::from_iter(passed.map(|it| it.1))
+    /// Takes the refused acks that match, by their transaction and position.
+    pub fn take_refused(
+        &mut self,
+        matches: impl Fn(TxnId, Position) -> bool,
+    ) -> Vec<(Position, ClientKey)> {
+        let taken = self
+            .refused
+            .extract_if(.., |(id, position), _| matches(*id, *position));
+        taken
+            .map(|((_, position), sender)| (position, sender))
+            .collect()
     }
 
     /// Call when no consumer has any message.
     pub fn end_deliveries(&mut self) {
-        (self.refused, self.parts, self.resent) = Default::default();
+        self.refused.clear();
     }
 
     /// Asserts that the indexes match the rows.

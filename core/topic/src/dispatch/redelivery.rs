@@ -118,6 +118,22 @@ impl Dispatcher {
         self.requeue(position, row, settings);
     }
 
+    /// Like [`Self::give_back`], if this consumer has the message.
+    pub(super) fn send_again(
+        &mut self,
+        consumer: ClientKey,
+        position: Position,
+        view: &TopicView<'_>,
+    ) {
+        let is_at_active =
+            self.mode.active_key() == Some(consumer) && position <= self.reader.offered_to();
+        let has_it =
+            is_at_active || self.outstanding.state(position) == Some(State::Delivered(consumer));
+        if has_it && !self.cursor.is_acked(position, view) {
+            self.give_back(position, view.settings);
+        }
+    }
+
     /// Makes one delayed or backed-off message due now, or all that are stored.
     pub fn release(
         &mut self,

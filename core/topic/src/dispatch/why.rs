@@ -148,7 +148,7 @@ impl Dispatcher {
             State::Delivered(client_key) => {
                 delivered(self.consumers.find(client_key)?, row?.messages)
             }
-            State::Unread | State::Resent { .. } if has_passed => {
+            State::Unread if has_passed => {
                 let active = self.mode.eligible(&self.consumers).first()?;
                 let unacked = self.cursor.unacked_messages(position);
                 let left = unacked.and_then(|it| self.cursor.without_held(position, Some(it)));
@@ -190,7 +190,7 @@ impl Dispatcher {
             State::Waiting(Wait::Transaction) => Reason::PendingAck {
                 id: self.cursor().pending_acks()?.holder(position)?,
             },
-            State::Ready | State::Unread | State::Resent { .. } => return None,
+            State::Ready | State::Unread => return None,
         })
     }
 
@@ -328,6 +328,14 @@ impl Dispatcher {
             .reader
             .head(Source::Replayed)
             .or(self.reader.head(Source::New))?;
+        if let Some(until) = self
+            .active_rollback()
+            .and_then(|own| own.holds_back(head.position))
+        {
+            return Some(Reason::AfterAbort {
+                left: until.since(now.instant),
+            });
+        }
         // A large entry waits until a connection has written its outstanding bytes.
         let available = || {
             self.mode

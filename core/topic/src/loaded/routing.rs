@@ -71,11 +71,22 @@ impl LoadedTopic {
                 epoch,
                 ctx,
             ),
+            TopicCommand::ChecksumMismatch {
+                consumer_id,
+                positions,
+            } => self.subscriptions.handle_checksum_mismatch(
+                &self.ledgers,
+                (session, consumer_id),
+                &positions,
+                ctx,
+            ),
             TopicCommand::CloseConsumer {
                 request_id,
                 consumer_id,
             } => {
                 confirm_close_consumer(Caller::consumer(session, consumer_id, request_id), ctx);
+                self.subscriptions
+                    .on_closed_by_client((session, consumer_id));
                 self.remove_consumers(&[(session, consumer_id)], ctx);
             }
             TopicCommand::Unsubscribe {

@@ -132,6 +132,34 @@ impl Subscriptions {
         });
     }
 
+    /// Handles an ACK with `ChecksumMismatch`.
+    pub(crate) fn handle_checksum_mismatch(
+        &mut self,
+        ledgers: &Ledgers,
+        client_key: ClientKey,
+        positions: &[Position],
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(name) = self.consumers.get(&client_key).cloned() else {
+            return;
+        };
+        self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
+            for position in positions {
+                subscription
+                    .dispatcher
+                    .on_checksum_mismatch(client_key, *position, view, ctx);
+            }
+        });
+    }
+
+    /// Call for CLOSE_CONSUMER, before the consumer is removed.
+    pub(crate) fn on_closed_by_client(&mut self, client_key: ClientKey) {
+        let name = self.consumers.get(&client_key);
+        if let Some(subscription) = name.and_then(|name| self.by_name.get_mut(name)) {
+            subscription.dispatcher.on_closed_by_client(client_key);
+        }
+    }
+
     /// Applies the retry policies to a broken connection and returns its consumers.
     pub(crate) fn on_connection_lost(
         &mut self,

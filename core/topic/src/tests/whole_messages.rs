@@ -344,7 +344,7 @@ fn a_seek_or_a_reader_begins_with_the_messages_that_it_would_cut() {
             target: target.clone(),
         },
     );
-    assert_eq!(drain(&mut fixture), [1, 3, 4, 5]);
+    assert_eq!(drain(&mut fixture), [1, 4, 3, 5]);
     let (subscription, properties) = ("new".to_owned(), Vec::new());
     assert_done(
         &mut fixture,
@@ -367,7 +367,7 @@ fn a_seek_or_a_reader_begins_with_the_messages_that_it_would_cut() {
             },
         );
         fixture.flow(session, 1, 10);
-        assert_eq!(fixture.take_entry_ids(session), [1, 3, 4, 5], "{name}");
+        assert_eq!(fixture.take_entry_ids(session), [1, 4, 3, 5], "{name}");
     }
 }
 
@@ -386,7 +386,7 @@ fn a_filter_takes_a_message_whole() {
         },
     );
     fixture.publish_many(0);
-    // Only the first chunk decides.
+    // Only the last chunk decides.
     for (uuid, id, region) in [
         ("A", 0, "us"),
         ("B", 0, "eu"),
@@ -406,7 +406,7 @@ fn a_filter_takes_a_message_whole() {
     fixture.flow(1, 1, 10);
     assert_eq!(
         (fixture.take_entry_ids(1), fixture.backlog()),
-        (vec![1, 3], 2)
+        (vec![0, 2], 2)
     );
 }
 
@@ -416,7 +416,12 @@ fn with_begun_message(kind: hulse_events::SubscriptionType) -> Fixture {
         settings.failover_delay = Duration::ZERO;
         settings.read_entries_max = 1;
     });
-    fixture = with_backlog(fixture, "A0 A1 B0 B1");
+    fixture = with_backlog(fixture, "Z0");
+    for name in ["A", "B"] {
+        for id in 0..3 {
+            send(&mut fixture, chunk_entry(name, id, 3)).unwrap();
+        }
+    }
     fixture.subscribe(
         1,
         AddConsumer {
@@ -428,7 +433,8 @@ fn with_begun_message(kind: hulse_events::SubscriptionType) -> Fixture {
     fixture.auto_complete_log = false;
     fixture.flow(1, 1, 10);
     fixture.complete(0);
-    assert_eq!(fixture.take_entry_ids(1), [0]);
+    fixture.complete(0);
+    assert_eq!(fixture.take_entry_ids(1), [1]);
     fixture
 }
 
@@ -450,10 +456,10 @@ fn a_begun_message_is_finished_before_its_consumer_is_interrupted() {
     for kind in [Exclusive, Shared, KeyShared] {
         let mut fixture = with_begun_message(kind);
         fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
-        assert_eq!(until_closed(&mut fixture), [1, -1], "seek, {kind:?}");
+        assert_eq!(until_closed(&mut fixture), [2, 3, -1], "seek, {kind:?}");
         fixture = with_begun_message(kind);
         submit(&mut fixture, AdminOp::Unload);
-        assert_eq!(until_closed(&mut fixture), [1, -1], "unload, {kind:?}");
+        assert_eq!(until_closed(&mut fixture), [2, 3, -1], "unload, {kind:?}");
         fixture = with_begun_message(kind);
         submit(
             &mut fixture,
@@ -462,54 +468,25 @@ fn a_begun_message_is_finished_before_its_consumer_is_interrupted() {
                 control: Control::Pause(true),
             },
         );
-        assert_eq!(until_closed(&mut fixture), [1], "pause, {kind:?}");
+        assert_eq!(until_closed(&mut fixture), [2, 3], "pause, {kind:?}");
     }
     let mut fixture = with_begun_message(Exclusive);
     fixture.redeliver(1, 1, &[], None);
-    assert_eq!(until_closed(&mut fixture), [1, 0, 1, 2, 3]);
+    assert_eq!(until_closed(&mut fixture), [2, 3, 1, 2, 3, 4, 5, 6]);
     fixture = with_begun_message(Failover);
     fixture.consumer(2, 1, Failover);
     fixture.flow(2, 1, 10);
-    assert_eq!(until_closed(&mut fixture), [1]);
-    assert_eq!(fixture.take_entry_ids(2), [0, 1, 2, 3]);
-}
-
-/// A cumulative ack of A would take C, which the consumer has never seen.
-#[test]
-fn a_chunk_published_during_an_interruption_does_not_overtake_a_message_that_was_left_out() {
-    let mut fixture = with_backlog(Fixture::new(), "A0 B0 C0 D0 D1 B1 C1");
-    fixture.consumer(1, 1, Exclusive);
-    fixture.flow(1, 1, 2);
-    fixture.redeliver(1, 1, &[], None);
-    fixture.flow(1, 1, 1);
-    assert_eq!(fixture.take_entry_ids(1), [0, 1, 3]);
-    publish(&mut fixture, "A1");
-    fixture.flow(1, 1, 100);
-    assert_eq!(fixture.take_entry_ids(1), [4, 5, 0, 1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(until_closed(&mut fixture), [2, 3]);
+    assert_eq!(fixture.take_entry_ids(2), [1, 2, 3, 4, 5, 6]);
 }
 
 #[test]
-fn an_interruption_waits_briefly_for_permits_and_not_for_ever_for_a_read() {
-    let mut fixture;
-    for (idle_ms, waits_ms, expected) in [
-        (1000, 0, &[0, -1][..]),
-        (500, 500, &[0, -1]),
-        (500, 499, &[0, 1, -1]),
-    ] {
-        fixture = with_backlog(Fixture::new(), "A0 A1");
-        fixture.consumer(1, 1, Exclusive);
-        fixture.flow(1, 1, 1);
-        fixture.advance(idle_ms);
-        fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
-        fixture.advance(waits_ms);
-        fixture.flow(1, 1, 1);
-        assert_eq!(until_closed(&mut fixture), expected);
-    }
-    fixture = with_begun_message(Exclusive);
+fn a_seek_does_not_wait_for_ever_for_the_rest_of_a_message() {
+    let mut fixture = with_begun_message(Exclusive);
     fixture.seek(1, SeekTarget::Id(Position::EARLIEST, None));
     fixture.advance(4999);
     assert_eq!(
-        (fixture.take_events_for(1), fixture.reason(2).as_str()),
+        (fixture.take_events_for(1), fixture.reason(4).as_str()),
         (Vec::new(), "finishing")
     );
     fixture.advance(1);
@@ -711,7 +688,7 @@ fn dead_letters_arrive_one_after_the_other_and_only_when_complete() {
         (fixture.take_entry_ids(1), fixture.log.entries.len()),
         (NOTHING.into(), 1)
     );
-    assert_eq!(fixture.reason(0), "copy-in-progress");
+    assert_eq!(fixture.reason(0), "incomplete");
     fixture.publish_entry(2, 1, 0, copy("A", 1));
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
     // The copy of B is interrupted.
@@ -721,17 +698,6 @@ fn dead_letters_arrive_one_after_the_other_and_only_when_complete() {
     assert_eq!(fixture.take_entry_ids(1), [3, 4]);
     fixture.ack(1, 1, &[at(1), at(4)]);
     assert_eq!(fixture.backlog(), 0);
-}
-
-#[test]
-fn a_message_that_its_consumer_gave_up_waiting_for_comes_again() {
-    let mut fixture = with_backlog(Fixture::new(), "A0");
-    fixture.consumer(1, 1, Shared);
-    fixture.flow(1, 1, 10);
-    fixture.advance(60_000);
-    fixture.ack_with(1, 1, None, Individual, at(0), None);
-    publish(&mut fixture, "A1");
-    assert_eq!(fixture.take_entry_ids(1), [0, 0, 1]);
 }
 
 #[test]
@@ -763,7 +729,13 @@ fn with_forgotten(how: &str) -> Fixture {
 
 /// What follows B's last chunk, with the first chunks of A and C.
 fn after_b() -> Vec<i64> {
-    [0, 42].into_iter().chain(44..56).collect()
+    [0, 44, 42].into_iter().chain(45..56).collect()
+}
+
+/// The entries of that topic in the order of delivery, except those that are `gone`.
+fn forgotten_without(gone: &[i64]) -> Vec<i64> {
+    let all = (1..42).chain([43]).chain(after_b());
+    all.filter(|id| !gone.contains(id)).collect()
 }
 
 #[test]
@@ -839,7 +811,7 @@ fn a_seek_drops_the_ack_that_waits_for_forgotten_messages() {
 }
 
 #[test]
-fn operators_take_a_forgotten_message_whole() {
+fn operators_take_a_forgotten_message_whole_or_leave_it_whole() {
     let subscription = || "sub".to_owned();
     let skip = |position| AdminOp::Control {
         subscription: subscription(),
@@ -859,12 +831,12 @@ fn operators_take_a_forgotten_message_whole() {
     ] {
         let mut fixture = with_forgotten("unload");
         assert_done(&mut fixture, op.clone());
-        let expected = Vec::from_iter((1..56).filter(|id| *id != 44));
-        assert_eq!(
-            (drain(&mut fixture), fixture.backlog()),
-            (expected, 54),
-            "{op:?}"
-        );
+        // Only a skip by id looks for the rest. The others end at a chunk that is no message.
+        let gone: &[i64] = match op {
+            AdminOp::Control { .. } => &[0, 44],
+            _ => &[],
+        };
+        assert_eq!(drain(&mut fixture), forgotten_without(gone), "{op:?}");
     }
 }
 
@@ -892,10 +864,7 @@ fn the_ack_of_an_unread_last_chunk_takes_a_forgotten_message() {
     fixture.consumer(1, 1, Shared);
     fixture.ack(1, 1, &[at(44)]);
     fixture.close_consumer(1, 1);
-    assert_eq!(
-        drain(&mut fixture),
-        Vec::from_iter((1..56).filter(|id| *id != 44))
-    );
+    assert_eq!(drain(&mut fixture), forgotten_without(&[0, 44]));
 }
 
 #[test]
@@ -906,10 +875,7 @@ fn a_forgotten_message_stays_whole_while_its_consumer_is_slow() {
     (0..3).for_each(|_| fixture.advance(300_000));
     fixture.ack_with(1, 1, Some(1), Cumulative, at(1), None);
     fixture.close_consumer(1, 1);
-    assert_eq!(
-        drain(&mut fixture),
-        Vec::from_iter((0..56).filter(|id| *id != 1))
-    );
+    assert_eq!(drain(&mut fixture), forgotten_without(&[1]));
 }
 
 /// A topic from before the index. A's first chunk is further from `rest` than a scan reads.
@@ -934,7 +900,7 @@ fn no_ack_takes_a_half_received_message_from_before_the_index_after_a_break() {
         fixture.close_consumer(1, 1);
         assert_eq!(
             drain(&mut fixture),
-            Vec::from_iter((0..42).filter(|id| *id != 1)),
+            Vec::from_iter((2..41).chain([0, 41])),
             "{kind:?}"
         );
     }

@@ -125,6 +125,7 @@ fn respond_without_log(session: SessionId, command: TopicCommand, ctx: &mut Cont
         | TopicCommand::Flow { .. }
         | TopicCommand::Written { .. }
         | TopicCommand::Redeliver { .. }
+        | TopicCommand::ChecksumMismatch { .. }
         | TopicCommand::ConnectionAlive { .. } => {}
         // Handled by the lifecycle or the schema registry.
         TopicCommand::FindTopic { .. }

@@ -42,7 +42,8 @@ pub fn heap_bytes(command: &TopicCommand) -> usize {
         TopicCommand::Publish(publish) => publish.entry.len(),
         TopicCommand::Ack { ids, .. } => ids.iter().map(id_bytes).sum(),
         TopicCommand::TransactionalAck(ack) => ack.ids.iter().map(|(id, _)| id_bytes(id)).sum(),
-        TopicCommand::Redeliver { positions, .. } => size_of_val(positions.as_slice()),
+        TopicCommand::Redeliver { positions, .. }
+        | TopicCommand::ChecksumMismatch { positions, .. } => size_of_val(positions.as_slice()),
         TopicCommand::AddProducer(add) => {
             let names = [&add.name, &add.initial_subscription];
             let names = names.into_iter().flatten().map(String::len);

@@ -13,28 +13,6 @@ impl History {
 }
 
 #[test]
-fn a_cumulative_ack_is_pinned_only_for_what_an_abort_has_returned() {
-    for (named, is_stale, pin) in [
-        ((1, 1), false, Some("CumulativeAckTakesAbortedPart")),
-        ((1, 2), true, Some("StaleAckTakesAborted")),
-        ((1, 2), false, None),
-    ] {
-        let mut history = History::with_backlog(1);
-        let (aborted, session) = (history.store(PLAIN), history.attach());
-        let transaction = history.begin(1);
-        history
-            .next()
-            .acknowledge(&session, &[aborted], Some(transaction), true);
-        history.end(transaction, false);
-        history
-            .next()
-            .see_cumulative_ack(&session, named, None, is_stale);
-        history.next().check_losses();
-        assert_eq!(history.explanations(), [None, pin]);
-    }
-}
-
-#[test]
 fn an_unload_stores_no_ack_that_the_library_has_withheld() {
     for is_sent in [false, true] {
         let mut history = History::with_backlog(0);

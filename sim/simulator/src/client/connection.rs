@@ -211,6 +211,19 @@ impl Connection {
         }
     }
 
+    /// The route of a consumer that keeps its id on every connection.
+    pub fn route_with(self: &Rc<Self>, id: u64) -> Route {
+        let (sender, frames) = unbounded_channel();
+        if !self.is_closed.get() {
+            self.routes.borrow_mut().insert(id, sender);
+        }
+        Route {
+            connection: Rc::clone(self),
+            id,
+            frames,
+        }
+    }
+
     pub fn close(&self) {
         self.is_closed.set(true);
         self.routes.borrow_mut().clear();

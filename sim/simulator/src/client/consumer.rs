@@ -47,6 +47,8 @@ struct SentAck {
 
 /// What an application and its library keep over a reconnect.
 struct State {
+    consumer_id: u64,
+    last_request: u64,
     options: ConsumerOptions,
     /// What the application has not handled yet.
     queue: Vec<Received>,
@@ -57,7 +59,11 @@ struct State {
 
 impl State {
     fn new(options: ConsumerOptions) -> State {
+        // Its ids must differ from those of the connection's other users.
+        let consumer_id = (1 << 20) + dice::below(1 << 30) as u64;
         State {
+            consumer_id,
+            last_request: consumer_id << 20,
             options,
             queue: Vec::new(),
             failed: Vec::new(),
@@ -99,7 +105,6 @@ struct Consumer<'a> {
     is_cumulative: bool,
     /// By request id.
     sent_acks: BTreeMap<u64, SentAck>,
-    last_request: u64,
     /// The transactions of its acks that it has not seen end.
     uncommitted: Vec<Rc<Transaction>>,
     last_received: Place,
@@ -131,7 +136,11 @@ pub async fn run(
             .wait_for(|orders| orders.may_use(log))
             .await
             .map(drop);
-        let command = subscribe_command(&subscription);
+        let command = CommandSubscribe {
+            consumer_id: Some(state.consumer_id),
+            consumer_name: Some(format!("{}-{}", subscription.name, state.consumer_id)),
+            ..subscribe_command(&subscription)
+        };
         let mut has_left = false;
         let pause = match Receiver::attach(
             &client,
@@ -151,8 +160,6 @@ pub async fn run(
                     log,
                     transactions: &transactions,
                     state: &mut state,
-                    // Request ids must differ from those of the connection's other users.
-                    last_request: (1 << 40) + (receiver.route.id << 20),
                     receiver,
                     is_cumulative,
                     sent_acks: BTreeMap::new(),
@@ -298,7 +305,10 @@ impl Consumer<'_> {
                     .borrow_mut()
                     .insert((self.number, self.log));
             }
-            _ => return Err(Failure::NoAnswer),
+            other => {
+                self.receiver.is_closed = matches!(other, Cmd::CloseConsumer(_));
+                return Err(Failure::NoAnswer);
+            }
         }
         Ok(())
     }
@@ -310,7 +320,7 @@ impl Consumer<'_> {
         // The last ack may have crossed this news.
         if let Some(position) = self.last_cumulative_ack.take() {
             self.world
-                .model(|model| model.see_cumulative_ack(self.session(), position, None, true));
+                .model(|model| model.see_stale_cumulative_ack(self.session(), position));
         }
     }
 
@@ -471,9 +481,9 @@ impl Consumer<'_> {
                 named.1,
             );
             self.last_cumulative_ack = Some(position);
-            world.model(|model| {
-                model.see_cumulative_ack(self.session(), position, number, ack.is_stale)
-            });
+            if ack.is_stale {
+                world.model(|model| model.see_stale_cumulative_ack(self.session(), position));
+            }
         }
         trace!(
             "{} acks {:?} ({kind:?} {named:?}, {number:?}, stale: {})",
@@ -482,7 +492,7 @@ impl Consumer<'_> {
             ack.is_stale
         );
         let has_receipt = part.is_some() || !world.acts(Switch::AcksWithoutReceipt, 2);
-        self.last_request += 1;
+        self.state.last_request += 1;
         let in_order = number.is_some_and(acks_in_order).then(|| KeyLongValue {
             key: Some(IN_ORDER_ACK_PROPERTY.to_owned()),
             value: Some(1),
@@ -495,13 +505,13 @@ impl Consumer<'_> {
             message_id: ack.ids,
             txnid_most_bits: transaction.as_ref().map(|transaction| transaction.id.0),
             txnid_least_bits: transaction.as_ref().map(|transaction| transaction.id.1),
-            request_id: has_receipt.then_some(self.last_request),
+            request_id: has_receipt.then_some(self.state.last_request),
             ..Default::default()
         }));
         self.uncommitted.extend(transaction);
         if has_receipt {
             self.sent_acks.insert(
-                self.last_request,
+                self.state.last_request,
                 SentAck {
                     messages: ack.messages,
                     sent_at,

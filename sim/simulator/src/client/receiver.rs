@@ -76,6 +76,8 @@ pub struct Receiver {
     /// Deliveries of an earlier epoch are dropped.
     epoch: u64,
     pub is_leaving: bool,
+    /// The broker has closed it, so a library would only subscribe again.
+    pub is_closed: bool,
     world: &'static World,
     site: usize,
     topic: String,
@@ -94,8 +96,15 @@ impl Receiver {
         command: CommandSubscribe,
     ) -> Result<Receiver> {
         let (world, connection) = (client.world, client.look_up(site, topic).await?);
-        let (route, started) = (connection.route(), world.now());
-        let name = format!("{}-{}", command.subscription(), started.as_nanos());
+        let started = world.now();
+        let route = match command.consumer_id {
+            Some(id) => connection.route_with(id),
+            None => connection.route(),
+        };
+        let name = command
+            .consumer_name
+            .clone()
+            .unwrap_or_else(|| format!("{}-{}", command.subscription(), started.as_nanos()));
         let subscribed = connection.request(|id| {
             Cmd::Subscribe(CommandSubscribe {
                 topic: Some(format!("persistent://{topic}")),
@@ -128,6 +137,7 @@ impl Receiver {
             incomplete: None,
             epoch: 0,
             is_leaving: false,
+            is_closed: false,
             world,
             site,
             topic: topic.to_owned(),
@@ -457,6 +467,9 @@ impl Drop for Receiver {
         self.world.permits.borrow_mut().remove(&self.name);
         if let Some((_, session)) = &self.session {
             self.world.model(|it| it.detach(session, self.is_leaving));
+        }
+        if self.is_closed {
+            return;
         }
         drop(self.route.connection.request(|id| {
             Cmd::CloseConsumer(CommandCloseConsumer {

@@ -41,6 +41,10 @@ pub(crate) enum Reason {
     Abandoned,
     /// A consumer gets the rest of a chunked message before it is interrupted.
     Finishing,
+    /// The consumer first gets what an abort has given back.
+    AfterAbort {
+        left: Duration,
+    },
     /// A chunked dead letter before it is still being copied here.
     CopyInProgress {
         first: Position,
@@ -206,6 +210,7 @@ impl Reason {
             Reason::Paused => "paused",
             Reason::Incomplete => "incomplete",
             Reason::Abandoned => "abandoned",
+            Reason::AfterAbort { .. } => "after-abort",
             Reason::Finishing => "finishing",
             Reason::CopyInProgress { .. } => "copy-in-progress",
             Reason::AfterRedrive => "after-redrive",
@@ -318,9 +323,14 @@ impl Display for Reason {
                 out,
                 "it is part of a chunked message whose producer never sent the rest, so it counts as acknowledged"
             ),
+            Reason::AfterAbort { left } => write!(
+                out,
+                "it waits up to {} ms for the consumer to acknowledge the messages that an abort has given back",
+                left.as_millis()
+            ),
             Reason::Finishing => write!(
                 out,
-                "a consumer gets the rest of a chunked message before a seek, an unload or a redelivery"
+                "a consumer gets the rest of a chunked message before a seek or an unload"
             ),
             Reason::CopyInProgress { first } => write!(
                 out,

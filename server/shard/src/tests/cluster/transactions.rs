@@ -3,6 +3,7 @@
 mod acks;
 mod coordinator;
 mod recovery;
+mod rollbacks;
 mod sends;
 
 use super::compaction::reader;

@@ -3,13 +3,13 @@
 use super::*;
 use AckKind::{Cumulative, Individual};
 
-const CONFLICT: Option<ErrorCode> = Some(ErrorCode::TransactionConflict);
+pub(super) const CONFLICT: Option<ErrorCode> = Some(ErrorCode::TransactionConflict);
 
 fn unacked(cluster: &Cluster) -> u64 {
     cluster.topic_stats(A).subscriptions[0].unacked_messages
 }
 
-fn ack_sets(events: &[SessionEvent]) -> Vec<Vec<i64>> {
+pub(super) fn ack_sets(events: &[SessionEvent]) -> Vec<Vec<i64>> {
     crate::tests::delivered(events)
         .iter()
         .map(|it| it.ack_set.as_ref().unwrap().to_wire())
@@ -255,7 +255,7 @@ fn a_cumulative_ack_takes_a_whole_message_that_began_before_a_pending_one() {
                 receipts(&cluster.send(A, message))[0]
             }),
         );
-        assert_eq!(cluster.connect(Exclusive), sent);
+        assert_eq!(cluster.connect(Exclusive), [sent[1], sent[0], sent[2]]);
         let held = cluster.ack_with(id, Cumulative, &[(sent[1], None)], BatchSize::AtMost(0));
         assert_eq!(held, None);
         cluster.send(A, ack_up_to(sent[2]));
@@ -307,7 +307,9 @@ fn delivery_does_not_pass_a_pending_cumulative_ack() {
         cluster.crash();
         assert_eq!(cluster.connect(Exclusive), []);
         cluster.check();
-        assert_eq!(cluster.end(one, commit), sent[if commit { 2 } else { 0 }..]);
+        let mut delivered = cluster.end(one, commit);
+        delivered.extend(positions(&cluster.advance(A, 1000)));
+        assert_eq!(delivered, sent[if commit { 2 } else { 0 }..]);
     }
 }
 
@@ -431,7 +433,7 @@ fn the_ack_of_an_ended_transaction_returns_its_messages_at_once() {
     );
 }
 
-fn ack_up_to(position: Position) -> TopicCommand {
+pub(super) fn ack_up_to(position: Position) -> TopicCommand {
     let ids = FromIterator::from_iter([AckId {
         position,
         remaining: None,

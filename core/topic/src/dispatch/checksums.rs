@@ -1,0 +1,116 @@
+//! Entries that a consumer has received with a wrong checksum.
+//!
+//! Expectation: libraries acknowledge such an entry, with `ChecksumMismatch`, and never show it to the
+//! application. If the stored copy is intact, it was damaged on the way, and is sent again.
+
+use super::ack_plan::Part;
+use super::consumer::Identity;
+use super::{Dispatcher, TopicView};
+use crate::context::{ClientKey, Context};
+use hulse_events::StoredEntry;
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use std::collections::BTreeMap;
+
+/// After this many damaged deliveries, a message waits for a redelivery request or another consumer.
+const ATTEMPTS_MAX: u32 = 4;
+
+/// The most damaged messages for which a subscription counts attempts.
+const MESSAGES_MAX: usize = 10_000;
+
+#[derive(Debug)]
+struct Damage {
+    consumer: Identity,
+    attempts: u32,
+    /// Expectation: without an earlier chunk, Java acknowledges the last one unseen if that is old.
+    distrusts_next_ack: bool,
+}
+
+/// The unacknowledged messages that were damaged on their way.
+#[derive(Debug, Default)]
+pub(super) struct Damaged(BTreeMap<Position, Damage>);
+
+impl Damaged {
+    /// A new active consumer gets all messages in order, and has dropped none.
+    pub fn keep_only_those_of(&mut self, consumer: Identity) {
+        self.0.retain(|_, damage| damage.consumer == consumer);
+    }
+
+    /// Returns true once for a message whose next ack may not be the application's.
+    pub fn distrusts_ack(&mut self, position: Position) -> bool {
+        self.0
+            .get_mut(&position)
+            .is_some_and(|damage| std::mem::take(&mut damage.distrusts_next_ack))
+    }
+
+    /// Whether a consumer has reported this entry, and would do so for ever: the stored copy has no
+    /// checksum, or a wrong one.
+    pub fn is_beyond_repair(&self, entry: &StoredEntry) -> bool {
+        let is_intact = |headers: EntryHeaders<'_>| {
+            headers.checksum.is_some() && headers.verify_checksum().is_ok()
+        };
+        self.0.contains_key(&entry.position)
+            && !EntryHeaders::parse(&entry.body).is_ok_and(is_intact)
+    }
+}
+
+impl Dispatcher {
+    /// Handles an ACK with `ChecksumMismatch`.
+    pub fn on_checksum_mismatch(
+        &mut self,
+        sender: ClientKey,
+        entry: Position,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        let position = view.message_position(entry);
+        let Some(consumer) = self
+            .consumers
+            .find(sender)
+            .map(|consumer| consumer.identity)
+        else {
+            return;
+        };
+        if !view.entry_ranges.contains(position) || self.cursor.is_acked(position, view) {
+            return;
+        }
+        let Damaged(all) = &mut self.damaged;
+        while let Some(first) = all.first_entry()
+            && self.cursor.is_acked(*first.key(), view)
+        {
+            first.remove();
+        }
+        if all.len() == MESSAGES_MAX && !all.contains_key(&position) {
+            all.pop_last();
+        }
+        let attempts = all
+            .get(&position)
+            .map_or(0, |damage| damage.attempts)
+            .saturating_add(1);
+        all.insert(
+            position,
+            Damage {
+                consumer,
+                attempts,
+                distrusts_next_ack: entry != position,
+            },
+        );
+        if attempts < ATTEMPTS_MAX {
+            self.send_again(sender, position, view);
+        } else if attempts == ATTEMPTS_MAX {
+            ctx.report(format!(
+                "{}: subscription '{}': {position} has reached its consumer {attempts} times with a wrong checksum, and stays unacknowledged",
+                view.topic, self.name
+            ));
+        }
+    }
+
+    /// The damaged messages that a cumulative ack of this entry must leave. Their new copies come after
+    /// later messages, and a library drops what precedes its last cumulative ack.
+    pub(super) fn damaged_before(&self, named: Position) -> Vec<(Position, Part)> {
+        let Damaged(all) = &self.damaged;
+        let earlier = all.range(..named).map(|(position, _)| *position);
+        let unacked = earlier.filter(|position| !self.cursor().is_acked(*position));
+        unacked.map(|position| (position, Part::Whole)).collect()
+    }
+}

@@ -1,0 +1,357 @@
+//! Cumulative acks of consumers. One says that the application has processed all that it received
+//! before a message, which after an abort is not all that precedes that message in the log.
+//!
+//! The consumer's [`Rollback`](super::rollback::Rollback) knows what is given back. A plain ack
+//! leaves that out, and one in a transaction is refused.
+
+use super::ack_plan::{AckTarget, Part};
+use super::consumer::Identity;
+use super::places::{Place, Places};
+use super::rollback::Named;
+use super::rollbacks::{self, ConsumerRollback, Sent};
+use super::{Dispatcher, TopicView};
+use crate::context::{ClientKey, broker_error};
+use hulse_cursor::cursor::BATCH_MESSAGES_MAX;
+use hulse_cursor::{AckError, AckOutcome};
+use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
+use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
+use hulse_model::{AckSet, Instant, Position};
+
+/// The end of a cumulative ack; `None` if no message can have its id.
+fn end_of(target: AckTarget<'_>, view: &TopicView<'_>) -> Option<Place> {
+    let batch_size = target.remaining.map_or(0, AckSet::length);
+    let exists = target.position <= view.entry_ranges.end() || target.position.entry == -1;
+    (exists && batch_size <= u64::from(BATCH_MESSAGES_MAX))
+        .then(|| Place::of_ack(target.position, target.remaining))
+}
+
+impl Dispatcher {
+    /// Applies a plain cumulative ack that names `named`, and of which `target` counts.
+    pub(super) fn ack_cumulatively(
+        &mut self,
+        sender: ClientKey,
+        named: AckTarget<'_>,
+        target: AckTarget<'_>,
+        view: &TopicView<'_>,
+    ) -> Result<AckOutcome, AckError> {
+        let mut given_back = self.damaged_before(named.position);
+        if let Some(consumer) = self.consumers.find(sender)
+            && let Some(own) = self.rollbacks.get_mut(consumer.identity)
+            && let Some(end) = end_of(named, view)
+        {
+            let may_precede_batch = consumer.has_got_batches() && named.remaining.is_none();
+            own.on_ack(
+                Named {
+                    end,
+                    is_plain: true,
+                    may_precede_batch,
+                },
+                named.remaining,
+            );
+            // Where the copy is in doubt, a repeat costs less than a message that stays in the backlog.
+            let left_out = own.rollback().given_back().before(end);
+            own.give_back(&left_out);
+            given_back.extend(self.unacked_among(&left_out, consumer.identity, view));
+            let acked = self.take_processed(target, given_back, view);
+            self.resend_missing(view);
+            return acked;
+        }
+        self.take_processed(target, given_back, view)
+    }
+
+    /// Has a transaction hold a cumulative ack, or gives its messages back.
+    pub(super) fn hold_cumulative(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) -> Result<(), BrokerError> {
+        let id = ack.transaction.id;
+        let Some((consumer, target, end)) = self.resolve(sender, ack, view) else {
+            return self.hold_checked(ack, view);
+        };
+        let named = Named::in_transaction(end);
+        let is_followed = self.rollbacks.get(consumer).is_some();
+        if let Some(own) = self.rollbacks.get_mut(consumer) {
+            own.on_ack(named, target.remaining);
+            // The application has gone on without aborting the other transaction first.
+            if own.has_refused_other_than(id) {
+                self.resend_missing(view);
+            }
+        }
+        let result = self.hold_unless_given_back(sender, ack, consumer, end, view);
+        if result.is_err() {
+            if !is_followed {
+                self.rollback_of(consumer, view)
+                    .on_ack(named, target.remaining);
+            }
+            self.on_refused(consumer, Some(id), end, now);
+        } else if let Some(own) = self.rollbacks.get_mut(consumer) {
+            own.on_held(id, end);
+        }
+        result
+    }
+
+    /// Handles a cumulative ack whose transaction has ended.
+    pub(super) fn refuse_cumulative(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        view: &TopicView<'_>,
+        now: Instant,
+    ) {
+        if let Some((consumer, target, end)) = self.resolve(sender, ack, view)
+            && self.mode.is_single_active()
+        {
+            let named = Named::in_transaction(end);
+            self.rollback_of(consumer, view)
+                .on_ack(named, target.remaining);
+            self.on_refused(consumer, None, end, now);
+            self.resend_missing(view);
+        }
+    }
+
+    /// The consumer, the target and the end of a cumulative ack.
+    fn resolve<'a>(
+        &self,
+        sender: ClientKey,
+        ack: &'a TxnAck,
+        view: &TopicView<'_>,
+    ) -> Option<(Identity, AckTarget<'a>, Place)> {
+        let (id, _) = ack.ids.first()?;
+        let target = AckTarget::new(id.position, id.remaining.as_ref());
+        Some((
+            self.consumers.find(sender)?.identity,
+            target,
+            end_of(target, view)?,
+        ))
+    }
+
+    fn on_refused(&mut self, consumer: Identity, id: Option<TxnId>, end: Place, now: Instant) {
+        if let Some(own) = self.rollbacks.get_mut(consumer) {
+            own.on_refused(id, end, self.cursor.get_mut(), now);
+        }
+    }
+
+    fn hold_unless_given_back(
+        &mut self,
+        sender: ClientKey,
+        ack: &TxnAck,
+        consumer: Identity,
+        end: Place,
+        view: &TopicView<'_>,
+    ) -> Result<(), BrokerError> {
+        let conflict = |text| Err(broker_error(ErrorCode::TransactionConflict, text));
+        let name = self.name.clone();
+        // The active consumer may have the same messages, and its ack would not name them.
+        if self
+            .mode
+            .eligible(&self.consumers)
+            .iter()
+            .any(|active| active.client_key != sender)
+        {
+            return conflict(format!(
+                "Another consumer is active on subscription '{name}'"
+            ));
+        }
+        if let Some(own) = self.rollbacks.get(consumer)
+            && let Some(first) =
+                self.first_unacked_among(&own.rollback().given_back().before(end), consumer, view)
+        {
+            if let Some(certain) = self.certain_part(ack, consumer, end, view) {
+                return self.hold_checked(&certain, view);
+            }
+            let id = ack.transaction.id;
+            return conflict(format!(
+                "Transaction {id} on subscription '{name}': message {first} was given back by an abort, and comes first"
+            ));
+        }
+        self.hold_checked(ack, view)?;
+        rollbacks::set_holder(Some(consumer), self.cursor.get_mut());
+        Ok(())
+    }
+
+    /// Expectation: an application written for Pulsar asks for a redelivery after an abort, may then
+    /// wait for the topic's last message, and expects no conflict. Its ack looks exactly like one of
+    /// the old copy of that message. So it holds only the messages that are processed in both cases,
+    /// and the next cumulative ack decides on the others.
+    fn certain_part(
+        &self,
+        ack: &TxnAck,
+        consumer: Identity,
+        end: Place,
+        view: &TopicView<'_>,
+    ) -> Option<TxnAck> {
+        let own = self.rollbacks.get(consumer)?;
+        let is_cleared = |given_back: &Places| {
+            self.first_unacked_among(&given_back.before(end), consumer, view)
+                .is_none()
+        };
+        let is_last = !end.is_within_batch()
+            && self
+                .cursor()
+                .next_unacked(view.entry_ranges, end.position.before())
+                .is_none();
+        if !is_last
+            || !own.has_stopped_waiting()
+            || self.cursor.held_to().is_some()
+            || !own.rollback().possibly_given_back().any(is_cleared)
+        {
+            return None;
+        }
+        let mut certain = Places::of(Place::FIRST..end);
+        certain.remove_all(&own.rollback().given_back());
+        let mut ids = Vec::new();
+        for (position, part) in self.unacked_among(&certain, consumer, view) {
+            if part != Part::Whole || own.rollback().given_back().has_any_of(position) {
+                return None;
+            }
+            ids.push((
+                AckId {
+                    position,
+                    remaining: None,
+                },
+                BatchSize::AtMost(0),
+            ));
+        }
+        (!ids.is_empty()).then(|| TxnAck {
+            kind: AckKind::Individual,
+            is_in_order: true,
+            ids,
+            ..ack.clone()
+        })
+    }
+
+    /// Those of `messages` that are neither acknowledged nor held, in order. A batch of unknown size
+    /// counts whole, and a chunked message at its last chunk.
+    fn unacked_among(
+        &self,
+        messages: &Places,
+        consumer: Identity,
+        view: &TopicView<'_>,
+    ) -> impl Iterator<Item = (Position, Part)> {
+        let own = self.rollbacks.get(consumer);
+        let entries = messages.ranges().flat_map(move |range| {
+            let next =
+                move |after: &Position| self.cursor().next_unacked(view.entry_ranges, *after);
+            let unacked = std::iter::successors(next(&range.start.position.before()), next);
+            unacked.take_while(move |position| Place::before(*position) < range.end)
+        });
+        entries.filter_map(move |position| {
+            let free = self.cursor.free_messages(position);
+            let is_earlier_chunk = view
+                .message(position)
+                .is_some_and(|message| position < message.end());
+            if is_earlier_chunk || free.as_ref().is_some_and(AckSet::is_empty) {
+                return None;
+            }
+            let Some(size) = own.and_then(|own| own.batch_size(position)) else {
+                return Some((position, Part::Whole));
+            };
+            let mut part = messages.in_batch(position, size);
+            if let Some(free) = &free {
+                part.intersect(free);
+            }
+            (!part.is_empty()).then_some((position, Part::Messages(part)))
+        })
+    }
+
+    fn first_unacked_among(
+        &self,
+        messages: &Places,
+        consumer: Identity,
+        view: &TopicView<'_>,
+    ) -> Option<Position> {
+        let (first, _) = self.unacked_among(messages, consumer, view).next()?;
+        Some(first)
+    }
+
+    /// Queues what is given back to the active consumer and has no copy on its way.
+    pub(super) fn resend_missing(&mut self, view: &TopicView<'_>) {
+        let (Some(consumer), Some(own)) = (self.active_identity(), self.active_rollback()) else {
+            return;
+        };
+        // The reader brings the later ones by itself.
+        let missing = own
+            .rollback()
+            .missing()
+            .before(Place::after(self.reader.offered_to()));
+        let limit = view.settings.transactions.pending_acks_max;
+        let messages = Vec::from_iter(self.unacked_among(&missing, consumer, view).take(limit + 1));
+        if messages.len() > limit {
+            return self.rewind(view.settings);
+        }
+        for (position, _) in messages {
+            self.give_back(position, view.settings);
+        }
+    }
+
+    /// Has a batch sent whole to this consumer from now on. Returns whether it was split.
+    pub(super) fn end_split(&mut self, consumer: ClientKey, position: Position) -> bool {
+        let own = self
+            .consumers
+            .find(consumer)
+            .and_then(|consumer| self.rollbacks.get_mut(consumer.identity));
+        own.is_some_and(|own| own.end_split(position))
+    }
+
+    pub(super) fn active_identity(&self) -> Option<Identity> {
+        Some(self.consumers.find(self.mode.active_key()?)?.identity)
+    }
+
+    pub(super) fn active_rollback(&self) -> Option<&ConsumerRollback> {
+        if self.rollbacks.is_empty() {
+            return None;
+        }
+        self.rollbacks.get(self.active_identity()?)
+    }
+
+    /// Starts to follow a consumer, unless an earlier abort has.
+    pub(super) fn rollback_of(
+        &mut self,
+        consumer: Identity,
+        view: &TopicView<'_>,
+    ) -> &mut ConsumerRollback {
+        let mut sent = Sent {
+            before_rewind: Place::after(self.restore_rollbacks(view)),
+            since_rewind: Place::FIRST,
+        };
+        if self.active_identity() == Some(consumer) {
+            sent.since_rewind = Place::after(self.reader.offered_to());
+        }
+        self.rollbacks
+            .get_or_start(consumer, sent, self.cursor.get_mut())
+    }
+
+    /// Call before the first delivery after a load. Returns the last entry that a consumer may have
+    /// got before the latest rewind.
+    pub(super) fn restore_rollbacks(&mut self, view: &TopicView<'_>) -> Position {
+        *self.sent_before_rewind.get_or_insert_with(|| {
+            let end = view.entry_ranges.end();
+            self.rollbacks
+                .restore(Place::after(end), self.cursor.get_mut());
+            end
+        })
+    }
+
+    /// Call after the cursor may have moved.
+    pub(super) fn prune_rollbacks(&mut self, view: &TopicView<'_>) {
+        if !self.rollbacks.is_empty() {
+            let ranges = view.entry_ranges;
+            let first_unacked = ranges
+                .next_valid(self.cursor().mark_delete())
+                .unwrap_or(ranges.end().after());
+            self.rollbacks
+                .on_acked_before(first_unacked, self.cursor.get_mut());
+        }
+    }
+
+    /// The application has closed this consumer, so it acknowledges none of its copies any more.
+    pub fn on_closed_by_client(&mut self, client_key: ClientKey) {
+        if let Some(consumer) = self.consumers.find(client_key) {
+            self.rollbacks
+                .remove(consumer.identity, self.cursor.get_mut());
+        }
+    }
+}

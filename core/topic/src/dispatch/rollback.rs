@@ -1,0 +1,308 @@
+//! What an application has received since an abort, as far as its cumulative acks show it.
+//!
+//! An abort gives messages back, and they are sent again. But the consumer's queue still has the later
+//! messages that it had prefetched:
+//!
+//! ```text
+//! sent       1 2 3 4 5 1 2 6
+//!              ▲ aborted
+//! ```
+//!
+//! An ack of 4 must not take 1 and 2, whereas an ack of 6 does. So a [`Rollback`] follows the
+//! application through the copies in the order in which they were sent. A message stays *given back*
+//! until an ack has passed a new copy of it.
+//!
+//! An ack does not say which copy it names. That is no problem above, because only what the application
+//! has passed is sent again. After a redelivery request or a reconnect, however, everything comes
+//! again, and the application may or may not still have older copies. Each possibility is then a
+//! [`Progress`] of its own, and a message is given back if it is so in any of them.
+
+use super::places::{Place, Places};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// Beyond these numbers of possibilities, or of runs in one, they are merged into a cautious one.
+const POSSIBILITIES_MAX: usize = 16;
+const RUNS_MAX: usize = 10_000;
+
+/// What a cumulative ack says about the message that the application got last.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Named {
+    /// The place after the messages that it covers.
+    pub end: Place,
+    /// Libraries send a transaction's ack at once and as it is. They group plain acks, which can then
+    /// be late, and name a whole entry once they have returned all that they were sent of it.
+    pub is_plain: bool,
+    /// Without batch index acks, a library names the entry before the batch that it has begun.
+    pub may_precede_batch: bool,
+}
+
+impl Named {
+    pub fn in_transaction(end: Place) -> Named {
+        Named {
+            end,
+            is_plain: false,
+            may_precede_batch: false,
+        }
+    }
+
+    /// How far the application has come in a run of copies, if the ack can be for one of them.
+    fn reached_in(&self, run: &Range<Place>) -> Option<Place> {
+        if run.start < self.end && self.end <= run.end {
+            return Some(self.end);
+        }
+        if self.is_plain && run.end.is_within_batch() && Place::after(run.end.position) == self.end
+        {
+            return Some(run.end);
+        }
+        (self.may_precede_batch && run.start.position == self.end.position).then_some(run.start)
+    }
+}
+
+/// One possible place of the application among the copies that it was sent.
+#[derive(Clone, Debug, Default)]
+struct Progress {
+    /// The runs of copies after that place, in the order in which they were sent.
+    ahead: VecDeque<Range<Place>>,
+    given_back: Places,
+    /// What the latest ack has passed.
+    passed: Places,
+    /// What the acks of the open transaction have passed.
+    uncommitted: Places,
+}
+
+impl Progress {
+    /// The progress after the application has come to a place in the run with this index.
+    fn advanced(&self, index: usize, to: Place) -> Progress {
+        let mut next = self.clone();
+        let Range { start, end } = self.ahead[index];
+        let mut passed = Vec::from_iter(next.ahead.drain(..=index));
+        passed[index] = start..to;
+        if to < end {
+            next.ahead.push_front(to..end);
+        }
+        for run in passed {
+// A rewind sends everything again, so an abort need not return what came before it.
+if run.start == Place::FIRST { next.passed = Places::default(); }
+            next.given_back.remove(run.clone());
+            next.passed.insert(run);
+        }
+        next
+    }
+
+    fn merge(&mut self, other: &Progress) {
+        self.given_back.insert_all(&other.given_back);
+        self.passed.insert_all(&other.passed);
+        self.uncommitted.insert_all(&other.uncommitted);
+    }
+
+    fn is_in_order(&self) -> bool {
+        let mut pairs = self.ahead.iter().zip(self.ahead.iter().skip(1));
+        pairs.all(|(run, next)| run.end <= next.start)
+    }
+}
+
+/// The possible progress of one consumer's application.
+#[derive(Debug)]
+pub(super) struct Rollback {
+    /// Never empty.
+    possibilities: Vec<Progress>,
+}
+
+impl Rollback {
+    /// An application that has acknowledged nothing, and has been sent nothing.
+    pub fn new() -> Rollback {
+        Rollback {
+            possibilities: vec![Progress::default()],
+        }
+    }
+
+    /// Call for everything that the consumer is sent.
+    pub fn on_sent(&mut self, run: Range<Place>) {
+        if run.is_empty() {
+            return;
+        }
+        if self
+            .possibilities
+            .iter()
+            .any(|progress| progress.ahead.len() > RUNS_MAX)
+        {
+            self.merge_all();
+        }
+        for progress in &mut self.possibilities {
+            match progress.ahead.back_mut() {
+                // Two parts of a batch stay apart, because a plain ack can stand for either.
+                Some(last) if last.end == run.start && !run.start.is_within_batch() => {
+                    last.end = run.end
+                }
+                _ => progress.ahead.push_back(run.clone()),
+            }
+        }
+    }
+
+    /// Moves on to the copy that a cumulative ack names. For an ack in a transaction, call
+    /// [`Self::on_held`] or [`Self::on_refused`] next.
+    pub fn on_ack(&mut self, named: Named) {
+        let copies = |progress: &Progress| {
+            progress
+                .ahead
+                .iter()
+                .filter_map(|run| named.reached_in(run))
+                .count()
+        };
+        if self
+            .possibilities
+            .iter()
+            .any(|progress| copies(progress) > 2 * POSSIBILITIES_MAX)
+        {
+            self.merge_all();
+        }
+        let mut before = std::mem::take(&mut self.possibilities);
+        for progress in &mut before {
+            progress.passed = Places::default();
+            for (index, run) in progress.ahead.iter().enumerate() {
+                if let Some(reached) = named.reached_in(run) {
+                    self.add(progress.advanced(index, reached));
+                }
+            }
+        }
+        let covered = Place::FIRST..named.end;
+        let is_repeated = self.possibilities.is_empty();
+        for mut progress in before {
+            if is_repeated {
+                progress.passed.insert(covered.clone());
+                self.add(progress);
+            } else if named.is_plain && progress.given_back.reaches(named.end) {
+                // The ack may be from before the abort, so the application need not have moved.
+                progress.given_back.remove(covered.clone());
+                self.add(progress);
+            }
+        }
+    }
+
+    fn add(&mut self, progress: Progress) {
+        match self
+            .possibilities
+            .iter_mut()
+            .find(|known| known.ahead == progress.ahead)
+        {
+            Some(known) => known.merge(&progress),
+            None => self.possibilities.push(progress),
+        }
+    }
+
+    /// A transaction holds the latest ack.
+    pub fn on_held(&mut self) {
+        for progress in &mut self.possibilities {
+            progress.uncommitted.insert_all(&progress.passed);
+        }
+    }
+
+    /// The latest ack was refused, so its transaction can only abort.
+    pub fn on_refused(&mut self) {
+        for progress in &mut self.possibilities {
+            progress.given_back.insert_all(&progress.passed);
+        }
+    }
+
+    /// The transaction that has held the acks has ended.
+    pub fn on_ended(&mut self, is_committed: bool) {
+        for progress in &mut self.possibilities {
+            let uncommitted = std::mem::take(&mut progress.uncommitted);
+            if !is_committed {
+                progress.given_back.insert_all(&uncommitted);
+            }
+        }
+        if !is_committed && self.possibilities.len() > POSSIBILITIES_MAX {
+            self.merge_all();
+        }
+    }
+
+    /// These messages count as not processed, wherever the application is.
+    pub fn give_back(&mut self, messages: &Places) {
+        for progress in &mut self.possibilities {
+            progress.given_back.insert_all(messages);
+        }
+    }
+
+    /// Forgets the copies of messages that an individual ack has named.
+    pub fn drop_copies(&mut self, messages: &Places) {
+        for mut progress in std::mem::take(&mut self.possibilities) {
+            progress.ahead = progress
+                .ahead
+                .iter()
+                .flat_map(|run| messages.gaps(run))
+                .collect();
+            self.add(progress);
+        }
+    }
+
+    /// Nothing before this place is given back any more. Its copies can still be named.
+    pub fn on_acked_before(&mut self, end: Place) {
+        for progress in &mut self.possibilities {
+            progress.given_back.remove(Place::FIRST..end);
+        }
+    }
+
+    /// Assumes that everything else comes before any copy of what may be given back.
+    fn merge_all(&mut self) {
+        let mut merged = Progress::default();
+        let mut end = Place::FIRST;
+        for progress in &self.possibilities {
+            merged.merge(progress);
+            end = progress
+                .ahead
+                .iter()
+                .map(|run| run.end)
+                .fold(end, Place::max);
+        }
+        merged.ahead = merged
+            .given_back
+            .gaps(&(Place::FIRST..end))
+            .take(RUNS_MAX / 2)
+            .collect();
+        self.possibilities = vec![merged];
+    }
+
+    /// What is given back, for each possibility.
+    pub fn possibly_given_back(&self) -> impl Iterator<Item = &Places> {
+        self.possibilities
+            .iter()
+            .map(|progress| &progress.given_back)
+    }
+
+    /// What no cumulative ack may take.
+    pub fn given_back(&self) -> Places {
+        let mut all = Places::default();
+        for given_back in self.possibly_given_back() {
+            all.insert_all(given_back);
+        }
+        all
+    }
+
+    /// What is given back, and may have no copy on its way.
+    pub fn missing(&self) -> Places {
+        let mut all = Places::default();
+        for progress in &self.possibilities {
+            let mut missing = progress.given_back.clone();
+            for run in &progress.ahead {
+                missing.remove(run.clone());
+            }
+            all.insert_all(&missing);
+        }
+        all
+    }
+
+    pub fn has_given_back(&self) -> bool {
+        self.possibly_given_back()
+            .any(|messages| !messages.is_empty())
+    }
+
+    /// Whether the application is certain to get its remaining copies in the order of the log.
+    pub fn is_in_order(&self) -> bool {
+        self.possibilities.iter().all(Progress::is_in_order)
+    }
+}
+
+#[cfg(test)]
+mod tests;

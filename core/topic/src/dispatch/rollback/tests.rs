@@ -1,0 +1,118 @@
+//! A random application against a broker that does what a [`Rollback`] says. The application knows
+//! what it has really processed.
+
+use super::*;
+use crate::dispatch::places::entry;
+use hulse_model::Position;
+use proptest::prelude::*;
+use std::collections::BTreeSet;
+
+const MESSAGES: i64 = 30;
+const PREFETCH: usize = 8;
+
+fn at(message: i64) -> Position {
+    Position::new(1, message)
+}
+
+struct Run {
+    rollback: Rollback,
+    /// The messages before these are acknowledged, and have been sent since the last rewind.
+    acked: i64,
+    sent: i64,
+    queue: VecDeque<i64>,
+    committed: Vec<i64>,
+}
+
+impl Run {
+    fn new() -> Run {
+        Run {
+            rollback: Rollback::new(),
+            acked: 0,
+            sent: 0,
+            queue: VecDeque::new(),
+            committed: Vec::new(),
+        }
+    }
+
+    fn dispatch(&mut self) {
+        let missing = self.rollback.missing();
+        let mut next = Vec::from_iter(
+            (self.acked..self.sent).filter(|message| missing.has_any_of(at(*message))),
+        );
+        self.sent = self.sent.max(self.acked);
+        while self.queue.len() + next.len() < PREFETCH && self.sent < MESSAGES {
+            next.push(self.sent);
+            self.sent += 1;
+        }
+        for message in next {
+            self.rollback.on_sent(entry(at(message)));
+            self.queue.push_back(message);
+        }
+    }
+
+    /// The library drops its queue, but the application has the first messages in hand.
+    fn rewind(&mut self, in_hand: usize) {
+        self.queue.truncate(in_hand);
+        self.sent = self.acked;
+    }
+
+    /// Processes a group in a transaction, and acknowledges its last message.
+    fn process(&mut self, count: usize, commits: bool) {
+        self.dispatch();
+        let group = Vec::from_iter(self.queue.drain(..count.min(self.queue.len())));
+        let Some(&last) = group.last() else { return };
+        self.rollback
+            .on_ack(Named::in_transaction(Place::after(at(last))));
+        let given_back = self.rollback.given_back();
+        if last < self.acked
+            || (self.acked..=last).any(|message| given_back.has_any_of(at(message)))
+        {
+            return self.rollback.on_refused();
+        }
+        self.rollback.on_held();
+        self.rollback.on_ended(commits);
+        if commits {
+            self.committed.extend(group);
+            self.acked = last + 1;
+            for message in 0..self.acked {
+                assert!(self.committed.contains(&message), "{message} is lost");
+            }
+        }
+    }
+
+    fn finish(&mut self) {
+        for _ in 0..2000 {
+            self.process(1, true);
+        }
+        assert_eq!(BTreeSet::from_iter(&self.committed).len() as i64, MESSAGES);
+    }
+}
+
+proptest! {
+    #[test]
+    fn every_message_is_committed_once_whatever_aborts(
+        groups in prop::collection::vec((1..7usize, any::<bool>()), 0..30),
+    ) {
+        let mut run = Run::new();
+        for (count, commits) in groups {
+            run.process(count, commits);
+        }
+        run.finish();
+        prop_assert_eq!(run.committed.len() as i64, MESSAGES);
+    }
+
+    #[test]
+    fn no_message_is_lost_whatever_the_application_keeps_over_a_rewind(
+        steps in prop::collection::vec((1..7usize, any::<bool>(), 0..20usize), 0..30),
+    ) {
+        let mut run = Run::new();
+        for (count, commits, in_hand) in steps {
+            run.process(count, commits);
+            if in_hand < PREFETCH {
+                run.dispatch();
+                run.rewind(in_hand);
+            }
+        }
+        run.finish();
+    }
+}

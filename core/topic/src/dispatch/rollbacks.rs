@@ -1,0 +1,381 @@
+//! The [`Rollback`] of each consumer that has had an abort, and what of it survives a load.
+//!
+//! An application keeps the messages in its hands when its consumer reconnects. So the cursor has
+//! these numbers, which are stored together with the abort:
+//!
+//! ```text
+//! hulse.rollback.holder                         the consumer of the cumulative ack that a transaction holds
+//! hulse.rollback.CONSUMER.{ledger,entry,index}  the end of that consumer's latest failed cumulative ack
+//! ```
+
+use super::consumer::Identity;
+use super::places::{Place, Places, entry};
+use super::rollback::{Named, Rollback};
+use hulse_cursor::Cursor;
+use hulse_events::CursorProperty;
+use hulse_events::transactions::TxnId;
+use hulse_model::{AckSet, Instant, Position};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Beyond this many consumers, the one with the oldest abort is forgotten.
+const CONSUMERS_MAX: usize = 8;
+
+/// After a failed cumulative ack, later messages wait this long for the application to get through its
+/// queue. Sent earlier, they would land among the returned ones and cause further conflicts. A refusal
+/// shows that the application is working through the queue, so it gets more time.
+const WAIT_AFTER_ABORT: Duration = Duration::from_secs(1);
+const WAIT_AFTER_REFUSAL: Duration = Duration::from_secs(3);
+
+const PREFIX: &str = CursorProperty::Rollback.key();
+const FIELDS: [&str; 3] = ["ledger", "entry", "index"];
+
+/// The consumer of the cumulative ack that a transaction holds.
+pub(super) fn holder(cursor: &Cursor) -> Option<Identity> {
+    cursor
+        .properties()
+        .get(&format!("{PREFIX}holder"))
+        .copied()
+        .map(Identity)
+}
+
+pub(super) fn set_holder(consumer: Option<Identity>, cursor: &mut Cursor) {
+    cursor.set_property(
+        &format!("{PREFIX}holder"),
+        consumer.map(|Identity(number)| number),
+    );
+}
+
+fn key(Identity(number): Identity, field: &str) -> String {
+    format!("{PREFIX}{number}.{field}")
+}
+
+fn stored_end(consumer: Identity, cursor: &Cursor) -> Option<Place> {
+    let [ledger, entry, index] =
+        FIELDS.map(|field| cursor.properties().get(&key(consumer, field)).copied());
+    Some(Place {
+        position: Position::new(ledger?, entry?),
+        index: u32::try_from(index?).ok()?,
+    })
+}
+
+fn store_end(consumer: Identity, end: Option<Place>, cursor: &mut Cursor) {
+    let values = end.map(|end| [end.position.ledger, end.position.entry, end.index.into()]);
+    for (number, field) in FIELDS.into_iter().enumerate() {
+        cursor.set_property(&key(consumer, field), values.map(|values| values[number]));
+    }
+}
+
+/// What a consumer was sent before its first abort.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sent {
+    /// It may have got everything before this place before the latest rewind.
+    pub before_rewind: Place,
+    /// It has got everything before this place since.
+    pub since_rewind: Place,
+}
+
+/// One consumer's [`Rollback`], and how its messages are sent again.
+#[derive(Debug)]
+pub(super) struct ConsumerRollback {
+    consumer: Identity,
+    rollback: Rollback,
+    /// The end of what it has got in the order of the log since the latest rewind.
+    sent_to: Place,
+    /// The end of what it had got before its latest abort.
+    stale_to: Place,
+    acks_cumulatively: bool,
+    /// The open transaction that holds its cumulative acks, and those that were refused one.
+    holding: Option<TxnId>,
+    refused: BTreeSet<TxnId>,
+    /// The end of the ack that `holding` has.
+    held_to: Place,
+    batch_sizes: BTreeMap<Position, u32>,
+    /// The batches within which a failed cumulative ack has ended. The consumer still has their rest,
+    /// so only what is missing is sent again.
+    split_batches: BTreeSet<Position>,
+    waits_until: Option<Instant>,
+}
+
+impl ConsumerRollback {
+    fn new(consumer: Identity, sent: Sent, cursor: &Cursor) -> ConsumerRollback {
+        let mut own = ConsumerRollback {
+            consumer,
+            rollback: Rollback::new(),
+            sent_to: sent.since_rewind,
+            stale_to: sent.before_rewind.max(sent.since_rewind),
+            acks_cumulatively: false,
+            holding: None,
+            refused: BTreeSet::new(),
+            held_to: Place::FIRST,
+            batch_sizes: BTreeMap::new(),
+            split_batches: BTreeSet::new(),
+            waits_until: None,
+        };
+        own.rollback.on_sent(Place::FIRST..sent.before_rewind);
+        own.rollback.on_sent(Place::FIRST..sent.since_rewind);
+        let held = cursor
+            .pending_acks()
+            .and_then(|pending| pending.cumulative_hold());
+        if let Some((id, hold)) = held
+            && holder(cursor) == Some(consumer)
+        {
+            let end = Place::of_ack(hold.position, Some(&hold.remaining));
+            own.on_ack(Named::in_transaction(end), Some(&hold.remaining));
+            own.on_held(id, end);
+        } else if let Some(end) = stored_end(consumer, cursor) {
+            own.on_ack(Named::in_transaction(end), None);
+            own.rollback.on_refused();
+        }
+        own
+    }
+
+    pub fn rollback(&self) -> &Rollback {
+        &self.rollback
+    }
+
+    pub fn batch_size(&self, position: Position) -> Option<u32> {
+        self.batch_sizes.get(&position).copied()
+    }
+
+    /// The consumer has got the next entry in the order of the log.
+    pub fn on_sent_in_order(&mut self, position: Position) {
+        let end = Place::after(position);
+        self.rollback.on_sent(self.sent_to..end);
+        self.sent_to = end;
+    }
+
+    /// The consumer has got a message again that was given back, or the [`Self::missing_part`] of a batch.
+    pub fn on_sent_again(&mut self, position: Position) {
+        match self.missing_part(position).zip(self.batch_size(position)) {
+            Some((part, size)) => {
+                for run in Places::of_batch(position, &part, size).ranges() {
+                    self.rollback.on_sent(run);
+                }
+            }
+            None => self.rollback.on_sent(entry(position)),
+        }
+    }
+
+    /// The messages of a split batch that are to be sent again.
+    pub fn missing_part(&self, position: Position) -> Option<AckSet> {
+        self.split_batches.get(&position)?;
+        Some(
+            self.rollback
+                .missing()
+                .in_batch(position, self.batch_size(position)?),
+        )
+    }
+
+    /// Has a batch sent whole from now on. Returns whether it was split.
+    pub fn end_split(&mut self, position: Position) -> bool {
+        self.split_batches.remove(&position)
+    }
+
+    pub fn on_ack(&mut self, named: Named, remaining: Option<&AckSet>) {
+        self.acks_cumulatively = true;
+        if let Some(remaining) = remaining
+            && named.end.is_within_batch()
+            && !named.is_plain
+        {
+            self.batch_sizes
+                .insert(named.end.position, remaining.length() as u32);
+        }
+        self.rollback.on_ack(named);
+    }
+
+    pub fn on_held(&mut self, id: TxnId, end: Place) {
+        self.holding = Some(id);
+        self.held_to = end;
+        self.rollback.on_held();
+    }
+
+    /// Without an id, the ack's transaction has ended already.
+    pub fn on_refused(&mut self, id: Option<TxnId>, end: Place, cursor: &mut Cursor, now: Instant) {
+        self.refused.extend(id);
+        self.rollback.on_refused();
+        self.on_failed(end, cursor, now.after(WAIT_AFTER_REFUSAL));
+    }
+
+    /// Whether a transaction other than this one was refused an ack and is still open.
+    pub fn has_refused_other_than(&self, id: TxnId) -> bool {
+        self.refused.iter().any(|refused| *refused != id)
+    }
+
+    fn on_failed(&mut self, end: Place, cursor: &mut Cursor, waits_until: Instant) {
+        self.stale_to = self.stale_to.max(self.sent_to);
+        if end <= Place::after(cursor.mark_delete()) {
+            return;
+        }
+        if end.is_within_batch() && end < self.sent_to {
+            self.split_batches.insert(end.position);
+        }
+        self.waits_until = Some(waits_until);
+        store_end(self.consumer, Some(end), cursor);
+    }
+
+    /// These messages are to be sent again, whatever the application has done with them.
+    pub fn give_back(&mut self, messages: &Places) {
+        self.rollback.give_back(messages);
+    }
+
+    /// An abort has undone the individual acks of these messages.
+    pub fn on_individual_acks_aborted(
+        &mut self,
+        messages: &Places,
+        batch_sizes: &BTreeMap<Position, u32>,
+    ) {
+        self.stale_to = self.stale_to.max(self.sent_to);
+        self.batch_sizes.extend(batch_sizes);
+        self.rollback.drop_copies(messages);
+        self.rollback.give_back(messages);
+    }
+
+    /// Until when the next entry in the order of the log must wait for the messages that are given back.
+    pub fn holds_back(&self, position: Position) -> Option<Instant> {
+        let until = self.waits_until?;
+        let rollback = &self.rollback;
+        let must_wait = rollback.has_given_back()
+            && !rollback.is_in_order()
+            && !rollback.given_back().has_any_of(position);
+        must_wait.then_some(until)
+    }
+
+    pub fn has_stopped_waiting(&self) -> bool {
+        self.waits_until.is_none()
+    }
+
+    /// Drops what concerns acknowledged entries. Returns whether nothing else is left.
+    fn on_acked_before(&mut self, first_unacked: Position) -> bool {
+        self.rollback.on_acked_before(Place::before(first_unacked));
+        self.batch_sizes = self.batch_sizes.split_off(&first_unacked);
+        self.split_batches = self.split_batches.split_off(&first_unacked);
+        self.stale_to <= Place::before(first_unacked)
+            && (!self.acks_cumulatively || self.rollback.is_in_order())
+    }
+}
+
+/// The consumers of an Exclusive or Failover subscription that have had an abort, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Rollbacks(Vec<ConsumerRollback>);
+
+impl Rollbacks {
+    /// Call once after a load, before anything is sent. The log ends before `end`.
+    pub fn restore(&mut self, end: Place, cursor: &mut Cursor) {
+        let consumer = |key: &String| {
+            key.strip_prefix(PREFIX)?
+                .strip_suffix(".index")?
+                .parse()
+                .ok()
+        };
+        let sent = Sent {
+            before_rewind: end,
+            since_rewind: Place::FIRST,
+        };
+        for number in Vec::from_iter(cursor.properties().keys().filter_map(consumer)) {
+            self.get_or_start(Identity(number), sent, cursor);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn get(&self, consumer: Identity) -> Option<&ConsumerRollback> {
+        self.0.iter().find(|own| own.consumer == consumer)
+    }
+
+    pub fn get_mut(&mut self, consumer: Identity) -> Option<&mut ConsumerRollback> {
+        self.0.iter_mut().find(|own| own.consumer == consumer)
+    }
+
+    pub fn get_or_start(
+        &mut self,
+        consumer: Identity,
+        sent: Sent,
+        cursor: &mut Cursor,
+    ) -> &mut ConsumerRollback {
+        let own = match self.0.iter().position(|own| own.consumer == consumer) {
+            Some(index) => self.0.remove(index),
+            None => ConsumerRollback::new(consumer, sent, cursor),
+        };
+        if self.0.len() == CONSUMERS_MAX {
+            store_end(self.0.remove(0).consumer, None, cursor);
+        }
+        self.0.push_mut(own)
+    }
+
+    /// Call when an application has closed its consumer.
+    pub fn remove(&mut self, consumer: Identity, cursor: &mut Cursor) {
+        self.0.retain(|own| own.consumer != consumer);
+        store_end(consumer, None, cursor);
+        if holder(cursor) == Some(consumer) {
+            set_holder(None, cursor);
+        }
+    }
+
+    /// Call for a seek, after which the application starts anew.
+    pub fn clear(&mut self, cursor: &mut Cursor) {
+        self.0.clear();
+        let keys = cursor
+            .properties()
+            .keys()
+            .filter(|key| key.starts_with(PREFIX));
+        for key in Vec::from_iter(keys.cloned()) {
+            cursor.set_property(&key, None);
+        }
+    }
+
+    pub fn on_rewind(&mut self) {
+        for own in &mut self.0 {
+            own.sent_to = Place::FIRST;
+            own.split_batches.clear();
+        }
+    }
+
+    pub fn on_acked_before(&mut self, first_unacked: Position, cursor: &mut Cursor) {
+        self.0.retain_mut(|own| {
+            let is_over = own.on_acked_before(first_unacked);
+            if is_over {
+                store_end(own.consumer, None, cursor);
+            }
+            !is_over
+        });
+    }
+
+    pub fn has_refused(&self, id: TxnId) -> bool {
+        self.0.iter().any(|own| own.refused.contains(&id))
+    }
+
+    /// Returns whether that may have left messages to be sent again.
+    pub fn on_ended(
+        &mut self,
+        id: TxnId,
+        is_committed: bool,
+        cursor: &mut Cursor,
+        now: Instant,
+    ) -> bool {
+        let mut has_failed = false;
+        for own in &mut self.0 {
+            has_failed |= own.refused.remove(&id);
+            if own.holding.take_if(|holding| *holding == id).is_some() {
+                own.rollback.on_ended(is_committed);
+                if !is_committed {
+                    own.on_failed(own.held_to, cursor, now.after(WAIT_AFTER_ABORT));
+                    has_failed = true;
+                }
+            }
+        }
+        has_failed
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.0.iter().filter_map(|own| own.waits_until).min()
+    }
+
+    pub fn handle_timeout(&mut self, now: Instant) {
+        for own in &mut self.0 {
+            own.waits_until.take_if(|until| *until <= now);
+        }
+    }
+}

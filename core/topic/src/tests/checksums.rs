@@ -1,0 +1,72 @@
+//! An entry that was damaged on its way to a consumer comes again.
+
+use super::fixture::{Fixture, at, chunk_entry};
+use hulse_events::SubscriptionType::{self, Exclusive, KeyShared, Shared};
+use hulse_events::{AckKind, TopicCommand};
+
+const NOTHING: [i64; 0] = [];
+
+fn with_delivered(kind: SubscriptionType, count: u64) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, kind);
+    fixture.flow(1, 1, 100);
+    fixture.publish_many(count);
+    fixture.take_events();
+    fixture
+}
+
+/// Returns what the report has delivered.
+fn report(fixture: &mut Fixture, entry: i64) -> Vec<i64> {
+    fixture.send(
+        1,
+        TopicCommand::ChecksumMismatch {
+            consumer_id: 1,
+            positions: vec![at(entry)],
+        },
+    );
+    fixture.take_entry_ids(1)
+}
+
+#[test]
+fn an_intact_entry_comes_three_more_times_and_then_stays_in_the_backlog() {
+    for kind in [Exclusive, Shared, KeyShared] {
+        let mut fixture = with_delivered(kind, 2);
+        for _ in 0..3 {
+            assert_eq!(report(&mut fixture, 0), [0], "{kind:?}");
+        }
+        assert_eq!(report(&mut fixture, 0), NOTHING);
+        assert_eq!(fixture.backlog(), 2);
+        assert!(fixture.reports[0].contains("4 times with a wrong checksum"));
+    }
+}
+
+#[test]
+fn an_entry_that_is_stored_with_a_wrong_checksum_is_acknowledged() {
+    let mut fixture = with_delivered(Shared, 1);
+    let damaged = [&fixture.log.entries[&at(0)][..], b"!"].concat();
+    fixture.log.entries.insert(at(0), damaged.into());
+    assert_eq!(report(&mut fixture, 0), NOTHING);
+    assert_eq!(fixture.backlog(), 0);
+}
+
+#[test]
+fn a_cumulative_ack_of_a_later_message_leaves_it() {
+    let mut fixture = with_delivered(Exclusive, 3);
+    report(&mut fixture, 1);
+    for (entry, backlog) in [(2, 1), (1, 0)] {
+        fixture.ack_with(1, 1, None, AckKind::Cumulative, at(entry), None);
+        assert_eq!(fixture.backlog(), backlog);
+    }
+}
+
+#[test]
+fn the_ack_of_a_last_chunk_that_follows_a_damaged_one_does_not_count() {
+    let mut fixture = with_delivered(Shared, 0);
+    (0..2).for_each(|id| fixture.publish_entry(900, 1, 0, chunk_entry("m", id, 2)));
+    fixture.take_events();
+    assert_eq!(report(&mut fixture, 0), [0, 1]);
+    for backlog in [2, 0] {
+        fixture.ack(1, 1, &[at(1)]);
+        assert_eq!(fixture.backlog(), backlog);
+    }
+}

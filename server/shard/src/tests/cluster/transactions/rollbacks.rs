@@ -1,0 +1,174 @@
+//! Cumulative acks after an abort take only what the application has processed since.
+
+use super::acks::{CONFLICT, ack_sets, ack_up_to};
+use super::*;
+use AckKind::{Cumulative, Individual};
+
+impl Cluster {
+    /// Acknowledges up to an entry in a new transaction, and ends that. Returns the ack's error, and
+    /// what the end delivers.
+    fn process_to(&mut self, last: Position, commit: bool) -> (Option<ErrorCode>, Vec<Position>) {
+        let id = self.open();
+        let error = self.ack_with(id, Cumulative, &[(last, None)], BatchSize::AtMost(0));
+        (error, self.end(id, commit && error.is_none()))
+    }
+}
+
+fn index_ack(position: Position, remaining: i64) -> TopicCommand {
+    let remaining = Some(hulse_model::AckSet::from_wire(&[remaining]));
+    TopicCommand::Ack {
+        consumer_id: 2,
+        request_id: None,
+        kind: Individual,
+        ids: vec![AckId {
+            position,
+            remaining,
+        }],
+    }
+}
+
+/// A batch of two whose first message is aborted, and has come again alone.
+fn with_split_batch() -> (Cluster, Position) {
+    let mut cluster = cluster();
+    let batch = cluster.put_batch(&["0", "1"]);
+    cluster.connect(Exclusive);
+    let id = cluster.open();
+    cluster.ack_with(id, Cumulative, &[(batch, Some(0b10))], BatchSize::Exact(2));
+    cluster.coordinate(end(id, false));
+    (cluster, batch)
+}
+
+#[test]
+fn the_prefetched_rest_of_a_batch_does_not_take_its_aborted_part() {
+    let (mut cluster, batch) = with_split_batch();
+    let id = cluster.open();
+    assert_eq!(
+        cluster.ack_with(id, Cumulative, &[(batch, None)], BatchSize::Exact(2)),
+        CONFLICT
+    );
+    assert_eq!(ack_sets(&cluster.coordinate(end(id, false))), [[0b10]]);
+    assert_eq!(cluster.process_to(batch, true), (None, vec![]));
+    assert_eq!(cluster.backlog_of("sub"), 0);
+}
+
+/// Java counts the aborted message as acknowledged, so its ack of the other names the whole entry.
+#[test]
+fn no_plain_ack_of_that_rest_takes_it() {
+    for kind in [Individual, Cumulative] {
+        let (mut cluster, batch) = with_split_batch();
+        let command = || match kind {
+            Individual => ack(&[batch], None),
+            Cumulative => ack_up_to(batch),
+        };
+        cluster.send(A, command());
+        assert_eq!(cluster.backlog_of("sub"), 1, "{kind:?}");
+        cluster.send(A, command());
+        assert_eq!(cluster.backlog_of("sub"), 0, "{kind:?}");
+    }
+}
+
+#[test]
+fn a_message_from_before_a_rewind_does_not_take_an_aborted_one() {
+    for rewind in ["redelivery", "reconnect", "unload", "crash"] {
+        for waited_ms in [0, 5000] {
+            let mut cluster = cluster();
+            let sent = cluster.publish_many(A, 3);
+            cluster.connect(Exclusive);
+            cluster.process_to(sent[0], false);
+            match rewind {
+                "redelivery" => drop(cluster.nack_all()),
+                "reconnect" => drop(cluster.send(A, TopicCommand::SessionClosed)),
+                "unload" => drop(cluster.admin_op(A, AdminOp::Unload)),
+                _ => cluster.crash(),
+            }
+            if rewind != "redelivery" {
+                cluster.subscribe(A, Exclusive);
+                cluster.send(A, flow(2));
+            }
+            cluster.advance(A, waited_ms);
+            assert_eq!(cluster.process_to(sent[1], true).0, CONFLICT, "{rewind}");
+            assert_eq!(cluster.process_to(sent[0], true).0, None, "{rewind}");
+            assert_eq!(cluster.backlog_of("sub"), 2, "{rewind}");
+        }
+    }
+}
+
+#[test]
+fn a_new_consumer_has_no_message_from_before_the_abort() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    cluster.process_to(sent[0], false);
+    cluster.send(
+        A,
+        TopicCommand::CloseConsumer {
+            request_id: 5,
+            consumer_id: 2,
+        },
+    );
+    assert_eq!(cluster.connect(Exclusive), sent);
+    assert_eq!(cluster.process_to(sent[1], true).0, None);
+    assert_eq!(cluster.backlog_of("sub"), 1);
+}
+
+#[test]
+fn a_second_abort_returns_the_later_messages_that_its_group_began_with() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    assert_eq!(cluster.process_to(sent[0], false).1, [sent[0]]);
+    assert_eq!(cluster.process_to(sent[0], false), (None, sent));
+}
+
+#[test]
+fn after_a_redelivery_request_later_messages_wait_for_the_ack_of_the_aborted_ones() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    cluster.process_to(sent[0], false);
+    assert_eq!(positions(&cluster.nack_all()), [sent[0]]);
+    assert!(cluster.why(sent[1]).contains("an abort has given back"));
+    assert_eq!(positions(&cluster.send(A, ack_up_to(sent[0]))), sent[1..]);
+}
+
+/// Pulsar's `testCumulativeAckRedeliverMessages` sends this, and so does an application that has kept
+/// the last message from before its request.
+#[test]
+fn an_ack_of_the_last_message_that_may_be_stale_commits_only_what_is_certain() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 5);
+    cluster.connect(Exclusive);
+    cluster.process_to(sent[2], false);
+    cluster.nack_all();
+    assert_eq!(positions(&cluster.advance(A, 1000)), sent[3..]);
+    assert_eq!(cluster.process_to(sent[4], true), (None, vec![]));
+    assert_eq!(cluster.backlog_of("sub"), 3);
+    let next = cluster.publish_many(A, 1);
+    assert_eq!(cluster.process_to(next[0], true).0, None);
+    assert_eq!(cluster.backlog_of("sub"), 0);
+}
+
+#[test]
+fn an_abort_returns_no_plain_index_acks_although_the_broker_ignores_them() {
+    for (kind, are_plain_first) in [(Shared, true), (Shared, false), (Exclusive, false)] {
+        let mut cluster = cluster_with(A, |settings| settings.batch_index_acks = false);
+        let batch = cluster.put_batch(&["0", "1", "2", "3", "4", "5", "6", "7", "8"]);
+        let ids = [cluster.open(), cluster.open()];
+        cluster.connect(kind);
+        if are_plain_first {
+            cluster.send(A, index_ack(batch, 0o077));
+        }
+        for (id, remaining) in ids.into_iter().zip([0o770, 0o707]) {
+            cluster.ack_with(
+                id,
+                Individual,
+                &[(batch, Some(remaining))],
+                BatchSize::Exact(9),
+            );
+        }
+        if !are_plain_first {
+            cluster.send(A, index_ack(batch, 0o077));
+        }
+        assert_eq!(ack_sets(&cluster.coordinate(end(ids[1], false))), [[0o070]]);
+    }
+}
