@@ -1,5 +1,6 @@
 //! The producers and consumers of one connection, by client-assigned id.
 
+use crate::delivered_entry::ChunkedDeliveryId;
 use crate::pending::OpId;
 use hulse_collections::SmallQueue;
 use hulse_model::{ConsumerId, Domain, Instant, ProducerId, TopicName};
@@ -54,6 +55,8 @@ pub(crate) struct Consumer {
     pub metadata_bytes: usize,
     /// Distinguishes successive consumers with the same id.
     pub incarnation: u64,
+    /// The delivery of its latest chunked message, if the session replaces uuids.
+    pub chunked_delivery: Option<ChunkedDeliveryId>,
     /// Its last SEEK, which may have ended.
     pub seek: Option<crate::pending::OpId>,
 }
@@ -206,6 +209,7 @@ impl Consumers {
                 state: HandleState::Pending(op_id),
                 metadata_bytes,
                 incarnation: self.incarnations,
+                chunked_delivery: None,
                 seek: None,
             },
         );

@@ -1,6 +1,7 @@
 //! The inputs and effects of a session.
 
 use crate::authentication::{Authenticated, AuthenticationRequest};
+use crate::delivered_entry::ChunkedDeliveryId;
 use bytes::Bytes;
 use hulse_events::{OwnerRequest, SessionEvent, ToTopic, TopicListRequest};
 use hulse_model::{ConsumerId, Instant, Position, RequestId, TopicName};
@@ -123,14 +124,22 @@ pub struct WriteToken {
     pub(crate) delivered_to: Option<(ConsumerId, u64)>,
     /// The delivered entry's position.
     pub(crate) position: Position,
+    pub(crate) chunked_delivery: Option<ChunkedDeliveryId>,
 }
 
 impl WriteToken {
+    /// What [`crate::Session::entry_for_delivery`] needs to give the frame's entry the same bytes again.
+    #[must_use]
+    pub fn chunked_delivery(&self) -> Option<ChunkedDeliveryId> {
+        self.chunked_delivery
+    }
+
     pub(crate) fn for_response(bytes: u64) -> WriteToken {
         WriteToken {
             bytes,
             delivered_to: None,
             position: Position::EARLIEST,
+            chunked_delivery: None,
         }
     }
 }

@@ -20,6 +20,7 @@ pub mod settings;
 mod authentication;
 mod backpressure;
 mod commands;
+mod delivered_entry;
 mod error_responses;
 mod event_dispatch;
 mod handles;
@@ -33,6 +34,7 @@ mod shutdown;
 pub use authentication::{Authenticated, AuthenticationPolicy, AuthenticationRequest};
 pub use authorization::{Action, AllowAll, AuthorizationProvider, Principal, Resource};
 pub use commands::producer::DEAD_LETTER_PRODUCER_PROPERTY;
+pub use delivered_entry::ChunkedDeliveryId;
 pub use error_responses::handshake_error;
 pub use interface::{
     CloseReason, OutFrame, SessionEffect, SessionInput, WriteToken, WrittenFrames,

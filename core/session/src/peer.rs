@@ -92,6 +92,12 @@ impl Peer {
         self.library.name == Name::Go
     }
 
+    /// `Expectation:` the C++ client keeps the first chunks of a message over a reconnect, and discards the
+    /// message if it begins again under the same uuid. Under another, the old half just expires.
+    pub fn keeps_half_messages(&self) -> bool {
+        self.library.name == Name::Cpp
+    }
+
     pub fn supports_active_consumer_change(&self) -> bool {
         self.protocol_version >= 12
     }

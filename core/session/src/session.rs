@@ -5,6 +5,7 @@ use crate::authorization::{Action, AuthorizationProvider, Resource};
 use crate::backpressure::{Backpressure, Change};
 use crate::commands;
 use crate::commands::schema::SchemaCheck;
+use crate::delivered_entry::ChunkedDeliveryId;
 use crate::event_dispatch;
 use crate::handles::{Consumers, HandleState, Producers};
 use crate::interface::{
@@ -46,6 +47,7 @@ pub struct Session {
     pub(crate) schema_checks: BTreeMap<OpId, SchemaCheck>,
     pub(crate) producers: Producers,
     pub(crate) consumers: Consumers,
+    pub(crate) last_chunked_delivery: Option<ChunkedDeliveryId>,
     pub(crate) backpressure: Backpressure,
     pub(crate) counters: SessionCounters,
     /// Topic list watches by watcher id, with the request that last started each, and its namespace.
@@ -110,6 +112,7 @@ impl Session {
             schema_checks: BTreeMap::new(),
             producers: Producers::default(),
             consumers: Consumers::default(),
+            last_chunked_delivery: None,
             backpressure: Backpressure::new(&settings),
             counters: SessionCounters::default(),
             watches: BTreeMap::new(),

@@ -198,16 +198,13 @@ pub fn add_transaction_id(
     ))
 }
 
-/// Sets `uncompressed_size` in an entry's metadata, and keeps all its other bytes but the checksum. Fails
+/// Sets single-valued fields in an entry's metadata, and keeps all its other bytes but the checksum. Fails
 /// if the old checksum is wrong, because the new one would hide the damage.
-pub fn set_uncompressed_size(entry: &[u8], size: u32) -> Result<Bytes, EntryError> {
+pub fn set_metadata_fields(entry: &[u8], fields: &MessageMetadata) -> Result<Bytes, EntryError> {
     let headers = EntryHeaders::parse(entry)?;
     headers.verify_checksum()?;
-    let field = MessageMetadata {
-        uncompressed_size: Some(size),
-        ..MessageMetadata::default()
-    };
-    let metadata = [headers.metadata, &field.encode_to_vec()].concat();
+    // Of two occurrences of a field, protobuf takes the last.
+    let metadata = [headers.metadata, &fields.encode_to_vec()].concat();
     let changed = assemble(&metadata, headers.payload);
     Ok(match headers.broker_entry_metadata {
         Some(encoded) => with_broker_entry_metadata(encoded, &changed),

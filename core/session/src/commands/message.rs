@@ -1,24 +1,16 @@
 //! Commands pushed to consumers: MESSAGE, ACTIVE_CONSUMER_CHANGE and REACHED_END_OF_TOPIC.
 
 use super::send::message_id;
+use crate::delivered_entry::{ChunkedDeliveryId, chunk_id};
 use crate::handles::HandleState;
 use crate::interface::{OutFrame, SessionEffect, WriteToken};
 use crate::session::{Context, Session};
-use bytes::Bytes;
 use hulse_events::Delivery;
-use hulse_model::ConsumerId;
-use hulse_pulsar_wire::entry::{
-    EntryHeaders, add_checksum, set_uncompressed_size, strip_broker_entry_metadata,
-};
-use hulse_pulsar_wire::peek::peek;
+use hulse_model::{ConsumerId, Domain, WallTime};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
-    CompressionType,
 };
-
-/// What AES-GCM adds to an encrypted payload.
-const AUTHENTICATION_TAG_BYTES: usize = 16;
 
 /// Drops deliveries to a closing consumer. The topic redelivers them after the close.
 pub(crate) fn deliver(
@@ -32,6 +24,8 @@ pub(crate) fn deliver(
     };
     let partition = consumer.topic.partition();
     let incarnation = consumer.incarnation;
+    let replaces_uuids =
+        session.peer.keeps_half_messages() && consumer.topic.domain() == Domain::Persistent;
     for delivery in deliveries {
         let bytes = delivery.entry.len() as u64;
         let message = CommandMessage {
@@ -49,68 +43,40 @@ pub(crate) fn deliver(
                 .message_permits_enabled
                 .then_some(delivery.permits),
         };
+        let chunked_delivery = if replaces_uuids {
+            chunked_delivery_of(session, id, &delivery.entry, ctx.now.wall)
+        } else {
+            None
+        };
         let position = delivery.position;
         ctx.effects.push(SessionEffect::SendFrame(OutFrame {
             command: BaseCommand::new(Cmd::Message(message)),
-            payload: Some(session.entry_for_delivery(delivery.entry)),
+            payload: Some(session.entry_for_delivery(delivery.entry, chunked_delivery)),
             token: WriteToken {
                 bytes,
                 delivered_to: Some((id, incarnation)),
                 position,
+                chunked_delivery,
             },
         }));
     }
 }
 
-impl Session {
-    /// Prepares an entry for MESSAGE. Entries published here already have a checksum; others get one
-    /// now (see `add_checksum`). An unparsable entry is sent unchanged, and the consumer acks it with a
-    /// validation error.
-    #[must_use]
-    pub fn entry_for_delivery(&self, mut entry: Bytes) -> Bytes {
-        let Ok(headers) = EntryHeaders::parse(&entry) else {
-            return entry;
-        };
-        let lacks_checksum = headers.checksum.is_none();
-        let is_exposed = self.settings.exposes_entry_metadata && self.peer.supports_entry_metadata;
-        let has_hidden_metadata = headers.broker_entry_metadata.is_some() && !is_exposed;
-        if self.peer.needs_uncompressed_size()
-            && let Some(size) = missing_uncompressed_size(&headers)
-        {
-            entry = set_uncompressed_size(&entry, size).unwrap_or(entry);
-        }
-        if has_hidden_metadata {
-            entry = strip_broker_entry_metadata(&entry).unwrap_or(entry);
-        }
-        match lacks_checksum {
-            true => add_checksum(&entry).unwrap_or(entry),
-            false => entry,
-        }
+/// The delivery that a chunk belongs to. A persistent topic sends a consumer one chunked message at a time.
+fn chunked_delivery_of(
+    session: &mut Session,
+    id: ConsumerId,
+    entry: &[u8],
+    now: WallTime,
+) -> Option<ChunkedDeliveryId> {
+    let is_first = chunk_id(entry)? == 0;
+    let consumer = session.consumers.get_mut(id)?;
+    if is_first {
+        consumer.chunked_delivery =
+            Some(ChunkedDeliveryId::after(session.last_chunked_delivery, now));
+        session.last_chunked_delivery = consumer.chunked_delivery;
     }
-}
-
-/// The size of the message that a last chunk or an encrypted entry yields, unless the entry states it.
-///
-/// `Expectation:` the C++ client, which Python and Node.js wrap, states the size only if it compresses.
-fn missing_uncompressed_size(headers: &EntryHeaders<'_>) -> Option<u32> {
-    let metadata = peek(headers.metadata).ok()?;
-    let is_compressed = metadata.compression != CompressionType::None as i32;
-    if metadata.uncompressed_size > 0 || is_compressed || metadata.is_non_final_chunk() {
-        return None;
-    }
-    if metadata.is_chunk() {
-        u32::try_from(metadata.total_chunk_msg_size?).ok()
-    } else if metadata.encrypted {
-        u32::try_from(
-            headers
-                .payload
-                .len()
-                .checked_sub(AUTHENTICATION_TAG_BYTES)?,
-        )
-        .ok()
-    } else {
-        None
-    }
+    consumer.chunked_delivery
 }
 
 /// Can precede the SUCCESS for SUBSCRIBE, because the topic emits it while adding the consumer.

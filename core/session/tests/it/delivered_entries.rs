@@ -2,22 +2,29 @@
 
 use crate::frames_and_waking::{frame, handle, session};
 use bytes::Bytes;
+use hulse_events::{Delivery, SessionEvent, ToTopic, TopicCommand};
+use hulse_model::Position;
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{CommandConnect, EncryptionKeys, MessageMetadata};
+use hulse_pulsar_wire::proto::{CommandConnect, CommandSubscribe, EncryptionKeys, MessageMetadata};
+use hulse_session::{Session, SessionEffect, SessionInput};
 
 const GO: &str = "Pulsar-Go-v0.19.0";
 const PAYLOAD: [u8; 20] = [7; 20];
 
-fn deliver(client_version: &str, entry: &Bytes) -> Bytes {
+fn connected(client_version: &str) -> Session {
     let mut session = session();
     let connect = CommandConnect {
         client_version: Some(client_version.to_owned()),
         ..CommandConnect::default()
     };
     handle(&mut session, 0, frame(Cmd::Connect(connect)));
-    session.entry_for_delivery(entry.clone())
+    session
+}
+
+fn deliver(client_version: &str, entry: &Bytes) -> Bytes {
+    connected(client_version).entry_for_delivery(entry.clone(), None)
 }
 
 fn plain() -> MessageMetadata {
@@ -70,5 +77,73 @@ fn other_entries_and_other_clients_keep_the_stored_bytes() {
         ("Pulsar-Java-v4.0.8", last_chunk),
     ] {
         assert_eq!(deliver(client_version, &entry), entry);
+    }
+}
+
+fn subscribed(client_version: &str, topic: &str) -> Session {
+    let mut session = connected(client_version);
+    let subscribe = CommandSubscribe {
+        topic: Some(topic.to_owned()),
+        subscription: Some("s".to_owned()),
+        ..CommandSubscribe::default()
+    };
+    for effect in handle(&mut session, 0, frame(Cmd::Subscribe(subscribe))) {
+        if let SessionEffect::Command(ToTopic {
+            command: TopicCommand::AddConsumer(add),
+            ..
+        }) = effect
+        {
+            let event = SessionEvent::Subscribed {
+                request_id: add.request_id,
+                consumer_id: 0,
+            };
+            handle(&mut session, 0, SessionInput::Event(event));
+        }
+    }
+    session
+}
+
+fn delivered_uuid(session: &mut Session, millis: u64, chunk_id: i32) -> String {
+    let stored = encode_entry(&chunk(chunk_id), &PAYLOAD);
+    let delivery = Delivery {
+        position: Position::new(1, chunk_id.into()),
+        redelivery_count: 0,
+        ack_set: None,
+        permits: 1,
+        epoch: None,
+        entry: stored.clone(),
+    };
+    let event = SessionEvent::Deliver {
+        consumer_id: 0,
+        deliveries: vec![delivery],
+    };
+    let effects = handle(session, millis, SessionInput::Event(event));
+    let [SessionEffect::SendFrame(sent), ..] = &effects[..] else {
+        panic!("{effects:?}")
+    };
+    let reloaded = session.entry_for_delivery(stored, sent.token.chunked_delivery());
+    assert_eq!(sent.payload.as_ref(), Some(&reloaded));
+    let headers = EntryHeaders::parse(&reloaded).unwrap();
+    MessageMetadata::decode(headers.metadata)
+        .unwrap()
+        .uuid
+        .unwrap()
+}
+
+#[test]
+fn cpp_gets_each_delivery_of_a_chunked_message_under_a_new_uuid() {
+    let cpp = "Pulsar-CPP-v4.2.0";
+    let mut session = subscribed(cpp, "t");
+    let [half, first, last] = [0, 0, 1].map(|id| delivered_uuid(&mut session, 5, id));
+    assert_ne!(half, first);
+    assert_eq!(first, last);
+    assert_ne!(delivered_uuid(&mut subscribed(cpp, "t"), 6, 0), half);
+
+    // Non-persistent topics interleave their messages.
+    for (client_version, topic) in [(GO, "t"), (cpp, "non-persistent://public/default/t")] {
+        assert_eq!(
+            delivered_uuid(&mut subscribed(client_version, topic), 5, 0),
+            "p-0"
+        );
     }
 }

@@ -70,10 +70,12 @@ impl Connection {
         self.reservation.last_write_progress = Instant::now();
         let cause = match result {
             Ok(AdminResult::Entry(Some(entry))) => {
-                if self
-                    .outbox
-                    .restore(&self.session.entry_for_delivery(entry.body))
-                {
+                let evicted = self.outbox.next_to_reload();
+                let chunked_delivery = evicted.and_then(|evicted| evicted.chunked_delivery);
+                let entry = self
+                    .session
+                    .entry_for_delivery(entry.body, chunked_delivery);
+                if self.outbox.restore(&entry) {
                     self.reservation.set_reloading(0, &self.outbox);
                     return;
                 }

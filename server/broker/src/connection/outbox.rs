@@ -8,7 +8,7 @@ use super::Transport;
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::frame::{encode_command, encode_payload_header};
-use hulse_session::{OutFrame, WriteToken, WrittenFrames};
+use hulse_session::{ChunkedDeliveryId, OutFrame, WriteToken, WrittenFrames};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
@@ -56,6 +56,8 @@ pub struct EvictedEntry {
     pub topic: TopicName,
     /// The entry's position.
     pub position: Position,
+    /// The id with which the session has prepared it.
+    pub chunked_delivery: Option<ChunkedDeliveryId>,
     /// Trailing bytes not yet written to the socket.
     pub remaining: usize,
 }
@@ -141,12 +143,15 @@ impl Outbox {
             let entry = tokens
                 .peek()
                 .filter(|token| token.end == end && token.has_own_chunk);
-            if let Some((topic, position)) = entry.and_then(|entry| locate(&entry.token)) {
+            if let Some(entry) = entry
+                && let Some((topic, position)) = locate(&entry.token)
+            {
                 let remaining = chunk.len();
                 self.evicted_bytes += remaining as u64;
                 self.evicted.push_back(EvictedEntry {
                     topic,
                     position,
+                    chunked_delivery: entry.token.chunked_delivery(),
                     remaining,
                 });
                 *chunk = Bytes::new();

@@ -5,9 +5,11 @@
 
 use super::Moment;
 use crate::analysis::requests::{Key, Role, role};
+use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::BaseCommand;
+use hulse_pulsar_wire::proto::MessageMetadata;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_transcript::Endpoint;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +36,18 @@ fn hash(value: impl Hash) -> u64 {
 
 pub fn content_of(frame: &Frame) -> Content {
     let entry = frame.payload.as_deref().unwrap_or_default();
-    hash(EntryHeaders::parse(entry).map_or(entry, |headers| headers.covered))
+    let Ok(headers) = EntryHeaders::parse(entry) else {
+        return hash(entry);
+    };
+    match MessageMetadata::decode(headers.metadata) {
+        Ok(mut metadata) if metadata.uuid.is_some() || !metadata.encryption_keys.is_empty() => {
+            // Hulse sets these two when it delivers such an entry to some libraries.
+            metadata.uuid = None;
+            metadata.uncompressed_size = None;
+            hash((metadata.encode_to_vec(), headers.payload))
+        }
+        _ => hash(headers.covered),
+    }
 }
 
 /// What a recorded frame and its counterpart have in common.

@@ -16,7 +16,10 @@ mod ids;
 
 use crate::conversations::runner::test_broker::{ClientEvent, TestBroker};
 use hulse_model::{Instant, SessionId, TopicName};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::proto::MessageMetadata;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_transcript::{Endpoint, Line, LineEvent, print_command};
 use ids::IdMap;
@@ -207,7 +210,7 @@ impl Player {
                 self.recorded
                     .entry(subscription)
                     .or_default()
-                    .insert(entry.to_vec());
+                    .insert(without_uuid(&entry));
                 return Ok(());
             }
             _ => {}
@@ -272,7 +275,7 @@ impl Player {
                         self.delivered
                             .entry(subscription)
                             .or_default()
-                            .insert(entry.to_vec());
+                            .insert(without_uuid(&entry));
                         continue;
                     }
                     if matches!(&command.cmd, Some(Cmd::Ping(_) | Cmd::Pong(_))) {
@@ -312,4 +315,15 @@ impl Player {
         }
         Ok(())
     }
+}
+
+/// The broker chooses the uuids of the chunks that it sends to the C++ client.
+fn without_uuid(entry: &[u8]) -> Vec<u8> {
+    if let Ok(headers) = EntryHeaders::parse(entry)
+        && let Ok(mut metadata) = MessageMetadata::decode(headers.metadata)
+        && metadata.uuid.take().is_some()
+    {
+        return encode_entry(&metadata, headers.payload).to_vec();
+    }
+    entry.to_vec()
 }
