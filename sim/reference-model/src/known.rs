@@ -40,6 +40,12 @@ impl std::fmt::Display for Known {
     }
 }
 
+/// Explains a repeat or a backlog, and never a loss.
+pub const ACK_IN_DOUBT: Known = Known::exception(
+    "AckInDoubt",
+    "A cumulative ack does not say which copy it names. If that can be one from before an abort, it leaves what the abort has given back.",
+);
+
 pub(crate) const FORMER_OWNER: Known = Known::exception(
     "FormerOwner",
     "A broker that has not noticed the end of its lease delivers what was acknowledged at the new owner.",

@@ -43,7 +43,7 @@ pub use changes::{Answer, Disturbance, Effect, Scope};
 pub use deliveries::{DELAY_TICK, Delivery, Session};
 pub use discards::{Cursor, Discard};
 pub use duty::Tally;
-pub use known::Known;
+pub use known::{ACK_IN_DOUBT, Known};
 pub use messages::{
     CHUNK_TIMEOUT, Content, Log, MessageId, Place, Position, Receipt, TOPICS, topic_name,
 };

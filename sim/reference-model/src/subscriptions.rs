@@ -87,7 +87,6 @@ struct Existence {
 pub(crate) struct Hold {
     pub log: Log,
     pub up_to: Place,
-    pub transaction: usize,
     pub sent_at: Duration,
 }
 
@@ -123,6 +122,8 @@ pub(crate) struct Ack {
     pub broker: std::net::Ipv4Addr,
     pub transaction: Option<usize>,
     pub is_cumulative: bool,
+    /// The broker may take it for the ack of a copy from before an abort.
+    pub is_in_doubt: bool,
     /// False if only the application has made it so far.
     pub is_sent: bool,
     pub sent_at: Duration,
@@ -242,11 +243,12 @@ impl Model {
         };
         let rewound = earlier.filter(|it| is_rewound(it.1));
         let rewound = Vec::from_iter(rewound.map(|(&place, &id)| Delivery { id, place }));
-        if let (Some(last), Some(transaction)) = (last, transaction) {
+        if let Some(last) = last
+            && transaction.is_some()
+        {
             self.subscriptions[session.subscription].holds.push(Hold {
                 log: session.log,
                 up_to: last.place,
-                transaction,
                 sent_at: self.now,
             });
         }
@@ -257,6 +259,7 @@ impl Model {
                 broker: session.broker,
                 transaction,
                 is_cumulative,
+                is_in_doubt: false,
                 is_sent: true,
                 sent_at: self.now,
                 confirmed_at: None,
@@ -278,6 +281,16 @@ impl Model {
         for id in ids {
             let acks = self.progress(session.subscription, *id).acks.iter_mut();
             (acks.filter(|it| it.sent_at == sent_at)).for_each(|it| it.confirmed_at = Some(now));
+        }
+    }
+
+    /// The cumulative ack that was just sent may leave these messages. See [`crate::ACK_IN_DOUBT`].
+    pub fn see_ack_in_doubt(&mut self, session: &Session, ids: &[MessageId]) {
+        let now = self.now;
+        for id in ids {
+            for ack in &mut self.progress(session.subscription, *id).acks {
+                ack.is_in_doubt |= ack.sent_at == now;
+            }
         }
     }
 

@@ -5,7 +5,7 @@
 //! leaves that out, and one in a transaction is refused.
 
 use super::ack_plan::{AckTarget, Part};
-use super::consumer::Identity;
+use super::consumer::{Consumer, Identity};
 use super::places::{Place, Places};
 use super::rollback::Named;
 use super::rollbacks::{self, ConsumerRollback, Sent};
@@ -223,8 +223,8 @@ impl Dispatcher {
         })
     }
 
-    /// Those of `messages` that are neither acknowledged nor held, in order. A batch of unknown size
-    /// counts whole, and a chunked message at its last chunk.
+    /// Those of `messages` that are neither acknowledged nor held, in order. A chunked message counts at
+    /// its last chunk, and the tail of a batch of unknown size as the whole batch.
     fn unacked_among(
         &self,
         messages: &Places,
@@ -246,7 +246,8 @@ impl Dispatcher {
             if is_earlier_chunk || free.as_ref().is_some_and(AckSet::is_empty) {
                 return None;
             }
-            let Some(size) = own.and_then(|own| own.batch_size(position)) else {
+            let batch_size = own.and_then(|own| own.batch_size(position));
+            let Some(size) = batch_size.or_else(|| messages.end_within(position)) else {
                 return Some((position, Part::Whole));
             };
             let mut part = messages.in_batch(position, size);
@@ -319,6 +320,12 @@ impl Dispatcher {
         };
         if self.active_identity() == Some(consumer) {
             sent.since_rewind = Place::after(self.reader.offered_to());
+            // A consumer grants permits only as its application takes new copies. So it gets nothing
+            // further while the application works on old ones, and an ack of a further message is not in doubt.
+            let is_full = |active: &Consumer| active.permits <= 0 && active.totals.entries_out > 0;
+            if self.mode.eligible(&self.consumers).iter().any(is_full) {
+                sent.before_rewind = sent.before_rewind.min(sent.since_rewind);
+            }
         }
         self.rollbacks
             .get_or_start(consumer, sent, self.cursor.get_mut())

@@ -125,6 +125,12 @@ impl Places {
         self.0.overlaps(&entry(position))
     }
 
+    /// The index after its last message of a batch, unless it has all up to the batch's end.
+    pub fn end_within(&self, position: Position) -> Option<u32> {
+        let end = self.0.overlapping(entry(position)).last()?.end;
+        (end.position == position).then_some(end.index)
+    }
+
     /// Whether it has the message that ends at this place.
     pub fn reaches(&self, end: Place) -> bool {
         self.ranges()

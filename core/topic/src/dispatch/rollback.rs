@@ -82,8 +82,10 @@ impl Progress {
             next.ahead.push_front(to..end);
         }
         for run in passed {
-// A rewind sends everything again, so an abort need not return what came before it.
-if run.start == Place::FIRST { next.passed = Places::default(); }
+            // A rewind sends everything again, so an abort need not return what came before it.
+            if run.start == Place::FIRST {
+                next.passed = Places::default();
+            }
             next.given_back.remove(run.clone());
             next.passed.insert(run);
         }

@@ -4,8 +4,9 @@
 //! these numbers, which are stored together with the abort:
 //!
 //! ```text
-//! hulse.rollback.holder                         the consumer of the cumulative ack that a transaction holds
-//! hulse.rollback.CONSUMER.{ledger,entry,index}  the end of that consumer's latest failed cumulative ack
+//! hulse.rollback.holder                          the consumer whose cumulative ack a transaction holds
+//! hulse.rollback.CONSUMER.{ledger,entry,index}   the end of that consumer's latest failed cumulative ack
+//! hulse.rollback.CONSUMER.stale-{ledger,entry}   the end of what it may have got before that failed
 //! ```
 
 use super::consumer::Identity;
@@ -28,7 +29,7 @@ const WAIT_AFTER_ABORT: Duration = Duration::from_secs(1);
 const WAIT_AFTER_REFUSAL: Duration = Duration::from_secs(3);
 
 const PREFIX: &str = CursorProperty::Rollback.key();
-const FIELDS: [&str; 3] = ["ledger", "entry", "index"];
+const FIELDS: [&str; 5] = ["ledger", "entry", "index", "stale-ledger", "stale-entry"];
 
 /// The consumer of the cumulative ack that a transaction holds.
 pub(super) fn holder(cursor: &Cursor) -> Option<Identity> {
@@ -50,19 +51,44 @@ fn key(Identity(number): Identity, field: &str) -> String {
     format!("{PREFIX}{number}.{field}")
 }
 
-fn stored_end(consumer: Identity, cursor: &Cursor) -> Option<Place> {
-    let [ledger, entry, index] =
-        FIELDS.map(|field| cursor.properties().get(&key(consumer, field)).copied());
-    Some(Place {
-        position: Position::new(ledger?, entry?),
-        index: u32::try_from(index?).ok()?,
-    })
+/// A consumer's latest failed cumulative ack, as it is stored.
+#[derive(Clone, Copy)]
+struct Failure {
+    end: Place,
+    stale_to: Place,
 }
 
-fn store_end(consumer: Identity, end: Option<Place>, cursor: &mut Cursor) {
-    let values = end.map(|end| [end.position.ledger, end.position.entry, end.index.into()]);
-    for (number, field) in FIELDS.into_iter().enumerate() {
-        cursor.set_property(&key(consumer, field), values.map(|values| values[number]));
+impl Failure {
+    fn stored(consumer: Identity, cursor: &Cursor) -> Option<Failure> {
+        let values = FIELDS.map(|field| cursor.properties().get(&key(consumer, field)).copied());
+        let [ledger, entry, index, stale_ledger, stale_entry] = values;
+        Some(Failure {
+            end: Place {
+                position: Position::new(ledger?, entry?),
+                index: u32::try_from(index?).ok()?,
+            },
+            stale_to: Place::before(Position::new(stale_ledger?, stale_entry?)),
+        })
+    }
+
+    fn store(self, consumer: Identity, cursor: &mut Cursor) {
+        let (end, stale) = (self.end.position, self.stale_to.position);
+        let values = [
+            end.ledger,
+            end.entry,
+            self.end.index.into(),
+            stale.ledger,
+            stale.entry,
+        ];
+        for (field, value) in FIELDS.into_iter().zip(values) {
+            cursor.set_property(&key(consumer, field), Some(value));
+        }
+    }
+
+    fn remove(consumer: Identity, cursor: &mut Cursor) {
+        for field in FIELDS {
+            cursor.set_property(&key(consumer, field), None);
+        }
     }
 }
 
@@ -123,7 +149,7 @@ impl ConsumerRollback {
             let end = Place::of_ack(hold.position, Some(&hold.remaining));
             own.on_ack(Named::in_transaction(end), Some(&hold.remaining));
             own.on_held(id, end);
-        } else if let Some(end) = stored_end(consumer, cursor) {
+        } else if let Some(Failure { end, .. }) = Failure::stored(consumer, cursor) {
             own.on_ack(Named::in_transaction(end), None);
             own.rollback.on_refused();
         }
@@ -203,7 +229,12 @@ impl ConsumerRollback {
     }
 
     fn on_failed(&mut self, end: Place, cursor: &mut Cursor, waits_until: Instant) {
-        self.stale_to = self.stale_to.max(self.sent_to);
+        let whole_entries = if end.is_within_batch() {
+            Place::after(end.position)
+        } else {
+            end
+        };
+        self.stale_to = self.stale_to.max(self.sent_to).max(whole_entries);
         if end <= Place::after(cursor.mark_delete()) {
             return;
         }
@@ -211,7 +242,8 @@ impl ConsumerRollback {
             self.split_batches.insert(end.position);
         }
         self.waits_until = Some(waits_until);
-        store_end(self.consumer, Some(end), cursor);
+        let stale_to = self.stale_to;
+        Failure { end, stale_to }.store(self.consumer, cursor);
     }
 
     /// These messages are to be sent again, whatever the application has done with them.
@@ -268,12 +300,26 @@ impl Rollbacks {
                 .parse()
                 .ok()
         };
-        let sent = Sent {
-            before_rewind: end,
-            since_rewind: Place::FIRST,
-        };
-        for number in Vec::from_iter(cursor.properties().keys().filter_map(consumer)) {
-            self.get_or_start(Identity(number), sent, cursor);
+        for consumer in Vec::from_iter(
+            cursor
+                .properties()
+                .keys()
+                .filter_map(consumer)
+                .map(Identity),
+        ) {
+            let before_rewind = match Failure::stored(consumer, cursor) {
+                // A held ack is later than the failure, and can still be aborted.
+                Some(failure) if holder(cursor) != Some(consumer) => failure.stale_to,
+                _ => end,
+            };
+            self.get_or_start(
+                consumer,
+                Sent {
+                    before_rewind,
+                    since_rewind: Place::FIRST,
+                },
+                cursor,
+            );
         }
     }
 
@@ -300,7 +346,7 @@ impl Rollbacks {
             None => ConsumerRollback::new(consumer, sent, cursor),
         };
         if self.0.len() == CONSUMERS_MAX {
-            store_end(self.0.remove(0).consumer, None, cursor);
+            Failure::remove(self.0.remove(0).consumer, cursor);
         }
         self.0.push_mut(own)
     }
@@ -308,7 +354,7 @@ impl Rollbacks {
     /// Call when an application has closed its consumer.
     pub fn remove(&mut self, consumer: Identity, cursor: &mut Cursor) {
         self.0.retain(|own| own.consumer != consumer);
-        store_end(consumer, None, cursor);
+        Failure::remove(consumer, cursor);
         if holder(cursor) == Some(consumer) {
             set_holder(None, cursor);
         }
@@ -337,7 +383,7 @@ impl Rollbacks {
         self.0.retain_mut(|own| {
             let is_over = own.on_acked_before(first_unacked);
             if is_over {
-                store_end(own.consumer, None, cursor);
+                Failure::remove(own.consumer, cursor);
             }
             !is_over
         });

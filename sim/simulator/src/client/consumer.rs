@@ -3,6 +3,7 @@
 mod acks;
 mod application;
 mod chunks;
+mod doubts;
 mod redelivery;
 mod requests;
 
@@ -19,6 +20,7 @@ use crate::world::{Phase, World};
 use crate::{dice, outcome};
 use acks::{Ack, AckTracker, DUPLICATE_FILTER};
 use chunks::ChunkLimits;
+use doubts::Doubts;
 use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
@@ -27,7 +29,8 @@ use hulse_pulsar_wire::proto::{
     CommandAck, CommandAckResponse, CommandSubscribe, KeyLongValue, ServerError,
 };
 use hulse_reference_model::{
-    Known, Log, Place, Position, Session, Subscription, SubscriptionKind, acks_in_order,
+    ACK_IN_DOUBT, Known, Log, Place, Position, Session, Subscription, SubscriptionKind,
+    acks_in_order,
 };
 use redelivery::Failed;
 use std::collections::BTreeMap;
@@ -54,6 +57,7 @@ struct State {
     queue: Vec<Received>,
     failed: Vec<Failed>,
     acks: AckTracker,
+    doubts: Doubts,
     chunks: ChunkLimits,
 }
 
@@ -68,12 +72,14 @@ impl State {
             queue: Vec::new(),
             failed: Vec::new(),
             acks: AckTracker::new(options),
+            doubts: Doubts::default(),
             chunks: ChunkLimits::new(options),
         }
     }
 
     /// Keeps the first `count` messages of the queue, although the broker will send them again.
     fn keep_stale(&mut self, count: usize) {
+        self.doubts.on_rewind();
         self.queue.truncate(count);
         for message in &mut self.queue {
             message.is_stale = true;
@@ -88,7 +94,8 @@ impl State {
 
     /// Why the library may never get a backlog acknowledged.
     fn stall(&self) -> Option<Known> {
-        self.chunks.stall().or(self.acks.stall())
+        let doubt = self.doubts.has_left_any().then_some(ACK_IN_DOUBT);
+        self.chunks.stall().or(self.acks.stall()).or(doubt)
     }
 }
 
@@ -366,6 +373,9 @@ impl Consumer<'_> {
             let (id, place) = (message.delivery.id, message.delivery.place);
             self.awaits_rewind &= place > self.last_received;
             self.last_received = place;
+            if message.batch_size > Some(1) {
+                self.state.doubts.on_batch();
+            }
             message.is_stale = self.awaits_rewind;
             if let Some(known) = self.state.chunks.on_complete(&message) {
                 self.give_up(message, known);
@@ -481,6 +491,8 @@ impl Consumer<'_> {
                 named.1,
             );
             self.last_cumulative_ack = Some(position);
+            let left = self.state.doubts.on_ack(&ack, number.is_some());
+            world.model(|model| model.see_ack_in_doubt(self.session(), &left));
             if ack.is_stale {
                 world.model(|model| model.see_stale_cumulative_ack(self.session(), position));
             }

@@ -1,0 +1,53 @@
+//! Notices when the broker cannot tell which copy of a message a cumulative ack names.
+
+use super::acks::Ack;
+use hulse_reference_model::{MessageId, Place};
+
+/// What a consumer has done that makes its later acks ambiguous.
+#[derive(Default)]
+pub struct Doubts {
+    /// The latest and the highest message that it has named in a transaction.
+    last_in_transaction: Option<Place>,
+    highest_in_transaction: Option<Place>,
+    has_rewound: bool,
+    has_batches: bool,
+    has_left_any: bool,
+}
+
+impl Doubts {
+    pub fn on_rewind(&mut self) {
+        self.has_rewound = true;
+    }
+
+    pub fn on_batch(&mut self) {
+        self.has_batches = true;
+    }
+
+    /// Returns the messages that this cumulative ack may leave, because an abort has given them back
+    /// and it could be for an older copy.
+    pub fn on_ack(&mut self, ack: &Ack, is_in_transaction: bool) -> Vec<MessageId> {
+        let named = ack.messages.last().map(|message| message.delivery.place);
+        let is_ambiguous = if is_in_transaction {
+            self.has_rewound && named > self.last_in_transaction
+        } else {
+            // Libraries round a plain ack to the end of a batch.
+            self.has_rewound || self.has_batches
+        };
+        let mut left = Vec::new();
+        for message in &ack.messages {
+            if is_ambiguous && Some(message.delivery.place) <= self.highest_in_transaction {
+                left.push(message.delivery.id);
+            }
+        }
+        if is_in_transaction {
+            self.last_in_transaction = named;
+            self.highest_in_transaction = self.highest_in_transaction.max(named);
+        }
+        self.has_left_any |= !left.is_empty();
+        left
+    }
+
+    pub fn has_left_any(&self) -> bool {
+        self.has_left_any
+    }
+}
