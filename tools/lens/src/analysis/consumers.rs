@@ -3,7 +3,7 @@
 use super::Seen;
 use super::delivered::{Delivered, Name, Position};
 use super::finding::{FindingKind, Findings, FrameRef};
-use super::permits::{PermitBalance, PermitChange, Permits, delivery_permits};
+use super::permits::{PermitBalance, PermitChange, Permits, continues_message, delivery_permits};
 use super::requests::Answered;
 use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
 use hulse_pulsar_wire::proto::command_ack::AckType;
@@ -81,7 +81,12 @@ impl Consumers {
                     findings.limit(UNACKNOWLEDGED_MAX, "unacknowledged entries");
                 }
                 self.unacknowledged -= permits.unacknowledged_entries();
-                let change = permits.deliver(seen, position, delivery_permits(message, entry));
+                let change = permits.deliver(
+                    seen,
+                    position,
+                    delivery_permits(message, entry),
+                    continues_message(entry),
+                );
                 self.unacknowledged += permits.unacknowledged_entries();
                 return Some(change);
             }

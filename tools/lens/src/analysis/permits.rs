@@ -81,6 +81,14 @@ pub fn delivery_permits(message: &CommandMessage, entry: &[u8]) -> u32 {
     metadata.map_or(1, |metadata| metadata.message_count())
 }
 
+/// Whether an entry is a chunk other than the first, which Hulse sends even without a permit.
+pub(super) fn continues_message(entry: &[u8]) -> bool {
+    let metadata = EntryHeaders::parse(entry)
+        .ok()
+        .and_then(|entry| peek(entry.metadata).ok());
+    metadata.is_some_and(|metadata| metadata.is_chunk() && metadata.chunk_id > Some(0))
+}
+
 #[derive(Default)]
 pub(super) struct Permits {
     totals: PermitBalance,
@@ -156,6 +164,7 @@ impl Permits {
         seen: Seen<'_>,
         position: Option<Position>,
         permits: u32,
+        continues_message: bool,
     ) -> PermitChange {
         self.totals.used += u64::from(permits);
         self.entries += 1;
@@ -164,7 +173,7 @@ impl Permits {
         }
         let frame = FrameRef::new(seen);
         // Pulsar reads one entry per permit without knowing the sizes of batches.
-        if self.entries > self.totals.granted {
+        if self.entries > self.totals.granted && !continues_message {
             self.overrun.get_or_insert_with(|| frame.clone());
         }
         self.last_message = Some(frame);

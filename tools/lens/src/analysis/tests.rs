@@ -79,6 +79,26 @@ fn a_delivery_uses_the_permits_of_its_remaining_messages() {
 }
 
 #[test]
+fn only_the_first_chunk_of_a_message_needs_a_permit() {
+    let chunk = |id: u32, chunk_id| {
+        let metadata = MessageMetadata {
+            producer_name: Some("p".to_owned()),
+            sequence_id: Some(0),
+            publish_time: Some(1),
+            uuid: Some("u".to_owned()),
+            chunk_id: Some(chunk_id),
+            num_chunks_from_msg: Some(2),
+            ..MessageMetadata::default()
+        };
+        let mut line = message(id, 1).replace(&entry(1), "");
+        push_hex(&mut line, &encode_entry(&metadata, b"part"));
+        line
+    };
+    let events = [flow(1), chunk(0, 0), chunk(1, 1), chunk(2, 0)];
+    assert_eq!(found(&events), [(FindingKind::ExcessPermits, vec![7])]);
+}
+
+#[test]
 fn one_permit_for_a_discarded_batch_is_a_leak() {
     let discard = ack(0, "validation_error=ChecksumMismatch");
     let events = |returned| {
