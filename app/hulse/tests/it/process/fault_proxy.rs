@@ -46,9 +46,13 @@ fn clients_recover_from_injected_faults() {
     ])));
     broker.produce("t", &["intact"]);
     let consume = [
-        "consume", "t", "-s", "s", "-n", "1", "-p", "earliest", "--url", &url,
+        "consume", "t", "-s", "s", "-n", "2", "-p", "earliest", "--url", &url,
     ];
-    assert_eq!(text(run(&mut hulse(&consume))), "intact\n");
+    // The damaged message comes again, before or after the other.
+    let consumed = text(run(&mut hulse(&consume)));
+    let mut consumed = Vec::from_iter(consumed.lines());
+    consumed.sort_unstable();
+    assert_eq!(consumed, ["damaged", "intact"]);
     assert_eq!(
         broker.consume("t", 2, &["-s", "direct"]),
         ["damaged", "intact"]
