@@ -17,6 +17,17 @@ impl BrokerFacade {
         TopicName::parse(COORDINATOR_TOPIC).map_err(|error| ApiError::new(500, error.to_string()))
     }
 
+    /// Zero if transactions have never been enabled.
+    pub async fn coordinator_count(&self) -> ApiResult<u32> {
+        match self
+            .partition_count(&Self::coordinator_topic()?, false)
+            .await
+        {
+            Err(error) if error.has_code(ErrorCode::TopicNotFound) => Ok(0),
+            found => found,
+        }
+    }
+
     /// Loads one coordinator or all, and returns their partitions.
     pub async fn coordinators(&self, only: Option<u64>) -> ApiResult<Vec<TopicName>> {
         let topic = Self::coordinator_topic()?;
@@ -107,11 +118,7 @@ impl BrokerFacade {
         if self.has_transactions() {
             return refuse("transactionCoordinatorEnabled is set");
         }
-        let count = match self.partition_count(&own, false).await {
-            Err(error) if error.has_code(ErrorCode::TopicNotFound) => 0,
-            found => found?,
-        };
-        for coordinator in own.partitions(count) {
+        for coordinator in own.partitions(self.coordinator_count().await?) {
             match self
                 .query_transactions(&coordinator, TxnQuery::OlderThan(0))
                 .await

@@ -47,6 +47,23 @@ impl FromRequestParts<Api> for Enabled {
     }
 }
 
+/// A broker that has coordinators. Transactions that were open when they were turned off still hold back
+/// their topics, so operators must be able to find and abort them.
+struct WithCoordinators(BrokerFacade);
+
+impl FromRequestParts<Api> for WithCoordinators {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> ApiResult<Self> {
+        if let Err(error) = Enabled::from_request_parts(parts, api).await
+            && api.broker.coordinator_count().await? == 0
+        {
+            return Err(error);
+        }
+        Ok(WithCoordinators(api.broker.clone()))
+    }
+}
+
 fn id_of(target: &Target) -> ApiResult<TxnId> {
     Ok(TxnId {
         coordinator: target.number("mostSigBits")?,

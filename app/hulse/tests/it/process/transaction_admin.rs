@@ -134,7 +134,7 @@ fn the_unused_topic_of_the_coordinators_is_not_inactive() {
 }
 
 #[test]
-fn coordinators_with_unfinished_transactions_stay_while_transactions_are_off() {
+fn an_unfinished_transaction_keeps_its_coordinator_and_can_be_aborted_while_transactions_are_off() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[ENABLED]);
     let id = send_in_transaction(&broker);
@@ -149,4 +149,15 @@ fn coordinators_with_unfinished_transactions_stay_while_transactions_are_off() {
             response.body
         );
     }
+    let url = format!("http://{}", broker.web);
+    let output = |arguments: &[&str]| text(run(hulse(arguments).args(["--url", &url])));
+    let name = format!("(0,{id})");
+    assert!(output(&["transactions", "list"]).contains(&name));
+    output(&["transactions", "abort", &name, "--yes"]);
+    assert!(!output(&["transactions", "list"]).contains(&name));
+    change(&broker, "DELETE", COORDINATORS, "");
+    assert_eq!(
+        broker.get("/admin/v3/transactions/slowTransactions/0").0,
+        503
+    );
 }

@@ -1,7 +1,7 @@
 //! Describes and aborts unfinished transactions.
 
 use super::participants::{in_acks_json, in_buffer_json};
-use super::{CoordinatorQuery, Enabled, id_of};
+use super::{CoordinatorQuery, WithCoordinators, id_of};
 use crate::rest::prelude::*;
 use hulse_events::transaction_reports::{TxnQuery, TxnReport, UnfinishedTxn};
 use hulse_events::transactions::{Outcome, Participant, TxnId};
@@ -13,7 +13,10 @@ use tokio::time::{Instant, timeout_at};
 /// Positions that take longer are left out: an admin may be asking because a topic hangs.
 const POSITIONS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn one(Enabled(broker): Enabled, target: Target) -> ApiResult<Json<Value>> {
+pub(super) async fn one(
+    WithCoordinators(broker): WithCoordinators,
+    target: Target,
+) -> ApiResult<Json<Value>> {
     let id = id_of(&target)?;
     let found = find(&broker, Some(id.coordinator), TxnQuery::Unfinished(id)).await?;
     let missing = || {
@@ -26,7 +29,7 @@ pub(super) async fn one(Enabled(broker): Enabled, target: Target) -> ApiResult<J
 }
 
 pub(super) async fn slow(
-    Enabled(broker): Enabled,
+    WithCoordinators(broker): WithCoordinators,
     target: Target,
     Query(query): Query<CoordinatorQuery>,
 ) -> ApiResult<Json<Map<String, Value>>> {
@@ -34,7 +37,10 @@ pub(super) async fn slow(
     find(&broker, query.coordinator_id, older).await.map(Json)
 }
 
-pub(super) async fn abort(Enabled(broker): Enabled, target: Target) -> ApiResult<Empty> {
+pub(super) async fn abort(
+    WithCoordinators(broker): WithCoordinators,
+    target: Target,
+) -> ApiResult<Empty> {
     broker.abort_transaction(id_of(&target)?).await?;
     Ok(Empty::NoContent)
 }
