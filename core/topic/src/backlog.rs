@@ -5,6 +5,7 @@ pub(crate) mod age_search;
 pub(crate) mod dead_letter_retention;
 mod disk_space;
 pub(crate) mod quota;
+mod transactions;
 pub(crate) mod trimming;
 mod ttl;
 mod unloaded;

@@ -12,6 +12,7 @@ pub(crate) mod delayed_index;
 mod expiry;
 mod invariants;
 pub(crate) mod last_message_id;
+pub(crate) mod latest;
 mod markers;
 mod non_durable;
 mod peek;

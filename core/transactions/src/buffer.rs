@@ -15,10 +15,12 @@ mod entries;
 mod outcomes;
 mod replay;
 mod reports;
+mod sends;
 mod stored;
 
-pub use outcomes::is_outcome_entry;
+pub use outcomes::{commits_in, is_outcome_entry};
 pub use replay::abort_marker;
+pub use sends::Fingerprint;
 pub use stored::StoredBuffer;
 
 use crate::Host;
@@ -30,10 +32,12 @@ use hulse_checkpoint::{Checkpoint, RecordNumber};
 use hulse_cursor::{EntryRanges, PositionSet};
 use hulse_events::log::OpId;
 use hulse_events::transaction_reports::BufferStats;
-use hulse_events::transactions::{Outcome, TxnId, TxnInfo};
+use hulse_events::transactions::{Actor, Outcome, TxnId, TxnInfo, TxnRequest, coordinator_topic};
 use hulse_events::{BrokerError, LogError, SavedCursor};
 use hulse_model::{Instant, Position};
 use replay::Rebuild;
+use sends::Sends;
+use std::collections::BTreeSet;
 
 /// A transaction with entries in the topic.
 #[derive(Clone, Copy, Debug)]
@@ -46,12 +50,24 @@ pub struct OpenTransaction<'a> {
     pub info: Option<&'a TxnInfo>,
 }
 
+/// What a buffer has of the entries of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SendState {
+    /// They wait for its outcome.
+    Open,
+    /// They are committed, but the log does not say so yet.
+    Committed,
+    /// Nothing: they were aborted, unless the log has their commit.
+    Gone,
+}
+
 /// The open and aborted entries of a topic.
 #[derive(Debug)]
 pub struct Buffer {
     entries: Entries,
     checkpoint: Checkpoint,
     commit_log: CommitLog,
+    sends: Sends,
     rebuild: Option<Box<Rebuild>>,
     /// The last read of the replay has failed, and the operator has been told.
     has_replay_failed: bool,
@@ -120,6 +136,7 @@ impl Buffer {
             entries,
             checkpoint,
             commit_log: CommitLog::default(),
+            sends: Sends::default(),
             rebuild: None,
             has_replay_failed: false,
             counters: BufferStats::default(),
@@ -171,6 +188,50 @@ impl Buffer {
         self.entries.open()
     }
 
+    /// The entries of open transactions, up to a position.
+    #[must_use]
+    pub fn open_entries(&self, up_to: Position) -> BTreeSet<Position> {
+        let mut entries = BTreeSet::new();
+        for (_, positions) in self.entries.open_positions() {
+            let all = positions.runs().flat_map(|run| {
+                (run.first..=run.last).map(move |entry| Position::new(run.ledger, entry))
+            });
+            entries.extend(all.take_while(|position| *position <= up_to));
+        }
+        entries
+    }
+
+    /// What has become of the entries that a transaction has stored here.
+    #[must_use]
+    pub fn send_state(&self, id: TxnId) -> SendState {
+        if self.entries.first_of(id).is_some() {
+            SendState::Open
+        } else if self.entries.is_unlogged(id) {
+            SendState::Committed
+        } else {
+            SendState::Gone
+        }
+    }
+
+    /// Asks the coordinators to abort the transactions that have an entry up to this position. A request
+    /// may get lost, or come after the commit, so the entries stay open until the outcome arrives.
+    pub fn request_aborts(&self, up_to: Position, cause: &str, host: &mut impl Host) {
+        for OpenTransaction { id, first, .. } in self.open().take_while(|open| open.first <= up_to)
+        {
+            if let Some(coordinator) = coordinator_topic(id.coordinator) {
+                host.warn(format!(
+                    "aborting transaction {id}, because {cause} has reached its entry {first}"
+                ));
+                let abort = TxnRequest::End {
+                    id,
+                    actor: Actor::Unrestricted,
+                    commit: false,
+                };
+                host.call(coordinator, abort);
+            }
+        }
+    }
+
     /// The aborted entries that still exist.
     #[must_use]
     pub fn aborted(&self) -> &PositionSet {
@@ -204,6 +265,7 @@ impl Buffer {
         ranges: &EntryRanges,
         host: &impl Host,
     ) -> Option<PositionSet> {
+        self.sends.remove(id);
         let positions = self.entries.end(id, outcome, ranges)?;
         self.count_outcome(outcome);
         self.commit_log.on_outcome(outcome);
@@ -267,6 +329,7 @@ impl Buffer {
     /// Starts the reads and writes that are due. Call after each input.
     pub fn drive(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
         self.checkpoint.read_next(ranges, host);
+        self.sends.read_next(ranges, host);
         self.time_recovery(host.time().wall);
         if self.is_replaying() {
             return;
@@ -286,6 +349,7 @@ impl Buffer {
         Instant::earliest(&[
             self.checkpoint.next_deadline(),
             self.commit_log.next_deadline(),
+            self.sends.next_deadline(),
         ])
     }
 }

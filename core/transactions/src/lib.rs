@@ -10,7 +10,10 @@ mod records;
 mod resolver;
 mod settings;
 
-pub use buffer::{Buffer, OpenTransaction, StoredBuffer, abort_marker, is_outcome_entry};
+pub use buffer::{
+    Buffer, Fingerprint, OpenTransaction, SendState, StoredBuffer, abort_marker, commits_in,
+    is_outcome_entry,
+};
 pub use coordinator::{Coordinator, StoredCoordinator};
 pub use resolver::{Resolver, Verdict};
 pub use settings::TransactionSettings;

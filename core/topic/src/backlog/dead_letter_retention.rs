@@ -6,6 +6,7 @@ use super::{Backlog, BacklogManager, BacklogView};
 use crate::context::Context;
 use crate::dispatch::resume_point::ResumePoint;
 use crate::properties::TopicProperties;
+use crate::subscription::latest::leave_unpublished;
 use hulse_cursor::Cursor;
 use hulse_events::InitialPosition;
 use hulse_events::dead_letter::DEAD_LETTERS_PROPERTY;
@@ -66,6 +67,14 @@ impl BacklogView<'_> {
         if position == InitialPosition::Earliest {
             let (ranges, compacted) = (self.ledgers.entry_ranges(), self.ledgers.compacted());
             ResumePoint::after(Position::EARLIEST).place(&mut cursor, ranges, compacted);
+        } else {
+            let ledgers = self.ledgers;
+            leave_unpublished(
+                &mut cursor,
+                ledgers.entry_ranges(),
+                ledgers.buffer(),
+                ledgers.chunks(),
+            );
         }
         cursor
     }

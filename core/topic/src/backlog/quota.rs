@@ -291,6 +291,7 @@ impl BacklogManager<'_> {
         reason: &str,
         ctx: &mut Context<'_>,
     ) {
+        let up_to = self.abort_transactions_up_to(up_to, "eviction", ctx);
         self.release_dead_letters(up_to, ctx);
         for name in names {
             let moved = self

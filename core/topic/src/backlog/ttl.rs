@@ -55,6 +55,7 @@ impl BacklogManager<'_> {
         up_to: Position,
         ctx: &mut Context<'_>,
     ) {
+        let up_to = self.abort_transactions_up_to(up_to, "the TTL", ctx);
         self.release_dead_letters(up_to, ctx);
         for name in names {
             self.subscriptions

@@ -84,6 +84,8 @@ pub(super) enum Reason {
     CutMessage,
     /// An abort has given them back, and the application has not received them again.
     GivenBack,
+    /// They were sent in a transaction that is still open, and its commit must deliver them.
+    Uncommitted,
 }
 
 /// What stays of an entry within a plan's range.
@@ -132,10 +134,24 @@ impl<'a> AckPlan<'a> {
         }
     }
 
-    /// The plan of a policy or an operator that removes every message with an entry up to `up_to`.
-    pub fn for_discard(up_to: Position, cut_messages: &[CutMessage<'_>]) -> AckPlan<'a> {
+    /// The plan of a policy or an operator that removes every published message with an entry up to `up_to`.
+    pub fn for_discard(
+        up_to: Position,
+        cut_messages: &[CutMessage<'_>],
+        uncommitted: impl IntoIterator<Item = Position>,
+    ) -> AckPlan<'a> {
         let mut plan = AckPlan::up_to(AckTarget::whole(up_to));
+        for position in uncommitted {
+            plan.keep(position, Part::Whole, Reason::Uncommitted);
+        }
         for message in cut_messages {
+            if message
+                .chunks
+                .iter()
+                .any(|chunk| plan.exceptions.contains_key(chunk))
+            {
+                continue;
+            }
             let later = message.chunks.iter().filter(|chunk| **chunk > up_to);
             plan.other_chunks.extend(later);
         }

@@ -295,7 +295,12 @@ impl Dispatcher {
         match cut {
             Cut::Leave => _ = self.take_processed(AckTarget::whole(up_to), Vec::new(), view)?,
             Cut::Take => {
-                let plan = AckPlan::for_discard(up_to, &self.messages_cut_at(up_to, view));
+                let uncommitted = view.buffer.map(|buffer| buffer.open_entries(up_to));
+                let plan = AckPlan::for_discard(
+                    up_to,
+                    &self.messages_cut_at(up_to, view),
+                    uncommitted.unwrap_or_default(),
+                );
                 self.take_range(&plan, view)?;
                 // No client sees a discard. The simulator reads this line, and checks its cause.
                 let (topic, subscription) = (view.topic, &self.name);

@@ -64,7 +64,7 @@ impl LoadedTopic {
                 result, damaged, ..
             } => match owner {
                 CheckpointOwner::Chunks => self.on_chunks_read(result, &damaged, ctx),
-                CheckpointOwner::Transactions => self.on_replay_read(result, &damaged, ctx),
+                CheckpointOwner::Transactions => self.on_buffer_read(result, &damaged, ctx),
                 CheckpointOwner::Deduplication => {
                     ctx.storage_stats().count_read(&result);
                     let deduplication = self.publisher.deduplication_mut();

@@ -6,6 +6,7 @@ use crate::context::{ClientKey, Context};
 use hulse_chunks::{Chunk, Sender};
 use hulse_events::{AdminOp, Control, ErrorCode, LogError, Publish, SeekTarget, StoredEntry};
 use hulse_model::Position;
+use hulse_transactions::Buffer;
 
 impl LoadedTopic {
     /// Sends a publish to the log. Returns false if it is rejected or a duplicate.
@@ -21,7 +22,8 @@ impl LoadedTopic {
             chunk = chunk_of(&publish)
                 .map(|it| (it, index.check(&it, self.publisher.pending_chunks())));
         }
-        self.publisher.append(client_key, publish, chunk, ctx)
+        self.publisher
+            .append(client_key, publish, chunk, self.ledgers.buffer(), ctx)
     }
 
     /// Whether a chunk must wait: for the index to be stored, or as the start of a dead letter for
@@ -53,6 +55,10 @@ impl LoadedTopic {
             // A chunk may be the first message of a transaction, and no further input may come.
             self.drive_transactions(ctx);
         }
+        let open_after = self
+            .ledgers
+            .buffer()
+            .map_or(Position::LATEST, Buffer::max_read_position);
         if let Some((index, ranges)) = self.ledgers.chunks_mut() {
             if self.subscriptions.is_terminated() {
                 index.on_terminated(ctx);
@@ -68,9 +74,12 @@ impl LoadedTopic {
                 ctx,
             );
             index.evict(ranges, ctx, |message| {
-                self.subscriptions
-                    .iter()
-                    .any(|it| it.dispatcher().uses(message))
+                // The index must recognise every resend of an open transaction.
+                message.last() > open_after
+                    || self
+                        .subscriptions
+                        .iter()
+                        .any(|it| it.dispatcher().uses(message))
             });
             if was_due {
                 self.subscriptions.drive_subscriptions(&self.ledgers, ctx);

@@ -73,7 +73,29 @@ impl LoadedTopic {
         self.is_replaying() || reads && participation.is_recovering()
     }
 
-    pub(super) fn on_replay_read(
+    pub(super) fn on_buffer_read(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ctx: &mut Context<'_>,
+    ) {
+        if self.is_replaying() {
+            self.on_replay_read(result, damaged, ctx);
+        } else if self.is_open()
+            && let Some((buffer, _)) = self.ledgers.buffer_mut()
+            && buffer.on_sends_read(result, damaged, ctx)
+        {
+            self.release_all_waiting(ctx);
+        }
+    }
+
+    fn release_all_waiting(&mut self, ctx: &mut Context<'_>) {
+        for id in self.participation().awaited() {
+            self.release_waiting(id, ctx);
+        }
+    }
+
+    fn on_replay_read(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: &[Position],
@@ -168,9 +190,7 @@ impl LoadedTopic {
         }
         self.backlog_manager(ctx.config).update_trim_position(ctx);
         if !was_ready {
-            for id in self.participation().awaited() {
-                self.release_waiting(id, ctx);
-            }
+            self.release_all_waiting(ctx);
         }
     }
 

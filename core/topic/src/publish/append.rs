@@ -12,6 +12,7 @@ use hulse_events::replication::EDGE_REMOTE;
 use hulse_events::transactions::{TxnId, TxnUse};
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, Publish, SessionEvent};
 use hulse_model::{Instant, Position};
+use hulse_transactions::Buffer;
 use std::sync::Arc;
 
 /// An append in flight.
@@ -99,13 +100,20 @@ impl Publisher {
         client_key: ClientKey,
         publish: Publish,
         chunk: Option<(Chunk, Verdict)>,
+        buffer: Option<&Buffer>,
         ctx: &mut Context<'_>,
     ) -> bool {
         let mut append = PendingAppend::new(Some(client_key), &publish, ctx);
         append.chunk = chunk.map(|(chunk, _)| Box::new(chunk));
         self.count_chunk(client_key, &publish, ctx);
         let verdict = chunk.map_or(Verdict::New, |it| it.1);
-        match self.evaluate_publish(client_key, &publish, verdict, &mut append, ctx) {
+        let mut status = self.evaluate_publish(client_key, &publish, verdict, &mut append, ctx);
+        if let Some(buffer) = buffer {
+            status = status.and_then(|status| {
+                self.apply_claims(status, client_key, &publish, verdict, buffer)
+            });
+        }
+        match status {
             // Its producer's later messages may have overtaken it.
             Ok(DuplicateStatus::Duplicate) if verdict == Verdict::Next => {}
             Ok(DuplicateStatus::New(identity)) => append.identity = identity,
@@ -114,6 +122,30 @@ impl Publisher {
         }
         append.transaction = publish.transaction;
         self.enqueue(append, publish.entry, ctx)
+    }
+
+    /// Corrects the duplicate check on a topic with transactions, whose sequence ids count as used only
+    /// if they commit.
+    fn apply_claims(
+        &mut self,
+        status: DuplicateStatus,
+        client_key: ClientKey,
+        publish: &Publish,
+        verdict: Verdict,
+        buffer: &Buffer,
+    ) -> Result<DuplicateStatus, BrokerError> {
+        if let DuplicateStatus::New(identity) = status {
+            return Ok(DuplicateStatus::New(
+                identity.map(|identity| identity.with_claim(publish)),
+            ));
+        }
+        let Some(producer) = self.producers.get(client_key) else {
+            return Ok(status);
+        };
+        let appends = self.producers.pending_appends.iter();
+        let pending = appends.filter_map(|append| append.identity.as_ref());
+        self.deduplication
+            .check_reuse(&producer.name, publish, verdict, pending, buffer)
     }
 
     /// The chunks that are being appended, in order.
@@ -320,6 +352,9 @@ impl Publisher {
         ctx: &mut Context<'_>,
     ) -> Option<Arc<str>> {
         (self.failure, self.has_stored) = (None, true);
+        if let Some(marker) = &append.marker {
+            self.deduplication.on_marker_stored(marker);
+        }
         self.deduplication
             .record_sequence_id(append.identity.as_ref(), position, ctx);
         let messages = append.marker.as_ref().map_or(append.messages, |_| 0);
@@ -348,6 +383,7 @@ impl Publisher {
         }
         match append.identity {
             Some(EntryIdentity::Sequence(name, _)) => Some(name),
+            Some(EntryIdentity::Claim(ids)) => Some(ids.name),
             Some(EntryIdentity::Source(_)) | None => None,
         }
     }

@@ -11,10 +11,12 @@
 //! original is on disk or all producers have been disconnected. Pulsar's "unknown" status, which it
 //! reports as an error, therefore cannot occur.
 
+mod claims;
 mod recovery;
 pub(crate) mod sequences;
 mod snapshots;
 pub(super) mod sources;
+mod transactions;
 
 use super::inbound::{ReplicatedEntry, is_puller};
 use crate::admission_queue::WaitsFor;
@@ -93,6 +95,8 @@ pub(crate) enum DuplicateStatus {
 pub(crate) enum EntryIdentity {
     /// A producer name and the entry's highest sequence id.
     Sequence(Arc<str>, i64),
+    /// The sequence ids of an entry that is in a transaction, or takes the ids of an aborted one.
+    Claim(Box<claims::IdUse>),
     /// A source cluster and the entry's place there.
     Source(Box<(Arc<str>, SourceMark)>),
 }

@@ -310,6 +310,15 @@ impl Subscriptions {
                     dispatcher.set_paused(is_paused, view, now);
                     Ok(())
                 }
+                Control::Skip(position, _)
+                    if view
+                        .buffer
+                        .is_some_and(|buffer| buffer.state_of(position).is_open) =>
+                {
+                    Err(format!(
+                        "Message {position} was sent in a transaction, which is still open"
+                    ))
+                }
                 Control::Skip(position, index) => dispatcher.skip(position, index, view),
                 Control::Release(position) => dispatcher.release(position, view),
             }

@@ -3,6 +3,7 @@
 
 use super::Subscriptions;
 use super::cursor_persistence::CursorPersistence;
+use super::latest::leave_unpublished;
 use super::state::Subscription;
 use crate::compaction::baseline::Baseline;
 use crate::context::Context;
@@ -37,6 +38,13 @@ impl Subscriptions {
         cursor.clamp(ledgers.entry_ranges());
         if start.is_some_and(|start| start <= ledgers.entry_ranges().end()) {
             ledgers.leave_whole(&mut cursor);
+        } else if start.is_none_or(|start| start == Position::LATEST) {
+            leave_unpublished(
+                &mut cursor,
+                ledgers.entry_ranges(),
+                ledgers.buffer(),
+                ledgers.chunks(),
+            );
         }
         if add.read_compacted {
             // The topic's first compaction may come before the reader's first read.

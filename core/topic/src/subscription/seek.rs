@@ -4,6 +4,7 @@
 
 use super::Subscriptions;
 use super::cursor_persistence::PendingSave;
+use super::latest::leave_unpublished;
 use super::state::Subscription;
 use crate::context::{Caller, Context, PendingOp};
 use crate::dispatch::resume_point::ResumePoint;
@@ -259,8 +260,14 @@ impl Subscription {
         {
             return self.end_seek(Err(error.to_string()), view, ctx);
         }
-        // A seek to the end is for what is published from now on.
-        if let Some(index) = view.chunks.filter(|_| *target != Position::LATEST) {
+        if *target == Position::LATEST {
+            leave_unpublished(
+                self.dispatcher.cursor_mut(),
+                view.entry_ranges,
+                view.buffer,
+                view.chunks,
+            );
+        } else if let Some(index) = view.chunks {
             index.leave_whole(self.dispatcher.cursor_mut(), view.entry_ranges);
         }
         let point = match seek.time_ms {

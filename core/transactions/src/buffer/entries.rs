@@ -86,6 +86,10 @@ impl Entries {
         self.unlogged.keys().copied()
     }
 
+    pub fn is_unlogged(&self, id: TxnId) -> bool {
+        self.unlogged.contains_key(&id)
+    }
+
     pub fn on_logged(&mut self, committed: impl IntoIterator<Item = TxnId>) {
         self.is_derived = true;
         for id in committed {
@@ -144,6 +148,10 @@ impl Entries {
                 first: *first,
                 info: info.as_ref(),
             })
+    }
+
+    pub fn open_positions(&self) -> impl Iterator<Item = (TxnId, &PositionSet)> {
+        self.open.iter().map(|(id, open)| (*id, &open.positions))
     }
 
     pub fn first_of(&self, id: TxnId) -> Option<Position> {

@@ -99,6 +99,12 @@ pub fn is_outcome_entry(entry: &[u8]) -> bool {
     payload(entry).is_some()
 }
 
+/// The transactions that this entry commits, if it records outcomes.
+#[must_use]
+pub fn commits_in(entry: &[u8]) -> Option<BTreeSet<TxnId>> {
+    read_ids(&mut Reader::new(payload(entry)?)).ok()
+}
+
 fn payload(entry: &[u8]) -> Option<&[u8]> {
     let headers = EntryHeaders::parse(entry).ok()?;
     let metadata = peek(headers.metadata).ok()?;

@@ -22,13 +22,13 @@ pub(super) struct Rebuild {
 }
 
 impl Buffer {
-    /// Whether this is the replay's read.
+    /// Whether this read is the buffer's.
     #[must_use]
     pub fn awaits_read(&self, op_id: OpId) -> bool {
-        self.checkpoint.awaits_read(op_id)
+        self.checkpoint.awaits_read(op_id) || self.sends.awaits_read(op_id)
     }
 
-    /// Handles the result of that read.
+    /// Handles the result of the replay's read.
     ///
     /// # Errors
     ///

@@ -42,7 +42,16 @@ fn an_ack_leaves_held_and_cut_messages() {
 
 #[test]
 fn a_discard_takes_the_rest_of_a_cut_message() {
-    assert_eq!(taken(&AckPlan::for_discard(at(3), &[B])), [0, 1, 2, 3, 4]);
+    assert_eq!(
+        taken(&AckPlan::for_discard(at(3), &[B], [])),
+        [0, 1, 2, 3, 4]
+    );
+}
+
+#[test]
+fn a_discard_leaves_uncommitted_messages_whole() {
+    let plan = AckPlan::for_discard(at(3), &[B], [at(0), at(2)]);
+    assert_eq!(taken(&plan), [1, 3]);
 }
 
 #[test]

@@ -8,12 +8,21 @@ use hulse_events::transactions::{TxnAck, TxnId, TxnUse};
 use hulse_events::{ErrorCode, Publish};
 use hulse_model::{Position, SessionId};
 use hulse_pulsar_wire::entry::add_transaction_id;
-use hulse_transactions::Verdict;
+use hulse_transactions::{Fingerprint, Verdict};
 
 impl LoadedTopic {
     fn verdict(&mut self, using: &TxnUse, ctx: &mut Context<'_>) -> Verdict {
         match self.participation().resolver_mut().check(using, ctx) {
             Verdict::Accept if !self.ledgers.buffer_or_create().is_ready() => Verdict::Wait,
+            verdict => verdict,
+        }
+    }
+
+    fn send_verdict(&mut self, using: &TxnUse, ctx: &mut Context<'_>) -> Verdict {
+        match self.verdict(using, ctx) {
+            Verdict::Accept if !self.ledgers.buffer_or_create().prepare_sends(using.id) => {
+                Verdict::Wait
+            }
             verdict => verdict,
         }
     }
@@ -48,7 +57,7 @@ impl LoadedTopic {
             }
             let verdict = using
                 .as_ref()
-                .map_or(Verdict::Plain, |using| self.verdict(using, ctx));
+                .map_or(Verdict::Plain, |using| self.send_verdict(using, ctx));
             if let (Verdict::Wait, Some(using)) = (&verdict, &using) {
                 self.participation()
                     .wait_for(using.id)
@@ -89,7 +98,7 @@ impl LoadedTopic {
             _ => Ok(publish.entry.clone()),
         };
         let is_appended = match entry {
-            Ok(entry) => self.append(client_key, Publish { entry, ..publish }, ctx),
+            Ok(entry) => self.append_once(client_key, Publish { entry, ..publish }, ctx),
             // Expectation: after any other code, the Java client reconnects and sends it again.
             Err(text) => self.publisher.skip(
                 client_key,
@@ -103,6 +112,27 @@ impl LoadedTopic {
         } else if let Some(id) = id {
             self.participation().resolver_mut().count_append(id, 1);
         }
+    }
+
+    /// Like [`Self::append`], but a resend in a transaction gets a duplicate's receipt.
+    fn append_once(
+        &mut self,
+        client_key: ClientKey,
+        publish: Publish,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let Some(id) = publish.transaction.as_ref().map(|using| using.id) else {
+            return self.append(client_key, publish, ctx);
+        };
+        let send = Fingerprint::of(&publish.entry);
+        if send.is_some_and(|send| self.ledgers.buffer_or_create().is_resend(id, send)) {
+            return self.publisher.skip(client_key, publish, None, ctx);
+        }
+        let is_appended = self.append(client_key, publish, ctx);
+        if is_appended && let Some(send) = send {
+            self.ledgers.buffer_or_create().on_appending(id, send);
+        }
+        is_appended
     }
 
     /// Call for every completed append; `stored` is its position and size unless it failed.
@@ -119,6 +149,8 @@ impl LoadedTopic {
         };
         if let Some((position, bytes)) = stored {
             buffer.on_stored(position, bytes, id, ctx);
+        } else if let Some(id) = id {
+            buffer.on_append_failed(id);
         }
         if let Some(id) = id {
             participation.resolver_mut().count_append(id, -1);

@@ -7,10 +7,13 @@
 //! ```
 //! Numbers are big-endian. Sequence ids are signed, as in Pulsar: clients count from -1.
 
+use super::claims::{Claims, IdUse, Reuse};
 use super::sources::Sources;
 use super::{EntryKind, highest, kind_of};
 use crate::publish::inbound::ReplicatedEntry;
+use hulse_events::transactions::TxnId;
 use hulse_model::{Instant, Position};
+use hulse_transactions::{Buffer, commits_in};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +38,8 @@ pub struct Sequences {
     by_name: BTreeMap<Arc<str>, Sequence>,
     /// Allocated by the first replicated entry.
     sources: Option<Box<Sources>>,
+    /// Allocated by the first entry of a transaction.
+    claims: Option<Box<Claims>>,
 }
 
 impl Sequences {
@@ -87,6 +92,34 @@ impl Sequences {
         );
     }
 
+    /// Like [`Self::record_persisted`], for an entry that may make or take a claim.
+    pub(super) fn record_use(&mut self, ids: &IdUse, now: Instant) {
+        if ids.transaction.is_some() || self.claims.is_some() {
+            let highest = self.highest_persisted(&ids.name);
+            self.claims.get_or_insert_default().record(ids, highest);
+        }
+        self.record_persisted(&ids.name, ids.last, now);
+    }
+
+    /// Ends the claims of the transactions that this entry commits, if any.
+    pub(super) fn record_commits(&mut self, entry: &[u8]) {
+        if let Some(claims) = &mut self.claims
+            && let Some(committed) = commits_in(entry)
+        {
+            claims.remove_committed(&committed);
+        }
+    }
+
+    /// Judges a send whose first id has been accepted before.
+    pub(super) fn check_claims(&self, send: &IdUse, buffer: &Buffer) -> Reuse {
+        match (&self.claims, self.by_name.get(&send.name)) {
+            (Some(claims), Some(sequence)) => {
+                claims.check(send, sequence.pushed, |id| buffer.send_state(id))
+            }
+            _ => Reuse::Duplicate,
+        }
+    }
+
     /// Rolls back ids that were pushed but not persisted, so that they can be resent.
     pub(crate) fn reset_to_persisted(&mut self) {
         self.by_name.retain(|_, sequence| {
@@ -118,6 +151,13 @@ impl Sequences {
     /// Removes producers that have been inactive for `timeout`, then the longest inactive until at
     /// most `max` remain.
     pub(crate) fn purge_inactive(&mut self, now: Instant, timeout: Duration, max: usize) {
+        self.purge_sequences(now, timeout, max);
+        if let Some(claims) = &mut self.claims {
+            claims.retain_producers(|name| self.by_name.contains_key(name));
+        }
+    }
+
+    fn purge_sequences(&mut self, now: Instant, timeout: Duration, max: usize) {
         let is_due = |at: &Instant| at.after(timeout) <= now;
         self.by_name.retain(|_, sequence| {
             sequence.persisted != Some(sequence.pushed)
@@ -140,6 +180,7 @@ impl Sequences {
 
     /// Records an entry that is in the log.
     pub fn replay(&mut self, entry: &[u8], now: Instant) {
+        self.record_commits(entry);
         let parsed = ReplicatedEntry::parse(entry);
         let Some(parsed) = parsed.filter(|parsed| parsed.metadata.marker_type.is_none()) else {
             return;
@@ -148,8 +189,13 @@ impl Sequences {
             self.sources_mut().record_persisted(cluster, mark);
         } else if matches!(kind_of(entry), EntryKind::Complete) {
             let metadata = parsed.metadata;
-            let highest = highest(metadata.sequence_id, metadata.highest_sequence_id);
-            self.record_persisted(&metadata.producer_name.into(), highest, now);
+            let ids = IdUse {
+                name: metadata.producer_name.into(),
+                first: metadata.sequence_id as i64,
+                last: highest(metadata.sequence_id, metadata.highest_sequence_id),
+                transaction: TxnId::from_wire(metadata.txnid_most_bits, metadata.txnid_least_bits),
+            };
+            self.record_use(&ids, now);
         }
     }
 
@@ -177,7 +223,12 @@ impl Sequences {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&up_to.ledger.to_be_bytes());
         bytes.extend_from_slice(&up_to.entry.to_be_bytes());
-        for (name, stored) in self.persisted() {
+        // A producer must not be able to forge claims with its name.
+        let ids = self
+            .persisted()
+            .filter(|(name, _)| !Claims::is_encoded(name));
+        let claims = self.claims.iter().flat_map(|claims| claims.encode());
+        for (name, stored) in ids.chain(claims.map(|name| (name.into(), 0))) {
             // A name cannot be longer than a frame.
             let length = u32::try_from(name.len()).unwrap_or(u32::MAX);
             bytes.extend_from_slice(&length.to_be_bytes());
@@ -219,7 +270,11 @@ impl Sequences {
             let stored = take(&mut rest)
                 .map(i64::from_be_bytes)
                 .ok_or_else(truncated)?;
-            sequences.restore(name, stored, now);
+            if Claims::is_encoded(name) {
+                sequences.claims.get_or_insert_default().restore(name);
+            } else {
+                sequences.restore(name, stored, now);
+            }
         }
         Ok((Position::new(ledger, entry), sequences))
     }

@@ -26,6 +26,7 @@ impl Deduplication {
                 self.sequences
                     .record_persisted(name, *highest, ctx.now.instant);
             }
+            Some(EntryIdentity::Claim(ids)) => self.sequences.record_use(ids, ctx.now.instant),
             Some(EntryIdentity::Source(source)) => {
                 let (cluster, mark) = &**source;
                 self.sequences

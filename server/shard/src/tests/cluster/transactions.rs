@@ -3,8 +3,10 @@
 mod acks;
 mod coordinator;
 mod recovery;
+mod resends;
 mod rollbacks;
 mod sends;
+mod uncommitted;
 
 use super::compaction::reader;
 use super::*;
@@ -12,6 +14,7 @@ use hulse_events::SubscriptionType::{Exclusive, KeyShared, Shared};
 use hulse_events::transactions::*;
 use hulse_events::{AdminOp, AdminResult, ErrorCode, SeekTarget};
 use hulse_model::AckSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const HOUR: u64 = 3_600_000;
 
@@ -158,7 +161,13 @@ impl Cluster {
     }
 
     fn send_with(&mut self, id: TxnId, adjust: impl FnOnce(&mut MessageMetadata)) -> Position {
-        let mut events = self.send(A, message_in(using(id), adjust));
+        // An identical entry would be a resend.
+        static SENDS: AtomicU64 = AtomicU64::new(1 << 20);
+        let command = message_in(using(id), |metadata| {
+            metadata.event_time = Some(SENDS.fetch_add(1, Ordering::Relaxed));
+            adjust(metadata);
+        });
+        let mut events = self.send(A, command);
         events.extend(self.forward(A));
         assert_eq!(positions(&events), []);
         receipts(&events)[0]

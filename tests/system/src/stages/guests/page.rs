@@ -72,7 +72,7 @@ Of these clients, only Java and Go have [transactions](../use/transactions.md). 
 | Java | A plain message can share a batch with a transactional one, and then shares its outcome. Use a producer for each kind. On a partitioned topic, a cumulative ack ignores its transaction; acknowledge individually. |
 | Go, sends | Set `DisableBatching`. A batch belongs to the transaction of its first message, and later plain batches still name that transaction. They join it while it is open and are refused after an abort; every later send of that producer then times out. |
 | Go, acks | There are no cumulative acks in a transaction. Set `EnableBatchIndexAcknowledgment`, or a whole batch belongs to the transaction of its last ack. After an abort, do not acknowledge messages that were received before it: the client repeats the aborted acks of their batch. |
-| Flink 1.20.5, connector 4.1.0-1.18 | The exactly-once sink needs deduplication on its topics, because it sends again after a reconnect. A failed job can leave a transaction open, which holds its topic back for `pulsar.sink.transactionTimeoutMillis` (3 hours) unless an admin aborts it. An outage longer than that loses the last checkpoint's messages. |
+| Flink 1.20.5, connector 4.1.0-1.18 | A failed job can leave a transaction open, which holds its topic back for `pulsar.sink.transactionTimeoutMillis` (3 hours) unless an admin aborts it. An outage longer than that loses the last checkpoint's messages. |
 ";
 
 /// Results by client and scenario.

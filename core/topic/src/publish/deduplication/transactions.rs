@@ -1,0 +1,106 @@
+//! Corrects the duplicate check by the [claims](super::claims) of transactions.
+
+use super::claims::{IdUse, Reuse};
+use super::{Deduplication, DuplicateStatus, EntryIdentity, EntryKind, highest, kind_of};
+use hulse_chunks::Verdict;
+use hulse_events::{BrokerError, ErrorCode, Publish};
+use hulse_transactions::Buffer;
+use std::sync::Arc;
+
+fn ids_of(name: Arc<str>, publish: &Publish) -> IdUse {
+    IdUse {
+        name,
+        first: publish.sequence_id as i64,
+        last: highest(publish.sequence_id, publish.highest_sequence_id),
+        transaction: publish.transaction.as_ref().map(|using| using.id),
+    }
+}
+
+impl EntryIdentity {
+    /// The identity of a new entry, which claims its ids if it is in a transaction.
+    pub(in crate::publish) fn with_claim(self, publish: &Publish) -> EntryIdentity {
+        match self {
+            EntryIdentity::Sequence(name, _) if publish.transaction.is_some() => {
+                EntryIdentity::Claim(Box::new(ids_of(name, publish)))
+            }
+            other => other,
+        }
+    }
+}
+
+impl Deduplication {
+    /// Judges again a publish that was found to be a duplicate. `pending` are the entries that are
+    /// being appended.
+    pub(in crate::publish) fn check_reuse<'a>(
+        &mut self,
+        name: &str,
+        publish: &Publish,
+        verdict: Verdict,
+        pending: impl Iterator<Item = &'a EntryIdentity>,
+        buffer: &Buffer,
+    ) -> Result<DuplicateStatus, BrokerError> {
+        if !self.has_accepted(name, publish) {
+            return Ok(DuplicateStatus::Duplicate);
+        }
+        let send = ids_of(name.into(), publish);
+        let reuse = match verdict {
+            Verdict::Duplicate | Verdict::Orphan => Reuse::Duplicate,
+            // The first chunk of its message has been accepted.
+            Verdict::Next => Reuse::Free,
+            Verdict::New | Verdict::Unknown => {
+                let stored = self.sequences.check_claims(&send, buffer);
+                reuse_of_pending(&send, pending).unwrap_or(stored)
+            }
+        };
+        let IdUse { first, last, .. } = send;
+        let text = match reuse {
+            Reuse::Duplicate => return Ok(DuplicateStatus::Duplicate),
+            Reuse::Free if verdict == Verdict::Unknown => {
+                "The chunk's message lacks an earlier chunk; send it again".to_owned()
+            }
+            Reuse::Free if !matches!(kind_of(&publish.entry), EntryKind::Complete) => {
+                return Ok(DuplicateStatus::New(None));
+            }
+            Reuse::Free => {
+                // A batch may end with new ids.
+                self.sequences.try_push(name, last, last);
+                return Ok(DuplicateStatus::New(Some(EntryIdentity::Claim(Box::new(
+                    send,
+                )))));
+            }
+            Reuse::Held(id) => format!(
+                "Transaction {id} has used the sequence id and is still open; end it, and send the message again"
+            ),
+            Reuse::Uncertain => format!(
+                "Only some sequence ids around {first} were aborted, so this may be a duplicate; send it with new ids"
+            ),
+        };
+        Err(BrokerError::new(ErrorCode::NotAllowedError, text))
+    }
+
+    /// Call for each stored marker, before [`Self::record_sequence_id`].
+    pub(in crate::publish) fn on_marker_stored(&mut self, marker: &[u8]) {
+        self.sequences.record_commits(marker);
+    }
+}
+
+/// What an entry that is being appended makes of a send, if it has any of its ids.
+fn reuse_of_pending<'a>(
+    send: &IdUse,
+    pending: impl Iterator<Item = &'a EntryIdentity>,
+) -> Option<Reuse> {
+    for identity in pending {
+        let EntryIdentity::Claim(other) = identity else {
+            continue;
+        };
+        if other.last < send.first || send.last < other.first || other.name != send.name {
+            continue;
+        }
+        return Some(match other.transaction {
+            Some(id) if send.transaction != Some(id) => Reuse::Held(id),
+            _ if other.first <= send.first && send.last <= other.last => Reuse::Duplicate,
+            _ => Reuse::Uncertain,
+        });
+    }
+    None
+}
