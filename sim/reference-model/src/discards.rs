@@ -2,7 +2,8 @@
 //!
 //! No client sees that happen, so the broker's log says which entries went and when. The model does not
 //! take the broker's word for the cause. A discard excuses only those of its messages that a policy in
-//! force or a request under way allowed it to take at that time.
+//! force or a request under way allowed it to take at that time. It never excuses the message of an
+//! open transaction, which a policy must abort instead.
 
 use crate::duty::Event;
 use crate::{Effect, Log, MessageId, Model, Policy, Position, Scope};
@@ -46,7 +47,9 @@ impl Model {
     /// To be called before anything that happened after the discard is observed. Returns what has
     /// allowed it: `expiry`, `eviction` or `skip`.
     pub fn see_discard(&mut self, discard: Discard) -> Option<&'static str> {
-        let cause = self.cause_of(&discard)?;
+        let causes = self.causes_of(&discard);
+        let cause = causes.iter().min_by_key(|cause| cause.age)?;
+        let is_by_policy = causes.iter().any(|cause| cause.name != "skip");
         // Brokers count whole milliseconds.
         let broker_time = discard.at + self.settings.clock_skew + Duration::from_millis(1);
         let event = Event {
@@ -55,10 +58,20 @@ impl Model {
         };
         for id in 0..self.messages.len() {
             let is_old = self.messages[id].sent_at + cause.age <= broker_time;
-            if is_old && self.may_have_entry_in(id, discard.log, &discard.entries) {
-                let key = (discard.log.site, discard.cursor);
-                self.messages[id].discarded.entry(key).or_insert(event);
+            if !is_old || !self.may_have_entry_in(id, discard.log, &discard.entries) {
+                continue;
             }
+            let message = &self.messages[id];
+            if let Some(number) = message.content.transaction {
+                if is_by_policy && message.log == discard.log {
+                    self.ask_to_end(number, false);
+                }
+                if self.published_from(id) > discard.at {
+                    continue;
+                }
+            }
+            let key = (discard.log.site, discard.cursor);
+            self.messages[id].discarded.entry(key).or_insert(event);
         }
         self.discards.push(discard);
         Some(cause.name)
@@ -78,8 +91,8 @@ impl Model {
         cursors.find_map(|key| message.discarded.get(&key).copied())
     }
 
-    /// Of the causes that allow this discard, the one that allows the most.
-    fn cause_of(&self, discard: &Discard) -> Option<Cause> {
+    /// The policies and requests that allow this discard.
+    fn causes_of(&self, discard: &Discard) -> Vec<Cause> {
         let scope = Scope::log(discard.log);
         let mut causes = Vec::new();
         let mut allow = |name, age| causes.push(Cause { name, age });
@@ -107,7 +120,7 @@ impl Model {
                 }
             }
         }
-        causes.into_iter().min_by_key(|cause| cause.age)
+        causes
     }
 
     /// Whether the backlog may have been too large with only the last of the discarded entries.

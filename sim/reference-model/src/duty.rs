@@ -120,9 +120,15 @@ impl Model {
         let is_meant = origin.topic == settings.topic
             && (message.content.passes_filter || !settings.has_filter)
             && topology.flows(origin.topic, origin.site, settings.site);
+        // A subscription of the same site gets every later commit, whenever its messages were sent.
+        let published_at = if origin.site == settings.site && !settings.is_replicated {
+            self.published_from(id)
+        } else {
+            message.sent_at
+        };
         let is_before_start = settings
             .latest_from
-            .is_some_and(|start| message.sent_at < start);
+            .is_some_and(|start| published_at < start);
         if !is_meant || is_before_start || !self.is_promised(id) {
             return Duty::NotOwed;
         }
@@ -131,7 +137,7 @@ impl Model {
             self.settings.retains_all && !settings.is_replicated && settings.latest_from.is_none();
         let log = (origin.site == settings.site).then_some(origin);
         let since = self.exists_on_since(subscription, log);
-        if !since.is_some_and(|since| since < message.sent_at || is_retained) {
+        if !since.is_some_and(|since| since < published_at || is_retained) {
             return self
                 .last_removal_of(subscription)
                 .map_or(Duty::NotOwed, Duty::Removed);

@@ -190,7 +190,8 @@ impl Model {
             self.find_stored("publish after termination", id, text, None);
         }
         let Some(place) = receipt.place else {
-            let is_dropped = self.messages[id].content.transaction.is_some();
+            let transaction = self.messages[id].content.transaction;
+            let is_dropped = transaction.is_some_and(|number| !self.cannot_have_aborted(number));
             if !is_resent && !is_dropped {
                 let text = format!("message {id} was sent once, and {log} calls it a duplicate");
                 self.find_stored("false duplicate", id, text, self.messages[id].threat);
@@ -334,6 +335,12 @@ impl Model {
     /// Whether a message cannot have been repeated on its way to a log.
     pub(crate) fn is_stored_once(&self, id: MessageId, log: Log) -> bool {
         let message = &self.messages[id];
+        if message.content.transaction.is_some()
+            && message.log == log
+            && !self.may_have_forgotten_since(message.sent_at, id, log)
+        {
+            return true;
+        }
         match self.settings.deduplicates {
             true => !self.may_have_forgotten(id, log),
             false => message.sends == 1 && message.log == log,

@@ -12,11 +12,12 @@ impl Model {
         };
         let is_earlier =
             message.log == session.log && message.confirmed_at.is_some_and(|at| at < start);
-        // A transaction's message is published by its commit.
+        // A transaction's message is published by its commit. A topic that was unavailable learns of
+        // that later than the client.
         let was_open = message
             .content
             .transaction
-            .is_some_and(|number| !self.has_ended(number, start));
+            .is_some_and(|number| !self.has_ended(number, start) || self.is_disturbed());
         let may_go_back = self
             .changes_of_subscription(subscription)
             .any(|change| change.is_seek() || change.is_restore());

@@ -3,6 +3,7 @@
 mod excuses;
 mod pins;
 mod positions;
+mod transactions;
 
 use super::*;
 use std::net::Ipv4Addr;

@@ -1,7 +1,7 @@
-//! The outcome of each transaction. Replies and deliveries must agree on it, and a request or the
-//! timeout must have caused it.
+//! The outcome of each transaction. Replies and deliveries must agree on it, and a request, a policy or
+//! the timeout must have caused it.
 
-use crate::{Effect, Model, Scope};
+use crate::{Effect, MessageId, Model, Scope};
 use std::time::Duration;
 
 /// Half of the transactions mark their acks as `hulse-client` marks its cumulative ones.
@@ -91,6 +91,27 @@ impl Model {
         let Transaction { id, outcome, .. } = *transaction;
         let text = format!("{evidence}, but transaction {number} {id:?} has {outcome:?}");
         self.find(check, text, self.restore_fault(number));
+    }
+
+    /// Whether a message was stored and aborted, and deduplication knows that its sequence id is free.
+    pub fn has_freed_sequence_id(&self, id: MessageId) -> bool {
+        let message = &self.messages[id];
+        let is_aborted =
+            |number: usize| matches!(self.transactions[number].outcome, Some((false, _)));
+        message.content.transaction.is_some_and(is_aborted)
+            && !message.places.is_empty()
+            && !self.may_have_forgotten(id, message.log)
+    }
+
+    /// The earliest time at which a message can be published: when it is sent, or its commit is asked for.
+    pub(crate) fn published_from(&self, id: MessageId) -> Duration {
+        let message = &self.messages[id];
+        match message.content.transaction {
+            Some(number) => self.transactions[number]
+                .commit_asked_at
+                .unwrap_or(Duration::MAX),
+            None => message.sent_at,
+        }
     }
 
     pub(crate) fn is_committed(&self, number: usize) -> bool {

@@ -18,7 +18,7 @@ impl History {
     }
 
     /// The broker discards the first `count` entries.
-    fn discard(&mut self, count: u64) {
+    pub(super) fn discard(&mut self, count: u64) {
         let at = self.next().now();
         self.0.see_discard(Discard {
             log: LOG,

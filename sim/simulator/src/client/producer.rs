@@ -53,6 +53,8 @@ struct Producer {
     schema_asked_at: Duration,
     pending: VecDeque<Pending>,
     previous: Option<MessageId>,
+    /// The sequence ids that it may use again if their messages are aborted.
+    transactional_ids: Vec<(MessageId, u64)>,
     /// It is to send one message, although the faults have ended.
     is_late: bool,
 }
@@ -108,6 +110,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         schema_asked_at: Duration::ZERO,
         pending: VecDeque::new(),
         previous: None,
+        transactional_ids: Vec::new(),
         is_late,
     };
     let mut orders = world.orders();
@@ -351,6 +354,24 @@ impl Producer {
         pending.part.into_iter().for_each(Part::succeed);
     }
 
+    /// A sequence id for a single message, as of an application that retries an aborted one.
+    fn take_aborted_id(&mut self) -> Option<u64> {
+        // Late receipts for chunks are told apart by rising ids, and Pulsar keeps only the highest id.
+        let world = self.world;
+        if !self.pending.is_empty() || world.has(Switch::Chunks) || world.has(Switch::Takeover) {
+            return None;
+        }
+        let mut all = self.transactional_ids.iter();
+        let index = all
+            .position(|(message, _)| world.model(|model| model.has_freed_sequence_id(*message)))?;
+        let (_, sequence_id) = self.transactional_ids.remove(index);
+        trace!(
+            "{} on {} reuses the aborted id {sequence_id}",
+            self.name, self.log
+        );
+        Some(sequence_id)
+    }
+
     /// Makes a message or a batch.
     async fn add_entries(&mut self) {
         let world = self.world;
@@ -379,6 +400,11 @@ impl Producer {
         // Key_Shared needs batches of one key.
         let is_by_key = world.model(|it| it.has_key_shared());
         let mut key = dice::below(KEYS);
+        let aborted_id = if is_batch {
+            None
+        } else {
+            self.take_aborted_id()
+        };
         let mut messages = Vec::new();
         for _ in 0..count {
             let content = Content {
@@ -398,11 +424,17 @@ impl Producer {
             let id = world.model(|it| it.send(self.log, content, self.previous));
             trace!("{} on {} sends {id}: {content:?}", self.name, self.log);
             messages.push((id, content));
-            self.previous = Some(id);
+            // A retry is refused until the topic knows of the abort, so later messages can overtake it.
+            if aborted_id.is_none() {
+                self.previous = Some(id);
+            }
             key = if is_by_key { key } else { dice::below(KEYS) };
         }
         let assigned = self.sequence_ids.assign(messages[0].0, count);
-        let first = assigned.first;
+        let first = aborted_id.unwrap_or(assigned.first);
+        if part.is_some() {
+            self.transactional_ids.push((messages[0].0, first));
+        }
         let highest = (is_batch && self.client.library.speaks_as_java()).then_some(assigned.last);
         let transaction = part.as_ref().map(|it| it.transaction.id);
         // The Go client leaves the id out of the metadata.
