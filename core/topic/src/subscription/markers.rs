@@ -26,6 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 pub(super) enum MarkerCheck {
     Reading,
+    /// The read had only markers, so more may follow.
+    PassedAll,
     /// This entry is no marker, or is damaged.
     StoppedAt(Position),
     RetryAt(Instant),
@@ -39,7 +41,7 @@ impl Subscription {
     pub(super) fn marker_retry_deadline(&self) -> Option<Instant> {
         match self.marker_check.as_deref()? {
             MarkerCheck::RetryAt(at) => Some(*at),
-            MarkerCheck::Reading | MarkerCheck::StoppedAt(_) => None,
+            MarkerCheck::Reading | MarkerCheck::PassedAll | MarkerCheck::StoppedAt(_) => None,
         }
     }
 
@@ -62,11 +64,12 @@ impl Subscription {
         let Some(from) = cursor.next_unacked(view.entry_ranges, cursor.mark_delete()) else {
             return;
         };
-        match self.marker_check.as_deref() {
+        let entries_max = match self.marker_check.as_deref() {
             Some(MarkerCheck::Reading | MarkerCheck::RetryAt(_)) => return,
             Some(MarkerCheck::StoppedAt(position)) if *position == from => return,
-            Some(MarkerCheck::StoppedAt(_)) | None => {}
-        }
+            Some(MarkerCheck::StoppedAt(_)) | None => 1,
+            Some(MarkerCheck::PassedAll) => READ_ENTRIES_MAX,
+        };
         self.marker_check = Some(Box::new(MarkerCheck::Reading));
         let op_id = ctx.next_op_id();
         let op = PendingOp::Markers(Arc::clone(self.name()), from);
@@ -75,35 +78,35 @@ impl Subscription {
             op_id,
             from,
             until: view.entry_ranges.end(),
-            entries_max: READ_ENTRIES_MAX,
+            entries_max,
             bytes_max: READ_BYTES_MAX,
         });
     }
 
-    /// Acknowledges the leading markers of a read that began at `from`. Returns the entry that stops it.
+    /// Acknowledges the leading markers of a read that began at `from`.
     fn pass_markers(
         &mut self,
         from: Position,
         entries: &[StoredEntry],
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
-    ) -> Option<Position> {
-        let mut stopped_at = None;
+    ) -> MarkerCheck {
+        let mut check = MarkerCheck::PassedAll;
         for entry in entries {
             if self.cursor().is_acked(entry.position) {
                 continue;
             }
             if !is_marker(&entry.body) {
-                stopped_at = Some(entry.position);
+                check = MarkerCheck::StoppedAt(entry.position);
                 break;
             }
             self.dispatcher.discard(entry.position, view, ctx);
         }
         // A read leaves out the entries that storage has given up.
         if self.cursor().is_acked(from) {
-            stopped_at
+            check
         } else {
-            Some(from)
+            MarkerCheck::StoppedAt(from)
         }
     }
 }
@@ -120,9 +123,7 @@ impl Subscriptions {
         self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
             let check = match result {
                 _ if !subscription.is_unattended() => None,
-                Ok(entries) => subscription
-                    .pass_markers(from, &entries, view, ctx)
-                    .map(MarkerCheck::StoppedAt),
+                Ok(entries) => Some(subscription.pass_markers(from, &entries, view, ctx)),
                 Err(LogError::Damaged(_)) => Some(MarkerCheck::StoppedAt(from)),
                 Err(_) => Some(MarkerCheck::RetryAt(ctx.now.instant.after(RETRY_AFTER))),
             };
