@@ -2,7 +2,6 @@
 
 use crate::duty::Duty;
 use crate::{Log, MessageId, Model, Position};
-use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
@@ -64,7 +63,7 @@ impl Model {
     }
 
     /// The least and the most messages that a subscription's backlog on a log can hold, unless
-    /// something has changed since `asked_at`.
+    /// something has changed since `asked_at`. A chunked message is one, and a marker none.
     pub fn backlog(
         &self,
         subscription: usize,
@@ -75,7 +74,7 @@ impl Model {
         let is_earlier = |time: Option<Duration>| time.is_some_and(|time| time < asked_at);
         let (mut least, mut most) = (0, 0);
         for (id, message) in self.messages.iter().enumerate() {
-            if message.log != log {
+            if message.log != log || message.is_incomplete {
                 continue;
             }
             if is_earlier(message.confirmed_at)
@@ -94,25 +93,15 @@ impl Model {
                     && ack.transaction.is_none()
                     && self.ack_holds(subscription, id, ack)
             });
-            let is_gone = is_acked && self.is_stored_once(id, log) && message.content.chunks == 1;
+            let is_gone = is_acked && self.is_stored_once(id, log);
             let copies = if is_gone { 0 } else { message.sends };
-            most += (copies + self.returned_copies_max(id)) * message.content.chunks;
+            most += copies + self.returned_copies_max(id);
         }
         // No client sees how often a link repeats a message.
         if self.settings.topology.has_inflow(log.site, log.topic) {
             most = usize::MAX;
         }
         least..=most
-    }
-
-    /// How many commit markers a cursor may have before it because it has started late or fallen back.
-    pub fn commit_markers(&self, subscription: usize, log: Log) -> usize {
-        if !self.is_disturbed() && self.changes_of_subscription(subscription).next().is_none() {
-            return 0;
-        }
-        let messages = self.messages.iter().filter(|message| message.log == log);
-        let transactions = messages.filter_map(|message| message.content.transaction);
-        BTreeSet::from_iter(transactions.filter(|number| self.may_commit(*number))).len()
     }
 
     /// How often redrives may have stored a message again. Each copy is in every backlog.

@@ -91,6 +91,8 @@ pub(crate) struct Message {
     pub previous: Option<MessageId>,
     pub sent_at: Duration,
     pub sends: usize,
+    /// It has chunks, and its producer has not sent the last.
+    pub is_incomplete: bool,
     resent_at: Duration,
     pub confirmed_at: Option<Duration>,
     pub places: Vec<(Log, Place)>,
@@ -144,6 +146,7 @@ impl Model {
             previous,
             sent_at: self.now,
             sends: 1,
+            is_incomplete: content.chunks > 1,
             resent_at: self.now,
             confirmed_at: None,
             places: Vec::new(),
@@ -151,6 +154,11 @@ impl Model {
             discarded: BTreeMap::new(),
         });
         self.messages.len() - 1
+    }
+
+    /// The last chunk of a message is sent, so a lag may count it.
+    pub fn send_last_chunk(&mut self, id: MessageId) {
+        self.messages[id].is_incomplete = false;
     }
 
     /// All or some of its entries are sent again.

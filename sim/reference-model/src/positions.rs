@@ -45,6 +45,14 @@ impl Model {
         let uncommitted = last
             .and_then(|last| stored.copies.get(&last))
             .filter(is_uncommitted);
+        let has_filter = self.subscriptions[session.subscription].settings.has_filter;
+        let rejected = last
+            .and_then(|last| stored.copies.get(&last))
+            .filter(|id| has_filter && !self.messages[**id].content.passes_filter);
+        let earlier_chunk = stored
+            .chunks
+            .iter()
+            .find_map(|((id, _), position)| (last == Some((*position, 0))).then_some(id));
         // Nobody sees when a transaction stops holding back later messages, except by their delivery.
         let has_transactions = self
             .messages
@@ -65,7 +73,7 @@ impl Model {
             .map(|(_, id)| id);
         let missed =
             later.find(|id| was_readable(**id) && self.is_in_backlog(session.subscription, **id));
-        if let Some(&id) = uncommitted.or(missed) {
+        if let Some(&id) = uncommitted.or(rejected).or(earlier_chunk).or(missed) {
             let known = self
                 .former_owner(session.log, session.started)
                 .or(self.during_restore(session.log));

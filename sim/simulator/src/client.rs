@@ -15,7 +15,7 @@ pub use connection::Client;
 pub use consumer::SeekTarget;
 pub use entries::MARKER;
 pub use producer::{publish, publish_payload};
-pub use reader::read_all;
+pub use reader::{Selection, read_all, read_selection};
 pub use transaction::{Transaction, coordinator_topic};
 
 use crate::dice;

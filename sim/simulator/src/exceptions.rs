@@ -16,11 +16,6 @@ pub const NOT_WITH_APACHE_BOOKIES: [Switch; 5] = [
     LostBookies,
 ];
 
-pub const MARKERS_KEEP_LEDGER: Known = Known::exception(
-    "MarkersKeepLedger",
-    "As in Pulsar, markers stay in the backlog of a replicated subscription until a consumer passes them.",
-);
-
 pub const UNSAVED_ACKS: Known = Known::exception(
     "UnsavedAcks",
     "Acks without a receipt, and those of dead letters and filters, are stored a second later. A fault brings their backlog back.",

@@ -34,6 +34,39 @@ fn the_last_message_id_covers_what_was_confirmed_before_the_request() {
 }
 
 #[test]
+fn the_last_message_id_is_no_rejected_message_and_no_earlier_chunk() {
+    let mut history = History::with_backlog(1);
+    history.0.subscriptions[0].settings.has_filter = true;
+    history.store(Content {
+        passes_filter: false,
+        ..PLAIN
+    });
+    let chunked = history
+        .next()
+        .send(LOG, Content { chunks: 2, ..PLAIN }, None);
+    history.next().locate_chunk(chunked, 0, LOG, (1, 2));
+    let (session, asked_at) = (history.attach(), history.next().now());
+    for (entry, is_right) in [(0, true), (1, false), (2, false)] {
+        history
+            .next()
+            .see_last_message_id(&session, Some(((1, entry), 0)), asked_at);
+        assert_eq!(history.found().is_empty(), is_right, "{entry}");
+    }
+}
+
+#[test]
+fn a_backlog_has_a_chunked_message_once_from_its_last_chunk_on() {
+    let mut history = History::with_backlog(0);
+    let id = history
+        .next()
+        .send(LOG, Content { chunks: 3, ..PLAIN }, None);
+    let now = history.next().now();
+    assert_eq!(history.next().backlog(0, LOG, now), 0..=0);
+    history.next().send_last_chunk(id);
+    assert_eq!(history.next().backlog(0, LOG, now), 0..=1);
+}
+
+#[test]
 fn a_seek_by_time_repeats_the_later_messages_and_no_earlier_one() {
     let mut history = History::with_backlog(0);
     history.0.settings.retains_all = true;

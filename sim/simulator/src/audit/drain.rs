@@ -159,7 +159,7 @@ async fn follow_replicated_subscriptions(client: &Rc<Client>, logs: &[Log]) -> R
             let Some(next) = mark_delete.as_str().and_then(position_after) else {
                 continue;
             };
-            // The markers after the last message stay in its backlog.
+            // Markers may still be arriving. The check of trimming sees that they are passed.
             if *mark_delete != stats["lastConfirmedEntry"]
                 && Some(next) <= world.model(|model| model.last_position(*log))
             {

@@ -6,18 +6,13 @@ use crate::switches::Switch;
 use crate::world::{World, eventually};
 use crate::{operator, outcome};
 use futures_util::future::{join_all, try_join_all};
-use hulse_reference_model::{Delivery, Known, Log, SubscriptionKind};
+use hulse_reference_model::{Delivery, Log, SubscriptionKind};
 use serde_json::Value;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a site may take to serve again, and its backlog to drain.
 pub(super) const RECOVERY_SECONDS: u64 = 150;
-
-const LAG_COUNTS_MARKERS: Known = Known::pin(
-    "LagCountsMarkers",
-    "A cursor that starts or falls back before the marker of a commit counts it as a message until it gets there.",
-);
 
 /// The logs that the topics' names lead to.
 pub(super) async fn all_logs(client: &Client) -> Result<Vec<Log>, String> {
@@ -79,15 +74,10 @@ async fn compare_statistics(world: &World, log: Log) -> Result<(), (&'static str
         if let Some(number) = number.filter(|_| lag["guessed"] == 0) {
             let expected = world.model(|it| it.backlog(number, log, asked_at));
             let found = lag["messages"].as_u64().unwrap_or(0) as usize;
-            if expected.contains(&found) {
-                continue;
-            }
-            let text = format!("{lag} in site {}, not {expected:?}", log.site);
-            let excess = found.saturating_sub(*expected.end());
-            if excess == 0 || excess > world.model(|model| model.commit_markers(number, log)) {
+            if !expected.contains(&found) {
+                let text = format!("{lag} in site {}, not {expected:?}", log.site);
                 return Err(("wrong lag", text));
             }
-            outcome::violated("wrong lag", text, Some(LAG_COUNTS_MARKERS));
         }
     }
     if let Some(reason) =
@@ -174,6 +164,7 @@ async fn read_again(client: &Client, log: Log) {
         (it.site, it.topic, it.kind) == (log.site, log.topic, SubscriptionKind::Table)
     };
     if let Some(table) = subscriptions.iter().position(is_table) {
+        read_selections(client, log, true).await;
         let all = read(table, true).await;
         world.model(|it| it.check_table(table, log, &all));
         if world.has(Switch::TableViews) {
@@ -189,11 +180,25 @@ async fn read_again(client: &Client, log: Log) {
             outcome::exercised_on(log, Switch::Compaction);
         }
     }
+    read_selections(client, log, false).await;
     if world.plan.retention().is_none() {
         let reader = world.model(|it| it.add_late_reader(log));
         let all = read(reader, false).await;
         world.model(|it| it.check_retained(reader, log, &all));
         outcome::exercised_on(log, Switch::Retention);
+    }
+}
+
+/// A reader with a filter or a hash range reaches the last message id that it is given.
+async fn read_selections(client: &Client, log: Log, is_compacted: bool) {
+    if client.world.has(Switch::LastMessageId) {
+        // It is drawn once, so that a repetition cannot pass with another.
+        let selection = client::Selection::draw();
+        let read = async || client::read_selection(client, log, is_compacted, selection).await;
+        if let Err(error) = eventually(30, read).await {
+            let text = format!("a reader of {log} with {selection:?}: {error:?}");
+            stuck(client.world, "no recovery", text).await;
+        }
     }
 }
 

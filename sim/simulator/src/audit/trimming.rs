@@ -11,7 +11,7 @@ use crate::{dice, exceptions, faults, outcome};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::paths::topic_of_log;
 use hulse_pulsar_wire::replication::REPLICATOR_PREFIX;
-use hulse_reference_model::{Known, Log, SubscriptionKind};
+use hulse_reference_model::{Log, SubscriptionKind};
 use std::collections::BTreeMap;
 use tokio::time::sleep;
 
@@ -23,10 +23,7 @@ type Position = (i64, i64);
 /// A cursor that nothing moves on, and that therefore keeps the entries after its position.
 struct Holder {
     log: Log,
-    cursor: String,
     position: Position,
-    /// `None` if that is as intended.
-    known: Option<Known>,
 }
 
 /// A topic that keeps a ledger although no [`Holder`] needs it.
@@ -86,17 +83,16 @@ async fn find_holders(world: &World) -> Vec<Holder> {
             .filter_map(|(path, _)| log_at(site.number, path))
         {
             let cursors = cursors(world, log).await.into_iter();
-            holders.extend(cursors.filter_map(|(name, at)| as_holder(world, log, name, at)));
+            holders.extend(cursors.filter_map(|(name, at)| as_holder(world, log, &name, at)));
         }
     }
     holders
 }
 
 /// `None` for a cursor that must reach the end of its log.
-fn as_holder(world: &World, log: Log, cursor: String, position: Position) -> Option<Holder> {
+fn as_holder(world: &World, log: Log, cursor: &str, position: Position) -> Option<Holder> {
     // A terminated topic refuses the messages and markers of other sites.
     let is_terminated = |site| world.model(|model| model.may_be_terminated(site, log.topic));
-    let mut known = None;
     let stays = if let Some(remote) = cursor.strip_prefix(REPLICATOR_PREFIX) {
         // The edge link's remote has no site's name, and is the first site.
         let site = world.sites.iter().position(|site| site.name() == remote);
@@ -108,21 +104,10 @@ fn as_holder(world: &World, log: Log, cursor: String, position: Position) -> Opt
             // What is not compacted yet must be kept.
             SubscriptionKind::Table => true,
             SubscriptionKind::Edge => world.plan.edge().is_some_and(is_terminated),
-            _ if !subscription.is_replicated => false,
-            _ if (0..world.plan.regions()).any(is_terminated) => true,
-            _ => {
-                known = Some(exceptions::MARKERS_KEEP_LEDGER);
-                let last = world.model(|model| model.last_position(log));
-                last.is_none_or(|(ledger, entry)| (ledger as i64, entry as i64) <= position)
-            }
+            _ => subscription.is_replicated && (0..world.plan.regions()).any(is_terminated),
         }
     };
-    stays.then_some(Holder {
-        log,
-        cursor,
-        position,
-        known,
-    })
+    stays.then_some(Holder { log, position })
 }
 
 fn find_untrimmed(site: &Site, holders: &[Holder]) -> Vec<Untrimmed> {
@@ -153,18 +138,14 @@ fn find_untrimmed(site: &Site, holders: &[Holder]) -> Vec<Untrimmed> {
                 .map(|listed| (listed.ledger, listed.entries)),
         );
         let text = format!("{path} in site {} keeps {ledgers:?}", site.number);
-        let holder = (holders.iter())
-            .filter(|holder| Some(holder.log) == log && Some(holder.position) < end)
-            .min_by_key(|holder| holder.known);
-        match holder {
-            None => found.push(Untrimmed {
+        let is_held = holders
+            .iter()
+            .any(|holder| Some(holder.log) == log && Some(holder.position) < end);
+        if !is_held {
+            found.push(Untrimmed {
                 end: log.zip(end),
                 text,
-            }),
-            Some(Holder { known: None, .. }) => {}
-            Some(Holder { cursor, known, .. }) => {
-                outcome::violated("not trimmed", format!("{text} for {cursor}"), *known)
-            }
+            });
         }
     }
     found

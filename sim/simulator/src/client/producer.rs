@@ -197,7 +197,7 @@ impl Producer {
     async fn send_until_detached(&mut self, route: &mut Route) -> Result<bool> {
         let (world, mut orders) = (self.world, self.world.orders());
         for pending in &self.pending {
-            send(route, pending);
+            send(world, route, pending);
             let ids = pending.ids.iter().filter(|_| pending.is_complete);
             ids.for_each(|id| world.model(|it| it.resend(*id)));
         }
@@ -232,7 +232,7 @@ impl Producer {
                     let crashes = world.acts(Switch::ProducerChurn, 12);
                     let count = if crashes { dice::below(self.pending.len() - first + 1) } else { usize::MAX };
                     for pending in self.pending.iter().skip(first).take(count) {
-                        send(route, pending);
+                        send(world, route, pending);
                         if !pending.is_complete && dice::one_in(self.chunk_odds()) {
                             // Another producer's entries come in between.
                             dice::pause(interval / 2).await;
@@ -482,7 +482,10 @@ impl Producer {
     }
 }
 
-fn send(route: &Route, pending: &Pending) {
+fn send(world: &World, route: &Route, pending: &Pending) {
+    if pending.is_complete && pending.chunk > 0 {
+        world.model(|model| model.send_last_chunk(pending.ids[0]));
+    }
     let command = CommandSend {
         producer_id: Some(route.id),
         ..pending.command.clone()

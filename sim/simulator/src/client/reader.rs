@@ -1,6 +1,7 @@
 //! Applications that only read: readers, table views, and the consumer of the dead letters.
 
 use super::connection::{Client, Failure, Result};
+use super::entries::property;
 use super::receiver::{Received, Receiver, message_id};
 use super::{DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC, admin};
 use crate::switches::Switch;
@@ -9,7 +10,9 @@ use crate::{dice, outcome};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_ack::AckType;
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
-use hulse_pulsar_wire::proto::{CommandAck, CommandSubscribe, ServerError};
+use hulse_pulsar_wire::proto::{
+    CommandAck, CommandSubscribe, IntRange, KeySharedMeta, KeySharedMode, ServerError,
+};
 use hulse_reference_model::{Delivery, Log, Position, Subscription, SubscriptionKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -89,11 +92,67 @@ pub async fn read_all(
     is_compacted: bool,
 ) -> Result<Vec<Delivery>> {
     let command = subscribe("audit", None, is_compacted);
+    read_to_end(client, Some(number), log, command).await
+}
+
+/// The part of a topic that a reader asks for.
+#[derive(Clone, Copy, Debug)]
+pub enum Selection {
+    /// The messages whose property `passes` has this value.
+    Filter(bool),
+    /// The keys with a hash up to this.
+    HashesUpTo(i32),
+}
+
+impl Selection {
+    pub fn draw() -> Selection {
+        if dice::one_in(2) {
+            Selection::Filter(dice::one_in(2))
+        } else {
+            Selection::HashesUpTo(dice::pick(&[10_000, 30_000, 50_000]))
+        }
+    }
+}
+
+/// Like [`read_all`], for a reader that the model does not follow.
+pub async fn read_selection(
+    client: &Client,
+    log: Log,
+    is_compacted: bool,
+    selection: Selection,
+) -> Result<Vec<Delivery>> {
+    let mut command = subscribe("selection", None, is_compacted);
+    match selection {
+        Selection::Filter(passes) => {
+            let filter = format!("properties.passes == '{passes}'");
+            command.metadata = vec![property("hulse.filter", filter)];
+        }
+        Selection::HashesUpTo(last) => {
+            command.key_shared_meta = Some(KeySharedMeta {
+                key_shared_mode: Some(KeySharedMode::Sticky as i32),
+                hash_ranges: vec![IntRange {
+                    start: Some(0),
+                    end: Some(last),
+                }],
+                ..KeySharedMeta::default()
+            });
+        }
+    }
+    read_to_end(client, None, log, command).await
+}
+
+/// `number` is the model's subscription.
+async fn read_to_end(
+    client: &Client,
+    number: Option<usize>,
+    log: Log,
+    command: CommandSubscribe,
+) -> Result<Vec<Delivery>> {
     let about = format!("subscription '{}'", command.subscription());
     let mut receiver = Receiver::attach(
         client,
         (log.site, &log.name()),
-        Some((number, log)),
+        number.map(|number| (number, log)),
         command,
     )
     .await?;

@@ -69,7 +69,7 @@ struct Fetched {
 /// One consumer on one connection. It is closed when it is dropped.
 pub struct Receiver {
     pub route: Route,
-    /// `None` on a topic that the model does not know.
+    /// `None` on a topic that the model does not know, and for a reader of a selection.
     pub session: Option<(Log, Session)>,
     /// The message whose chunks are arriving. Any other entry ends it.
     incomplete: Option<Joined>,
@@ -286,7 +286,8 @@ impl Receiver {
             place: (position, single.index),
         };
         let path = match (&mut self.session, addressee(metadata)) {
-            (None, _) => Path::DeadLetter,
+            (None, _) if self.topic == super::DEAD_LETTER_TOPIC => Path::DeadLetter,
+            (None, _) => return Some(delivery),
             (Some((_, session)), None) => {
                 self.world.model(|model| model.deliver(session, delivery));
                 Path::Direct
