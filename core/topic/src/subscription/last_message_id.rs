@@ -79,7 +79,7 @@ impl LastMessageLookup {
         let query = query_of(caller, ledgers, subscriptions, ctx);
         let key = GroupKey {
             subscription: match subscriptions.subscription_of(caller.client_key) {
-                Some(found) if query.selection != Selection::default() => {
+                Some(found) if query.is_narrow() || query.selection != Selection::default() => {
                     Some(Arc::clone(found.name()))
                 }
                 _ => None,
@@ -146,7 +146,7 @@ impl Group {
             }
             let query = query_of(caller, ledgers, subscriptions, ctx);
             let floor = match subscription {
-                Some(found) if query.selection.is_narrow() => ledgers
+                Some(found) if query.is_narrow() => ledgers
                     .entry_ranges()
                     .back_from(found.cursor().mark_delete(), ACKED_ENTRIES_MAX),
                 _ => Position::EARLIEST,
@@ -225,10 +225,11 @@ fn query_of(
         return query;
     };
     query.selection = subscription.dispatcher().selection(&ctx.config.settings);
+    query.skipped.clone_from(&subscription.skipped_at_start);
     if subscriptions.reads_compacted(caller.client_key) {
         query.compacted = ledgers.compacted().copied();
     }
-    if query.compacted.is_some() && query.selection.is_narrow() {
+    if query.compacted.is_some() && query.is_narrow() {
         query.baseline = Some(Baseline::of(subscription.cursor(), ledgers.entry_ranges()));
     }
     query
@@ -250,15 +251,24 @@ fn respond(
     let mut mark_delete = cursor.map_or(ranges.start(), |cursor| {
         cursor.mark_delete().max(ranges.start())
     });
+    // Expectation: a reader at the end waits if its cursor is before the last message. The chunks of an
+    // incomplete message can hold the cursor there.
+    if let (Some(found), Some(cursor)) = (message, cursor)
+        && ledgers
+            .first_unacked_message(cursor)
+            .is_none_or(|first| first > found.position)
+    {
+        mark_delete = mark_delete.max(found.position);
+    }
     // Expectation: Java's inclusive reader at the end sees no message if its cursor is beyond the
     // last one, as it is after open, aborted or rejected entries.
     if let Some(found) = message
-        && (ledgers.buffer().is_some() || query.selection.is_narrow())
+        && (ledgers.buffer().is_some() || query.is_narrow())
     {
         mark_delete = mark_delete.min(found.position);
     }
     if let (Some(compacted), Some(cursor)) = (&query.compacted, cursor) {
-        if message.is_none() && !query.selection.is_narrow() {
+        if message.is_none() && !query.is_narrow() {
             let last = Baseline::of(cursor, ranges).last_message(&compacted.summary);
             message = last.map(|last| LastMessage {
                 position: last.position,

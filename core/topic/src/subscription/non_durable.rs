@@ -59,6 +59,7 @@ impl Subscriptions {
             CursorPersistence::non_durable(),
             ctx.config.settings.dispatch_rate_of(&add.subscription),
         );
+        subscription.note_skipped_at_start(ledgers.buffer());
         self.load_subscription_filter(&mut subscription, ctx);
         self.by_name.insert(name, Box::new(subscription));
         true

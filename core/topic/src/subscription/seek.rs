@@ -284,6 +284,7 @@ impl Subscription {
             view.compacted,
         );
         let Some(record) = self.dispatcher.cursor_mut().take_record(view.entry_ranges) else {
+            self.note_skipped_at_start(view.buffer);
             // A non-durable cursor has nothing to save.
             return self.end_seek(Ok(()), view, ctx);
         };

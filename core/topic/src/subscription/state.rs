@@ -13,7 +13,7 @@ use crate::dispatch::{Dispatcher, TopicView};
 use crate::stats::snapshot::SubscriptionStats;
 use crate::stats::unloaded::SubscriptionCounters;
 use crate::stats::why::reason::Reason;
-use hulse_cursor::{Cursor, EntryRanges};
+use hulse_cursor::{Cursor, EntryRanges, PositionSet};
 use hulse_events::{AckId, AckKind, BrokerError, CursorRole, ErrorCode, Rate, SessionEvent};
 use hulse_model::{Instant, Now, Position, RequestId};
 use std::sync::Arc;
@@ -41,6 +41,8 @@ pub(crate) struct Subscription {
     pub(super) has_skipped_aborted: bool,
     /// Set once it has looked for markers, which it does while it has no consumer.
     pub(super) marker_check: Option<Box<MarkerCheck>>,
+    /// The entries that a reader has started after, although it gets earlier ones of open transactions.
+    pub(super) skipped_at_start: Option<Arc<PositionSet>>,
     /// A cumulative ack that waits for the index of chunked messages.
     pub(super) waiting_ack: Option<Box<(AckSender, Vec<AckId>)>>,
 }
@@ -63,6 +65,7 @@ impl Subscription {
             timer: None,
             has_skipped_aborted: false,
             marker_check: None,
+            skipped_at_start: None,
             waiting_ack: None,
         }
     }

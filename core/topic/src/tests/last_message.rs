@@ -7,12 +7,19 @@ use hulse_compaction::{BlockBuilder, Record};
 use hulse_entry_filter::Filter;
 use hulse_events::SubscriptionType::Exclusive;
 use hulse_events::compaction::{CompactedLedger, CompactedSummary};
-use hulse_events::{AddConsumer, LogReply, SeekTarget, SessionEvent, TopicCommand};
+use hulse_events::{
+    AddConsumer, InitialPosition, LogReply, SeekTarget, SessionEvent, TopicCommand,
+};
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::MessageMetadata;
 use std::sync::Arc;
+
+const GET_LAST_ID: TopicCommand = TopicCommand::GetLastMessageId {
+    request_id: 7,
+    consumer_id: 1,
+};
 
 fn publish(fixture: &mut Fixture, entries: impl IntoIterator<Item = Bytes>) {
     fixture.publish_many(0);
@@ -42,13 +49,7 @@ fn reader_of(region: &str) -> AddConsumer {
 
 /// The position and the batch index.
 fn last_id(fixture: &mut Fixture, session: u64) -> (Position, Option<u32>) {
-    fixture.send(
-        session,
-        TopicCommand::GetLastMessageId {
-            request_id: 7,
-            consumer_id: 1,
-        },
-    );
+    fixture.send(session, GET_LAST_ID);
     match fixture.take_events_for(session).pop() {
         Some(SessionEvent::LastMessageId {
             position,
@@ -213,4 +214,27 @@ fn a_filter_applies_to_what_compaction_has_kept() {
     assert_eq!(last_id(&mut fixture, 1), (at(0), Some(0)));
     fixture.flow(1, 1, 100);
     assert_eq!(fixture.take_entry_ids(1), [0]);
+}
+
+#[test]
+fn an_incomplete_message_does_not_put_a_reader_at_the_end_before_the_last_message() {
+    let mut fixture = Fixture::new();
+    publish(&mut fixture, [chunk_entry("m", 0, 2), entry(0, 1)]);
+    fixture.subscribe(
+        1,
+        AddConsumer {
+            initial_position: InitialPosition::Latest,
+            ..reader("plain")
+        },
+    );
+    fixture.send(1, GET_LAST_ID);
+    let Some(SessionEvent::LastMessageId {
+        position,
+        mark_delete,
+        ..
+    }) = fixture.take_events_for(1).pop()
+    else {
+        panic!("no response");
+    };
+    assert_eq!((position, mark_delete), (at(1), at(1)));
 }

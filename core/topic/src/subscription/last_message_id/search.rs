@@ -7,11 +7,13 @@ use crate::dispatch::filtering::selection::Selection;
 use crate::ledgers::Ledgers;
 use bytes::Bytes;
 use hulse_compaction::Record;
+use hulse_cursor::PositionSet;
 use hulse_events::StoredEntry;
 use hulse_events::compaction::CompactedLedger;
 use hulse_model::{AckSet, Position};
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
+use std::sync::Arc;
 
 /// Entries per read, after the first read.
 const READ_ENTRIES_MAX: usize = 100;
@@ -23,10 +25,25 @@ const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Query {
     pub selection: Selection,
+    /// The entries that a reader has started after, although it gets earlier ones.
+    pub skipped: Option<Arc<PositionSet>>,
     /// Set if the consumer reads this ledger instead of the log up to its horizon.
     pub compacted: Option<CompactedLedger>,
     /// Set if the blocks of that ledger are to be searched, because its summary does not tell.
     pub baseline: Option<Baseline>,
+}
+
+impl Query {
+    /// Whether the consumer lacks messages that a plain reader receives.
+    pub fn is_narrow(&self) -> bool {
+        self.selection.is_narrow() || self.skipped.is_some()
+    }
+
+    fn skips(&self, position: Position) -> bool {
+        self.skipped
+            .as_ref()
+            .is_some_and(|skipped| skipped.contains(position))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -154,6 +171,7 @@ impl Search {
                 .filter(|position| {
                     !is_aborted(*position) && !ledgers.message_counts().is_auxiliary(*position)
                 })
+                .filter(|position| !self.query.skips(*position))
                 .take(self.read_entries)
                 .collect();
         positions.reverse();
@@ -212,7 +230,9 @@ impl Search {
     /// Examines the result of [`Step::ReadBlock`].
     pub fn on_block(&mut self, mut records: Vec<Record>) {
         let (baseline, mut work) = (self.query.baseline, 0);
-        records.retain(|record| record.position < self.pass.examined_from);
+        records.retain(|record| {
+            record.position < self.pass.examined_from && !self.query.skips(record.position)
+        });
         for record in records
             .into_iter()
             .rev()

@@ -146,3 +146,13 @@ fn a_start_at_the_latest_position_gets_the_messages_that_are_finished_later() {
         assert_eq!(cluster.end(id, true), expected);
     }
 }
+
+#[test]
+fn a_reader_at_the_latest_position_waits_for_no_message_that_it_has_started_after() {
+    let mut cluster = cluster();
+    let (id, sent) = send_interleaved(&mut cluster);
+    cluster.attach(A, reader(Position::LATEST));
+    cluster.send(A, flow(2));
+    assert_eq!(cluster.end(id, true), sent);
+    assert_eq!(cluster.last_message_id().0, sent[1]);
+}
