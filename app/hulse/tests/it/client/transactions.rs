@@ -121,7 +121,7 @@ fn a_commit_aborts_after_a_failed_or_cancelled_send() {
 }
 
 #[test]
-fn a_send_that_is_stored_twice_is_not_committed() {
+fn a_resend_is_committed_only_if_it_is_stored_once() {
     run(async |it| {
         let relay = Relay::start(it).await;
         let client = relay.client().connect().await.unwrap();
@@ -137,7 +137,12 @@ fn a_send_that_is_stored_twice_is_not_committed() {
         eventually(|| relay.connections.load(SeqCst) > 1).await;
         relay.is_muted.store(false, SeqCst);
         relay.is_down.store(false, SeqCst);
-        assert_eq!(kind(transaction.commit().await), ErrorKind::Aborted);
+        if it.is_hulse {
+            transaction.commit().await.unwrap();
+            assert_eq!(it.stats("t")["msgInCounter"], 2);
+        } else {
+            assert_eq!(kind(transaction.commit().await), ErrorKind::Aborted);
+        }
     });
 }
 
