@@ -12,12 +12,10 @@ pub const PROGRAM: &str = "hulse-simulator";
 const CUTS_PER_SEED: u64 = 10;
 
 /// Pinned faults that the long search must find by itself. A fix removes its pin from here too.
-const PINS: [&str; 5] = [
+const PINS: [&str; 3] = [
     "RedriveLosesSchema",
     "RepairWithinOneRack",
     "RestoreLeavesFewerCopies",
-    "RestoredEdgeDropped",
-    "ReusedSequenceIds",
 ];
 
 /// Options of `cargo xtask sim`.

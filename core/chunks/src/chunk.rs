@@ -1,16 +1,12 @@
 //! What an entry's metadata says about the message that it is a part of.
 
-use hulse_events::dead_letter::COPY_UUID_PREFIX;
 use hulse_events::replication::EDGE_REMOTE;
+use hulse_events::source_stamp::SourceStamp;
 use hulse_model::hash::murmur3_32;
 use hulse_pulsar_wire::checksum::{crc32c, crc32c_parts};
 use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::lenient::message_metadata;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
-use hulse_pulsar_wire::replication::{is_edge_link, origin};
-
-/// The property in which the edge link keeps the [`relay_source`] of an entry that it passes on.
-pub const SOURCE_PROPERTY: &str = "hulse.source";
+use hulse_pulsar_wire::replication::{is_edge_link, origin, stamp};
 
 /// One part of a chunked message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,11 +26,11 @@ pub struct Chunk {
 pub enum Sender {
     /// The application that waits for the receipt.
     Client,
-    /// A replicator or the edge link of this source. It may be away for days, and its source has
-    /// confirmed the message.
+    /// A Hulse broker that has the whole message, and starts it again after any failure.
+    Link,
+    /// Apache Pulsar or an older version of Hulse, which passes on each chunk of this source as it comes.
+    /// It may be away for days, and then continue a message that its source has confirmed.
     Relay(u64),
-    /// A broker that copies a dead letter. It never resumes a copy.
-    Broker,
 }
 
 impl Chunk {
@@ -52,23 +48,41 @@ impl Chunk {
         let [producer, from] = [producer, cluster].map(Option::unwrap_or_default);
         let transaction = [metadata.txnid_most_bits, metadata.txnid_least_bits];
         let transaction = transaction.map(|half| half.unwrap_or(0).to_be_bytes());
+        let stamp = stamp_of(headers.metadata, cluster, metadata.producer_name);
+        // After a rewind, a link's message is to be stored again.
+        let rewinds = stamp.map_or(0, |(_, stamp)| stamp.epoch.rewinds as u32);
         Some(Chunk {
             name: hash(&format!("{uuid}\0{producer}\0{from}\0{count}\0{bytes}")),
             id,
             is_last: !metadata.is_non_final_chunk(),
             published_ms: metadata.publish_time_ms,
             content: match id {
-                0 => crc32c_parts(&[transaction.as_flattened(), headers.payload]),
+                0 => crc32c_parts(&[transaction.as_flattened(), headers.payload]) ^ rewinds,
                 _ => 0,
             },
-            sender: if let Some(source) = relay_source(headers.metadata, metadata.producer_name) {
+            sender: if stamp.is_some() {
+                Sender::Link
+            } else if let Some(source) = relay_source(cluster, metadata.producer_name) {
                 Sender::Relay(source)
-            } else if uuid.starts_with(COPY_UUID_PREFIX) {
-                Sender::Broker
             } else {
                 Sender::Client
             },
         })
+    }
+
+    /// The chunk as an application's, whatever its metadata claims.
+    #[must_use]
+    pub fn sent_by_client(self) -> Chunk {
+        Chunk {
+            sender: Sender::Client,
+            ..self
+        }
+    }
+
+    /// A hash that is equal for all chunks of its message.
+    #[must_use]
+    pub fn message_name(&self) -> u64 {
+        self.name
     }
 
     /// Its number within its message, from 0.
@@ -96,33 +110,40 @@ impl Chunk {
     }
 }
 
-/// The sender that an entry has if it was relayed, and its publish time.
-pub(crate) fn as_relayed(entry: &[u8]) -> Option<(Sender, u64)> {
-    let encoded = EntryHeaders::parse(entry).ok()?.metadata;
-    let metadata = peek(encoded).ok()?;
-    let source = relay_source(encoded, metadata.producer_name)?;
-    Some((Sender::Relay(source), metadata.publish_time_ms))
+/// The source that has stamped an entry for its last hop, and the stamp. `cluster` is `replicated_from`.
+#[must_use]
+pub fn stamp_of<'a>(
+    metadata: &[u8],
+    cluster: Option<&'a str>,
+    producer_name: &'a str,
+) -> Option<(&'a str, SourceStamp)> {
+    let source = match cluster {
+        None | Some(EDGE_REMOTE) => producer_name,
+        Some(cluster) => cluster,
+    };
+    Some((source, SourceStamp::decode(stamp(metadata)?, source)?))
 }
 
-/// Identifies the whole route of a relayed entry, along which entries keep their order. The last link
-/// alone does not, because it goes on sending while an earlier one is cut.
-#[must_use]
-pub fn relay_source(metadata: &[u8], producer_name: &str) -> Option<u64> {
-    let cluster = origin(metadata).cluster;
-    let link = if cluster == Some(EDGE_REMOTE) {
-        producer_name.to_owned()
+/// The source of a relayed entry, and its publish time.
+pub(crate) fn as_relayed(entry: &[u8]) -> Option<(u64, u64)> {
+    let encoded = EntryHeaders::parse(entry).ok()?.metadata;
+    let metadata = peek(encoded).ok()?;
+    let source = relay_source(origin(encoded).cluster, metadata.producer_name)?;
+    Some((source, metadata.publish_time_ms))
+}
+
+/// Identifies the topic that a relayed entry names as its source.
+fn relay_source(cluster: Option<&str>, producer_name: &str) -> Option<u64> {
+    if cluster == Some(EDGE_REMOTE) {
+        Some(hash(&format!("{producer_name}\0")))
     } else if is_edge_link(producer_name) {
         // The number between these changes when the edge broker's topic is created again.
         let (edge, rest) = producer_name.rsplit_once('@')?;
         let (_, topic) = rest.split_once('-')?;
-        format!("{edge}@{topic}")
+        Some(hash(&format!("{edge}@{topic}\0")))
     } else {
-        return cluster.map(hash);
-    };
-    let properties = message_metadata(metadata).unwrap_or_default().properties;
-    let earlier = properties.iter().find(|it| it.key() == SOURCE_PROPERTY);
-    let earlier = earlier.map_or("", |it| it.value());
-    Some(hash(&format!("{link}\0{earlier}")))
+        cluster.map(hash)
+    }
 }
 
 /// Stored, so it must never change.

@@ -12,7 +12,7 @@
 //!   number    publish time
 //!   number    checksum of the first chunk
 //!   2 numbers ids of the first and the last chunk
-//!   byte      sender: 0 a client, 1 a broker, 2 a relay, and then its source in 8 bytes
+//!   byte      sender: 2 a relay, and then its source in 8 bytes; else 0, or 1 from older versions
 //!   number    chunks, each: signed ledger and entry id, as differences from the chunk before
 //! ```
 //! Numbers are written as in `hulse_cursor::codec`.
@@ -62,8 +62,7 @@ pub(crate) fn encode(
             put_number(&mut out, number.into());
         }
         match message.sender {
-            Sender::Client => out.put_u8(0),
-            Sender::Broker => out.put_u8(1),
+            Sender::Client | Sender::Link => out.put_u8(0),
             Sender::Relay(source) => {
                 out.put_u8(2);
                 out.put_u64(source);
@@ -129,8 +128,7 @@ fn read_message(reader: &mut Reader<'_>) -> Result<(u64, ChunkedMessage), Cursor
     let mut small = || u32::try_from(reader.number(FIELD)?).map_err(|_| corrupt());
     let (content, ids) = (small()?, (small()?, small()?));
     let sender = match reader.byte(FIELD)? {
-        0 => Sender::Client,
-        1 => Sender::Broker,
+        0 | 1 => Sender::Client,
         _ => Sender::Relay(hash(reader)?),
     };
     let (mut chunks, mut at) = (Vec::new(), Position::new(0, 0));

@@ -3,22 +3,25 @@
 mod incomplete;
 mod replay;
 
-use crate::chunk::{Chunk, Sender};
+use crate::chunk::Chunk;
 use crate::forgotten::Forgotten;
 use crate::format;
 use crate::message::{ChunkedMessage, State};
 use crate::messages::{Key, Messages};
+use crate::waits::{Producer, Waits};
 use hulse_checkpoint::{Checkpoint, OnDamage, Policy};
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::log::OpId;
 use hulse_events::{LogError, StoredEntry};
-use hulse_model::{Instant, Position, SessionId, WallTime};
-use incomplete::Waiting;
-use std::collections::{BTreeMap, BTreeSet};
+use hulse_model::{Instant, Position, WallTime};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A chunk is in a snapshot after this fraction of the timeout, and keeps its ledger until then.
 const SAVE_DIVISOR: u32 = 30;
+
+/// A resent chunk is looked for in this many messages of its name.
+const NAMESAKES_MAX: usize = 16;
 
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -30,9 +33,6 @@ const POLICY: Policy = Policy {
     // The index must not keep a topic closed that could be read from elsewhere.
     on_damage: OnDamage::SkipRest,
 };
-
-/// Identifies a connected producer.
-type Producer = (SessionId, u64);
 
 /// What the index needs from its topic.
 pub trait Host: hulse_checkpoint::Host {
@@ -51,8 +51,10 @@ pub enum Verdict {
     Next,
     /// It has been accepted before.
     Duplicate,
-    /// Its message is abandoned or lacks an earlier chunk, so no consumer could ever get it.
+    /// Its message is abandoned, so no consumer could ever get it.
     Orphan,
+    /// Its message is open, but lacks the chunk before it.
+    Gap,
     /// Its message has never begun, or is complete and no longer in the index.
     Unknown,
 }
@@ -61,12 +63,7 @@ pub enum Verdict {
 #[derive(Debug)]
 pub struct ChunkIndex {
     messages: Messages,
-    incomplete: BTreeMap<Key, Waiting>,
-    /// The earliest timeout of an incomplete message.
-    timeout_at: Option<Instant>,
-    /// The first chunk of a dead letter that is still being copied.
-    open_copy: Option<Position>,
-    has_relayed: bool,
+    incomplete: Waits,
     /// The messages in [`State::Abandoning`], and how many of them the write in flight has.
     abandoning: (Vec<Key>, usize),
     /// Messages that were published earlier may have chunks that the index lacks.
@@ -84,10 +81,7 @@ impl ChunkIndex {
     pub fn new(end: Position, since: WallTime) -> ChunkIndex {
         ChunkIndex {
             messages: Messages::default(),
-            incomplete: BTreeMap::new(),
-            timeout_at: None,
-            open_copy: None,
-            has_relayed: false,
+            incomplete: Waits::default(),
             abandoning: (Vec::new(), 0),
             since_ms: since.0,
             chunks_left: 0,
@@ -149,14 +143,13 @@ impl ChunkIndex {
         all.filter(|message| message.state == State::Abandoned)
     }
 
-    /// No later entry may be delivered: a dead letter appears when its copy is complete, so that no
-    /// consumer gives up waiting for the rest.
+    /// No later entry may be delivered, because the replay has not reached it.
     #[must_use]
     pub fn max_read_position(&self) -> Position {
         if self.is_replaying() {
             return self.checkpoint.covered();
         }
-        self.open_copy.map_or(Position::LATEST, Position::before)
+        Position::LATEST
     }
 
     /// A load would need the entries after this one.
@@ -168,12 +161,6 @@ impl ChunkIndex {
         self.checkpoint
             .first_retained()
             .map_or(Position::LATEST, Position::before)
-    }
-
-    /// The first chunk of a dead letter that is being copied here.
-    #[must_use]
-    pub fn open_copy(&self) -> Option<Position> {
-        self.open_copy
     }
 
     /// Whether any message may get more chunks.
@@ -248,7 +235,8 @@ impl ChunkIndex {
     /// When a load would have something to abandon.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.timeout_at
+        self.incomplete
+            .next_timeout()
             .or(self.abandoning.0.first().map(|_| Instant(0)))
     }
 
@@ -259,7 +247,7 @@ impl ChunkIndex {
             return self.checkpoint.next_deadline();
         }
         Instant::earliest(&[
-            self.timeout_at,
+            self.incomplete.next_timeout(),
             self.checkpoint.next_deadline(),
             self.forgotten.next_deadline(),
         ])
@@ -305,14 +293,29 @@ impl ChunkIndex {
                 Verdict::Duplicate
             }
             _ if chunk.is_first() => Verdict::New,
+            Some((_, time, _)) if time != chunk.published_ms && self.has_complete(chunk) => {
+                Verdict::Duplicate
+            }
             Some((.., State::Abandoning | State::Abandoned)) => Verdict::Orphan,
             Some((_, time, State::Complete)) if time == chunk.published_ms => Verdict::Duplicate,
             Some((id, _, State::Open | State::PartlyRead)) if chunk.id <= id => Verdict::Duplicate,
             Some((id, _, State::Open | State::PartlyRead)) if chunk.id == id + 1 => Verdict::Next,
-            Some((.., State::Open)) => Verdict::Orphan,
+            Some((.., State::Open)) => Verdict::Gap,
             _ if chunk.published_ms < self.since_ms => Verdict::New,
             _ => Verdict::Unknown,
         }
+    }
+
+    /// Whether one of the last messages with the chunk's name is its own, and complete. A producer
+    /// that has used a sequence id several times resends all those messages.
+    fn has_complete(&self, chunk: &Chunk) -> bool {
+        let latest = self.messages.latest(chunk.name, Position::LATEST);
+        let namesakes = std::iter::successors(latest, |((name, first), _)| {
+            self.messages.latest(*name, *first)
+        });
+        namesakes.take(NAMESAKES_MAX).any(|(_, message)| {
+            message.state == State::Complete && message.published_ms == chunk.published_ms
+        })
     }
 
     /// Where the original of a duplicate is, once all earlier appends have completed.
@@ -372,7 +375,6 @@ impl ChunkIndex {
         self.checkpoint.retain_until_saved(position);
         self.checkpoint
             .schedule(host.time().instant.after(host.timeout() / SAVE_DIVISOR));
-        self.refresh();
     }
 
     /// Adds a chunk that dispatch has read and that the index lacks.
@@ -386,13 +388,10 @@ impl ChunkIndex {
             Some(State::PartlyRead | State::Fragment) if chunk.is_last => self.complete(key),
             Some(State::PartlyRead | State::Fragment) => {
                 self.messages.set_state(key, State::PartlyRead);
-                // The rest of a copy may still be unread, so it must not be given up at once.
-                let sender = Some(chunk.sender).filter(|it| *it != Sender::Broker);
-                self.wait_for(key, sender.unwrap_or(Sender::Client), None, host);
+                self.wait_for(key, chunk.sender, None, host);
             }
             _ => {}
         }
-        self.refresh();
     }
 
     /// Forgets the complete messages that end at or before `position`.
@@ -479,7 +478,6 @@ impl ChunkIndex {
                 ));
             }
         }
-        self.refresh();
         count as u64
     }
 
@@ -521,7 +519,6 @@ impl ChunkIndex {
                 self.messages.insert((name, message.first()), message);
             }
         }
-        self.refresh();
         Ok(())
     }
 }

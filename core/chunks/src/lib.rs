@@ -17,8 +17,9 @@ mod index;
 mod inherited;
 mod message;
 mod messages;
+mod waits;
 
-pub use chunk::{Chunk, SOURCE_PROPERTY, Sender, relay_source};
+pub use chunk::{Chunk, Sender, stamp_of};
 pub use index::{ChunkIndex, Host, Verdict};
 pub use inherited::InheritedChunks;
 pub use message::{ChunkedMessage, State};

@@ -69,12 +69,6 @@ impl ChunkedMessage {
         &self.chunks
     }
 
-    /// Whether a replicator or the edge link has yet to send its rest.
-    #[must_use]
-    pub fn awaits_relay(&self) -> bool {
-        self.end() == Position::LATEST && matches!(self.sender, Sender::Relay(_))
-    }
-
     /// Its first chunk, by which a subscription tracks it.
     #[must_use]
     pub fn first(&self) -> Position {

@@ -51,6 +51,8 @@ cursor_properties! {
     UnusedSince = "hulse.unused-since",
     /// When the edge link's cursor was created, which tells it from earlier ones.
     EdgeCursorId = "hulse.edge.cursor-id",
+    /// How often the cursor of a replicator or an edge link has been reset.
+    LinkRewinds = "hulse.link.rewinds",
     /// Other clusters follow the subscription. Pulsar uses the same key.
     Replicated = "pulsar.replicated.subscription",
 }
@@ -84,7 +86,7 @@ impl CursorProperty {
             // A hand-back needs transactional applications to have stopped.
             Self::Rollback => None,
             // These change no delivery.
-            Self::AcksInOrder | Self::UnusedSince => None,
+            Self::AcksInOrder | Self::LinkRewinds | Self::UnusedSince => None,
         }
     }
 }

@@ -20,6 +20,7 @@ pub mod owner;
 pub mod policies;
 pub mod replication;
 pub mod schema;
+pub mod source_stamp;
 pub mod to_session;
 pub mod to_topic;
 pub mod topic_list;

@@ -5,6 +5,7 @@
 
 use crate::compaction::{CompactedLedger, CompactionRequest};
 use crate::offload::OffloadEvent;
+use crate::source_stamp::LogHistory;
 use bytes::Bytes;
 use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
@@ -159,6 +160,7 @@ pub enum LogReply {
         messages: Vec<LedgerMessages>,
         delayed: Vec<(i64, u64)>,
         sealed: Vec<(i64, u64)>,
+        history: Box<LogHistory>,
         cursors: Vec<SavedCursor>,
         buckets: Vec<SavedBucket>,
         compacted: Option<Box<CompactedLedger>>,

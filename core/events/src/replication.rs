@@ -12,6 +12,9 @@ pub const REPLICATOR_PREFIX: &str = "pulsar.repl.";
 /// The name of the edge link's remote. No cluster can have it.
 pub const EDGE_REMOTE: &str = "@edge";
 
+/// The address of the local producers of pulled entries. No connection has it.
+pub const PULLER_ADDRESS: &str = "the edge link";
+
 /// The window of a replicator that has no backlog, and the least that any has.
 pub const WINDOW_BYTES_MIN: u64 = 64 * 1024;
 

@@ -182,6 +182,13 @@ pub enum SessionEvent {
         /// The producer's id.
         producer_id: ProducerId,
     },
+    /// Precedes each `Deliver` to the replicator of a persistent topic.
+    DeliverySources {
+        /// The consumer's id.
+        consumer_id: ConsumerId,
+        /// One for each delivery.
+        sources: Vec<crate::source_stamp::DeliverySource>,
+    },
     /// The topic was unloaded but is still owned by this broker. The producer should reconnect.
     UnloadedProducer {
         /// The producer's id.

@@ -28,6 +28,7 @@ use crate::store::StoreReply::{self, Ledger, Metadata};
 use crate::store::{CallId, StoreError, bodies};
 use find::{Found, find};
 use hulse_events::log::{LedgerMessages, SavedBucket, SavedCursor};
+use hulse_events::source_stamp::LogHistory;
 use hulse_events::{LogError, LogReply};
 use hulse_model::ledger::{LedgerError, LedgerReply};
 use hulse_model::metadata::{Condition, MetadataReply};
@@ -372,6 +373,7 @@ impl ManagedLedger {
             messages,
             delayed,
             sealed,
+            history: Box::new(self.note_opening(now)),
             cursors,
             buckets,
             compacted: self.compacted_ledger().map(Box::new),
@@ -389,6 +391,28 @@ impl ManagedLedger {
         self.advance_offload(now, effects);
         if self.list_dirty {
             self.advance(now, effects);
+        }
+    }
+
+    /// Gives this opening a later time than those of the listed ledgers, even if clocks differ.
+    fn note_opening(&mut self, now: Now) -> LogHistory {
+        let listed = self.list.ledgers.iter();
+        let mut openings: Vec<(i64, u64)> = listed
+            .filter_map(|listed| Some((listed.ledger, listed.log_opened_ms?)))
+            .collect();
+        openings.dedup_by_key(|(_, opened_ms)| *opened_ms);
+        let previous_ms = openings.last().map_or(0, |(_, opened_ms)| *opened_ms);
+        let opened_ms = now.wall.0.max(previous_ms.saturating_add(1));
+        let first_ledger = self
+            .list
+            .last_sealed_entry()
+            .map_or(0, |last| last.ledger + 1);
+        openings.retain(|(ledger, _)| *ledger < first_ledger);
+        openings.push((first_ledger, opened_ms));
+        self.opened_ms = Some(opened_ms);
+        LogHistory {
+            created_ms: self.list.created_ms,
+            openings,
         }
     }
 

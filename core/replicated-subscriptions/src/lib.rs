@@ -7,7 +7,8 @@
 //!
 //! The snapshot is stored in the log, where a subscription reads it. Once the subscription has
 //! acknowledged everything up to the last response, an update marker tells the remotes their
-//! positions. A lost marker only leaves them behind.
+//! positions. A lost marker only leaves them behind, until the next message or until they ask for a
+//! snapshot because their quota is full.
 
 mod cache;
 mod markers;
@@ -24,6 +25,14 @@ use std::time::Duration;
 
 /// No further snapshot starts while this many wait for responses.
 const PENDING_MAX: usize = 100;
+
+/// Ends the id of a request whose recipients are to take a snapshot too. Apache Pulsar ignores it.
+const ASKING_SUFFIX: &str = "-quota";
+
+/// Whether the sender of a request waits for this cluster's positions.
+pub fn asks_for_snapshot(request_id: &str) -> bool {
+    request_id.ends_with(ASKING_SUFFIX)
+}
 
 /// Settings for replicated subscriptions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +86,10 @@ pub struct SnapshotController {
     /// The remotes have answered, and no snapshot has timed out since.
     is_responsive: bool,
     last_started: Option<Instant>,
+    /// The next request asks the remotes for snapshots of their own.
+    is_asking: bool,
+    /// When they were last asked, and the pause after that. `None` after a new message.
+    asked: Option<(Instant, Duration)>,
     due: Option<Instant>,
     /// The subscriptions in use here, and whether the remotes were told to create them.
     announced: BTreeMap<Arc<str>, bool>,
@@ -117,8 +130,27 @@ impl SnapshotController {
         self.due
     }
 
-    /// Asks for a snapshot as soon as the interval allows.
+    /// Call when a message is stored, or the clusters may have changed.
     pub fn want_snapshot(&mut self, now: Instant, interval: Duration) {
+        self.asked = None;
+        self.schedule_snapshot(now, interval);
+    }
+
+    /// Has the remotes take snapshots, and so send their positions again. The pauses double up to the
+    /// snapshot timeout, because each time adds markers to a full topic.
+    pub fn ask_remotes(&mut self, now: Instant, settings: &ReplicatedSubscriptionSettings) {
+        let pause = match self.asked {
+            Some((at, pause)) if now < at.after(pause) => return,
+            Some((_, pause)) => pause,
+            None => settings.snapshot_interval,
+        };
+        self.asked = Some((now, pause.saturating_mul(2).min(settings.snapshot_timeout)));
+        self.is_asking = true;
+        self.schedule_snapshot(now, settings.snapshot_interval);
+    }
+
+    /// Starts a snapshot as soon as the interval allows.
+    pub fn schedule_snapshot(&mut self, now: Instant, interval: Duration) {
         self.is_snapshot_wanted = true;
         let allowed = self.last_started.map(|at| at.after(interval));
         self.due.get_or_insert(allowed.unwrap_or(now));
@@ -180,7 +212,7 @@ impl SnapshotController {
     /// unique, even across restarts.
     pub fn start_if_due(
         &mut self,
-        id: String,
+        mut id: String,
         are_connected: bool,
         now: Instant,
         settings: &ReplicatedSubscriptionSettings,
@@ -194,6 +226,9 @@ impl SnapshotController {
         let is_active = self.is_snapshot_wanted || !self.pending.is_empty();
         self.due = is_active.then(|| now.after(interval));
         starts.then(|| {
+            if std::mem::take(&mut self.is_asking) {
+                id.push_str(ASKING_SUFFIX);
+            }
             (self.is_snapshot_wanted, self.last_started) = (false, Some(now));
             let pending = PendingSnapshot {
                 started: now,

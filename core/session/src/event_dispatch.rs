@@ -116,6 +116,8 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
         SessionEvent::CloseProducer { producer_id } => {
             close_producer::on_closed_by_topic(session, ctx, producer_id, None)
         }
+        // Only replicators get this.
+        SessionEvent::DeliverySources { .. } => {}
         SessionEvent::UnloadedProducer { producer_id } => {
             let assigned = session.assigned_address();
             close_producer::on_closed_by_topic(session, ctx, producer_id, assigned)

@@ -44,6 +44,7 @@ fn opened(topic: &str) -> ManagerInput {
         messages: vec![],
         delayed: vec![],
         sealed: Vec::new(),
+        history: Box::default(),
         cursors: vec![],
         buckets: vec![],
         compacted: None,

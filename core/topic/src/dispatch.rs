@@ -17,6 +17,7 @@ mod chunks;
 mod cumulative;
 mod delivery;
 mod index_acks;
+mod links;
 mod membership;
 mod reading;
 mod redelivery;
@@ -87,6 +88,7 @@ pub(crate) struct TopicView<'a> {
     pub topic: &'a TopicName,
     pub settings: &'a TopicSettings,
     pub entry_ranges: &'a EntryRanges,
+    pub history: &'a hulse_events::source_stamp::LogHistory,
     pub compacted: Option<&'a CompactedLedger>,
     pub delayed_index: Option<&'a DelayedIndex>,
     pub chunks: Option<&'a ChunkIndex>,

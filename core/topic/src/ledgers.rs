@@ -9,6 +9,7 @@ use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::StoredEntry;
 use hulse_events::compaction::CompactedLedger;
 use hulse_events::log::LedgerMessages;
+use hulse_events::source_stamp::LogHistory;
 use hulse_model::{Now, Position, WallTime};
 use hulse_transactions::Buffer;
 use message_counts::MessageCounts;
@@ -32,10 +33,17 @@ pub(crate) struct Ledgers {
     buffer: Option<Box<Buffer>>,
     /// Set once a chunk has been published or read.
     chunks: Option<Box<ChunkIndex>>,
-    /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
-    sealed: Vec<(i64, u64)>,
     /// The last entry when the log was opened. Later entries were written since loading.
     sealed_to: Option<Position>,
+    times: Box<Times>,
+}
+
+/// The times that the log reported when it was opened.
+#[derive(Debug, Default)]
+struct Times {
+    /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
+    sealed: Vec<(i64, u64)>,
+    history: LogHistory,
 }
 
 impl Ledgers {
@@ -56,12 +64,23 @@ impl Ledgers {
             buffer: None,
             chunks: None,
             message_counts,
-            sealed,
+            times: Box::new(Times {
+                sealed,
+                history: LogHistory::default(),
+            }),
         }
     }
 
     pub fn entry_ranges(&self) -> &EntryRanges {
         &self.entry_ranges
+    }
+
+    pub fn history(&self) -> &LogHistory {
+        &self.times.history
+    }
+
+    pub fn set_history(&mut self, history: LogHistory) {
+        self.times.history = history;
     }
 
     pub fn sizes(&self) -> &LedgerSizes {
@@ -133,14 +152,14 @@ impl Ledgers {
             .for_each(|index| index.leave_whole(cursor, &self.entry_ranges));
     }
 
-    /// No later entry may be delivered, because a transaction or the copy of a dead letter is open.
+    /// No later entry may be delivered, because a transaction is open or the chunk index is being replayed.
     pub fn max_read_position(&self) -> Position {
-        let copied = self
+        let indexed = self
             .chunks()
             .map_or(Position::LATEST, ChunkIndex::max_read_position);
         self.buffer()
             .map_or(Position::LATEST, Buffer::max_read_position)
-            .min(copied)
+            .min(indexed)
     }
 
     /// The last entry that no transaction holds back.
@@ -202,7 +221,9 @@ impl Ledgers {
             index.on_trimmed(self.entry_ranges.start());
         }
         self.message_counts.on_trimmed(first);
-        self.sealed.retain(|(ledger, _)| *ledger >= first.ledger);
+        self.times
+            .sealed
+            .retain(|(ledger, _)| *ledger >= first.ledger);
     }
 
     /// Drops the message counts that no subscription needs.
@@ -225,6 +246,7 @@ impl Ledgers {
     /// All entries up to the result are known to have been stored before `time_ms`.
     pub(crate) fn stored_before(&self, time_ms: u64) -> Position {
         let sealed = self
+            .times
             .sealed
             .iter()
             .filter(|(_, at)| (1..time_ms).contains(at));
@@ -267,7 +289,7 @@ impl Ledgers {
 
     /// When a ledger from before the load was sealed, in Unix milliseconds.
     pub(crate) fn sealed_at_ms(&self, ledger: i64) -> Option<u64> {
-        let found = self.sealed.iter().find(|(id, _)| *id == ledger);
+        let found = self.times.sealed.iter().find(|(id, _)| *id == ledger);
         found.map(|(_, at)| *at)
     }
 }

@@ -10,6 +10,7 @@ mod held;
 pub(crate) mod inbound;
 mod producers;
 mod rate_limit;
+mod relayed;
 mod stats;
 
 use crate::context::ClientKey;
@@ -22,6 +23,8 @@ use producers::Producers;
 pub(crate) struct Publisher {
     producers: Producers,
     deduplication: Deduplication,
+    /// The chunked messages that relays have been asked to start again.
+    refused: Option<Box<relayed::MessageNames>>,
     failure: Option<Box<failure::AppendFailure>>,
     /// An entry was stored since the last [`Publisher::take_has_stored`].
     has_stored: bool,
@@ -33,6 +36,13 @@ impl Publisher {
     /// Whether any producer is not the replicator of another cluster.
     pub(crate) fn has_local_producer(&self) -> bool {
         self.producers.iter().any(|it| it.replicator.is_none())
+    }
+
+    /// Whether a producer brings the entries of another site.
+    pub(crate) fn is_relay(&self, client_key: ClientKey) -> bool {
+        self.producers
+            .get(client_key)
+            .is_some_and(|producer| producer.relay.is_some())
     }
 
     /// The number of connected producers.

@@ -323,6 +323,7 @@ fn view_of<'a>(
     is_terminated: bool,
 ) -> TopicView<'a> {
     TopicView {
+        history: ledgers.history(),
         topic: &config.name,
         settings: &config.settings,
         entry_ranges: ledgers.entry_ranges(),

@@ -4,13 +4,15 @@
 //! payload is not unpacked, decompressed or decrypted.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use hulse_chunks::{SOURCE_PROPERTY, relay_source};
+use hulse_events::source_stamp::SourceStamp;
 use hulse_model::Position;
 use hulse_pulsar_wire::checksum::crc32c;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
-use hulse_pulsar_wire::replication::{OWN_SEQUENCE_ID_PROPERTY, SOURCE_POSITION_PROPERTY};
+use hulse_pulsar_wire::replication::{
+    OWN_SEQUENCE_ID_PROPERTY, SOURCE_POSITION_PROPERTY, STAMP_FIELD, edge_sequence_id, put_stamp,
+};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -24,12 +26,13 @@ const SCHEMA_VERSION: u32 = 16;
 const TXNID_LEAST_BITS: u32 = 22;
 const TXNID_MOST_BITS: u32 = 23;
 const HIGHEST_SEQUENCE_ID: u32 = 24;
+const UUID: u32 = 26;
 
 /// The checksum's magic, the checksum and the metadata's length.
 const HEADER: [u8; 10] = [0x0e, 0x01, 0, 0, 0, 0, 0, 0, 0, 0];
 
-/// The bits of a sequence id that hold the entry id.
-const ENTRY_BITS: u32 = 28;
+/// More than the field of a stamp takes.
+const STAMP_BYTES_MAX: usize = 64;
 
 /// A valid entry.
 pub(crate) struct Entry<'a> {
@@ -40,15 +43,22 @@ pub(crate) struct Entry<'a> {
     /// Whether `replicate_to` is present.
     is_restricted: bool,
     pub schema_version: Option<&'a [u8]>,
+    /// Encoded, and for any hop.
+    pub stamp: Option<&'a [u8]>,
 }
 
-/// What to change. The transaction id and any earlier source position are always removed.
+/// What to change. The transaction id and any earlier source position or stamp are always removed.
 #[derive(Default)]
 pub(crate) struct Changes<'a> {
     pub replicated_from: Option<&'a str>,
     pub source_position: Option<Position>,
-    /// Makes it the message of this producer, with this sequence id for a whole batch.
-    pub producer: Option<(&'a str, u64)>,
+    pub stamp: Option<SourceStamp>,
+    pub producer_name: Option<&'a str>,
+    /// One id for a whole batch.
+    pub sequence_id: Option<u64>,
+    /// That id is the entry's own, even if it is a chunk.
+    pub has_own_sequence_id: bool,
+    pub uuid: Option<String>,
     /// `None` removes the version.
     pub schema_version: Option<Bytes>,
 }
@@ -62,12 +72,14 @@ impl<'a> Entry<'a> {
             is_replicated: false,
             is_restricted: false,
             schema_version: None,
+            stamp: None,
         };
         for field in fields(headers.metadata) {
             match field.number {
                 REPLICATED_FROM => entry.is_replicated = true,
                 REPLICATE_TO => entry.is_restricted = true,
                 SCHEMA_VERSION => entry.schema_version = Some(field.value),
+                STAMP_FIELD => entry.stamp = Some(field.value),
                 _ => {}
             }
         }
@@ -84,8 +96,9 @@ impl<'a> Entry<'a> {
     /// A copy with these changes and a new checksum.
     pub fn rewrite(&self, changes: Changes<'_>) -> Bytes {
         let mut added = MessageMetadata {
-            producer_name: changes.producer.map(|(name, _)| name.to_owned()),
-            sequence_id: changes.producer.map(|(_, sequence_id)| sequence_id),
+            producer_name: changes.producer_name.map(str::to_owned),
+            sequence_id: changes.sequence_id,
+            uuid: changes.uuid,
             replicated_from: changes.replicated_from.map(str::to_owned),
             schema_version: changes.schema_version,
             properties: Vec::from_iter(changes.source_position.map(|position| KeyValue {
@@ -94,40 +107,35 @@ impl<'a> Entry<'a> {
             })),
             ..MessageMetadata::default()
         };
-        if changes.producer.is_some() && self.metadata.is_non_final_chunk() {
+        if changes.has_own_sequence_id && self.metadata.is_non_final_chunk() {
             added.properties.push(KeyValue {
                 key: Some(OWN_SEQUENCE_ID_PROPERTY.to_owned()),
                 value: added.producer_name.clone(),
             });
         }
-        // A new producer name hides the route by which the entry has come here.
-        let is_renamed = changes.producer.is_some();
-        if is_renamed
-            && let Some(source) = relay_source(self.headers.metadata, self.metadata.producer_name)
-        {
-            added.properties.push(KeyValue {
-                key: Some(SOURCE_PROPERTY.to_owned()),
-                value: Some(format!("{source:016x}")),
-            });
-        }
-        let is_replaced = |key: &[u8]| {
-            key == SOURCE_POSITION_PROPERTY.as_bytes()
-                || is_renamed && key == SOURCE_PROPERTY.as_bytes()
-        };
         let is_removed = |field: &Field<'_>| match field.number {
-            PRODUCER_NAME | SEQUENCE_ID | HIGHEST_SEQUENCE_ID => added.producer_name.is_some(),
+            PRODUCER_NAME => added.producer_name.is_some(),
+            SEQUENCE_ID | HIGHEST_SEQUENCE_ID => added.sequence_id.is_some(),
+            UUID => added.uuid.is_some(),
             REPLICATED_FROM => added.replicated_from.is_some(),
-            SCHEMA_VERSION | TXNID_LEAST_BITS | TXNID_MOST_BITS => true,
-            PROPERTIES => fields(field.value).any(|key| key.number == 1 && is_replaced(key.value)),
+            SCHEMA_VERSION | TXNID_LEAST_BITS | TXNID_MOST_BITS | STAMP_FIELD => true,
+            PROPERTIES => fields(field.value)
+                .any(|key| key.number == 1 && key.value == SOURCE_POSITION_PROPERTY.as_bytes()),
             _ => false,
         };
-        let capacity = HEADER.len() + self.headers.covered.len() + added.encoded_len();
+        let capacity =
+            HEADER.len() + self.headers.covered.len() + added.encoded_len() + STAMP_BYTES_MAX;
         let mut out = BytesMut::with_capacity(capacity);
         out.put_slice(&HEADER);
         for field in fields(self.headers.metadata).filter(|field| !is_removed(field)) {
             out.put_slice(field.encoded);
         }
         added.encode_raw(&mut out);
+        if let Some(stamp) = changes.stamp
+            && let Some(source) = changes.producer_name.or(changes.replicated_from)
+        {
+            put_stamp(&mut out, &stamp.encode(source));
+        }
         let metadata_length = (out.len() - HEADER.len()) as u32;
         out.put_slice(self.headers.payload);
         let (mut checksum, covered) = out.split_at_mut(6);
@@ -138,17 +146,10 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// A sequence id that increases with the position, so that a target can deduplicate without any
-/// state at the source.
+/// See [`edge_sequence_id`].
 pub(crate) fn sequence_id_of(position: Position) -> Result<u64, String> {
-    let is_in_range = (0..1 << (63 - ENTRY_BITS)).contains(&position.ledger)
-        && (0..1 << ENTRY_BITS).contains(&position.entry);
-    match is_in_range {
-        true => Ok((position.ledger << ENTRY_BITS | position.entry).unsigned_abs()),
-        false => Err(format!(
-            "the position {position} does not fit a sequence id"
-        )),
-    }
+    edge_sequence_id(position)
+        .ok_or_else(|| format!("the position {position} does not fit a sequence id"))
 }
 
 struct Field<'a> {

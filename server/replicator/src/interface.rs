@@ -118,9 +118,9 @@ impl NetworkEvent {
 /// The attempt that an event is for: it uses one id for its requests, producer and consumer.
 pub(crate) fn id_of(event: &SessionEvent) -> Option<u64> {
     match event {
-        SessionEvent::Deliver { consumer_id, .. } | SessionEvent::CloseConsumer { consumer_id } => {
-            Some(*consumer_id)
-        }
+        SessionEvent::Deliver { consumer_id, .. }
+        | SessionEvent::DeliverySources { consumer_id, .. }
+        | SessionEvent::CloseConsumer { consumer_id } => Some(*consumer_id),
         SessionEvent::Schema { request_id, .. }
         | SessionEvent::TopicFound { request_id, .. }
         | SessionEvent::TopicNeedsCreation { request_id, .. }

@@ -2,6 +2,7 @@
 //!
 //! A puller that fails is dropped, and the next search finds its topic again.
 
+mod held_chunks;
 mod puller;
 
 use crate::Context;

@@ -2,7 +2,7 @@
 
 use crate::links::Links;
 use crate::pull::Pull;
-use crate::replicator::Replicator;
+use crate::replicator::{Replicator, attempt_of};
 use crate::{Context, NetworkEvent};
 use hulse_events::SessionEvent;
 use hulse_events::replication::{EDGE_REMOTE, ReplicatorOptions, ReplicatorUpdate};
@@ -150,14 +150,14 @@ impl Remote {
         match &frame.command.cmd {
             Some(Cmd::SendError(error)) => {
                 self.handle_pool_events(ctx);
-                self.run(error.producer_id(), ctx, |it, _, _| {
+                self.run(attempt_of(error.producer_id()), ctx, |it, _, _| {
                     Err(it.on_send_error(error))
                 });
             }
             Some(Cmd::CloseProducer(close)) => {
                 self.handle_pool_events(ctx);
                 let reason = "the remote closed the producer".to_owned();
-                self.run(close.producer_id(), ctx, |_, _, _| Err(reason));
+                self.run(attempt_of(close.producer_id()), ctx, |_, _, _| Err(reason));
             }
             command => {
                 if let (Some(Cmd::Message(message)), Some(pull)) = (command, &mut self.pull) {
@@ -238,7 +238,7 @@ impl Remote {
             | ClientEvent::ProducerCreated { producer_id, .. }
             | ClientEvent::ProducerFailed { producer_id, .. }
             | ClientEvent::ProducerRetrying { producer_id, .. }
-            | ClientEvent::ProducerBlocked { producer_id, .. } => *producer_id,
+            | ClientEvent::ProducerBlocked { producer_id, .. } => attempt_of(*producer_id),
             ClientEvent::Subscribed { consumer_id, .. }
             | ClientEvent::SubscribeFailed { consumer_id, .. }
             | ClientEvent::ConsumerRetrying { consumer_id, .. }

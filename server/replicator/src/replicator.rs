@@ -25,6 +25,14 @@ use std::time::Duration;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), RETRY_DELAY_MAX);
 
+/// Marks the id of an attempt's second producer, which sends interleaved chunks to Apache Pulsar.
+const SECOND_PRODUCER: u64 = 1 << 62;
+
+/// The attempt that a producer belongs to.
+pub(crate) fn attempt_of(producer_id: u64) -> u64 {
+    producer_id & !SECOND_PRODUCER
+}
+
 pub(crate) struct Replicator {
     pub topic: TopicName,
     pub options: ReplicatorOptions,
@@ -33,6 +41,8 @@ pub(crate) struct Replicator {
     /// The remote topic, once it is known.
     target: TopicName,
     step: Step,
+    /// The schema that the remote requires of this attempt's producers.
+    producer_schema: Option<Box<Schema>>,
     /// Attempts since an entry was last confirmed.
     failures: u32,
     /// The last entry that the remote rejected. Nothing follows it until it is confirmed, so that
@@ -67,6 +77,7 @@ impl Replicator {
             options,
             id,
             step: Step::Retrying,
+            producer_schema: None,
             failures: 0,
             rejected: None,
             has_hit_limit: false,
@@ -107,9 +118,13 @@ impl Replicator {
 
     /// Closes the producer and drops the entries. The next attempt needs a new id.
     pub fn end(&mut self, links: &mut Links, ctx: &mut Context<'_>) {
-        if links.pool.producer(self.id).is_some() {
-            links.pool.abandon_sends(self.id);
-            (links.pool).request(ctx.now, ClientRequest::CloseProducer(self.id));
+        for id in [self.id, self.id | SECOND_PRODUCER] {
+            if links.pool.producer(id).is_some() {
+                links.pool.abandon_sends(id);
+                links
+                    .pool
+                    .request(ctx.now, ClientRequest::CloseProducer(id));
+            }
         }
         self.step = Step::Retrying;
     }
@@ -135,6 +150,10 @@ impl Replicator {
     ) -> Result<(), String> {
         match event {
             SessionEvent::Deliver { deliveries, .. } => self.on_deliveries(deliveries, links, ctx),
+            SessionEvent::DeliverySources { sources, .. } => {
+                self.on_sources(sources);
+                Ok(())
+            }
             SessionEvent::Schema { result, .. } => self.on_local_schema(result, links, ctx),
             SessionEvent::CloseConsumer { .. } => Err("its cursor was moved".to_owned()),
             _ => Ok(()),
@@ -162,6 +181,9 @@ impl Replicator {
                 }
             }
             (ClientEvent::Response { result, .. }, _) => self.on_remote_schema(result, links, ctx),
+            (ClientEvent::ProducerCreated { producer_id, .. }, _) if producer_id != self.id => {
+                self.send_queued(links, ctx)
+            }
             (
                 ClientEvent::ProducerCreated {
                     name,
@@ -170,7 +192,12 @@ impl Replicator {
                 },
                 _,
             ) => {
-                self.step = Step::Sending(Box::new(Sending::new(name, last_sequence_id)));
+                let is_hulse = links
+                    .pool
+                    .producer(self.id)
+                    .is_some_and(|producer| producer.is_on_hulse());
+                let sending = Sending::new(name, last_sequence_id, is_hulse, ctx.now.wall);
+                self.step = Step::Sending(Box::new(sending));
                 let update = ReplicatorUpdate::Connected {
                     session: ctx.session,
                     consumer_id: self.id,
@@ -298,11 +325,33 @@ impl Replicator {
         self.step = Step::Opening {
             has_schema: schema.is_some(),
         };
+        self.producer_schema = schema.map(Box::new);
+        self.create_producer(self.id, name, links, ctx);
+    }
+
+    /// Opens the second producer, unless that is under way.
+    fn open_second_producer(&self, links: &mut Links, ctx: &Context<'_>) {
+        let id = self.id | SECOND_PRODUCER;
+        if links.pool.producer(id).is_none() {
+            // No cluster has this name, so its positions stay apart even after a takeover of the remote.
+            let (cluster, remote) = (&ctx.settings.cluster, &links.remote);
+            let name = format!("{REPLICATOR_PREFIX}{cluster}@chunks-->{remote}");
+            self.create_producer(id, name, links, ctx);
+        }
+    }
+
+    fn create_producer(
+        &self,
+        producer_id: u64,
+        name: String,
+        links: &mut Links,
+        ctx: &Context<'_>,
+    ) {
         let options = CreateProducer {
-            producer_id: self.id,
+            producer_id,
             topic: self.target.to_string(),
             name: Some(name),
-            schema,
+            schema: self.producer_schema.as_deref().cloned(),
             is_encrypted: self.options.is_encrypted,
             ..CreateProducer::default()
         };

@@ -1,6 +1,5 @@
 //! A replicator against a scripted remote. Receipts have the forms of Apache Pulsar 4.0.8.
 
-use crate::entry::{Changes, Entry};
 use crate::{
     NetworkEvent, NetworkRequest, Replication, ReplicationEffect, ReplicationInput,
     ReplicationSettings,
@@ -9,6 +8,7 @@ use bytes::Bytes;
 use hulse_events::replication::{
     EDGE_REMOTE, ReplicatorOptions, ReplicatorRequest, ReplicatorUpdate,
 };
+use hulse_events::source_stamp::{DeliverySource, SourceEpoch, SourceStamp};
 use hulse_events::{Delivery, SessionEvent};
 use hulse_model::{Now, Position, ShardId, TopicName};
 use hulse_pulsar_wire::client::ClientFrame;
@@ -18,7 +18,8 @@ use hulse_pulsar_wire::lenient::message_metadata;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
 use hulse_pulsar_wire::proto::{self, CommandSend, KeyValue, MessageMetadata, ServerError};
-use std::collections::{BTreeSet, VecDeque};
+use hulse_pulsar_wire::replication::{origin, stamp};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 const START_MS: u64 = 1_000_000;
@@ -36,12 +37,17 @@ struct Fixture {
     errors: Vec<String>,
     /// The remote lacks the topic, and has it without partitions once it is asked to create it.
     is_missing: bool,
+    server_version: &'static str,
     /// Set once the remote is the edge link's service: its last sequence id.
     edge_sequence_id: Option<i64>,
 }
 
 impl Fixture {
     fn new() -> Fixture {
+        Fixture::with_remote("Pulsar Server4.0.8")
+    }
+
+    fn with_remote(server_version: &'static str) -> Fixture {
         let settings = ReplicationSettings {
             cluster: "a".to_owned(),
             window_bytes: 1_000_000,
@@ -58,6 +64,7 @@ impl Fixture {
             window_bytes: 0,
             errors: Vec::new(),
             is_missing: false,
+            server_version,
             edge_sequence_id: None,
         };
         fixture.start("t");
@@ -153,6 +160,7 @@ impl Fixture {
                 );
                 Cmd::Connected(proto::CommandConnected {
                     protocol_version: Some(21),
+                    server_version: Some(self.server_version.to_owned()),
                     ..Default::default()
                 })
             }
@@ -174,7 +182,10 @@ impl Fixture {
             }),
             Cmd::Producer(it) => {
                 if self.edge_sequence_id.is_none() {
-                    assert_eq!(it.producer_name(), "pulsar.repl.a-->b");
+                    let is_first =
+                        crate::replicator::attempt_of(it.producer_id()) == it.producer_id();
+                    let cluster = if is_first { "a" } else { "a@chunks" };
+                    assert_eq!(it.producer_name(), format!("pulsar.repl.{cluster}-->b"));
                 }
                 Cmd::ProducerSuccess(proto::CommandProducerSuccess {
                     request_id: it.request_id,
@@ -202,21 +213,63 @@ impl Fixture {
 
     /// Delivers entries from `7:first` on.
     fn deliver(&mut self, first: i64, entries: impl IntoIterator<Item = Bytes>) {
-        let deliveries = entries
-            .into_iter()
-            .zip(first..)
-            .map(|(entry, id)| Delivery {
-                position: Position::new(7, id),
-                redelivery_count: 0,
-                ack_set: None,
-                permits: 1,
-                epoch: None,
-                entry,
-            });
-        self.run(Some(ReplicationInput::Event(SessionEvent::Deliver {
-            consumer_id: self.attempt,
-            deliveries: deliveries.collect(),
-        })));
+        for (entry, id) in entries.into_iter().zip(first..) {
+            self.deliver_one(id, None, entry);
+        }
+    }
+
+    fn deliver_one(&mut self, id: i64, interleaved_end: Option<i64>, entry: Bytes) {
+        let stamp = SourceStamp {
+            position: Position::new(7, interleaved_end.unwrap_or(id)),
+            epoch: SourceEpoch::default(),
+        };
+        let sources = vec![DeliverySource {
+            stamp,
+            is_interleaved: interleaved_end.is_some(),
+        }];
+        let deliveries = vec![Delivery {
+            position: Position::new(7, id),
+            redelivery_count: 0,
+            ack_set: None,
+            permits: 1,
+            epoch: None,
+            entry,
+        }];
+        let consumer_id = self.attempt;
+        for event in [
+            SessionEvent::DeliverySources {
+                consumer_id,
+                sources,
+            },
+            SessionEvent::Deliver {
+                consumer_id,
+                deliveries,
+            },
+        ] {
+            self.run(Some(ReplicationInput::Event(event)));
+        }
+    }
+
+    /// Delivers the log `A0 A1 x A2`, and confirms each send. Returns the metadata that was sent.
+    fn relay_interleaved(&mut self) -> Vec<Vec<u8>> {
+        self.deliver(2, plain(0..1));
+        for (chunk_id, id) in [(0, 0), (1, 1), (2, 3)] {
+            self.deliver_one(id, Some(3), chunk(chunk_id, 3));
+        }
+        let mut confirmed = Vec::new();
+        while let Some((send, entry)) = self.sends.get(confirmed.len()) {
+            let mut in_flight = self.sends[confirmed.len()..].iter();
+            assert!(in_flight.all(|(other, _)| other.producer_id == send.producer_id));
+            confirmed.push(EntryHeaders::parse(entry).unwrap().metadata.to_vec());
+            let receipt = proto::CommandSendReceipt {
+                producer_id: send.producer_id,
+                sequence_id: send.sequence_id,
+                ..Default::default()
+            };
+            self.run(Some(self.frames(vec![Cmd::SendReceipt(receipt)])));
+        }
+        assert_eq!(self.done.last(), Some(&3));
+        confirmed
     }
 
     fn receipt(&mut self, sequence_id: u64, highest: u64) {
@@ -246,6 +299,13 @@ fn entry(sequence_id: u64, change: impl FnOnce(&mut MessageMetadata)) -> Bytes {
     };
     change(&mut metadata);
     encode_entry(&metadata, b"payload")
+}
+
+fn chunk(id: i32, count: i32) -> Bytes {
+    entry(0, |metadata| {
+        metadata.uuid = Some("A".to_owned());
+        (metadata.chunk_id, metadata.num_chunks_from_msg) = (Some(id), Some(count));
+    })
 }
 
 fn plain(sequence_ids: std::ops::Range<u64>) -> impl Iterator<Item = Bytes> {
@@ -401,17 +461,12 @@ fn busy_replicators_share_the_window() {
 }
 
 #[test]
-fn only_a_receipt_confirms_chunks_that_the_edge_links_service_has_received() {
+fn only_a_receipt_confirms_the_last_chunk_that_the_edge_links_service_has_received() {
     let mut fixture = Fixture::new();
     fixture.edge_sequence_id = Some((7 << 28) + 1);
     fixture.start("u");
-    let chunk = |id| {
-        entry(0, |it| {
-            (it.chunk_id, it.num_chunks_from_msg) = (Some(id), Some(2))
-        })
-    };
-    fixture.deliver(0, [chunk(0), chunk(1)]);
-    assert_eq!((fixture.sends.len(), &fixture.done[..]), (1, &[][..]));
+    fixture.deliver(0, [chunk(0, 2), chunk(1, 2)]);
+    assert_eq!((fixture.sends.len(), &fixture.done[..]), (1, &[0][..]));
     fixture.receipt((7 << 28) + 1, 0);
     assert_eq!(fixture.done, [0, 1]);
 }
@@ -461,48 +516,72 @@ fn partitions_are_not_sent_to_a_plain_topic_that_won_the_creation() {
 }
 
 #[test]
-fn each_route_of_an_entry_is_a_source_of_its_own() {
-    let source = |route: &[(Option<&str>, Option<&str>)], copied: &str| {
-        let metadata = MessageMetadata {
-            producer_name: Some("p".to_owned()),
-            sequence_id: Some(0),
-            publish_time: Some(1),
-            properties: vec![KeyValue {
-                key: Some("hulse.source".to_owned()),
-                value: Some(copied.to_owned()),
-            }],
-            ..MessageMetadata::default()
-        };
-        let mut entry = encode_entry(&metadata, b"x");
-        for &(name, replicated_from) in route {
-            let changes = Changes {
-                replicated_from,
-                producer: name.map(|name| (name, 0)),
-                ..Changes::default()
-            };
-            entry = Entry::parse(&entry).unwrap().rewrite(changes);
-        }
-        let encoded = EntryHeaders::parse(&entry).unwrap().metadata;
-        hulse_chunks::relay_source(encoded, message_metadata(encoded).unwrap().producer_name())
-            .unwrap()
+fn positions_rise_for_each_producer_on_apache_pulsar() {
+    let mut fixture = Fixture::new();
+    let sent = fixture.relay_interleaved();
+    let found = fixture
+        .sends
+        .iter()
+        .zip(&sent)
+        .map(|((send, _), metadata)| {
+            (
+                send.producer_id() == fixture.attempt,
+                origin(metadata).position.unwrap().1,
+            )
+        });
+    assert_eq!(
+        Vec::from_iter(found),
+        [
+            (true, 2),
+            (false, 3 << 31),
+            (false, (3 << 31) + 1),
+            (true, 3)
+        ]
+    );
+    assert!(sent.iter().all(|metadata| stamp(metadata).is_none()));
+}
+
+#[test]
+fn hulse_gets_stamps_and_no_position_that_an_older_version_would_drop() {
+    let sent = Fixture::with_remote("Hulse/0.2.0").relay_interleaved();
+    let found = sent.iter().map(|metadata| {
+        let stamp = SourceStamp::decode(stamp(metadata).unwrap(), "a").unwrap();
+        (stamp.position.entry, origin(metadata).position)
+    });
+    assert_eq!(
+        Vec::from_iter(found),
+        [(2, Some((7, 2))), (3, None), (3, None), (3, Some((7, 3)))]
+    );
+}
+
+#[test]
+fn an_apache_service_gets_all_interleaved_chunks_unless_it_has_the_last() {
+    for (stored, expected) in [(2, &[2, 0, 1, 3][..]), (3, &[2, 3])] {
+        let mut fixture = Fixture::new();
+        fixture.edge_sequence_id = Some((7 << 28) + stored);
+        fixture.start("u");
+        fixture.relay_interleaved();
+        let ids = fixture
+            .sends
+            .iter()
+            .map(|(send, _)| send.sequence_id() - (7 << 28));
+        assert_eq!(Vec::from_iter(ids), expected);
+        assert!(fixture.sends[1..].iter().all(|(send, _)| send.is_chunk()));
+    }
+}
+
+#[test]
+fn a_message_does_not_expire_after_its_first_chunk() {
+    let mut fixture = Fixture::with_remote("Hulse/0.2.0");
+    let old = |id| {
+        entry(0, |metadata| {
+            *metadata =
+                message_metadata(EntryHeaders::parse(&chunk(id, 2)).unwrap().metadata).unwrap();
+            metadata.publish_time = Some(metadata.publish_time() - 60_000);
+        })
     };
-    let replicate = (None, Some("west"));
-    let [shop, mall] = ["shop@7-0123abcd", "mall@7-0123abcd"].map(|it| (Some(it), None));
-    let pullers = ["e@persistent://a/b/c", "e@persistent://a/b/d"];
-    let [pull, other] = pullers.map(|it| (Some(it), Some(EDGE_REMOTE)));
-    let routes: [&[_]; 9] = [
-        &[replicate],
-        &[shop, replicate],
-        &[mall],
-        &[shop, mall],
-        &[pull],
-        &[shop, pull],
-        &[other, pull],
-        &[replicate, pull],
-        &[replicate, other],
-    ];
-    let sources = routes.map(|route| source(route, "a"));
-    assert_eq!(BTreeSet::from(sources).len(), routes.len());
-    // An application may copy the property from a message that it has consumed.
-    assert_eq!(sources, routes.map(|route| source(route, "b")));
+    fixture.deliver_one(0, Some(2), old(0));
+    fixture.millis += 1000;
+    fixture.deliver_one(2, Some(2), old(1));
+    assert_eq!((fixture.sends.len(), fixture.expired), (2, 0));
 }

@@ -316,6 +316,7 @@ pub(crate) async fn write(pass: &Pass<'_>, topic: &str, log: &Log) -> Result<Nod
         ledger_info,
         terminated_position,
         hulse_highest_ledger_id,
+        hulse_created,
         mut properties,
         ..
     } = list.to_message();
@@ -324,6 +325,7 @@ pub(crate) async fn write(pass: &Pass<'_>, topic: &str, log: &Log) -> Result<Nod
         ledger_info,
         terminated_position,
         hulse_highest_ledger_id,
+        hulse_created,
         properties,
         ..ManagedLedgerInfo::default()
     };

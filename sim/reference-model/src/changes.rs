@@ -297,6 +297,16 @@ impl Model {
         was_off || self.may_have_forgotten_since(message.sent_at, id, log)
     }
 
+    /// Whether a topic on that way may have lost the position of a link, if it does not deduplicate.
+    /// Apache Pulsar keeps none then.
+    pub(crate) fn may_have_forgotten_link(&self, id: MessageId, log: Log) -> bool {
+        let message = &self.messages[id];
+        let sites = self.settings.topology.route(message.log.site, log.site);
+        let mut changes = sites.flat_map(|site| self.changes_of(Scope::site(site)));
+        changes.any(|change| change.effect == Effect::HandBack && change.ended > message.sent_at)
+            || self.may_have_forgotten_since(message.sent_at, id, log)
+    }
+
     /// Whether a topic on that way may have lost what it knew at `time`.
     pub(crate) fn may_have_forgotten_since(&self, time: Duration, id: MessageId, log: Log) -> bool {
         let mut sites = self

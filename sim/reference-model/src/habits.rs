@@ -24,11 +24,6 @@ impl Model {
             .get_or_insert(known);
     }
 
-    /// A message is about to be confirmed as a duplicate of another message, for a known cause.
-    pub fn see_mistaken_duplicate(&mut self, id: MessageId, known: Known) {
-        self.messages[id].threat = Some(known);
-    }
-
     /// A cumulative ack names a message that the application got before a rewind or a reconnect.
     pub fn see_stale_cumulative_ack(&mut self, session: &Session, position: Position) {
         let state = &self.subscriptions[session.subscription];
@@ -52,8 +47,6 @@ impl Model {
     /// The known fault of a library's habits that may have kept a message from a subscription.
     pub(crate) fn threat_of_habit(&self, subscription: usize, id: MessageId) -> Option<Known> {
         let progress = self.subscriptions[subscription].messages.get(&id);
-        self.messages[id]
-            .threat
-            .or(progress.and_then(|progress| progress.threat))
+        progress?.threat
     }
 }

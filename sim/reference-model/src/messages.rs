@@ -1,7 +1,7 @@
 //! What producers have sent, and where it is stored.
 
 use crate::duty::Event;
-use crate::{Cursor, Delivery, Known, Model};
+use crate::{Cursor, Delivery, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -96,8 +96,6 @@ pub(crate) struct Message {
     resent_at: Duration,
     pub confirmed_at: Option<Duration>,
     pub places: Vec<(Log, Place)>,
-    /// The known fault by which it may not be stored in spite of its receipt.
-    pub threat: Option<Known>,
     /// The first discard that may have taken it, by site and cursor.
     pub discarded: BTreeMap<(usize, Cursor), Event>,
 }
@@ -150,7 +148,6 @@ impl Model {
             resent_at: self.now,
             confirmed_at: None,
             places: Vec::new(),
-            threat: None,
             discarded: BTreeMap::new(),
         });
         self.messages.len() - 1
@@ -202,7 +199,7 @@ impl Model {
             let is_dropped = transaction.is_some_and(|number| !self.cannot_have_aborted(number));
             if !is_resent && !is_dropped {
                 let text = format!("message {id} was sent once, and {log} calls it a duplicate");
-                self.find_stored("false duplicate", id, text, self.messages[id].threat);
+                self.find_stored("false duplicate", id, text, None);
             }
             return;
         };
@@ -250,17 +247,6 @@ impl Model {
             let text = format!("{log} has chunk {chunk} of {id} at {other:?} and {position:?}");
             self.find_stored("stored twice", id, text, None);
         }
-    }
-
-    /// Whether another site may have sent a log only some chunks of a message.
-    pub fn may_have_relayed_part(&self, log: Log) -> bool {
-        self.messages.iter().enumerate().any(|(id, message)| {
-            let is_relayed = message.log.topic == log.topic && message.log.site != log.site;
-            let is_whole = self.positions_of(id, log).next().is_some()
-                && self.is_stored_once(id, log)
-                && message.sends == 1;
-            is_relayed && message.content.chunks > 1 && !is_whole
-        })
     }
 
     /// The logs of a topic that are known to have had messages.
@@ -351,7 +337,9 @@ impl Model {
         }
         match self.settings.deduplicates {
             true => !self.may_have_forgotten(id, log),
-            false => message.sends == 1 && message.log == log,
+            false if message.log == log => message.sends == 1,
+            // Links compare positions even without deduplication.
+            false => message.sends == 1 && !self.may_have_forgotten_link(id, log),
         }
     }
 }

@@ -29,11 +29,6 @@ const COMMIT_WITHOUT_BOOKIES: Known = Known::exception(
     "While no ledger can be written, only the metadata store has a commit, so its restore takes it back.",
 );
 
-const RESTORED_EDGE_DROPPED: Known = Known::pin(
-    "RestoredEdgeDropped",
-    "A restored edge broker uses its positions again as sequence ids, so a deduplicating topic drops its new messages.",
-);
-
 /// What the model knows of restores beyond their changes, by the number of the change.
 #[derive(Default)]
 pub(crate) struct Restores(BTreeMap<usize, Restore>);
@@ -217,24 +212,7 @@ impl Model {
                 return Some(DURING_RESTORE);
             }
         }
-        (site != message.log.site && self.may_pass_for_duplicate(id))
-            .then_some(RESTORED_EDGE_DROPPED)
-    }
-
-    /// Whether a restored edge broker has stored a message at a position that it may have forwarded
-    /// before, and the service has not shown that message.
-    fn may_pass_for_duplicate(&self, id: MessageId) -> bool {
-        let message = &self.messages[id];
-        let site = message.log.site;
-        let mut restores = self.restores_since(site, Duration::ZERO);
-        let is_reused = restores.any(|(change, restore)| {
-            let Some(reused) = &restore.losses.reused_ledgers else {
-                return false;
-            };
-            change.started < message.sent_at
-                && (self.first_ledger(id, site)).is_none_or(|ledger| reused.contains(&ledger))
-        });
-        is_reused && self.settings.deduplicates && self.ledgers_with(id, 0).next().is_none()
+        None
     }
 
     /// Whether a lost ledger may have held a message, or a chunk of it.

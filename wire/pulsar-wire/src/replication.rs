@@ -1,7 +1,12 @@
 //! What geo-replication adds to producer names, entries and receipts.
 
+use crate::checksum::crc32c;
+use crate::entry::EntryHeaders;
 use crate::proto::MarkerType;
 use crate::scan::Fields;
+use bytes::{BufMut, Bytes, BytesMut};
+use hulse_model::Position;
+use prost::encoding::{WireType, encode_key, encode_varint};
 
 /// The start of a replicator's producer name, `pulsar.repl.SOURCE-->TARGET`.
 pub const REPLICATOR_PREFIX: &str = "pulsar.repl.";
@@ -13,6 +18,13 @@ pub const SOURCE_POSITION_PROPERTY: &str = "__MSG_PROP_REPL_SOURCE_POSITION";
 /// The property with which the edge link marks a chunk that has a sequence id of its own. Its value
 /// is the producer's name, so that it means nothing when another producer copies it.
 pub const OWN_SEQUENCE_ID_PROPERTY: &str = "hulse.own-sequence-id";
+
+/// The field of MessageMetadata in which one Hulse broker tells another where an entry comes from.
+/// It is no property, so that applications can neither see, set nor copy it.
+pub const STAMP_FIELD: u32 = 1001;
+
+/// The bits of the edge link's sequence ids that hold the entry id.
+const ENTRY_BITS: u32 = 28;
 
 /// The highest sequence id in the receipt of a marker, if the other receipts carry source
 /// positions.
@@ -54,6 +66,50 @@ pub fn origin(metadata: &[u8]) -> Origin<'_> {
         }
     }
     origin
+}
+
+/// The last [`STAMP_FIELD`] of an encoded MessageMetadata.
+pub fn stamp(metadata: &[u8]) -> Option<&[u8]> {
+    let fields = Fields::new(metadata).map_while(Result::ok);
+    fields
+        .filter(|field| field.number == STAMP_FIELD)
+        .last()?
+        .bytes()
+        .ok()
+}
+
+/// Appends a [`STAMP_FIELD`] to encoded metadata.
+pub fn put_stamp(metadata: &mut BytesMut, stamp: &[u8]) {
+    encode_key(STAMP_FIELD, WireType::LengthDelimited, metadata);
+    encode_varint(stamp.len() as u64, metadata);
+    metadata.put_slice(stamp);
+}
+
+/// A copy of an entry with a [`STAMP_FIELD`] and without broker entry metadata. `None` if the entry
+/// is damaged, which a new checksum would hide.
+pub fn with_stamp(entry: &[u8], stamp: &[u8]) -> Option<Bytes> {
+    let headers = EntryHeaders::parse(entry).ok()?;
+    headers.verify_checksum().ok()?;
+    let mut field = BytesMut::new();
+    put_stamp(&mut field, stamp);
+    let mut out = BytesMut::with_capacity(entry.len() + field.len());
+    out.put_bytes(0, 6);
+    out.put_u32(u32::try_from(headers.metadata.len() + field.len()).ok()?);
+    for part in [headers.metadata, &field, headers.payload] {
+        out.put_slice(part);
+    }
+    let (mut checksum, covered) = out.split_at_mut(6);
+    checksum.put_u16(0x0e01);
+    checksum.put_u32(crc32c(covered));
+    Some(out.freeze())
+}
+
+/// The edge link's sequence id for an entry, if its position fits one. It rises with the position,
+/// so that a receiver can deduplicate without any state at the source.
+pub fn edge_sequence_id(position: Position) -> Option<u64> {
+    let fits = (0..1 << (63 - ENTRY_BITS)).contains(&position.ledger)
+        && (0..1 << ENTRY_BITS).contains(&position.entry);
+    fits.then(|| (position.ledger << ENTRY_BITS | position.entry).unsigned_abs())
 }
 
 /// Whether [`OWN_SEQUENCE_ID_PROPERTY`] names the producer of this encoded metadata.

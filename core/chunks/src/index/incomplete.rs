@@ -1,9 +1,10 @@
 //! How long the index waits for the rest of a message.
 
-use super::{ChunkIndex, Host, Producer, RETRY_AFTER};
+use super::{ChunkIndex, Host, RETRY_AFTER};
 use crate::chunk::{Chunk, Sender, as_relayed};
-use crate::message::{ChunkedMessage, State};
+use crate::message::State;
 use crate::messages::Key;
+use crate::waits::{Producer, Until};
 use hulse_model::Instant;
 use std::collections::BTreeSet;
 
@@ -13,67 +14,49 @@ const INCOMPLETE_MAX: usize = 2_000;
 /// After its producer has closed, a message gets this fraction of the timeout.
 const CLOSED_DIVISOR: u32 = 10;
 
-/// How long an incomplete message is waited for.
-#[derive(Debug, Default)]
-pub(super) struct Waiting {
-    /// `None` for a relayed message until its source has moved on.
-    until: Option<Instant>,
-    producer: Option<Producer>,
-    /// The publish time of the first entry that its relay sent after its latest chunk.
-    followed_at_ms: Option<u64>,
-}
+/// A message that a link has had to start again gets this many timeouts while that link is connected.
+/// Otherwise it would never cross a link that needs longer than the timeout for one chunk.
+const RESTARTED_FACTOR: u32 = 1_000;
 
 impl ChunkIndex {
-    /// Call for every published entry. A relay sends in order, so a message that its source has left
-    /// far behind will not be continued. Its timeout starts only then, because the relay may be away.
-    pub fn on_published(&mut self, entry: &[u8], host: &impl Host) {
-        let Some((sender, time_ms)) = self.has_relayed.then(|| as_relayed(entry)).flatten() else {
+    /// Call for every entry that another site sends. A relay sends in order, so a message that its source
+    /// has left far behind will not be continued. Its timeout starts only then, because the relay may be away.
+    pub fn on_relayed(&mut self, entry: &[u8], host: &impl Host) {
+        if self.incomplete.without_timeout().is_none() {
+            return;
+        }
+        let Some((source, time_ms)) = as_relayed(entry) else {
             return;
         };
         let distance_ms = u64::try_from(2 * host.timeout().as_millis()).unwrap_or(u64::MAX);
-        for (key, waiting) in &mut self.incomplete {
-            if let Some(message) = self.messages.get(*key).filter(|it| it.sender == sender) {
-                let since_ms = *waiting
-                    .followed_at_ms
-                    .get_or_insert(time_ms.max(message.published_ms));
-                if time_ms > since_ms.saturating_add(distance_ms) {
-                    waiting
-                        .until
-                        .get_or_insert(host.time().instant.after(host.timeout()));
-                }
-            }
+        for (until, key) in self.incomplete.passed_by(source, time_ms) {
+            let next = if let Until::SourceMovesOn { after_ms: None, .. } = until {
+                let own_ms = self
+                    .messages
+                    .get(key)
+                    .map_or(0, |message| message.published_ms);
+                let after_ms = Some(time_ms.max(own_ms).saturating_add(distance_ms));
+                Until::SourceMovesOn { source, after_ms }
+            } else {
+                Until::Time(host.time().instant.after(host.timeout()))
+            };
+            self.incomplete.set(key, next);
         }
-        self.refresh();
     }
 
     /// Call when a producer is removed. One that its client has closed is unlikely to return.
     pub fn on_producer_removed(&mut self, producer: Producer, is_closed: bool, host: &impl Host) {
-        let now = host.time().instant;
-        for (key, waiting) in self
-            .incomplete
-            .iter_mut()
-            .filter(|(_, it)| it.producer == Some(producer))
-        {
-            match self.messages.get(*key).map(|it| it.sender) {
-                Some(Sender::Broker) => waiting.until = Some(now),
-                Some(Sender::Client) if is_closed => {
-                    waiting.until = waiting
-                        .until
-                        .min(Some(now.after(host.timeout() / CLOSED_DIVISOR)));
-                }
-                _ => {}
-            }
-        }
-        self.refresh();
+        let divisor = if is_closed { CLOSED_DIVISOR } else { 1 };
+        self.incomplete.shorten(
+            producer,
+            host.time().instant.after(host.timeout() / divisor),
+        );
     }
 
     /// Call while the topic takes no more entries.
     pub fn on_terminated(&mut self, host: &impl Host) {
-        if self.has_relayed {
-            self.incomplete
-                .values_mut()
-                .for_each(|it| _ = it.until.get_or_insert(host.time().instant));
-            self.refresh();
+        while let Some(key) = self.incomplete.without_timeout() {
+            self.incomplete.set(key, Until::Time(host.time().instant));
         }
     }
 
@@ -86,18 +69,24 @@ impl ChunkIndex {
     ) {
         let now = host.time().instant;
         let until = match sender {
-            Sender::Relay(_) => None,
-            Sender::Broker if producer.is_none() => Some(now),
-            Sender::Client | Sender::Broker => Some(now.after(host.timeout())),
-        };
-        self.incomplete.insert(
-            key,
-            Waiting {
-                until,
-                producer,
-                followed_at_ms: None,
+            Sender::Relay(source) => Until::SourceMovesOn {
+                source,
+                after_ms: None,
             },
-        );
+            Sender::Link if producer.is_some() && self.is_restarted(key) => {
+                Until::Time(now.after(host.timeout().saturating_mul(RESTARTED_FACTOR)))
+            }
+            Sender::Link | Sender::Client => Until::Time(now.after(host.timeout())),
+        };
+        self.incomplete.insert(key, until, producer);
+    }
+
+    fn is_restarted(&self, (name, first): Key) -> bool {
+        self.messages
+            .latest(name, first)
+            .is_some_and(|(_, earlier)| {
+                matches!(earlier.state, State::Abandoning | State::Abandoned)
+            })
     }
 
     pub(super) fn complete(&mut self, key: Key) {
@@ -112,26 +101,25 @@ impl ChunkIndex {
         now: Instant,
     ) {
         let surplus = self.incomplete.len().saturating_sub(INCOMPLETE_MAX);
-        if surplus == 0 && self.timeout_at.is_none_or(|at| at > now) {
+        if surplus == 0 && self.incomplete.next_timeout().is_none_or(|at| at > now) {
             return;
         }
         let busy = BTreeSet::from_iter(pending.map(|chunk| chunk.name));
-        let mut all = Vec::from_iter(
-            self.incomplete
-                .iter()
-                .map(|(key, it)| (it.until.unwrap_or(Instant(u64::MAX)), *key)),
-        );
-        all.sort_unstable();
-        all.truncate(all.partition_point(|(at, _)| *at <= now).max(surplus));
-        for (_, key) in all {
-            match self.incomplete.get_mut(&key) {
-                Some(waiting) if busy.contains(&key.0) => {
-                    waiting.until = Some(now.after(RETRY_AFTER))
-                }
-                _ => self.give_up(key),
+        let mut overdue = Vec::new();
+        for (until, key) in self.incomplete.in_order() {
+            if overdue.len() >= surplus && until > Until::Time(now) {
+                break;
+            }
+            overdue.push((until, key));
+        }
+        for (until, key @ (name, _)) in overdue {
+            if busy.contains(&name) {
+                self.incomplete
+                    .set(key, until.max(Until::Time(now.after(RETRY_AFTER))));
+            } else {
+                self.give_up(key);
             }
         }
-        self.refresh();
     }
 
     pub(super) fn give_up(&mut self, key: Key) {
@@ -149,25 +137,5 @@ impl ChunkIndex {
         self.messages.set_state(key, State::Abandoning);
         self.abandoning.0.push(key);
         self.checkpoint.request_reset();
-    }
-
-    pub(super) fn refresh(&mut self) {
-        let keys = self.incomplete.keys();
-        let incomplete = keys.filter_map(|key| self.messages.get(*key));
-        let is_relayed = |it: &ChunkedMessage| matches!(it.sender, Sender::Relay(_));
-        self.has_relayed = incomplete.clone().any(is_relayed);
-        let open = incomplete.filter(|it| it.state == State::Open);
-        // Consumers would get the chunks of one that is being abandoned, but must not wait for a store.
-        let abandoning = self
-            .abandoning
-            .0
-            .iter()
-            .filter(|_| !self.checkpoint.writer().has_failed());
-        let open = open.chain(abandoning.filter_map(|key| self.messages.get(*key)));
-        self.open_copy = open
-            .filter(|it| it.sender == Sender::Broker)
-            .map(ChunkedMessage::first)
-            .min();
-        self.timeout_at = self.incomplete.values().filter_map(|it| it.until).min();
     }
 }

@@ -61,7 +61,6 @@ impl ChunkIndex {
             .into_iter()
             .for_each(|key| index.abandon(key));
         index.checkpoint.read_next(ranges, host);
-        index.refresh();
         index
     }
 
@@ -89,7 +88,6 @@ impl ChunkIndex {
             }
         }
         self.checkpoint.read_next(ranges, host);
-        self.refresh();
         Ok(())
     }
 }

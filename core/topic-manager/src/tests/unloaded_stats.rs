@@ -75,6 +75,7 @@ impl Fixture {
                 messages: vec![],
                 delayed: vec![],
                 sealed: Vec::new(),
+                history: Box::default(),
                 cursors: self.cursors.clone(),
                 buckets: vec![],
                 compacted: None,

@@ -74,30 +74,12 @@ impl BacklogView<'_> {
         }
     }
 
-    /// Whether the backlog begins with a message that another site must finish. Later ones with its
-    /// key can wait for it, so the quota must not keep that site out.
-    pub(crate) fn awaits_relay(&self) -> bool {
-        self.backlog_start()
-            .is_some_and(|start| self.awaits_relay_after(start))
-    }
-
-    fn awaits_relay_after(&self, mark_delete: Position) -> bool {
-        let first = self.ledgers.entry_ranges().next_valid(mark_delete);
-        let message = first.and_then(|first| self.ledgers.chunks()?.message(first));
-        message.is_some_and(|it| it.awaits_relay())
-    }
-
     /// Like [`Self::quota_status`], for the entries of another site. A backlog that only other sites
     /// may drain does not count, or two of them could refuse each other for good.
     pub(crate) fn quota_status_for_relay(&self, now: WallTime) -> QuotaStatus {
-        if self.awaits_relay() {
-            return QuotaStatus::Within;
-        }
         let local = self.quota_start_of(|subscription| {
             let cursor = subscription.cursor();
-            !subscription.is_replicator()
-                && !is_replicated(cursor)
-                && !self.awaits_relay_after(cursor.mark_delete())
+            !subscription.is_replicator() && !is_replicated(cursor)
         });
         let quota = &self.config.settings.backlog_bytes;
         let bytes = local.map_or(0, |it| self.bytes_after(it));

@@ -30,6 +30,9 @@ impl Dispatcher {
         let mut outbox = Outbox::default();
         self.continue_messages(view, ctx, &mut outbox);
         while self.step(view, ctx, &mut outbox) {}
+        for (client_key, deliveries) in &mut outbox {
+            self.prepare_for_link(*client_key, deliveries, view, ctx);
+        }
         self.send(outbox, ctx);
         if let Some(chunks) = &mut self.chunks {
             if self.reader.buffered() == 0 {

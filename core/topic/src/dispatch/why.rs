@@ -205,18 +205,15 @@ impl Dispatcher {
                 .buffer
                 .and_then(|buffer| buffer.open().next())
                 .filter(|open| open.first <= position);
-            return Some(
-                match (open, view.chunks.and_then(|index| index.open_copy())) {
-                    (Some(open), _) => Reason::Transaction {
-                        id: open.id,
-                        first: open.first,
-                        info: open.info.cloned(),
-                        now: now.wall,
-                    },
-                    (None, Some(first)) => Reason::CopyInProgress { first },
-                    (None, None) => Reason::Reading,
+            return Some(match open {
+                Some(open) => Reason::Transaction {
+                    id: open.id,
+                    first: open.first,
+                    info: open.info.cloned(),
+                    now: now.wall,
                 },
-            );
+                None => Reason::Reading,
+            });
         }
         match &self.mode {
             _ if self.is_paused => Some(Reason::Paused),

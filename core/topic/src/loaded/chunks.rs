@@ -3,7 +3,7 @@
 use super::{LoadedTopic, Phase};
 use crate::admission_queue::{AdmissionRequest, WaitsFor};
 use crate::context::{ClientKey, Context};
-use hulse_chunks::{Chunk, Sender};
+use hulse_chunks::Chunk;
 use hulse_events::{AdminOp, Control, ErrorCode, LogError, Publish, SeekTarget, StoredEntry};
 use hulse_model::Position;
 use hulse_transactions::Buffer;
@@ -18,23 +18,26 @@ impl LoadedTopic {
     ) -> bool {
         let mut chunk = None;
         if let Some((index, _)) = self.ledgers.chunks_mut() {
-            index.on_published(&publish.entry, ctx);
-            chunk = chunk_of(&publish)
-                .map(|it| (it, index.check(&it, self.publisher.pending_chunks())));
+            let is_relay = self.publisher.is_relay(client_key);
+            if is_relay {
+                index.on_relayed(&publish.entry, ctx);
+            }
+            if let Some(found) = chunk_of(&publish) {
+                let found = if is_relay {
+                    found
+                } else {
+                    found.sent_by_client()
+                };
+                chunk = Some((found, index.check(&found, self.publisher.pending_chunks())));
+            }
         }
         self.publisher
             .append(client_key, publish, chunk, self.ledgers.buffer(), ctx)
     }
 
-    /// Whether a chunk must wait: for the index to be stored, or as the start of a dead letter for
-    /// the end of another. Clients give up messages if too many are interleaved.
-    pub(super) fn must_hold(&mut self, chunk: Option<Chunk>, ctx: &Context<'_>) -> bool {
-        let Some(chunk) = chunk else { return false };
-        let index = self.ledgers.chunks_or_create(ctx.now);
-        let is_copy = |chunk: &Chunk| chunk.sender() == Sender::Broker;
-        let is_busy =
-            || index.open_copy().is_some() || self.publisher.pending_chunks().any(is_copy);
-        let must_hold = is_copy(&chunk) && chunk.is_first() && is_busy() || !index.prepare();
+    /// Whether a publish is a chunk that must wait for the index to be stored.
+    pub(super) fn must_hold(&mut self, is_chunk: bool, ctx: &Context<'_>) -> bool {
+        let must_hold = is_chunk && !self.ledgers.chunks_or_create(ctx.now).prepare();
         self.has_held_chunks |= must_hold;
         must_hold
     }
@@ -162,6 +165,6 @@ impl LoadedTopic {
     }
 }
 
-pub(super) fn chunk_of(publish: &Publish) -> Option<Chunk> {
+fn chunk_of(publish: &Publish) -> Option<Chunk> {
     publish.is_chunk.then(|| Chunk::of(&publish.entry))?
 }

@@ -11,10 +11,9 @@ use crate::lifecycle::termination::{TERMINATED_MESSAGE, reject_producers_as_term
 use crate::publish::admission::ProducerAdmission;
 use crate::publish::deduplication::DeduplicationChange;
 use crate::publish::failure::check_writes;
-use crate::publish::inbound::{is_puller, is_replicator};
+use crate::publish::inbound::{RelayKind, is_replicator};
 use hulse_events::{AddProducer, ErrorCode, InitialPosition, LogError, Publish, SessionEvent};
 use hulse_model::{Position, RequestId, SessionId};
-use hulse_pulsar_wire::replication::is_edge_link;
 
 impl LoadedTopic {
     /// `live_session` has just passed a liveness probe, so a conflict with one of its producers is
@@ -39,6 +38,7 @@ impl LoadedTopic {
         if ctx.config.settings.migrated_to.is_some() {
             return redirect(pending(add), ctx);
         }
+        self.publisher.deduplication_mut().expect_producer(&add);
         self.check_deduplication(ctx);
         if let Some(error) = self.termination.termination_error() {
             return pending(add).reject(error.code, &error.message, ctx);
@@ -49,21 +49,32 @@ impl LoadedTopic {
             return;
         }
         let backlog = self.backlog(ctx.config);
-        let quota = if is_replicator(&add) || add.name.as_deref().is_some_and(is_puller) {
+        let quota = if is_replicator(&add) || RelayKind::of(&add) == Some(RelayKind::Puller) {
             backlog.quota_status_for_relay(ctx.now.wall)
-        } else if add.name.as_deref().is_some_and(is_edge_link) && backlog.awaits_relay() {
-            QuotaStatus::Within
         } else {
             backlog.quota_status(ctx.now.wall)
         };
-        match self.publisher.evaluate_producer(
+        if matches!(quota, QuotaStatus::Exceeded(_)) {
+            self.ask_for_remote_positions(ctx);
+        }
+        let mut admission = self.publisher.evaluate_producer(
             &self.subscriptions,
             session,
             &add,
             live_session,
             quota,
             ctx,
-        ) {
+        );
+        if let ProducerAdmission::Admit { name } | ProducerAdmission::GrantExclusive { name } =
+            &admission
+            && !self
+                .publisher
+                .deduplication_mut()
+                .store_reconnect(name, &add, ctx)
+        {
+            admission = ProducerAdmission::Wait(WaitsFor::Deduplication);
+        }
+        match admission {
             ProducerAdmission::Reject(code, text) => pending(add).reject(code, &text, ctx),
             ProducerAdmission::Wait(WaitsFor::Probe(owner)) => {
                 wait_for_probe(session, AdmissionRequest::Producer(add), owner, ctx)
@@ -380,10 +391,8 @@ impl LoadedTopic {
                 let waits = [WaitsFor::Deduplication, WaitsFor::PreviousProducer];
                 self.retry_admissions(|pending| waits.contains(&pending.waits_for), ctx);
             }
-            DeduplicationChange::SnapshotStored { is_first } => {
-                if is_first {
-                    self.on_deduplication_change(DeduplicationChange::Enabled, ctx);
-                }
+            DeduplicationChange::SnapshotStored => {
+                self.on_deduplication_change(DeduplicationChange::Enabled, ctx);
                 self.backlog_manager(ctx.config).update_trim_position(ctx);
             }
         }

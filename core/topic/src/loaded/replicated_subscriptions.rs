@@ -9,7 +9,7 @@ use crate::subscription::state::Subscription;
 use hulse_events::InitialPosition;
 use hulse_model::Position;
 use hulse_model::name::NAME_BYTES_MAX;
-use hulse_replicated_subscriptions::Marker;
+use hulse_replicated_subscriptions::{Marker, asks_for_snapshot};
 use std::collections::BTreeSet;
 
 impl LoadedTopic {
@@ -35,6 +35,19 @@ impl LoadedTopic {
         if let Some(controller) = &mut ctx.shared.snapshots {
             let settings = &ctx.config.settings.replicated_subscriptions;
             controller.want_snapshot(ctx.now.instant, settings.snapshot_interval);
+        }
+    }
+
+    /// Call when the quota refuses a producer. A replicated subscription without a consumer may fill it
+    /// because an update was lost, and then no new message would start another snapshot.
+    pub(super) fn ask_for_remote_positions(&self, ctx: &mut Context<'_>) {
+        if self
+            .replicated_subscriptions()
+            .any(|found| found.consumers().is_empty())
+        {
+            let (config, now) = (ctx.config, ctx.now.instant);
+            ctx.snapshots()
+                .ask_remotes(now, &config.settings.replicated_subscriptions);
         }
     }
 
@@ -107,6 +120,11 @@ impl LoadedTopic {
         let (local, now) = (&settings.cluster, ctx.now.instant);
         match Marker::decode(entry) {
             Some(Marker::Request { id, .. }) => {
+                if asks_for_snapshot(&id)
+                    && let Some(controller) = &mut ctx.shared.snapshots
+                {
+                    controller.schedule_snapshot(now, settings.snapshot_interval);
+                }
                 let (cluster, position) = (local.clone(), at);
                 let response = Marker::Response {
                     id,

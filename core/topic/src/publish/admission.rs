@@ -58,7 +58,7 @@ impl Publisher {
             }
             QuotaStatus::Unknown => return ProducerAdmission::Wait(WaitsFor::BacklogAge),
         }
-        if self.deduplication.is_recovering() {
+        if self.deduplication.holds_up(add) {
             return ProducerAdmission::Wait(WaitsFor::Deduplication);
         }
         let max = ctx.config.settings.producers_max;
@@ -135,8 +135,8 @@ impl Publisher {
         add: AddProducer,
         ctx: &mut Context<'_>,
     ) {
-        self.send_producer_ready(client_key, add.request_id, &name, ctx);
-        self.deduplication.on_producer_added(&name);
+        self.send_producer_ready(client_key, &add, &name, ctx);
+        self.deduplication.on_producer_added(&name, &add, ctx);
         self.producers
             .insert(Producer::new(client_key, name, add, ctx.now.wall));
     }
@@ -206,23 +206,24 @@ impl Publisher {
         }
         producer.epoch = producer.epoch.max(add.epoch);
         let name = producer.name.clone();
-        self.send_producer_ready(client_key, add.request_id, &name, ctx);
+        self.deduplication.on_producer_added(&name, &add, ctx);
+        self.send_producer_ready(client_key, &add, &name, ctx);
     }
 
     fn send_producer_ready(
         &self,
         (session, producer_id): ClientKey,
-        request_id: u64,
+        add: &AddProducer,
         name: &str,
         ctx: &mut Context<'_>,
     ) {
         ctx.send_event(
             session,
             SessionEvent::ProducerReady {
-                request_id,
+                request_id: add.request_id,
                 producer_id,
                 name: name.to_owned(),
-                last_sequence_id: self.deduplication.last_sequence_id(name),
+                last_sequence_id: self.deduplication.last_sequence_id(name, add),
                 topic_epoch: self.producers.exclusive.epoch,
                 ready: true,
             },

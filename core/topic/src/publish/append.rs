@@ -3,14 +3,14 @@
 use super::Publisher;
 use super::deduplication::{DuplicateStatus, EntryIdentity};
 use super::inbound::ReplicatedEntry;
+use super::relayed::incomplete_error;
 use crate::config::TopicConfig;
 use crate::context::{ClientKey, Context};
 use crate::dispatch::PLACEHOLDER_POSITION;
 use bytes::Bytes;
-use hulse_chunks::{Chunk, ChunkIndex, Sender, Verdict};
-use hulse_events::replication::EDGE_REMOTE;
+use hulse_chunks::{Chunk, ChunkIndex, Verdict};
 use hulse_events::transactions::{TxnId, TxnUse};
-use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, Publish, SessionEvent};
+use hulse_events::{BrokerError, LogError, LogRequest, Publish, SessionEvent};
 use hulse_model::{Instant, Position};
 use hulse_transactions::Buffer;
 use std::sync::Arc;
@@ -118,7 +118,14 @@ impl Publisher {
             Ok(DuplicateStatus::Duplicate) if verdict == Verdict::Next => {}
             Ok(DuplicateStatus::New(identity)) => append.identity = identity,
             Ok(DuplicateStatus::Duplicate) => append.skipped = Some(SkipReason::Duplicate),
-            Err(error) => append.skipped = Some(SkipReason::Rejected(Box::new(error))),
+            Err(error) => {
+                append.skipped = Some(SkipReason::Rejected(Box::new(error)));
+                if let Some(producer) = self.producers.get_mut(client_key)
+                    && let Some(relay) = &mut producer.relay
+                {
+                    relay.on_rejected();
+                }
+            }
         }
         append.transaction = publish.transaction;
         self.enqueue(append, publish.entry, ctx)
@@ -228,55 +235,64 @@ impl Publisher {
             return error.map_or(Ok(DuplicateStatus::New(None)), Err);
         };
         producer.pending += 1;
-        if producer.has_rejected_pull {
-            let text = "An earlier entry of the edge link was rejected";
-            return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
-        }
-        producer.has_rejected_pull = error.is_some()
-            && ReplicatedEntry::parse(entry)
-                .is_some_and(|it| it.origin.cluster == Some(EDGE_REMOTE));
-        let replicator = producer.replicator.as_mut();
-        let replicated = replicator.and_then(|found| Some((found.parse(entry)?, found)));
-        let Some((replicated, replicator)) = replicated else {
-            // A relay would send it again for ever.
-            let is_relayed = || {
-                append
-                    .chunk
-                    .as_ref()
-                    .is_some_and(|it| matches!(it.sender(), Sender::Relay(_)))
-            };
-            // Later messages may have overtaken an orphan, so its sequence id proves nothing.
-            let was_stored = verdict == Verdict::Unknown
-                && self.deduplication.has_accepted(&producer.name, publish);
+        let relayed = match &producer.replicator {
+            Some(replicator) => replicator.parse(entry),
+            None if producer.relay.is_some() => ReplicatedEntry::parse(entry),
+            None => None,
+        };
+        let (Some(relayed), Some(relay)) = (&relayed, &mut producer.relay) else {
             return match (error, verdict) {
                 (Some(error), _) => Err(error),
-                (None, Verdict::Orphan | Verdict::Unknown) if !is_relayed() && !was_stored => {
-                    let text = "The chunk's message lacks an earlier chunk, or was abandoned because its chunks \
-                                came too far apart (hulse.chunkedMessageTimeoutSeconds); send it again";
-                    Err(BrokerError::new(ErrorCode::NotAllowedError, text))
-                }
-                (None, Verdict::Duplicate | Verdict::Orphan | Verdict::Unknown) => {
-                    Ok(DuplicateStatus::Duplicate)
-                }
                 (None, Verdict::New | Verdict::Next) => {
                     Ok(self.deduplication.check_duplicate(&producer.name, publish))
                 }
+                (None, Verdict::Duplicate) => {
+                    self.deduplication.on_chunk_resent(&producer.name);
+                    Ok(DuplicateStatus::Duplicate)
+                }
+                (None, Verdict::Unknown)
+                    if self.deduplication.has_accepted(&producer.name, publish) =>
+                {
+                    Ok(DuplicateStatus::Duplicate)
+                }
+                // Later messages may have overtaken an orphan, so its sequence id proves nothing.
+                (None, Verdict::Unknown | Verdict::Orphan | Verdict::Gap) => {
+                    Err(incomplete_error())
+                }
             };
         };
-        let error = error.filter(|_| !replicated.is_marker());
-        if let Some(error) = replicator.keep_order(&replicated, error, now) {
+        relay.check_order()?;
+        if let Some(replicator) = &mut producer.replicator {
+            let error = if relayed.is_marker() { None } else { error };
+            if let Some(error) = replicator.keep_order(relayed, error, now) {
+                return Err(error);
+            }
+            if let Some((first, second)) = replicator.receipt_ids(relayed, publish.sequence_id) {
+                (append.sequence_id, append.highest_sequence_id) = (first, Some(second));
+            }
+            append.marker = relayed.is_marker().then(|| Box::new(entry.clone()));
+        } else if let Some(error) = error {
             return Err(error);
         }
-        if let Some((first, second)) = replicator.receipt_ids(&replicated, publish.sequence_id) {
-            (append.sequence_id, append.highest_sequence_id) = (first, Some(second));
+        let status = match append.chunk.as_deref() {
+            Some(&chunk) => {
+                let refused = self.refused.get_or_insert_default();
+                relay.check_chunk(
+                    (chunk, verdict),
+                    relayed,
+                    publish,
+                    refused,
+                    &mut self.deduplication,
+                )
+            }
+            None => Ok(self.deduplication.check_relayed(relayed, entry)),
+        };
+        // Without a source position, the entry has counted for its original producer.
+        let original = relayed.metadata.producer_name;
+        if relayed.source().is_none() && self.producers.key_by_name(original).is_none() {
+            self.deduplication.on_producer_removed(original, now);
         }
-        if !matches!(verdict, Verdict::New | Verdict::Next) {
-            return Ok(DuplicateStatus::Duplicate);
-        }
-        append.marker = replicated.is_marker().then(|| Box::new(entry.clone()));
-        let original = replicated.metadata.producer_name;
-        let is_connected = self.producers.key_by_name(original).is_some();
-        Ok((self.deduplication).check_replicated(&replicated, entry, is_connected, now))
+        status
     }
 
     /// Sends the receipt for a message on a non-persistent topic, which stores nothing.
@@ -382,8 +398,8 @@ impl Publisher {
             }
         }
         match append.identity {
-            Some(EntryIdentity::Sequence(name, _)) => Some(name),
             Some(EntryIdentity::Claim(ids)) => Some(ids.name),
+            Some(EntryIdentity::Sequence { name, .. }) => Some(name),
             Some(EntryIdentity::Source(_)) | None => None,
         }
     }

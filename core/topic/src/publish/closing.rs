@@ -2,10 +2,10 @@
 //! unless it is disconnected and has to resend them.
 
 use super::Publisher;
+use super::inbound::RelayKind;
 use crate::admission_queue::reject_closed_producer;
 use crate::context::{ClientKey, Context};
 use crate::lifecycle::migration::notify_migrated;
-use hulse_events::replication::LINK_VERSION_SUFFIX;
 use hulse_events::{MigratedClient, SessionEvent};
 use hulse_model::{Instant, RequestId};
 
@@ -73,11 +73,10 @@ impl Publisher {
 
     /// The producers that translate schema versions.
     pub(crate) fn link_producers(&self) -> Vec<ClientKey> {
-        let links = self.producers.iter().filter(|it| {
-            it.replicator.is_some()
-                || super::inbound::is_puller(&it.name)
-                || it.client_version.ends_with(LINK_VERSION_SUFFIX)
-        });
+        let links = self
+            .producers
+            .iter()
+            .filter(|producer| producer.relay.is_some());
         links.map(|producer| producer.client_key).collect()
     }
 
@@ -86,7 +85,7 @@ impl Publisher {
         let local = self
             .producers
             .iter()
-            .filter(|it| it.replicator.is_none() && !super::inbound::is_puller(&it.name));
+            .filter(|it| it.replicator.is_none() && it.relay_kind() != Some(RelayKind::Puller));
         local.map(|producer| producer.client_key).collect()
     }
 

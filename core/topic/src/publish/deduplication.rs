@@ -5,7 +5,8 @@
 //! opened. No producer is admitted until the replay completes.
 //!
 //! An entry from another cluster's replicator is identified by its position in that cluster or, if
-//! the replicator sends none, by its original producer and sequence id.
+//! the replicator sends none, by its original producer and sequence id. The stamped entries of other
+//! Hulse brokers are compared even while deduplication is disabled.
 //!
 //! A duplicate gets its receipt only after all earlier publishes have completed. By then either the
 //! original is on disk or all producers have been disconnected. Pulsar's "unknown" status, which it
@@ -13,23 +14,25 @@
 
 mod claims;
 mod recovery;
+mod renumbering;
 pub(crate) mod sequences;
 mod snapshots;
 pub(super) mod sources;
 mod transactions;
 
-use super::inbound::{ReplicatedEntry, is_puller};
+use super::inbound::{RelayKind, ReplicatedEntry};
 use crate::admission_queue::WaitsFor;
 use crate::config::TopicConfig;
 use crate::context::Context;
 use crate::ledgers::Ledgers;
 use crate::stats::why::producers::CodeAndText;
 use hulse_checkpoint::{Checkpoint, OnDamage, Policy};
-use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
+use hulse_events::{AddProducer, ErrorCode, LogRequest, Publish, SavedCursor};
 use hulse_model::Instant;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::replication::has_own_sequence_id;
+use renumbering::{Numbered, may_renumber};
 use sequences::Sequences;
 use sources::SourceMark;
 use std::sync::Arc;
@@ -53,8 +56,10 @@ const POLICY: Policy = Policy {
 #[derive(Debug, Default)]
 pub(crate) struct Deduplication {
     sequences: Box<Sequences>,
-    /// `None` while deduplication is disabled.
+    /// `None` while deduplication is disabled and the topic has had no link.
     checkpoint: Option<Box<Checkpoint>>,
+    /// Whether the policy asks for deduplication.
+    is_enabled: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,10 +81,8 @@ pub(crate) enum DeduplicationChange {
     Enabled,
     /// Producers need not wait, and entries retained for replay can be trimmed.
     Disabled,
-    /// Entries before the snapshot can be trimmed. The first snapshot also enables deduplication.
-    SnapshotStored {
-        is_first: bool,
-    },
+    /// Entries before the snapshot can be trimmed, and producers that waited for it can be admitted.
+    SnapshotStored,
 }
 
 /// The result of the duplicate check.
@@ -94,7 +97,11 @@ pub(crate) enum DuplicateStatus {
 #[derive(Debug)]
 pub(crate) enum EntryIdentity {
     /// A producer name and the entry's highest sequence id.
-    Sequence(Arc<str>, i64),
+    Sequence {
+        name: Arc<str>,
+        highest: i64,
+        numbered: Numbered,
+    },
     /// The sequence ids of an entry that is in a transaction, or takes the ids of an aborted one.
     Claim(Box<claims::IdUse>),
     /// A source cluster and the entry's place there.
@@ -103,7 +110,7 @@ pub(crate) enum EntryIdentity {
 
 impl Deduplication {
     fn is_disabled(&self) -> bool {
-        self.checkpoint.is_none()
+        !self.is_enabled
     }
 
     fn state(&self) -> State {
@@ -118,6 +125,7 @@ impl Deduplication {
     /// The `deduplicationStatus` value in Pulsar's topic stats.
     pub fn status(&self) -> &'static str {
         match self.state() {
+            _ if self.is_disabled() => "Disabled",
             State::Disabled => "Disabled",
             State::Recovering => "Recovering",
             State::Enabled => "Enabled",
@@ -139,20 +147,34 @@ impl Deduplication {
         } else {
             "store its state".to_owned()
         };
+        let who = if self.is_enabled {
+            "producers"
+        } else {
+            "replicators and edge links"
+        };
         Some((
             "deduplication",
-            format!("producers are rejected until deduplication can {cause}"),
+            format!("{who} are rejected until deduplication can {cause}"),
         ))
     }
 
-    /// Whether producers must wait before they are admitted.
+    /// Whether a producer must wait before it is admitted.
+    pub fn holds_up(&self, add: &AddProducer) -> bool {
+        self.is_recovering() && (self.is_enabled || is_hulse_link(add))
+    }
+
+    /// Whether the first snapshot is being written, or entries are being replayed.
     pub fn is_recovering(&self) -> bool {
         self.state() == State::Recovering
     }
 
     /// The highest persisted sequence id for a producer name, as reported to the producer; -1 if
     /// there is none.
-    pub fn last_sequence_id(&self, name: &str) -> i64 {
+    pub fn last_sequence_id(&self, name: &str, add: &AddProducer) -> i64 {
+        // The edge link of 0.2.0 would leave out the chunks up to that id, although they may be abandoned.
+        if self.is_disabled() || is_hulse_link(add) {
+            return -1;
+        }
         self.sequences.highest_persisted(name).unwrap_or(-1)
     }
 
@@ -171,55 +193,66 @@ impl Deduplication {
         if self.is_disabled() {
             return DuplicateStatus::New(None);
         }
-        let pulled = is_puller(name)
-            .then(|| ReplicatedEntry::parse(&publish.entry))
-            .flatten();
-        if let Some((source, mark)) = pulled
-            .filter(ReplicatedEntry::is_pulled)
-            .and_then(|it| it.source())
-        {
-            // Older versions tracked it like any producer.
-            let is_known =
-                !self.sequences.sources_mut().contains(source) && self.has_accepted(name, publish);
-            return if is_known {
-                DuplicateStatus::Duplicate
-            } else {
-                self.check_source(source, mark)
-            };
-        }
         let ids = (publish.sequence_id, publish.highest_sequence_id);
         self.check_sequence(name, ids, &publish.entry)
     }
 
-    /// Checks an entry from a replicator. `is_connected`: its original producer's name is in use on
-    /// this topic.
-    pub fn check_replicated(
-        &mut self,
-        replicated: &ReplicatedEntry<'_>,
-        entry: &[u8],
-        is_connected: bool,
-        now: Instant,
-    ) -> DuplicateStatus {
-        let metadata = &replicated.metadata;
-        if self.is_disabled() || metadata.marker_type.is_some() {
-            return DuplicateStatus::New(None);
+    /// Call for a chunk that the chunk index has recognized as a duplicate.
+    pub fn on_chunk_resent(&mut self, name: &str) {
+        if let Some(renumbering) = self.sequences.renumbering_mut(name) {
+            renumbering.on_chunk_resent();
         }
-        if let Some((cluster, mark)) = replicated.source() {
-            return self.check_source(cluster, mark);
-        }
-        let ids = (metadata.sequence_id, metadata.highest_sequence_id);
-        let status = self.check_sequence(metadata.producer_name, ids, entry);
-        if !is_connected {
-            self.on_producer_removed(metadata.producer_name, now);
-        }
-        status
     }
 
-    fn check_source(&mut self, source: &str, mark: SourceMark) -> DuplicateStatus {
-        match self.sequences.sources_mut().try_push(source, mark) {
-            Some(name) => DuplicateStatus::New(Some(EntryIdentity::Source(Box::new((name, mark))))),
-            None => DuplicateStatus::Duplicate,
+    /// Whether an entry from another site has been accepted.
+    pub fn has_received(&self, relayed: &ReplicatedEntry<'_>) -> bool {
+        if self.is_disabled() && relayed.stamp.is_none() {
+            return false;
         }
+        let metadata = &relayed.metadata;
+        let by_sequence_id = || {
+            self.is_enabled
+                && self
+                    .sequences
+                    .has_pushed(metadata.producer_name, metadata.sequence_id as i64)
+        };
+        let Some((source, mark)) = relayed.source() else {
+            return by_sequence_id();
+        };
+        match self
+            .sequences
+            .sources()
+            .and_then(|sources| sources.covers(source, mark))
+        {
+            Some(is_covered) => is_covered,
+            // Until an upgrade or a takeover, the edge link was tracked like any producer.
+            None => relayed.is_from_edge_link() && by_sequence_id(),
+        }
+    }
+
+    /// Checks an entry from another site that is about to be stored.
+    pub fn check_relayed(
+        &mut self,
+        relayed: &ReplicatedEntry<'_>,
+        entry: &[u8],
+    ) -> DuplicateStatus {
+        let metadata = &relayed.metadata;
+        let is_tracked = self.is_enabled || relayed.stamp.is_some() && self.checkpoint.is_some();
+        if !is_tracked || metadata.marker_type.is_some() {
+            return DuplicateStatus::New(None);
+        }
+        let Some((source, mark)) = relayed.source() else {
+            let ids = (metadata.sequence_id, metadata.highest_sequence_id);
+            return self.check_sequence(metadata.producer_name, ids, entry);
+        };
+        if self.has_received(relayed) {
+            return DuplicateStatus::Duplicate;
+        }
+        if relayed.precedes_its_position() {
+            return DuplicateStatus::New(None);
+        }
+        let name = self.sequences.sources_mut().push(source, mark);
+        DuplicateStatus::New(Some(EntryIdentity::Source(Box::new((name, mark)))))
     }
 
     fn check_sequence(
@@ -228,24 +261,93 @@ impl Deduplication {
         (sequence_id, highest_sequence_id): (u64, Option<u64>),
         entry: &[u8],
     ) -> DuplicateStatus {
-        let first = sequence_id as i64;
-        match kind_of(entry) {
-            EntryKind::Complete => {}
-            // The last chunk was accepted, and so were all others. Storing some of them again would
+        let Some(Sequenced {
+            kind,
+            numbered,
+            payload,
+        }) = Sequenced::parse(entry, sequence_id)
+        else {
+            return DuplicateStatus::New(None);
+        };
+        let is_renumbered = self.sequences.is_renumbered(name, numbered, payload);
+        if kind == EntryKind::NonFinalChunk {
+            // If the last chunk was accepted, so were all others. Storing some of them again would
             // leave an incomplete message.
-            EntryKind::NonFinalChunk if self.sequences.has_pushed(name, first) => {
+            if !is_renumbered && self.sequences.has_pushed(name, numbered.id) {
                 return DuplicateStatus::Duplicate;
             }
-            EntryKind::NonFinalChunk | EntryKind::Marker => return DuplicateStatus::New(None),
+            return DuplicateStatus::New(None);
         }
         let highest = highest(sequence_id, highest_sequence_id);
-        match self.sequences.try_push(name, first, highest) {
-            Some(name) => DuplicateStatus::New(Some(EntryIdentity::Sequence(name, highest))),
-            None => DuplicateStatus::Duplicate,
+        let name = match self.sequences.try_push(name, numbered.id, highest) {
+            Some(name) => name,
+            None if is_renumbered => name.into(),
+            None => return DuplicateStatus::Duplicate,
+        };
+        if let Some(renumbering) = self.sequences.renumbering_mut(&name) {
+            renumbering.record_pushed(numbered);
+        }
+        DuplicateStatus::New(Some(EntryIdentity::Sequence {
+            name,
+            highest,
+            numbered,
+        }))
+    }
+
+    /// Call when a producer asks for admission, before the settings are applied.
+    pub fn expect_producer(&mut self, add: &AddProducer) {
+        if is_hulse_link(add)
+            && self.sequences.add_link()
+            && let Some(checkpoint) = &mut self.checkpoint
+        {
+            checkpoint.request();
         }
     }
 
-    pub fn on_producer_added(&mut self, name: &str) {
+    /// Notes where a producer that is about to be admitted may restart its ids, because the log will not
+    /// show that. Returns false if the producer must wait for the snapshot.
+    pub fn store_reconnect(
+        &mut self,
+        name: &str,
+        add: &AddProducer,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        if self.is_disabled() || add.epoch == 0 || !may_renumber(add) || self.has_unpersisted(name)
+        {
+            return true;
+        }
+        self.sequences.begin_renumbering(name, ctx.now.instant);
+        let last_sequence_id = self.sequences.highest_persisted(name);
+        let (Some(renumbering), Some(checkpoint)) =
+            (self.sequences.renumbering_mut(name), &mut self.checkpoint)
+        else {
+            return true;
+        };
+        if renumbering.note_reconnect(add.epoch, last_sequence_id) {
+            renumbering.record = checkpoint.request();
+        }
+        let writer = checkpoint.writer();
+        // A topic that can store entries but no snapshot stays available.
+        let may_proceed = writer.stored() >= renumbering.record || writer.has_failed();
+        self.write_if_due(ctx);
+        may_proceed
+    }
+
+    pub fn on_producer_added(&mut self, name: &str, add: &AddProducer, ctx: &mut Context<'_>) {
+        if self.is_disabled() {
+            return;
+        }
+        if add.epoch == 0 || !may_renumber(add) {
+            self.sequences.end_renumbering(name);
+        }
+        if may_renumber(add) {
+            self.sequences.begin_renumbering(name, ctx.now.instant);
+            // Only a producer that has waited for exclusive access can have anything new to note.
+            self.store_reconnect(name, add, ctx);
+        }
+        if let Some(renumbering) = self.sequences.renumbering_mut(name) {
+            renumbering.on_connected();
+        }
         self.sequences.set_disconnected_at(name, None);
     }
 
@@ -260,6 +362,10 @@ impl Deduplication {
     }
 }
 
+fn is_hulse_link(add: &AddProducer) -> bool {
+    RelayKind::of(add).is_some_and(RelayKind::restarts)
+}
+
 /// The highest sequence id of a publish. Signed as in Java, where clients count from -1.
 fn highest(first: u64, highest: Option<u64>) -> i64 {
     let first = first as i64;
@@ -267,26 +373,44 @@ fn highest(first: u64, highest: Option<u64>) -> i64 {
 }
 
 /// How an entry affects its producer's sequence id.
+#[derive(PartialEq, Eq)]
 enum EntryKind {
     /// A message, a batch, a last chunk or a chunk of the edge link: advances the sequence id.
     Complete,
     /// An earlier chunk. All chunks of a message have one sequence id.
     NonFinalChunk,
-    /// Has no sequence id.
-    Marker,
 }
 
-fn kind_of(entry: &[u8]) -> EntryKind {
-    let headers = EntryHeaders::parse(entry).ok();
-    let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
-    let Some(metadata) = metadata.filter(|metadata| metadata.marker_type.is_none()) else {
-        return EntryKind::Marker;
-    };
-    match metadata.is_non_final_chunk()
-        && !headers.is_some_and(|it| has_own_sequence_id(it.metadata))
-    {
-        true => EntryKind::NonFinalChunk,
-        false => EntryKind::Complete,
+/// An entry that has a sequence id.
+struct Sequenced<'a> {
+    kind: EntryKind,
+    numbered: Numbered,
+    payload: &'a [u8],
+}
+
+impl Sequenced<'_> {
+    /// `None` for a marker.
+    fn parse(entry: &[u8], sequence_id: u64) -> Option<Sequenced<'_>> {
+        let headers = EntryHeaders::parse(entry).ok()?;
+        let metadata = peek(headers.metadata).ok()?;
+        if metadata.marker_type.is_some() {
+            return None;
+        }
+        let kind = if metadata.is_non_final_chunk() && !has_own_sequence_id(headers.metadata) {
+            EntryKind::NonFinalChunk
+        } else {
+            EntryKind::Complete
+        };
+        let numbered = Numbered {
+            id: sequence_id.cast_signed(),
+            messages: metadata.message_count().into(),
+            published_ms: metadata.publish_time_ms.cast_signed(),
+        };
+        Some(Sequenced {
+            kind,
+            numbered,
+            payload: headers.payload,
+        })
     }
 }
 
@@ -302,11 +426,11 @@ impl Deduplication {
         saved: Option<&SavedCursor>,
         ctx: &mut Context<'_>,
     ) -> DeduplicationChange {
-        match (self.is_deduplication_enabled(ctx.config), saved) {
-            (false, None) => {}
-            (false, Some(_)) => self.disable_deduplication(ctx),
-            (true, None) => self.enable_deduplication(ledgers, ctx),
-            (true, Some(saved)) => return self.recover_deduplication(ledgers, saved, ctx),
+        self.is_enabled = self.is_deduplication_enabled(ctx.config);
+        match saved {
+            Some(saved) => return self.recover_deduplication(ledgers, saved, ctx),
+            None if self.is_enabled => self.enable_deduplication(ledgers, ctx),
+            None => {}
         }
         DeduplicationChange::None
     }
@@ -317,7 +441,21 @@ impl Deduplication {
         ledgers: &Ledgers,
         ctx: &mut Context<'_>,
     ) -> DeduplicationChange {
-        match (self.is_deduplication_enabled(ctx.config), self.state()) {
+        let was_enabled = self.is_enabled;
+        self.is_enabled = self.is_deduplication_enabled(ctx.config);
+        let has_links = self.sequences.has_links() && !ctx.config.is_non_persistent();
+        if has_links
+            && was_enabled != self.is_enabled
+            && let Some(checkpoint) = &mut self.checkpoint
+        {
+            self.sequences.forget_producers();
+            checkpoint.request();
+            self.write_if_due(ctx);
+            if was_enabled {
+                return DeduplicationChange::Disabled;
+            }
+        }
+        match (self.is_enabled || has_links, self.state()) {
             (true, State::Disabled) => {
                 // The cursor may exist: the outcome of an earlier deletion is unknown.
                 self.delete_deduplication_cursor(ctx);

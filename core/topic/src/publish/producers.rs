@@ -2,8 +2,9 @@
 
 use super::append::PendingAppend;
 use super::fencing::ExclusiveAccess;
-use super::inbound::InboundReplicator;
+use super::inbound::{InboundReplicator, RelayKind};
 use super::rate_limit::ThrottledPublish;
+use super::relayed::Relay;
 use crate::context::ClientKey;
 use hulse_collections::{SmallMap, SmallQueue};
 use hulse_events::{AccessMode, AddProducer};
@@ -36,9 +37,8 @@ pub(super) struct Producer {
     pub encrypted: bool,
     /// Set if this is the replicator of another cluster.
     pub replicator: Option<Box<InboundReplicator>>,
-    /// An entry that the edge link pulled was rejected. If later ones were stored, deduplication
-    /// would drop its retry, so they are rejected too. The link retries with a new producer.
-    pub has_rejected_pull: bool,
+    /// Set for a replicator and for the edge link.
+    pub relay: Option<Box<Relay>>,
     pub metadata: Vec<(String, String)>,
     pub is_aggregated_by_name: bool,
     pub client_version: String,
@@ -47,6 +47,10 @@ pub(super) struct Producer {
 }
 
 impl Producer {
+    pub fn relay_kind(&self) -> Option<RelayKind> {
+        self.relay.as_deref().map(Relay::kind)
+    }
+
     pub fn new(
         client_key: ClientKey,
         name: String,
@@ -56,6 +60,7 @@ impl Producer {
         Producer {
             client_key,
             replicator: InboundReplicator::of(&name, &add),
+            relay: RelayKind::of(&add).map(Relay::new),
             name,
             user_provided_name: add.user_provided_name,
             epoch: add.epoch,
@@ -70,7 +75,6 @@ impl Producer {
             messages_dropped: 0,
             chunks_in: 0,
             encrypted: add.encrypted,
-            has_rejected_pull: false,
             metadata: add.metadata,
             is_aggregated_by_name: add.is_aggregated_by_name,
             client_version: add.client_version,

@@ -260,6 +260,7 @@ impl Subscription {
         {
             return self.end_seek(Err(error.to_string()), view, ctx);
         }
+        self.dispatcher.count_rewind();
         if *target == Position::LATEST {
             leave_unpublished(
                 self.dispatcher.cursor_mut(),

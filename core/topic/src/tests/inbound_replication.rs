@@ -2,7 +2,7 @@
 
 use super::fixture::{Fixture, add_producer, code};
 use bytes::Bytes;
-use hulse_events::replication::EDGE_REMOTE;
+use hulse_events::replication::{EDGE_REMOTE, PULLER_ADDRESS};
 use hulse_events::{AddProducer, AdminOp, ErrorCode, SessionEvent, TopicCommand};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
@@ -171,7 +171,11 @@ fn no_pulled_entry_overtakes_a_rejected_one() {
         properties: Vec::new(),
         ..metadata(0)
     };
-    fixture.producer(1, 1, Some("edge@t"));
+    let add = AddProducer {
+        address: PULLER_ADDRESS.to_owned(),
+        ..add_producer(1)
+    };
+    fixture.send(1, TopicCommand::AddProducer(Box::new(add)));
     assert!(send(&mut fixture, encode_entry(&pulled, b"x")).is_some());
     assert_eq!(send(&mut fixture, encode_entry(&pulled, &[0; 300])), None);
     assert_eq!(send(&mut fixture, encode_entry(&pulled, b"x")), None);

@@ -303,6 +303,7 @@ impl MemoryLog {
             messages: self.messages.values().copied().collect(),
             delayed: self.delayed.clone().into_iter().collect(),
             sealed: self.sealed.clone(),
+            history: Box::default(),
             cursors: self.cursors.values().cloned().collect(),
             buckets: self.saved_buckets(),
             compacted: self.compacted.map(Box::new),

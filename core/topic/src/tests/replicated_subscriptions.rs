@@ -4,7 +4,7 @@ use super::fixture::{Fixture, at, subscribe};
 use super::inbound_replication::connect_replicator;
 use crate::TopicInput;
 use hulse_events::replication::{Remotes, ReplicatorUpdate};
-use hulse_events::{AddConsumer, SubscriptionType};
+use hulse_events::{AddConsumer, BacklogQuota, BacklogQuotaPolicy, SubscriptionType};
 use hulse_model::{Position, SessionId, WallTime};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
@@ -248,4 +248,37 @@ fn a_subscription_without_consumers_moves_no_other_cluster() {
         markers(&fixture).last(),
         Some(&update("sub", &[("east", Position::new(9, 6))]))
     );
+}
+
+#[test]
+fn a_full_quota_has_the_consumers_cluster_take_a_snapshot() {
+    let mut full = replicated_to(&["east"]);
+    let mut settings = crate::TopicSettings::clone(&full.settings);
+    settings.backlog_bytes = BacklogQuota {
+        limit: Some(1),
+        policy: BacklogQuotaPolicy::ProducerException,
+    };
+    full.change_settings(settings.into());
+    full.publish(PRODUCER, 1, 0);
+    receive(
+        &mut full,
+        "east",
+        update("sub", &[(LOCAL, Position::EARLIEST)]),
+    );
+    assert!(request_ids(&full).is_empty());
+    full.producer(9, 1, None);
+    full.advance(1000);
+    let asking = request_ids(&full).pop().unwrap();
+
+    let mut active = replicated_to(&["east"]);
+    let first = subscribe_replicated(&mut active);
+    respond(&mut active, "east", &first, 5);
+    // An ordinary request starts none, or two clusters would never stop.
+    for (id, own_requests) in [("7".to_owned(), 0), (asking, 1)] {
+        let source = "east".to_owned();
+        let before = request_ids(&active).len();
+        receive(&mut active, "east", Marker::Request { id, source });
+        active.advance(5000);
+        assert_eq!(request_ids(&active).len(), before + 1 + own_requests);
+    }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const NOTHING: [i64; 0] = [];
 
-fn changed(entry: &Bytes, change: impl FnOnce(&mut MessageMetadata)) -> Bytes {
+pub fn changed(entry: &Bytes, change: impl FnOnce(&mut MessageMetadata)) -> Bytes {
     let headers = EntryHeaders::parse(entry).unwrap();
     let mut metadata = MessageMetadata::decode(headers.metadata).unwrap();
     change(&mut metadata);
@@ -260,7 +260,7 @@ fn an_incomplete_message_does_not_fill_the_quota() {
 }
 
 #[test]
-fn a_full_quota_admits_the_replicator_of_an_incomplete_message_that_is_next() {
+fn a_full_quota_drains_without_the_rest_of_a_replicated_message() {
     let mut fixture = Fixture::with(|settings| {
         settings.backlog_bytes = BacklogQuota {
             limit: Some(1000),
@@ -283,54 +283,10 @@ fn a_full_quota_admits_the_replicator_of_an_incomplete_message_that_is_next() {
         code(&fixture.take_events_for(3)[0]),
         Some(ErrorCode::ProducerBlockedQuotaExceededException)
     );
+    fixture.flow(7, 1, 10);
+    assert_eq!(fixture.take_entry_ids(7), [1, 2]);
+    fixture.ack(7, 1, &[at(2)]);
     connect_replicator(&mut fixture, 901, "east", false);
-    let mut edge_error = |session, chunk| {
-        let entry = changed(&chunk_entry("A", chunk, 2), |it| {
-            it.replicated_from = Some("east".to_owned())
-        });
-        fixture.publish_entry(901, 1, 0, entry);
-        fixture.producer(session, 1, Some(&format!("shop@{session}-0123abcd")));
-        code(&fixture.take_events_for(session)[0])
-    };
-    // An edge broker is admitted too, but only until the message is complete.
-    let blocked = Some(ErrorCode::ProducerBlockedQuotaExceededException);
-    assert_eq!([edge_error(4, 0), edge_error(5, 1)], [None, blocked]);
-}
-
-#[test]
-fn a_slower_subscription_keeps_an_awaited_replicator_out_only_if_it_can_drain_here() {
-    let blocked = Some(ErrorCode::ProducerBlockedQuotaExceededException);
-    for (is_replicated, expected) in [(true, None), (false, blocked)] {
-        let mut fixture = Fixture::with(|settings| {
-            settings.replicated_subscriptions.is_enabled = true;
-            settings.backlog_bytes = BacklogQuota {
-                limit: Some(1000),
-                policy: BacklogQuotaPolicy::ProducerException,
-            }
-        });
-        fixture.consumer(7, 1, KeyShared);
-        connect_replicator(&mut fixture, 900, "east", false);
-        for entry in [
-            super::fixture::entry(0, 1),
-            chunk_entry("A", 0, 2),
-            sized_chunk_entry("B", 0, 2, 5000),
-            chunk_entry("B", 1, 2),
-        ] {
-            let entry = changed(&entry, |it| it.replicated_from = Some("east".to_owned()));
-            send(&mut fixture, entry).unwrap();
-        }
-        let slower = AdminOp::Subscribe {
-            subscription: "slower".to_owned(),
-            start: SeekTarget::Id(at(0), None),
-            properties: Vec::new(),
-            is_replicated,
-        };
-        assert_done(&mut fixture, slower);
-        fixture.ack(7, 1, &[at(0)]);
-        fixture.send(900, TopicCommand::SessionClosed);
-        fixture.producer(901, 1, Some("pulsar.repl.east-->here"));
-        assert_eq!(code(&fixture.take_events_for(901)[0]), expected);
-    }
 }
 
 #[test]
@@ -569,24 +525,20 @@ fn a_replicated_message_is_waited_for_until_its_source_has_moved_on() {
     );
 }
 
-/// An entry's producer name, `replicated_from` and the source that the edge link has noted.
-type Route = (&'static str, Option<&'static str>, Option<&'static str>);
+/// An entry's producer name and `replicated_from`.
+type Route = (&'static str, Option<&'static str>);
 
 /// Whether a message is abandoned after much later ones have come by another route.
 fn is_given_up(own: Route, later: Route) -> bool {
     let mut fixture = Fixture::new();
     fixture.consumer(1, 1, Shared);
-    fixture.publish_many(0);
+    connect_replicator(&mut fixture, 900, "east", false);
     let others = [2, 700_000].map(|time_ms| (super::fixture::entry(time_ms, 1), later, time_ms));
     let all = [(chunk_entry("A", 0, 2), own, 1)].into_iter().chain(others);
-    for (entry, (producer, cluster, source), time_ms) in all {
+    for (entry, (producer, cluster), time_ms) in all {
         let entry = changed(&entry, |it| {
             (it.producer_name, it.publish_time) = (Some(producer.to_owned()), Some(time_ms));
             it.replicated_from = cluster.map(str::to_owned);
-            it.properties.extend(source.map(|source| KeyValue {
-                key: Some("hulse.source".to_owned()),
-                value: Some(source.to_owned()),
-            }));
         });
         send(&mut fixture, entry).unwrap();
     }
@@ -597,20 +549,17 @@ fn is_given_up(own: Route, later: Route) -> bool {
 #[test]
 fn an_edge_topic_that_was_created_again_is_the_same_source() {
     let later = ["shop@2-0123abcd", "shop@1-0123ffff", "mall@1-0123abcd"];
-    let found = later.map(|it| is_given_up(("shop@1-0123abcd", None, None), (it, None, None)));
+    let found = later.map(|it| is_given_up(("shop@1-0123abcd", None), (it, None)));
     assert_eq!(found, [true, false, false]);
 }
 
 #[test]
 fn a_message_that_is_relayed_twice_waits_for_its_first_source() {
-    let replicated = |producer| (producer, Some("east"), None);
-    let pulled = |source| ("mall@persistent://a/b/c", Some("@edge"), source);
-    let routes = [
-        (replicated("shop@1-0123abcd"), replicated("p")),
-        (pulled(Some("west")), pulled(None)),
-    ];
-    let found = routes.map(|(own, other)| [own, other].map(|later| is_given_up(own, later)));
-    assert_eq!(found, [[true, false]; 2]);
+    let [own, other] = ["shop@1-0123abcd", "p"].map(|producer| (producer, Some("east")));
+    assert_eq!(
+        [own, other].map(|later| is_given_up(own, later)),
+        [true, false]
+    );
 }
 
 #[test]
@@ -671,7 +620,7 @@ fn a_replicated_message_from_before_the_index_is_given_up_too() {
 }
 
 #[test]
-fn dead_letters_arrive_one_after_the_other_and_only_when_complete() {
+fn dead_letters_arrive_when_complete_and_wait_for_no_other() {
     let mut fixture = Fixture::new();
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 100);
@@ -684,19 +633,14 @@ fn dead_letters_arrive_one_after_the_other_and_only_when_complete() {
         fixture.publish_entry(session, 1, 0, copy(name, 0));
     }
     fixture.advance(120_000);
-    assert_eq!(
-        (fixture.take_entry_ids(1), fixture.log.entries.len()),
-        (NOTHING.into(), 1)
-    );
-    assert_eq!(fixture.reason(0), "incomplete");
-    fixture.publish_entry(2, 1, 0, copy("A", 1));
-    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
+    assert_eq!(fixture.take_entry_ids(1), NOTHING);
     // The copy of B is interrupted.
     fixture.send(3, TopicCommand::SessionClosed);
-    fixture.advance(1);
     fixture.publish_entry(4, 1, 0, copy("C", 1));
-    assert_eq!(fixture.take_entry_ids(1), [3, 4]);
-    fixture.ack(1, 1, &[at(1), at(4)]);
+    fixture.publish_entry(2, 1, 0, copy("A", 1));
+    assert_eq!(fixture.take_entry_ids(1), [2, 3, 0, 4]);
+    fixture.ack(1, 1, &[at(3), at(4)]);
+    fixture.advance(180_000);
     assert_eq!(fixture.backlog(), 0);
 }
 

@@ -147,6 +147,7 @@ fn route_log_reply(lifecycle: &mut Lifecycle, reply: LogReply, ctx: &mut Context
             messages,
             delayed,
             sealed,
+            history,
             cursors,
             buckets,
             compacted,
@@ -154,6 +155,7 @@ fn route_log_reply(lifecycle: &mut Lifecycle, reply: LogReply, ctx: &mut Context
             terminated,
         } => {
             let mut ledgers = Ledgers::new(entry_ranges, bytes, &messages, sealed);
+            ledgers.set_history(*history);
             ledgers.set_compacted(compacted.as_deref().copied());
             let log = OpenedLog {
                 ledgers,

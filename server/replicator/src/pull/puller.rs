@@ -1,12 +1,14 @@
 //! Copies one remote topic or partition to a local topic. An entry is acknowledged on the remote
 //! once it is stored here.
 
+use super::held_chunks::HeldChunks;
 use crate::Context;
 use crate::entry::{Changes, Entry, sequence_id_of};
 use crate::links::{Links, failure, refused};
 use crate::schemas::{SchemaVersions, from_wire, version_bytes};
 use bytes::Bytes;
-use hulse_events::replication::EDGE_REMOTE;
+use hulse_events::replication::{EDGE_REMOTE, PULLER_ADDRESS};
+use hulse_events::source_stamp::{STAMP_FOR_PROPERTY, SourceStamp};
 use hulse_events::{
     AddProducer, Publish, SchemaPurpose, SchemaRequest, SessionEvent, TopicCommand, schema_owner,
 };
@@ -16,6 +18,7 @@ use hulse_pulsar_wire::client::{
 };
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandGetSchema, CommandMessage, ServerError};
+use hulse_pulsar_wire::replication::is_edge_link;
 use std::collections::VecDeque;
 
 /// The intended size of the received entries that are not stored yet. The protocol counts messages,
@@ -39,17 +42,28 @@ pub(super) struct Puller {
     pending: VecDeque<Receipt>,
     /// Entries to acknowledge.
     done: Vec<Receipt>,
+    held: HeldChunks,
     schemas: SchemaVersions,
     incarnation: u64,
     window: u32,
 }
 
 /// What the acknowledgement of an entry needs.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Receipt {
     position: Position,
+    /// For a held chunk, the entries to acknowledge instead.
+    releases: Option<Vec<Position>>,
     incarnation: u64,
     permits: u32,
+}
+
+impl Receipt {
+    fn acknowledged(&self) -> &[Position] {
+        self.releases
+            .as_deref()
+            .unwrap_or(std::slice::from_ref(&self.position))
+    }
 }
 
 impl Puller {
@@ -75,6 +89,7 @@ impl Puller {
             queue: VecDeque::new(),
             pending: VecDeque::new(),
             done: Vec::new(),
+            held: HeldChunks::default(),
             schemas: SchemaVersions::default(),
             incarnation: 0,
             window: 1,
@@ -99,16 +114,19 @@ impl Puller {
         if done.is_empty() {
             return false;
         }
-        let ids = done.iter().map(|it| MessageId {
-            position: it.position,
+        let positions = done.iter().flat_map(Receipt::acknowledged);
+        let ids = Vec::from_iter(positions.map(|&position| MessageId {
+            position,
             batch: None,
-        });
-        let ack = ClientRequest::Ack {
-            consumer_id: self.id,
-            ack: Ack::Individual(ids.collect()),
-            receipt: None,
-        };
-        links.pool.request(ctx.now, ack);
+        }));
+        if !ids.is_empty() {
+            let ack = ClientRequest::Ack {
+                consumer_id: self.id,
+                ack: Ack::Individual(ids),
+                receipt: None,
+            };
+            links.pool.request(ctx.now, ack);
+        }
         let current = done.iter().filter(|it| it.incarnation == self.incarnation);
         self.grant(current.map(|it| u64::from(it.permits)).sum(), links, ctx);
         true
@@ -169,6 +187,7 @@ impl Puller {
             ClientEvent::Subscribed { incarnation, .. } => {
                 // The remote delivers them again.
                 self.queue.clear();
+                self.held = HeldChunks::default();
                 // The topic may be a new one, whose versions mean other schemas.
                 self.schemas.forget();
                 self.incarnation = incarnation;
@@ -230,7 +249,7 @@ impl Puller {
             encrypted: true,
             is_schema_checked: true,
             client_version: "Hulse".to_owned(),
-            address: "the edge link".to_owned(),
+            address: PULLER_ADDRESS.to_owned(),
             ..AddProducer::with_defaults(self.id)
         };
         self.producer_name = Some(name);
@@ -249,6 +268,10 @@ impl Puller {
             name: ctx.settings.edge.name.clone(),
             initial_position: InitialPosition::Earliest,
             whole_entries: true,
+            properties: vec![(
+                STAMP_FOR_PROPERTY.to_owned(),
+                self.producer_name.clone().unwrap_or_default(),
+            )],
             must_exist: self.must_exist,
             ..Subscribe::default()
         };
@@ -266,6 +289,7 @@ impl Puller {
         self.window = (WINDOW_BYTES / message_bytes.max(1)).clamp(1, WINDOW_MESSAGES_MAX) as u32;
         let receipt = Receipt {
             position,
+            releases: None,
             incarnation: message.incarnation,
             permits: message.permits,
         };
@@ -275,7 +299,7 @@ impl Puller {
 
     fn publish_queued(&mut self, links: &mut Links, ctx: &mut Context<'_>) -> Result<(), String> {
         while !self.schemas.is_waiting()
-            && let Some((receipt, bytes)) = self.queue.front().cloned()
+            && let Some((mut receipt, bytes)) = self.queue.front().cloned()
         {
             let entry = Entry::parse(&bytes)
                 .map_err(|error| format!("entry {} is invalid: {error}", receipt.position))?;
@@ -292,15 +316,25 @@ impl Puller {
                 Err(version) => return self.request_schema(version, links, ctx),
             };
             let sequence_id = sequence_id_of(receipt.position)?;
+            let name = self.producer_name.as_deref().unwrap_or_default();
+            let stamp = entry
+                .stamp
+                .and_then(|bytes| SourceStamp::decode(bytes, name));
+            if stamp.is_none()
+                && metadata.is_chunk()
+                && (entry.is_replicated || is_edge_link(metadata.producer_name))
+            {
+                receipt.releases = Some(self.held.add(receipt.position, metadata));
+            }
             let changes = Changes {
                 // This keeps it from being forwarded.
                 replicated_from: Some(EDGE_REMOTE),
-                source_position: None,
-                producer: self
-                    .producer_name
-                    .as_deref()
-                    .map(|name| (name, sequence_id)),
+                stamp,
+                producer_name: Some(name),
+                sequence_id: Some(sequence_id),
+                has_own_sequence_id: true,
                 schema_version,
+                ..Changes::default()
             };
             let publish = Publish {
                 producer_id: self.id,

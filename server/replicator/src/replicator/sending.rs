@@ -1,25 +1,26 @@
-//! A replicator with an open producer: which entries it sends, and in what form.
+//! A replicator with an open producer: the order of its sends, and their receipts.
 
+mod disposition;
 mod registration;
 
 use super::acceptance::{Acceptance, Demands};
 use super::schema_history::SchemaHistory;
-use super::{Replicator, Step};
+use super::{Replicator, SECOND_PRODUCER, Step};
 use crate::Context;
-use crate::entry::{Changes, Entry, sequence_id_of};
+use crate::entry::Entry;
 use crate::links::{Links, refused};
 use crate::schemas::SchemaVersions;
+use disposition::{Disposition, Outgoing, Source};
 use hulse_events::Delivery;
 use hulse_events::replication::{
     EDGE_REMOTE, REPLICATOR_PREFIX, ReplicatorProgress, ReplicatorUpdate,
 };
-use hulse_model::{Domain, Position};
-use hulse_pulsar_wire::client::{EncodedEntry, Origin};
+use hulse_events::source_stamp::DeliverySource;
+use hulse_model::{Domain, Position, WallTime};
+use hulse_pulsar_wire::client::Stage;
 use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_pulsar_wire::proto::{CommandSendError, ServerError};
-use hulse_pulsar_wire::replication::is_replication_marker;
 use std::collections::VecDeque;
-use std::time::Duration;
 
 /// More than a SEND adds to its entry.
 const COMMAND_BYTES_MAX: usize = 128;
@@ -27,36 +28,52 @@ const COMMAND_BYTES_MAX: usize = 128;
 #[derive(Default)]
 pub(super) struct Sending {
     producer_name: String,
+    is_remote_hulse: bool,
+    opened_ms: u64,
     /// The last sequence id that the remote had of this producer, if it deduplicates.
     stored_sequence_id: Option<u64>,
     /// Entries that wait for a schema, or for an entry that may be rejected.
-    queue: VecDeque<Delivery>,
+    queue: VecDeque<Queued>,
+    /// The sources of the next deliveries.
+    sources: Vec<DeliverySource>,
+    /// The end of the latest message whose first chunk has been passed on.
+    begun: Option<Position>,
     pending: VecDeque<Pending>,
     schemas: SchemaVersions,
     history: SchemaHistory,
     sent: u64,
     acceptance: Acceptance,
-    /// See [`Disposition::AlreadySent`].
-    already_sent: Vec<Position>,
     /// Not yet reported to the topic.
     done: ReplicatorProgress,
 }
 
+struct Queued {
+    delivery: Delivery,
+    /// `None` on a non-persistent topic.
+    source: Option<DeliverySource>,
+}
+
 /// An entry that waits for its receipt.
 struct Pending {
+    producer_id: u64,
     position: Position,
     bytes: u64,
     messages: u32,
     /// The first and the last.
     sequence_ids: [u64; 2],
     demands: Demands,
-    /// Earlier chunks that its receipt confirms too.
-    already_sent: Vec<Position>,
 }
 
 impl Sending {
-    pub fn new(producer_name: String, last_sequence_id: i64) -> Sending {
+    pub fn new(
+        producer_name: String,
+        last_sequence_id: i64,
+        is_remote_hulse: bool,
+        now: WallTime,
+    ) -> Sending {
         Sending {
+            is_remote_hulse,
+            opened_ms: now.0,
             producer_name,
             stored_sequence_id: u64::try_from(last_sequence_id).ok(),
             ..Sending::default()
@@ -67,18 +84,6 @@ impl Sending {
         self.done.positions.push(position);
         self.done.bytes += bytes;
     }
-}
-
-/// What becomes of a delivered entry.
-enum Disposition {
-    Send(EncodedEntry, Option<Origin>, Demands),
-    Skip,
-    /// A chunk that the remote has received and may store again, if it deduplicates only a
-    /// message's last chunk. Its write may still fail, so the next receipt confirms it.
-    AlreadySent,
-    Expired(u32),
-    /// This local schema version must be registered with the remote first.
-    NeedsSchema(i64),
 }
 
 impl Replicator {
@@ -108,6 +113,12 @@ impl Replicator {
         }
     }
 
+    pub(super) fn on_sources(&mut self, sources: Vec<DeliverySource>) {
+        if let Some(sending) = self.sending() {
+            sending.sources = sources;
+        }
+    }
+
     pub(super) fn on_deliveries(
         &mut self,
         deliveries: Vec<Delivery>,
@@ -115,7 +126,11 @@ impl Replicator {
         ctx: &mut Context<'_>,
     ) -> Result<(), String> {
         if let Some(sending) = self.sending() {
-            sending.queue.extend(deliveries);
+            let mut sources = std::mem::take(&mut sending.sources).into_iter();
+            for delivery in deliveries {
+                let source = sources.next();
+                sending.queue.push_back(Queued { delivery, source });
+            }
         }
         self.send_queued(links, ctx)
     }
@@ -133,7 +148,6 @@ impl Replicator {
         let Some(sent) = sending.pending.pop_front() else {
             return Ok(());
         };
-        sending.done.positions.extend(sent.already_sent);
         sending.finish(sent.position, sent.bytes);
         sending.done.messages_sent += u64::from(sent.messages);
         sending.done.bytes_sent += sent.bytes;
@@ -170,7 +184,11 @@ impl Replicator {
         }
     }
 
-    fn send_queued(&mut self, links: &mut Links, ctx: &mut Context<'_>) -> Result<(), String> {
+    pub(super) fn send_queued(
+        &mut self,
+        links: &mut Links,
+        ctx: &mut Context<'_>,
+    ) -> Result<(), String> {
         let Step::Sending(sending) = &mut self.step else {
             return Ok(());
         };
@@ -182,11 +200,12 @@ impl Replicator {
             && (sending.pending.back()).is_none_or(|last| Some(last.position) != self.rejected)
             && let Some(next) = sending.queue.pop_front()
         {
-            let (position, bytes) = (next.position, next.entry.len() as u64);
-            let disposition = match Entry::parse(&next.entry) {
+            let (position, bytes) = (next.delivery.position, next.delivery.entry.len() as u64);
+            let disposition = match Entry::parse(&next.delivery.entry) {
                 Ok(entry) => {
                     let source = Source {
-                        position: Some(position).filter(|_| topic.domain() == Domain::Persistent),
+                        position,
+                        stored: next.source,
                         ttl,
                         was_rejected: self.rejected == Some(position),
                         has_hit_limit: self.has_hit_limit,
@@ -203,10 +222,6 @@ impl Replicator {
             };
             match disposition {
                 Disposition::Skip => sending.finish(position, bytes),
-                Disposition::AlreadySent => {
-                    sending.already_sent.push(position);
-                    sending.done.bytes += bytes;
-                }
                 Disposition::Expired(messages) => {
                     // The topic logs the same line for the entries that it discards.
                     tracing::debug!(
@@ -227,7 +242,7 @@ impl Replicator {
                     };
                 }
                 // The remote would close the connection, which other topics use too.
-                Disposition::Send(entry, ..)
+                Disposition::Send(Outgoing { entry, .. })
                     if entry.bytes.len() + COMMAND_BYTES_MAX
                         > max_frame_size(size_max) as usize =>
                 {
@@ -240,7 +255,31 @@ impl Replicator {
                     sending.queue.push_front(next);
                     break;
                 }
-                Disposition::Send(entry, origin, demands) => {
+                Disposition::Send(Outgoing {
+                    entry,
+                    origin,
+                    demands,
+                    needs_second_producer,
+                }) => {
+                    let mut producer_id = self.id;
+                    if needs_second_producer {
+                        producer_id |= SECOND_PRODUCER;
+                        let producer = links.pool.producer(producer_id);
+                        if producer.is_none_or(|producer| producer.stage() != Stage::Open) {
+                            sending.queue.push_front(next);
+                            self.open_second_producer(links, ctx);
+                            break;
+                        }
+                    }
+                    // The remote keeps the order only within one producer.
+                    if sending
+                        .pending
+                        .back()
+                        .is_some_and(|last| last.producer_id != producer_id)
+                    {
+                        sending.queue.push_front(next);
+                        break;
+                    }
                     if topic.domain() == Domain::Persistent && !sending.acceptance.try_send(demands)
                     {
                         sending.queue.push_front(next);
@@ -253,85 +292,12 @@ impl Replicator {
                         messages: entry.messages,
                         sequence_ids: [first, entry.highest_sequence_id.unwrap_or(first)],
                         demands,
-                        already_sent: std::mem::take(&mut sending.already_sent),
+                        producer_id,
                     });
-                    (links.pool).forward_entry(ctx.now, (self.id, 0), entry, origin);
+                    (links.pool).forward_entry(ctx.now, (producer_id, 0), entry, origin);
                 }
             }
         }
         Ok(())
-    }
-}
-
-/// Where an entry comes from.
-struct Source {
-    /// `None` on a non-persistent topic.
-    position: Option<Position>,
-    ttl: Duration,
-    was_rejected: bool,
-    has_hit_limit: bool,
-}
-
-impl Sending {
-    fn decide(
-        &mut self,
-        entry: &Entry<'_>,
-        source: &Source,
-        remote: &str,
-        ctx: &Context<'_>,
-    ) -> Result<Disposition, String> {
-        let (metadata, is_edge) = (&entry.metadata, remote == EDGE_REMOTE);
-        let is_local_marker =
-            (metadata.marker_type).is_some_and(|kind| is_edge || !is_replication_marker(kind));
-        if entry.is_replicated || is_local_marker || !entry.is_for(remote) {
-            return Ok(Disposition::Skip);
-        }
-        let age = Duration::from_millis(ctx.now.wall.0.saturating_sub(metadata.publish_time_ms));
-        if !source.ttl.is_zero() && age > source.ttl && metadata.marker_type.is_none() {
-            return Ok(Disposition::Expired(metadata.message_count()));
-        }
-        let mut changes = Changes::default();
-        let mut encoded = EncodedEntry {
-            messages: metadata.message_count(),
-            is_chunk: metadata.num_chunks_from_msg > Some(1),
-            ..EncodedEntry::default()
-        };
-        let mut origin = None;
-        match source.position {
-            Some(position) if is_edge => {
-                encoded.sequence_id = sequence_id_of(position)?;
-                if metadata.is_non_final_chunk()
-                    && Some(encoded.sequence_id) <= self.stored_sequence_id
-                    && !source.was_rejected
-                {
-                    return Ok(Disposition::AlreadySent);
-                }
-                // With this flag, Apache Pulsar exempts a non-final chunk from deduplication as well as
-                // from the topic's size limit.
-                encoded.is_chunk &= !metadata.is_non_final_chunk() || source.has_hit_limit;
-                changes.producer = Some((self.producer_name.as_str(), encoded.sequence_id));
-            }
-            Some(position) => {
-                encoded.sequence_id = metadata.sequence_id;
-                encoded.highest_sequence_id =
-                    (metadata.highest_sequence_id).filter(|it| *it >= metadata.sequence_id);
-                changes.source_position = Some(position);
-                let is_marker = metadata.marker_type.is_some();
-                origin = Some(Origin {
-                    position,
-                    is_marker,
-                });
-            }
-            None => encoded.sequence_id = self.sent,
-        }
-        changes.replicated_from = (!is_edge).then_some(ctx.settings.cluster.as_str());
-        changes.schema_version = match self.schemas.translate(entry.schema_version) {
-            Ok(version) => version,
-            Err(version) => return Ok(Disposition::NeedsSchema(version)),
-        };
-        encoded.bytes = entry.rewrite(changes);
-        self.sent += 1;
-        let demands = Demands::of(metadata, &encoded);
-        Ok(Disposition::Send(encoded, origin, demands))
     }
 }

@@ -154,7 +154,7 @@ fn running_brokers_risk_only_what_they_store_until_the_acceptance() {
 }
 
 #[test]
-fn only_deduplication_drops_the_reused_positions_of_an_edge_broker() {
+fn nothing_excuses_a_loss_at_the_reused_positions_of_an_edge_broker() {
     for deduplicates in [false, true] {
         let mut history = History::new(deduplicates);
         let in_backup = history.store(EDGE, 1);
@@ -170,10 +170,10 @@ fn only_deduplication_drops_the_reused_positions_of_an_edge_broker() {
         );
         history.accept(change);
         let [reused, beyond] = [2, 3].map(|ledger| history.store(EDGE, ledger));
-        let known = deduplicates.then_some(RESTORED_EDGE_DROPPED);
+
         assert_eq!(
             history.losses(),
-            [(in_backup, None), (reused, known), (beyond, None)]
+            [(in_backup, None), (reused, None), (beyond, None)]
         );
     }
 }

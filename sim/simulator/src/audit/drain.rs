@@ -67,7 +67,7 @@ async fn drain(client: &Rc<Client>) -> Vec<Log> {
             }
         }
         if is_stalled && (work.is_err() || !backlogs.is_empty()) {
-            stalls::relieve(client, &logs, &backlogs).await?;
+            stalls::relieve(client.world, &logs).await?;
         }
         match backlogs.first() {
             Some(backlog) => Err(backlog.to_string()),

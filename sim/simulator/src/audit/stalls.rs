@@ -2,16 +2,14 @@
 //! the run goes on to its other checks.
 
 use super::topics::items;
-use crate::client::{self, Client, admin};
+use crate::client::admin;
 use crate::world::World;
 use crate::{operator, outcome};
 use hulse_reference_model::{CHUNK_TIMEOUT, Known, Log, SubscriptionKind};
-use serde_json::Value;
-use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// By this time a broker has abandoned the incomplete messages of its own producers.
+/// By this time a broker has abandoned its incomplete messages.
 pub const PATIENCE: Duration = CHUNK_TIMEOUT.saturating_mul(2);
 
 const TERMINATED_DESTINATION: Known = Known::exception(
@@ -22,16 +20,6 @@ const TERMINATED_DESTINATION: Known = Known::exception(
 const TERMINATED_REGION: Known = Known::exception(
     "TerminatedRegion",
     "A terminated topic takes no markers, so a replicated subscription stays behind in the regions without its consumer, and fills their quota.",
-);
-
-const QUOTA_AWAITS_SNAPSHOT: Known = Known::pin(
-    "QuotaAwaitsSnapshot",
-    "A replicated subscription fills the quota of a region without its consumer. Only a new message starts the snapshot that would move it.",
-);
-
-const RELAYED_INCOMPLETE: Known = Known::pin(
-    "RelayedIncomplete",
-    "Only later messages of its source show that a relayed chunked message will not be continued.",
 );
 
 /// Unacknowledged entries of a subscription or a replicator.
@@ -69,11 +57,6 @@ impl Reason {
                 || cursor.strip_prefix("pulsar.repl.") == Some(&self.subject))
     }
 
-    fn is_relayed_incomplete(&self, world: &World) -> bool {
-        self.text.contains("whose producer has not sent the rest")
-            && world.model(|model| model.may_have_relayed_part(self.log))
-    }
-
     /// The cursor whose backlog exceeds the quota.
     fn over_quota(&self) -> Option<&str> {
         let rest = self
@@ -92,61 +75,14 @@ impl Reason {
 }
 
 /// Ends the stalls that have a known cause.
-pub async fn relieve(
-    client: &Rc<Client>,
-    logs: &[Log],
-    backlogs: &[Backlog],
-) -> Result<(), String> {
-    let world = client.world;
+pub async fn relieve(world: &'static World, logs: &[Log]) -> Result<(), String> {
     let reasons = read_reasons(world, logs).await?;
-    let mut awaiting_messages = Vec::new();
     for reason in &reasons {
-        let log = reason.log;
-        if reason.is_relayed_incomplete(world) {
-            reason.report(RELAYED_INCOMPLETE);
-            if is_terminated_anywhere(world, log.topic) {
-                // The model is not told, so the message is lost if it was whole after all.
-                let request = format!(
-                    "POST /hulse/control/persistent/{}/subscription/{}/skip?message={}",
-                    log.name(),
-                    reason.subject,
-                    reason.message
-                );
-                admin::call(world, log.site, &request, Value::Null).await;
-            }
-            awaiting_messages.push(log);
-        } else if let Some(cursor) = reason.over_quota()
-            && let Some(known) = explain_quota(world, log, cursor, &reasons)
+        if let Some(cursor) = reason.over_quota()
+            && let Some(known) = explain_quota(world, reason.log, cursor, &reasons)
         {
             reason.report(known);
-            if known == QUOTA_AWAITS_SNAPSHOT {
-                awaiting_messages.push(log);
-            } else {
-                operator::clear_backlog(world, log, cursor).await;
-            }
-        }
-    }
-    // A new message must not end another stall of the topic as well.
-    let is_explained = |backlog: &Backlog| {
-        let mut own = reasons
-            .iter()
-            .filter(|reason| reason.is_about(backlog.log, &backlog.cursor));
-        let is_link = destination(world, backlog.log, &backlog.cursor).is_some();
-        own.any(|reason| reason.is_relayed_incomplete(world))
-            || (is_link
-                && reasons.iter().any(|reason| {
-                    reason.log.topic == backlog.log.topic && reason.over_quota().is_some()
-                }))
-    };
-    for source in logs {
-        let is_awaited = awaiting_messages
-            .iter()
-            .any(|log| log.topic == source.topic && log.site != source.site);
-        let mut of_topic = backlogs
-            .iter()
-            .filter(|backlog| backlog.log.topic == source.topic);
-        if is_awaited && of_topic.all(is_explained) {
-            client::send_one(client, *source);
+            operator::clear_backlog(world, reason.log, cursor).await;
         }
     }
     sleep(Duration::from_secs(1)).await;
@@ -166,13 +102,8 @@ fn explain_quota(world: &World, log: Log, cursor: &str, reasons: &[Reason]) -> O
     let is_unused = reasons
         .iter()
         .any(|reason| reason.is_about(log, cursor) && reason.text == "no consumer is connected");
-    if !is_replicated || !is_unused {
-        None
-    } else if is_terminated_anywhere(world, log.topic) {
-        Some(TERMINATED_REGION)
-    } else {
-        Some(QUOTA_AWAITS_SNAPSHOT)
-    }
+    (is_replicated && is_unused && is_terminated_anywhere(world, log.topic))
+        .then_some(TERMINATED_REGION)
 }
 
 /// The site to which a cursor's entries go, unless they go to an application.

@@ -14,7 +14,7 @@ use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use hulse_reference_model::{Content, Log, MessageId, Receipt};
-use sequence::{REUSED_SEQUENCE_IDS, SequenceIds};
+use sequence::SequenceIds;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -30,7 +30,6 @@ struct Pending {
     /// It is not a chunk, or is the last one.
     is_complete: bool,
     chunk: usize,
-    has_reused_id: bool,
     part: Option<Part>,
 }
 
@@ -335,10 +334,7 @@ impl Producer {
             outcome::exercised_on(self.log, switch);
         }
         for &id in &pending.ids {
-            if is_duplicate && pending.has_reused_id {
-                self.world
-                    .model(|model| model.see_mistaken_duplicate(id, REUSED_SEQUENCE_IDS));
-            } else if !is_duplicate && !pending.is_complete {
+            if !is_duplicate && !pending.is_complete {
                 self.world
                     .model(|model| model.locate_chunk(id, pending.chunk, self.log, position));
             }
@@ -475,7 +471,6 @@ impl Producer {
                 ids: messages.iter().map(|it| it.0).collect(),
                 is_complete,
                 chunk,
-                has_reused_id: assigned.is_reused,
                 part: part.take_if(|_| is_complete),
             });
         }

@@ -28,15 +28,20 @@ pub(super) fn creation_requires_the_flag_and_the_namespace(fixture: &mut Fixture
         messages: vec![],
         delayed: Vec::new(),
         sealed: Vec::new(),
+        history: Box::default(),
         cursors: vec![],
         buckets: vec![],
         compacted: None,
         properties: vec![],
         terminated: None,
     };
-    assert_eq!(fixture.open(true), empty);
+    assert_eq!(without_history(fixture.open(true)), empty);
     fixture.close();
-    assert_eq!(fixture.open(false), empty, "a created log exists");
+    assert_eq!(
+        without_history(fixture.open(false)),
+        empty,
+        "a created log exists"
+    );
 }
 
 pub(super) fn find_reports_existence(fixture: &mut Fixture<'_>) {
@@ -255,13 +260,18 @@ pub(super) fn deletion_removes_all_contents(fixture: &mut Fixture<'_>) {
         messages: vec![],
         delayed: Vec::new(),
         sealed: Vec::new(),
+        history: Box::default(),
         cursors: vec![],
         buckets: vec![],
         compacted: None,
         properties: vec![],
         terminated: None,
     };
-    assert_eq!(fixture.open(true), empty, "a recreated log is empty");
+    assert_eq!(
+        without_history(fixture.open(true)),
+        empty,
+        "a recreated log is empty"
+    );
 }
 
 pub(super) fn a_terminated_log_rejects_appends(fixture: &mut Fixture<'_>) {
@@ -287,4 +297,12 @@ pub(super) fn a_terminated_log_rejects_appends(fixture: &mut Fixture<'_>) {
         );
         assert_eq!(fixture.read_all().len(), 2);
     }
+}
+
+/// Removes the times, which differ at each opening.
+fn without_history(mut reply: LogReply) -> LogReply {
+    if let LogReply::Opened { history, .. } = &mut reply {
+        **history = Default::default();
+    }
+    reply
 }

@@ -2,7 +2,6 @@
 
 use crate::context::{ClientKey, Context, broker_error};
 use crate::loaded::LoadedTopic;
-use crate::loaded::chunks::chunk_of;
 use crate::transactions::refuse_ack;
 use hulse_events::transactions::{TxnAck, TxnId, TxnUse};
 use hulse_events::{ErrorCode, Publish};
@@ -52,7 +51,7 @@ impl LoadedTopic {
     ) {
         while let Some(first) = self.publisher.first_held(client_key) {
             let using = first.transaction.as_deref().cloned();
-            if self.must_hold(chunk_of(first), ctx) {
+            if self.must_hold(first.is_chunk, ctx) {
                 return;
             }
             let verdict = using

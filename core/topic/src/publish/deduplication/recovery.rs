@@ -26,6 +26,10 @@ impl Deduplication {
             ));
             (ledgers.entry_ranges().start(), Sequences::default())
         });
+        if !self.is_enabled && !sequences.has_links() {
+            self.disable_deduplication(ctx);
+            return DeduplicationChange::None;
+        }
         *self.sequences = sequences;
         let checkpoint = Checkpoint::restored(&POLICY, saved, up_to, ledgers.entry_ranges());
         self.checkpoint = Some(Box::new(checkpoint));
@@ -40,6 +44,9 @@ impl Deduplication {
         if self.is_recovering() {
             self.drive(ledgers, ctx);
             return DeduplicationChange::None;
+        }
+        if !self.is_enabled {
+            self.sequences.forget_producers();
         }
         // Allows the replayed entries to be trimmed even if nothing more is published.
         self.save_sequences(ctx);

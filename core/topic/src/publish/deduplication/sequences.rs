@@ -6,13 +6,18 @@
 //! each producer: 4 bytes length of its name, the name, 8 bytes highest sequence id
 //! ```
 //! Numbers are big-endian. Sequence ids are signed, as in Pulsar: clients count from -1.
+//!
+//! Other state is in *notes*: names of the form `\0KIND:NUMBER,NUMBER:SUBJECT`, which older versions take
+//! for inactive producers.
 
 use super::claims::{Claims, IdUse, Reuse};
-use super::sources::Sources;
-use super::{EntryKind, highest, kind_of};
+use super::renumbering::{Numbered, Renumbering};
+use super::sources::{SourceMark, Sources};
+use super::{EntryKind, Sequenced, highest};
 use crate::publish::inbound::ReplicatedEntry;
 use hulse_events::transactions::TxnId;
 use hulse_model::{Instant, Position};
+use hulse_pulsar_wire::replication::{edge_sequence_id, is_edge_link};
 use hulse_transactions::{Buffer, commits_in};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -20,6 +25,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const VERSION: u8 = 1;
+
+const NOTE_PREFIX: char = '\0';
+const LINKS_NOTE: &str = "links";
+const STAMP_NOTE: &str = "stamp";
+const RENUMBERING_NOTE: &str = "renumbering";
 
 /// The sequence ids of one producer name.
 #[derive(Clone, Copy, Debug)]
@@ -40,11 +50,53 @@ pub struct Sequences {
     sources: Option<Box<Sources>>,
     /// Allocated by the first entry of a transaction.
     claims: Option<Box<Claims>>,
+    /// Another Hulse broker has sent here, so sources are tracked even without deduplication.
+    has_links: bool,
+    renumberings: BTreeMap<Arc<str>, Renumbering>,
 }
 
 impl Sequences {
     pub(super) fn sources_mut(&mut self) -> &mut Sources {
         self.sources.get_or_insert_default()
+    }
+
+    pub(super) fn sources(&self) -> Option<&Sources> {
+        self.sources.as_deref()
+    }
+
+    pub(super) fn has_links(&self) -> bool {
+        self.has_links
+    }
+
+    /// Returns whether this is the first link.
+    pub(super) fn add_link(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_links, true)
+    }
+
+    /// Keeps only what the links between Hulse brokers need.
+    pub(super) fn forget_producers(&mut self) {
+        self.by_name.clear();
+        self.claims = None;
+        self.renumberings.clear();
+        self.sources_mut().retain_stamped();
+    }
+
+    pub(super) fn renumbering_mut(&mut self, name: &str) -> Option<&mut Renumbering> {
+        self.renumberings.get_mut(name)
+    }
+
+    /// Starts to follow the ids of a name, unless an earlier producer has used it.
+    pub(super) fn begin_renumbering(&mut self, name: &str, now: Instant) {
+        if !self.by_name.contains_key(name) {
+            self.renumberings
+                .entry(name.into())
+                .or_default()
+                .disconnected_at = Some(now);
+        }
+    }
+
+    pub(super) fn end_renumbering(&mut self, name: &str) {
+        self.renumberings.remove(name);
     }
 
     /// Accepts a publish with these ids and returns the shared name, or `None` if it is a
@@ -66,6 +118,18 @@ impl Sequences {
         sequence.pushed = highest;
         let (known, _) = self.by_name.get_key_value(name)?;
         Some(Arc::clone(known))
+    }
+
+    /// Whether an entry is new whatever its id.
+    pub(super) fn is_renumbered(&mut self, name: &str, entry: Numbered, payload: &[u8]) -> bool {
+        let Some(renumbering) = self.renumberings.get_mut(name) else {
+            return false;
+        };
+        if renumbering.is_ruled_out(entry) {
+            self.end_renumbering(name);
+            return false;
+        }
+        renumbering.is_new(entry, payload)
     }
 
     /// Whether this id has already been accepted.
@@ -120,12 +184,27 @@ impl Sequences {
         }
     }
 
+    /// Records the sequence id of an entry that an edge link has forwarded. Apache Pulsar and older
+    /// versions go by that if they get the topic.
+    pub(super) fn record_forwarded(&mut self, source: &Arc<str>, mark: SourceMark, now: Instant) {
+        if is_edge_link(source)
+            && let Some(id) = mark
+                .stamp
+                .and_then(|stamp| edge_sequence_id(stamp.position))
+        {
+            self.record_persisted(source, id.cast_signed(), now);
+        }
+    }
+
     /// Rolls back ids that were pushed but not persisted, so that they can be resent.
     pub(crate) fn reset_to_persisted(&mut self) {
         self.by_name.retain(|_, sequence| {
             sequence.pushed = sequence.persisted.unwrap_or(sequence.pushed);
             sequence.persisted.is_some()
         });
+        self.renumberings
+            .values_mut()
+            .for_each(Renumbering::reset_to_persisted);
         if let Some(sources) = &mut self.sources {
             sources.reset_to_persisted();
         }
@@ -145,6 +224,12 @@ impl Sequences {
     pub(crate) fn set_disconnected_at(&mut self, name: &str, disconnected_at: Option<Instant>) {
         if let Some(sequence) = self.by_name.get_mut(name) {
             sequence.disconnected_at = disconnected_at;
+        } else if disconnected_at.is_some() {
+            // Nothing was accepted, so the next connect notes all that is needed.
+            self.end_renumbering(name);
+        }
+        if let Some(renumbering) = self.renumberings.get_mut(name) {
+            renumbering.disconnected_at = disconnected_at;
         }
     }
 
@@ -163,6 +248,8 @@ impl Sequences {
             sequence.persisted != Some(sequence.pushed)
                 || !sequence.disconnected_at.as_ref().is_some_and(is_due)
         });
+        self.renumberings
+            .retain(|_, renumbering| !renumbering.disconnected_at.as_ref().is_some_and(is_due));
         let surplus = self.by_name.len().saturating_sub(max);
         if surplus == 0 {
             return;
@@ -175,6 +262,7 @@ impl Sequences {
         inactive.sort();
         for (_, name) in inactive.into_iter().take(surplus) {
             self.by_name.remove(&name);
+            self.renumberings.remove(&name);
         }
     }
 
@@ -185,10 +273,29 @@ impl Sequences {
         let Some(parsed) = parsed.filter(|parsed| parsed.metadata.marker_type.is_none()) else {
             return;
         };
-        if let Some((cluster, mark)) = parsed.source() {
-            self.sources_mut().record_persisted(cluster, mark);
-        } else if matches!(kind_of(entry), EntryKind::Complete) {
-            let metadata = parsed.metadata;
+        if parsed.precedes_its_position() {
+            return;
+        }
+        if let Some((source, mark)) = parsed.source() {
+            self.has_links |= mark.stamp.is_some();
+            self.record_forwarded(&source.into(), mark, now);
+            return self.sources_mut().record_persisted(source, mark);
+        }
+        let (metadata, name) = (parsed.metadata, parsed.metadata.producer_name);
+        if let Some(Sequenced {
+            kind: EntryKind::Complete,
+            numbered,
+            ..
+        }) = Sequenced::parse(entry, metadata.sequence_id)
+        {
+            // The log does not tell the library. A producer of another one ends this when it connects.
+            if numbered.includes_zero() {
+                self.begin_renumbering(name, now);
+            }
+            if let Some(renumbering) = self.renumberings.get_mut(name) {
+                renumbering.record_pushed(numbered);
+                renumbering.record_persisted(numbered);
+            }
             let ids = IdUse {
                 name: metadata.producer_name.into(),
                 first: metadata.sequence_id as i64,
@@ -204,6 +311,10 @@ impl Sequences {
         let own = self
             .by_name
             .iter()
+            // A producer must not write a note or a source's position by its choice of name.
+            .filter(|(name, _)| {
+                !name.starts_with(NOTE_PREFIX) && Sources::parse_name(name).is_none()
+            })
             .filter_map(|(name, it)| Some((Cow::from(&**name), it.persisted?)));
         let sources = self.sources.iter().flat_map(|all| all.to_sequences());
         own.chain(sources.map(|(name, id)| (name.into(), id)))
@@ -217,18 +328,60 @@ impl Sequences {
         }
     }
 
+    fn notes(&self) -> Vec<String> {
+        let note = |kind: &str, numbers: &[i64], subject: &str| {
+            let numbers = Vec::from_iter(numbers.iter().map(i64::to_string)).join(",");
+            format!("{NOTE_PREFIX}{kind}:{numbers}:{subject}")
+        };
+        let mut notes = Vec::from_iter(self.claims.iter().flat_map(|claims| claims.encode()));
+        if self.has_links {
+            notes.push(note(LINKS_NOTE, &[], ""));
+        }
+        for (source, numbers) in self.sources.iter().flat_map(|sources| sources.stamps()) {
+            notes.push(note(STAMP_NOTE, &numbers, source));
+        }
+        for (name, renumbering) in &self.renumberings {
+            let mut numbers = vec![self.highest_persisted(name).unwrap_or(-1)];
+            numbers.extend(renumbering.to_numbers());
+            notes.push(note(RENUMBERING_NOTE, &numbers, name));
+        }
+        notes
+    }
+
+    /// Call after all producers are restored. Returns `None` if the note is unknown or malformed.
+    fn restore_note(&mut self, note: &str, now: Instant) -> Option<()> {
+        let (kind, rest) = note.split_once(':')?;
+        let (numbers, subject) = rest.split_once(':')?;
+        let numbers: Vec<i64> = numbers
+            .split(',')
+            .map_while(|text| text.parse().ok())
+            .collect();
+        match kind {
+            LINKS_NOTE => self.has_links = true,
+            STAMP_NOTE => self
+                .sources_mut()
+                .restore_stamp(subject, numbers.try_into().ok()?),
+            RENUMBERING_NOTE => {
+                let (highest, numbers) = numbers.split_first()?;
+                // Otherwise an older version has stored entries since.
+                if *highest == self.highest_persisted(subject).unwrap_or(-1) {
+                    self.renumberings
+                        .insert(subject.into(), Renumbering::from_numbers(numbers, now)?);
+                }
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
     /// Encodes the persisted ids as a snapshot that covers entries up to `up_to`.
     #[must_use]
     pub fn encode(&self, up_to: Position) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&up_to.ledger.to_be_bytes());
         bytes.extend_from_slice(&up_to.entry.to_be_bytes());
-        // A producer must not be able to forge claims with its name.
-        let ids = self
-            .persisted()
-            .filter(|(name, _)| !Claims::is_encoded(name));
-        let claims = self.claims.iter().flat_map(|claims| claims.encode());
-        for (name, stored) in ids.chain(claims.map(|name| (name.into(), 0))) {
+        let notes = self.notes().into_iter().map(|note| (Cow::from(note), 0));
+        for (name, stored) in self.persisted().chain(notes) {
             // A name cannot be longer than a frame.
             let length = u32::try_from(name.len()).unwrap_or(u32::MAX);
             bytes.extend_from_slice(&length.to_be_bytes());
@@ -257,6 +410,7 @@ impl Sequences {
             .map(i64::from_be_bytes)
             .ok_or_else(truncated)?;
         let mut sequences = Sequences::default();
+        let mut notes = Vec::new();
         while !rest.is_empty() {
             let length = take(&mut rest)
                 .map(u32::from_be_bytes)
@@ -270,11 +424,16 @@ impl Sequences {
             let stored = take(&mut rest)
                 .map(i64::from_be_bytes)
                 .ok_or_else(truncated)?;
-            if Claims::is_encoded(name) {
-                sequences.claims.get_or_insert_default().restore(name);
-            } else {
-                sequences.restore(name, stored, now);
+            match name.strip_prefix(NOTE_PREFIX) {
+                Some(_) if Claims::is_encoded(name) => {
+                    sequences.claims.get_or_insert_default().restore(name);
+                }
+                Some(note) => notes.push(note),
+                None => sequences.restore(name, stored, now),
             }
+        }
+        for note in notes {
+            sequences.restore_note(note, now);
         }
         Ok((Position::new(ledger, entry), sequences))
     }

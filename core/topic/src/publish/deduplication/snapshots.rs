@@ -6,6 +6,10 @@ use crate::ledgers::Ledgers;
 use hulse_checkpoint::Checkpoint;
 use hulse_events::LogError;
 use hulse_model::{Instant, Position};
+use std::time::Duration;
+
+/// Entries are kept until a snapshot has them, which a topic without deduplication should hardly notice.
+const LINKS_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Deduplication {
     /// Records a persisted entry.
@@ -22,13 +26,24 @@ impl Deduplication {
             return;
         }
         match identity {
-            Some(EntryIdentity::Sequence(name, highest)) => {
+            Some(EntryIdentity::Sequence {
+                name,
+                highest,
+                numbered,
+            }) => {
+                if let Some(renumbering) = self.sequences.renumbering_mut(name) {
+                    renumbering.record_persisted(*numbered);
+                }
                 self.sequences
                     .record_persisted(name, *highest, ctx.now.instant);
             }
             Some(EntryIdentity::Claim(ids)) => self.sequences.record_use(ids, ctx.now.instant),
             Some(EntryIdentity::Source(source)) => {
                 let (cluster, mark) = &**source;
+                if self.is_enabled {
+                    self.sequences
+                        .record_forwarded(cluster, *mark, ctx.now.instant);
+                }
                 self.sequences
                     .sources_mut()
                     .record_persisted(cluster, *mark);
@@ -36,10 +51,15 @@ impl Deduplication {
             None => {}
         }
         let settings = &ctx.config.settings.deduplication;
-        if !checkpoint.is_scheduled() && !settings.snapshot_interval.is_zero() {
-            checkpoint.schedule(ctx.now.instant.after(settings.snapshot_interval));
+        let interval = if self.is_enabled {
+            settings.snapshot_interval
+        } else {
+            LINKS_SNAPSHOT_INTERVAL
+        };
+        if !checkpoint.is_scheduled() && !interval.is_zero() {
+            checkpoint.schedule(ctx.now.instant.after(interval));
         }
-        if checkpoint.unsaved_entries() >= settings.snapshot_entries {
+        if self.is_enabled && checkpoint.unsaved_entries() >= settings.snapshot_entries {
             self.save_sequences(ctx);
         }
     }
@@ -93,7 +113,7 @@ impl Deduplication {
         };
         let is_first = !checkpoint.writer().is_created();
         let change = match checkpoint.on_saved(op_id, result, ctx) {
-            Ok(true) => DeduplicationChange::SnapshotStored { is_first },
+            Ok(true) => DeduplicationChange::SnapshotStored,
             Ok(false) => DeduplicationChange::None,
             Err(error) => {
                 reject_waiting_producers(error.code, &error.message, ctx);

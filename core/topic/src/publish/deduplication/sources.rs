@@ -1,15 +1,17 @@
-//! The last entry received from each source cluster. A replicator sends in log order, so an entry
-//! at or before it has been resent.
+//! The last entry received from each source: a cluster, or a topic at the other end of an edge link.
+//! A link sends in order, so an entry at or before it has been resent.
 //!
 //! A snapshot stores a cluster as three producers, `pulsar.repl.CLUSTER` followed by `_LID`, `_EID`
 //! and `_TIME`. Inactivity does not purge them, because a link may be down for days.
 
+use hulse_events::source_stamp::{SourceEpoch, SourceStamp};
+use hulse_model::Position;
 use hulse_pulsar_wire::replication::REPLICATOR_PREFIX;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Clients choose the cluster names. Beyond this many, the least recently published is dropped.
-const SOURCES_MAX: usize = 1000;
+const SOURCES_MAX: usize = 10_000;
 
 const SUFFIXES: [&str; 3] = ["_LID", "_EID", "_TIME"];
 
@@ -18,18 +20,36 @@ const SUFFIXES: [&str; 3] = ["_LID", "_EID", "_TIME"];
 pub(crate) struct SourceMark {
     pub position: (u64, u64),
     pub published_ms: u64,
+    /// `None` if the entry is from Apache Pulsar or an older version.
+    pub stamp: Option<SourceStamp>,
 }
 
 impl SourceMark {
-    /// A resent entry is not newer than all that were received. One that is comes from a cluster
-    /// that was rebuilt under the same name, and whose positions have started again.
+    /// Whether an entry has been received.
     fn covers(self, entry: SourceMark) -> bool {
-        entry.position <= self.position && entry.published_ms <= self.published_ms
+        let (Some(last), Some(next)) = (self.stamp, entry.stamp) else {
+            // A resent entry is not newer than all that were received. One that is comes from a cluster
+            // that was rebuilt under the same name, and whose positions have started again.
+            return entry.position <= self.position && entry.published_ms <= self.published_ms;
+        };
+        let is_rewritten = if next.epoch.log_opened_ms == 0 {
+            // An older version has had the source's log.
+            entry.published_ms > self.published_ms
+        } else if next.position.ledger == last.position.ledger {
+            next.epoch.log_opened_ms != last.epoch.log_opened_ms
+        } else {
+            next.epoch.log_opened_ms > last.epoch.log_opened_ms
+        };
+        next.position <= last.position
+            && next.epoch.log_created_ms == last.epoch.log_created_ms
+            && next.epoch.rewinds == last.epoch.rewinds
+            && !is_rewritten
     }
 
     fn advance(mark: &mut Option<SourceMark>, entry: SourceMark) {
         *mark = Some(SourceMark {
             position: entry.position,
+            stamp: entry.stamp,
             published_ms: mark
                 .map_or(0, |mark| mark.published_ms)
                 .max(entry.published_ms),
@@ -52,20 +72,68 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Accepts an entry and returns the shared cluster name, or `None` if it is a duplicate.
-    pub fn try_push(&mut self, cluster: &str, entry: SourceMark) -> Option<Arc<str>> {
-        let (name, source) = self.get_or_insert(cluster);
-        if source.pushed.is_some_and(|pushed| pushed.covers(entry)) {
-            return None;
-        }
-        SourceMark::advance(&mut source.pushed, entry);
-        Some(name)
+    /// Whether an entry has been received. `None` if nothing is known of its source.
+    pub fn covers(&self, source: &str, entry: SourceMark) -> Option<bool> {
+        Some(self.by_cluster.get(source)?.pushed?.covers(entry))
     }
 
-    pub fn contains(&self, cluster: &str) -> bool {
+    /// Accepts an entry and returns the shared name of its source.
+    pub fn push(&mut self, source: &str, entry: SourceMark) -> Arc<str> {
+        let (name, source) = self.get_or_insert(source);
+        SourceMark::advance(&mut source.pushed, entry);
+        name
+    }
+
+    /// Forgets the sources that only deduplication tracks.
+    pub fn retain_stamped(&mut self) {
         self.by_cluster
-            .get(cluster)
-            .is_some_and(|it| it.pushed.is_some())
+            .retain(|_, source| source.pushed.is_some_and(|mark| mark.stamp.is_some()));
+    }
+
+    /// The persisted stamps by source, in their stored form.
+    pub fn stamps(&self) -> impl Iterator<Item = (&str, [i64; 7])> {
+        self.by_cluster.iter().filter_map(|(name, source)| {
+            let mark = source.persisted?;
+            let SourceStamp { position, epoch } = mark.stamp?;
+            let ((mark_ledger, mark_entry), (ledger, entry)) = (mark.position, position.to_wire());
+            let numbers = [
+                mark_ledger,
+                mark_entry,
+                ledger,
+                entry,
+                epoch.log_created_ms,
+                epoch.rewinds,
+                epoch.log_opened_ms,
+            ];
+            Some((&**name, numbers.map(u64::cast_signed)))
+        })
+    }
+
+    /// Restores one of those, unless an older version has advanced the mark since.
+    pub fn restore_stamp(&mut self, source: &str, numbers: [i64; 7]) {
+        let [
+            mark_ledger,
+            mark_entry,
+            ledger,
+            entry,
+            log_created_ms,
+            rewinds,
+            log_opened_ms,
+        ] = numbers.map(i64::cast_unsigned);
+        if let Some(source) = self.by_cluster.get_mut(source)
+            && let Some(mark) = &mut source.persisted
+            && mark.position == (mark_ledger, mark_entry)
+        {
+            mark.stamp = Some(SourceStamp {
+                position: Position::from_wire(ledger, entry),
+                epoch: SourceEpoch {
+                    log_created_ms,
+                    rewinds,
+                    log_opened_ms,
+                },
+            });
+            source.pushed = source.persisted;
+        }
     }
 
     /// Records that an entry is on disk.

@@ -1,7 +1,7 @@
 //! Corrects the duplicate check by the [claims](super::claims) of transactions.
 
 use super::claims::{IdUse, Reuse};
-use super::{Deduplication, DuplicateStatus, EntryIdentity, EntryKind, highest, kind_of};
+use super::{Deduplication, DuplicateStatus, EntryIdentity, EntryKind, Sequenced, highest};
 use hulse_chunks::Verdict;
 use hulse_events::{BrokerError, ErrorCode, Publish};
 use hulse_transactions::Buffer;
@@ -20,7 +20,7 @@ impl EntryIdentity {
     /// The identity of a new entry, which claims its ids if it is in a transaction.
     pub(in crate::publish) fn with_claim(self, publish: &Publish) -> EntryIdentity {
         match self {
-            EntryIdentity::Sequence(name, _) if publish.transaction.is_some() => {
+            EntryIdentity::Sequence { name, .. } if publish.transaction.is_some() => {
                 EntryIdentity::Claim(Box::new(ids_of(name, publish)))
             }
             other => other,
@@ -44,7 +44,7 @@ impl Deduplication {
         }
         let send = ids_of(name.into(), publish);
         let reuse = match verdict {
-            Verdict::Duplicate | Verdict::Orphan => Reuse::Duplicate,
+            Verdict::Duplicate | Verdict::Orphan | Verdict::Gap => Reuse::Duplicate,
             // The first chunk of its message has been accepted.
             Verdict::Next => Reuse::Free,
             Verdict::New | Verdict::Unknown => {
@@ -58,7 +58,10 @@ impl Deduplication {
             Reuse::Free if verdict == Verdict::Unknown => {
                 "The chunk's message lacks an earlier chunk; send it again".to_owned()
             }
-            Reuse::Free if !matches!(kind_of(&publish.entry), EntryKind::Complete) => {
+            Reuse::Free
+                if Sequenced::parse(&publish.entry, publish.sequence_id)
+                    .is_none_or(|entry| entry.kind != EntryKind::Complete) =>
+            {
                 return Ok(DuplicateStatus::New(None));
             }
             Reuse::Free => {

@@ -45,10 +45,6 @@ pub(crate) enum Reason {
     AfterAbort {
         left: Duration,
     },
-    /// A chunked dead letter before it is still being copied here.
-    CopyInProgress {
-        first: Position,
-    },
     /// It is a dead letter that arrived after the last redrive.
     AfterRedrive,
     /// An open transaction is before it.
@@ -212,7 +208,6 @@ impl Reason {
             Reason::Abandoned => "abandoned",
             Reason::AfterAbort { .. } => "after-abort",
             Reason::Finishing => "finishing",
-            Reason::CopyInProgress { .. } => "copy-in-progress",
             Reason::AfterRedrive => "after-redrive",
             Reason::Transaction { .. } => "transaction",
             Reason::PendingAck { .. } => "pending-ack",
@@ -331,10 +326,6 @@ impl Display for Reason {
             Reason::Finishing => write!(
                 out,
                 "a consumer gets the rest of a chunked message before a seek or an unload"
-            ),
-            Reason::CopyInProgress { first } => write!(
-                out,
-                "a chunked message is being copied to this topic, and holds back all messages from {first} on"
             ),
             Reason::AfterRedrive => write!(
                 out,

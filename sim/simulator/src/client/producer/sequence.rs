@@ -1,18 +1,11 @@
 //! How each library numbers its messages.
 
 use crate::client::library::Library;
-use hulse_reference_model::{Known, MessageId};
-
-pub const REUSED_SEQUENCE_IDS: Known = Known::pin(
-    "ReusedSequenceIds",
-    "C++ numbers its messages anew if it reconnects before its first receipt. Deduplication confirms and drops them.",
-);
+use hulse_reference_model::MessageId;
 
 pub struct SequenceIds {
     library: Library,
     next: u64,
-    /// The ids below this have been given to a message.
-    used: u64,
     /// Whether the next connect takes the broker's last id.
     follows_broker: bool,
 }
@@ -21,7 +14,6 @@ pub struct SequenceIds {
 pub struct Assigned {
     pub first: u64,
     pub last: u64,
-    pub is_reused: bool,
 }
 
 impl SequenceIds {
@@ -29,7 +21,6 @@ impl SequenceIds {
         SequenceIds {
             library,
             next: 0,
-            used: 0,
             follows_broker: true,
         }
     }
@@ -51,14 +42,11 @@ impl SequenceIds {
             Library::Careful => first_message as u64,
             _ => self.next,
         };
-        let is_reused = first < self.used;
         self.next = first + count as u64;
-        self.used = self.used.max(self.next);
         self.follows_broker &= self.library == Library::Cpp;
         Assigned {
             first,
             last: self.next - 1,
-            is_reused,
         }
     }
 }

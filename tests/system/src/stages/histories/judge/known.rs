@@ -4,7 +4,6 @@
 mod chunks;
 mod dead_letters;
 mod redeliveries;
-mod sends;
 mod transactions;
 
 use super::facts::{Facts, Message};
@@ -85,7 +84,6 @@ fn explain_for_any_subscription(facts: &Facts<'_>, id: MessageId, check: &str) -
 impl<'a> Case<'a> {
     fn explain(&self, check: &str) -> Option<Known> {
         let all = [
-            sends::RULES,
             chunks::RULES,
             transactions::RULES,
             dead_letters::RULES,
