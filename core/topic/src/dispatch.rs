@@ -15,6 +15,7 @@ mod acks;
 mod checksums;
 mod chunks;
 mod cumulative;
+mod cursor_ops;
 mod delivery;
 mod index_acks;
 mod links;
@@ -53,7 +54,6 @@ mod shared;
 mod single_active;
 
 pub(crate) use acks::Cut;
-pub(crate) use membership::Finish;
 
 use crate::TopicSettings;
 use crate::context::Context;
@@ -81,7 +81,7 @@ use std::sync::Arc;
 pub(crate) const PLACEHOLDER_POSITION: Position = Position::new(0, 0);
 
 /// The cursor property of a paused subscription.
-const PAUSED_PROPERTY: &str = "hulse.paused";
+const PAUSED_PROPERTY: &str = hulse_events::CursorProperty::Paused.key();
 
 /// The read-only topic state available to a subscription.
 pub(crate) struct TopicView<'a> {
@@ -288,11 +288,6 @@ impl Dispatcher {
 
     pub fn cursor(&self) -> &Cursor {
         self.cursor.get()
-    }
-
-    /// For saving the cursor, changing its properties and seeking. Acks go through [`Self::ack`].
-    pub fn cursor_mut(&mut self) -> &mut Cursor {
-        self.cursor.get_mut()
     }
 
     /// `None` until the first consumer connects after loading.

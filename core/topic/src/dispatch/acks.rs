@@ -311,6 +311,11 @@ impl Dispatcher {
         Ok(())
     }
 
+    /// Discards the messages that only the compacted ledger still has.
+    pub fn discard_trimmed(&mut self) {
+        ResumePoint::store(None, self.cursor.get_mut());
+    }
+
     /// Like [`Self::ack_to`], and counts the entries as expired.
     pub fn expire_to(
         &mut self,

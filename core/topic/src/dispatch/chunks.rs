@@ -430,7 +430,7 @@ impl Dispatcher {
 
     /// Call before the consumers are closed. Returns true while that should wait for begun messages,
     /// of which a library would keep the first half.
-    pub fn finish_messages(&mut self, _: super::Finish, _: &TopicView<'_>, now: Instant) -> bool {
+    pub fn finish_messages(&mut self, now: Instant) -> bool {
         let Some(chunks) = &mut self.chunks else {
             return false;
         };

@@ -9,8 +9,8 @@ use super::resume_point::ResumePoint;
 use compacted::CompactedReader;
 use hulse_cursor::pending_acks::union;
 use hulse_cursor::{AckError, AckOutcome, Cursor, EntryRanges};
+use hulse_events::CursorProperty;
 use hulse_model::{AckSet, Position};
-use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 
 #[derive(Debug)]
 pub(super) struct SubscriptionCursor {
@@ -155,12 +155,15 @@ impl SubscriptionCursor {
     pub fn holds_in_order(&self) -> bool {
         let pending = self.cursor.pending_acks();
         pending.is_some_and(|all| all.transactions().len() > 0)
-            && self.cursor.properties().contains_key(IN_ORDER_ACK_PROPERTY)
+            && self
+                .cursor
+                .properties()
+                .contains_key(CursorProperty::AcksInOrder.key())
     }
 
     pub fn set_holds_in_order(&mut self, is_in_order: bool) {
         self.cursor
-            .set_property(IN_ORDER_ACK_PROPERTY, is_in_order.then_some(1));
+            .set_property(CursorProperty::AcksInOrder.key(), is_in_order.then_some(1));
     }
 
     /// Acknowledges one entry, except the messages of its batch that transactions hold. A client that

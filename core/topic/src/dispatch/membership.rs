@@ -10,16 +10,10 @@ use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
 use hulse_events::replication::{ReplicatorProgress, WINDOW_BYTES_MIN};
 use hulse_events::{AckId, AckKind, AddConsumer, KeySharedPolicy, SessionEvent, SubscriptionType};
-use hulse_model::Instant;
 use std::collections::BTreeSet;
 
 /// The most entries in a replicator's window, however small they are.
 const WINDOW_ENTRIES_MAX: u32 = 32 * 1024;
-
-#[derive(Clone, Copy)]
-pub(crate) enum Finish {
-    Close,
-}
 
 impl Dispatcher {
     /// Checks the keys that a new consumer asks for. `add` must match the subscription's type.
@@ -173,7 +167,7 @@ impl Dispatcher {
     }
 
     /// While paused, consumers stay connected and may acknowledge, but receive no new message.
-    pub fn set_paused(&mut self, is_paused: bool, _: &TopicView<'_>, _: Instant) {
+    pub fn set_paused(&mut self, is_paused: bool) {
         self.cursor
             .get_mut()
             .set_property(PAUSED_PROPERTY, is_paused.then_some(1));

@@ -10,8 +10,7 @@ use super::single_active::SingleActive;
 use crate::TopicSettings;
 use crate::context::ClientKey;
 use hulse_cursor::Cursor;
-use hulse_events::replication::remote_of_cursor;
-use hulse_events::{KeySharedPolicy, SubscriptionType};
+use hulse_events::{CursorRole, KeySharedPolicy, SubscriptionType};
 use hulse_hash_ranges::KeyHasher;
 use hulse_model::Instant;
 
@@ -35,7 +34,7 @@ impl Mode {
     pub fn of_cursor(name: &str, cursor: &Cursor) -> Mode {
         match Redrive::of(name, cursor) {
             Some(redrive) => Mode::Redrive(Box::new(redrive)),
-            None if remote_of_cursor(name).is_some() => Mode::Replicator,
+            None if CursorRole::of(name) == CursorRole::Replicator => Mode::Replicator,
             None => Mode::Unused,
         }
     }

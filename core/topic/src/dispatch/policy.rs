@@ -2,6 +2,7 @@
 
 use crate::subscription::admission::is_reserved;
 use hulse_cursor::Cursor;
+use hulse_events::CursorProperty;
 use hulse_events::dead_letter::{
     DEAD_LETTER_DELIVERIES as DELIVERIES, DEAD_LETTER_ROLE,
     DEAD_LETTER_SUBSCRIPTION as INITIAL_SUBSCRIPTION, DEAD_LETTER_TOPIC as TARGET,
@@ -18,7 +19,10 @@ const BACKOFF: &str = "hulse.redelivery.backoff-ms";
 const BACKOFF_MAX: &str = "hulse.redelivery.backoff-max-ms";
 
 /// An unknown property with one of these prefixes is rejected as a typo.
-const RESERVED_PREFIXES: [&str; 2] = ["hulse.dead-letter.", "hulse.redelivery."];
+const RESERVED_PREFIXES: [&str; 2] = [
+    CursorProperty::DeadLetterPolicy.key(),
+    CursorProperty::Backoff.key(),
+];
 
 const DELIVERIES_MAX: u64 = 1_000_000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -2,10 +2,11 @@
 //! named by a position: with the value 1 for all messages up to there, and 0 for one.
 
 use hulse_cursor::Cursor;
+use hulse_events::CursorProperty;
 use hulse_model::Position;
 use std::collections::BTreeSet;
 
-const PREFIX: &str = "hulse.released.";
+const PREFIX: &str = CursorProperty::Released.key();
 
 /// The most unacknowledged messages that are released one by one.
 const SINGLE_MAX: usize = 1000;

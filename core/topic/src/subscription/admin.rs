@@ -274,7 +274,7 @@ impl Subscriptions {
     ) {
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
             if entries.is_none() {
-                ResumePoint::store(None, subscription.dispatcher.cursor_mut());
+                subscription.dispatcher.discard_trimmed();
             }
             match subscription.nth_unacked(entries, view) {
                 Some(last) => subscription.dispatcher.ack_to(last, Cut::Take, view),
@@ -292,7 +292,7 @@ impl Subscriptions {
         control: Control,
         ctx: &mut Context<'_>,
     ) {
-        let (now, ranges) = (ctx.now.instant, ledgers.entry_ranges());
+        let ranges = ledgers.entry_ranges();
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
             let dispatcher = &mut subscription.dispatcher;
             let position = match &control {
@@ -307,7 +307,7 @@ impl Subscriptions {
                     Err(format!("Subscription {name} belongs to the broker"))
                 }
                 Control::Pause(is_paused) => {
-                    dispatcher.set_paused(is_paused, view, now);
+                    dispatcher.set_paused(is_paused);
                     Ok(())
                 }
                 Control::Skip(position, _)
@@ -358,7 +358,7 @@ impl Subscriptions {
             if subscription.role() == CursorRole::Redrive {
                 return Err(format!("Subscription {name} belongs to the broker"));
             }
-            replace_properties(subscription.dispatcher.cursor_mut(), properties);
+            subscription.dispatcher.replace_properties(properties);
             subscription.dispatcher.reload_retry_policy(view.settings);
             // The caller has already validated the filter.
             let _ = subscription.dispatcher.load_filter();
@@ -381,8 +381,7 @@ impl Subscriptions {
             let value = is_replicated.then_some(1);
             subscription
                 .dispatcher
-                .cursor_mut()
-                .set_property(REPLICATED_PROPERTY, value);
+                .set_cursor_property(REPLICATED_PROPERTY, value);
             Ok::<(), AckError>(())
         });
     }
@@ -393,8 +392,9 @@ impl Subscriptions {
             && found.cursor().is_durable()
             && !is_replicated(found.cursor())
         {
-            let cursor = found.dispatcher.cursor_mut();
-            cursor.set_property(REPLICATED_PROPERTY, Some(1));
+            found
+                .dispatcher
+                .set_cursor_property(REPLICATED_PROPERTY, Some(1));
         }
     }
 
@@ -464,16 +464,4 @@ pub(crate) fn mark_replicated(mut cursor: Cursor) -> Cursor {
     cursor.set_property(REPLICATED_PROPERTY, Some(1));
     // Round-trip through the stored format, so that the first record leaves no unsaved changes.
     Cursor::restore(&cursor.snapshot_bytes(), &[]).unwrap_or(cursor)
-}
-
-fn replace_properties(cursor: &mut Cursor, properties: Vec<(String, String)>) {
-    let before: Vec<String> = cursor.string_properties().keys().cloned().collect();
-    for key in before {
-        if !properties.iter().any(|(kept, _)| *kept == key) {
-            cursor.set_string_property(&key, None);
-        }
-    }
-    for (key, value) in properties {
-        cursor.set_string_property(&key, Some(value));
-    }
 }

@@ -4,7 +4,6 @@ use super::state::Subscription;
 use super::{Interruptions, Subscriptions, view_of};
 use crate::admission_queue::cancel_consumer;
 use crate::context::{Caller, ClientKey, Context, broker_error};
-use crate::dispatch::Finish;
 use crate::ledgers::Ledgers;
 use hulse_events::{AckId, AckKind, ErrorCode, SessionEvent};
 use hulse_model::{ConsumerId, Position, RequestId, SessionId};
@@ -265,9 +264,7 @@ impl Subscriptions {
         );
         for subscription in self.by_name.values_mut() {
             match subscription.is_dispatching()
-                && subscription
-                    .dispatcher
-                    .finish_messages(Finish::Close, &view, ctx.now.instant)
+                && subscription.dispatcher.finish_messages(ctx.now.instant)
             {
                 true => self.interruptions.get_or_insert_default().1 = Some(close_event),
                 false => subscription.dispatcher.remove_all_consumers(view.settings),

@@ -246,7 +246,7 @@ impl Subscription {
         if due_at > soon && persistence.waiting.is_empty() && !persistence.flushing {
             return;
         }
-        let Some(record) = self.dispatcher.cursor_mut().take_record(view.entry_ranges) else {
+        let Some(record) = self.dispatcher.take_cursor_record(view.entry_ranges) else {
             return;
         };
         let op_id = ctx.next_op_id();
@@ -303,7 +303,7 @@ impl Subscription {
                 persistence.retry_at = Some(ctx.now.instant.after(Duration::from_millis(pause)));
                 persistence.due_at = persistence.retry_at;
                 persistence.waiting.splice(..0, save.waiters);
-                self.dispatcher.cursor_mut().save_failed();
+                self.dispatcher.on_save_failed();
             }
             Err(error) => {
                 // Nothing is confirmed, but the acknowledged ledgers may go: a cursor that is restored
@@ -327,7 +327,7 @@ impl Subscription {
                     waiter.respond(Some(broker_error(ErrorCode::PersistenceError, text)), ctx);
                 }
                 self.on_reset_saved(Err(&error), view, ctx);
-                self.dispatcher.cursor_mut().save_failed();
+                self.dispatcher.on_save_failed();
                 ctx.report(format!(
                     "{}: subscription '{}': failed to store acks: {error}",
                     view.topic,

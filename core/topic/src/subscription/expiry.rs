@@ -55,8 +55,7 @@ impl Subscription {
         let stored = self.cursor().properties().get(UNUSED_SINCE_PROPERTY);
         let since_ms = stored.copied().unwrap_or(now_ms).min(now_ms);
         self.dispatcher
-            .cursor_mut()
-            .set_property(UNUSED_SINCE_PROPERTY, Some(since_ms));
+            .set_cursor_property(UNUSED_SINCE_PROPERTY, Some(since_ms));
         let unused = Duration::from_millis(now_ms.abs_diff(since_ms));
         let expires = ctx
             .now
@@ -70,8 +69,7 @@ impl Subscription {
     pub(super) fn cancel_expiry(&mut self) {
         self.expiry = ExpiryTimer::default();
         self.dispatcher
-            .cursor_mut()
-            .set_property(UNUSED_SINCE_PROPERTY, None);
+            .set_cursor_property(UNUSED_SINCE_PROPERTY, None);
     }
 }
 

@@ -4,11 +4,9 @@
 
 use super::Subscriptions;
 use super::cursor_persistence::PendingSave;
-use super::latest::leave_unpublished;
 use super::state::Subscription;
 use crate::context::{Caller, Context, PendingOp};
-use crate::dispatch::resume_point::ResumePoint;
-use crate::dispatch::{Finish, TopicView};
+use crate::dispatch::TopicView;
 use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
 use hulse_cursor::{Cursor, EntryRanges};
@@ -113,9 +111,7 @@ impl Subscriptions {
         }
         let removed = self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
             if subscription.is_dispatching()
-                && subscription
-                    .dispatcher
-                    .finish_messages(Finish::Close, view, ctx.now.instant)
+                && subscription.dispatcher.finish_messages(ctx.now.instant)
             {
                 return None;
             }
@@ -252,39 +248,13 @@ impl Subscription {
         }
         let before = Box::new(self.dispatcher.cursor().clone());
         self.dispatcher.cancel_copy(ctx);
-        self.dispatcher.restart_after_seek(view.settings);
-        if let Err(error) =
-            self.dispatcher
-                .cursor_mut()
-                .seek(view.entry_ranges, *target, remaining.as_ref())
+        if let Err(error) = self
+            .dispatcher
+            .seek(*target, remaining.as_ref(), seek.time_ms, view)
         {
             return self.end_seek(Err(error.to_string()), view, ctx);
         }
-        self.dispatcher.count_rewind();
-        if *target == Position::LATEST {
-            leave_unpublished(
-                self.dispatcher.cursor_mut(),
-                view.entry_ranges,
-                view.buffer,
-                view.chunks,
-            );
-        } else if let Some(index) = view.chunks {
-            index.leave_whole(self.dispatcher.cursor_mut(), view.entry_ranges);
-        }
-        let point = match seek.time_ms {
-            // No entry of the log is older, so the target may be among the trimmed ones.
-            Some(_) if target.before() <= view.entry_ranges.start() => ResumePoint {
-                after: Position::EARLIEST,
-                since_ms: seek.time_ms,
-            },
-            _ => ResumePoint::after(target.before()),
-        };
-        point.place(
-            self.dispatcher.cursor_mut(),
-            view.entry_ranges,
-            view.compacted,
-        );
-        let Some(record) = self.dispatcher.cursor_mut().take_record(view.entry_ranges) else {
+        let Some(record) = self.dispatcher.take_cursor_record(view.entry_ranges) else {
             self.note_skipped_at_start(view.buffer);
             // A non-durable cursor has nothing to save.
             return self.end_seek(Ok(()), view, ctx);
@@ -323,7 +293,7 @@ impl Subscription {
         };
         if let Err(error) = result {
             let wanted = self.dispatcher.cursor().mark_delete();
-            *self.dispatcher.cursor_mut() = (**before).clone();
+            self.dispatcher.undo_seek((**before).clone());
             let reason =
                 format!("unable to persist readPosition for cursor reset after {wanted}: {error}");
             return self.end_seek(Err(reason), view, ctx);

@@ -97,8 +97,7 @@ impl Subscriptions {
             if let Some(aborted) = aborted {
                 subscription
                     .dispatcher
-                    .cursor_mut()
-                    .ack_unrecorded(ledgers.entry_ranges(), aborted);
+                    .pass_aborted(aborted, ledgers.entry_ranges());
             }
             with_acks.extend(
                 subscription
@@ -120,13 +119,9 @@ impl Subscriptions {
     /// Keeps an entry that is no message out of the backlogs.
     pub(crate) fn skip_marker(&mut self, position: Position, ledgers: &Ledgers) {
         for subscription in self.by_name.values_mut().filter(|it| !it.is_halted()) {
-            // It has just been stored or read.
-            _ = subscription.dispatcher.cursor_mut().ack(
-                ledgers.entry_ranges(),
-                position,
-                None,
-                None,
-            );
+            subscription
+                .dispatcher
+                .pass_marker(position, ledgers.entry_ranges());
         }
     }
 
@@ -173,8 +168,7 @@ impl Subscription {
         }
         if let Some(buffer) = view.buffer {
             self.dispatcher
-                .cursor_mut()
-                .ack_unrecorded(view.entry_ranges, buffer.aborted());
+                .pass_aborted(buffer.aborted(), view.entry_ranges);
         }
         for message in view.chunks.into_iter().flat_map(|index| index.abandoned()) {
             if !message

@@ -87,7 +87,7 @@ impl Subscriptions {
         self.with_subscription(ledgers, name, ctx, |subscription, _, _| {
             subscription.deletion = None;
             // The stored cursor may be partly deleted.
-            subscription.dispatcher.cursor_mut().save_failed();
+            subscription.dispatcher.on_save_failed();
         });
         Some(CursorDeletion::Failed)
     }
