@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 /// At least this many entries are read on either side, for the messages from before the index.
 const LENGTH_MIN: u64 = 16;
 
-/// A scan ends with what it has after this many failed reads, so that no seek waits for ever.
+/// A scan fails after this many failed reads, so that no seek waits for ever.
 const FAILURES_MAX: u32 = 30;
 
 const SCANNED_MAX: usize = 1000;
@@ -29,7 +29,19 @@ struct Scan {
     until: Position,
     reading: RangeReader,
     failures: u32,
+    /// It has met a damaged entry, and reads one by one to get the others.
+    has_met_damage: bool,
     found: Messages,
+}
+
+impl Scan {
+    /// The last entry of the next read.
+    fn next_read_to(&self, ranges: &EntryRanges) -> Position {
+        match ranges.next_valid(self.read_to) {
+            Some(next) if self.has_met_damage => next.min(self.until),
+            _ => self.until,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -95,26 +107,29 @@ impl Forgotten {
             until: ranges.nth_after(around, reach).unwrap_or(ranges.end()),
             reading: RangeReader::Ready,
             failures: 0,
+            has_met_damage: false,
             found: Messages::default(),
         }));
     }
 
     pub fn read_next(&mut self, ranges: &EntryRanges, host: &mut impl Host) {
         if let Some(scan) = &mut self.scan {
-            scan.reading.read(scan.read_to, scan.until, ranges, host);
+            let until = scan.next_read_to(ranges);
+            scan.reading.read(scan.read_to, until, ranges, host);
         }
     }
 
-    /// Handles a read. After the last, returns the complete messages at the scan's position.
+    /// Handles a read. After the last, returns the complete messages at the scan's position. After
+    /// an error, that position is still unknown.
     pub fn on_read(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: &[Position],
         ranges: &EntryRanges,
         host: &mut impl Host,
-    ) -> Vec<(u64, ChunkedMessage)> {
+    ) -> Result<Vec<(u64, ChunkedMessage)>, LogError> {
         let Some(mut scan) = self.scan.take() else {
-            return Vec::new();
+            return Ok(Vec::new());
         };
         scan.reading = RangeReader::Ready;
         match result {
@@ -128,16 +143,19 @@ impl Forgotten {
                     }
                 }
                 let read = entries.iter().map(|entry| &entry.position).chain(damaged);
-                scan.read_to = read.max().copied().unwrap_or(scan.until);
+                scan.read_to = read.max().copied().unwrap_or(scan.next_read_to(ranges));
             }
-            Err(error)
-                if matches!(error, LogError::Damaged(_)) || scan.failures == FAILURES_MAX =>
-            {
-                let at = scan.around;
+            // An operator must be able to move a cursor past damage.
+            Err(LogError::Damaged(_)) if scan.has_met_damage => {
+                scan.read_to = scan.next_read_to(ranges)
+            }
+            Err(LogError::Damaged(_)) => scan.has_met_damage = true,
+            Err(error) if scan.failures == FAILURES_MAX => {
                 host.warn(format!(
-                    "cannot find the chunked messages around {at}: {error}"
+                    "cannot find the chunked messages around {}: {error}",
+                    scan.around
                 ));
-                scan.read_to = scan.until;
+                return Err(error);
             }
             Err(_) => {
                 scan.failures += 1;
@@ -146,7 +164,7 @@ impl Forgotten {
         }
         if ranges.count(scan.read_to, scan.until) > 0 {
             self.scan = Some(scan);
-            return Vec::new();
+            return Ok(Vec::new());
         }
         if self.scanned.len() == SCANNED_MAX {
             self.scanned.clear();
@@ -156,6 +174,8 @@ impl Forgotten {
             let is_whole = it.state == State::Complete && !it.has_gap();
             is_whole && (it.first()..=it.last()).contains(&scan.around)
         });
-        Vec::from_iter(wanted.map(|((name, _), it)| (*name, it.clone())))
+        Ok(wanted
+            .map(|((name, _), message)| (*name, message.clone()))
+            .collect())
     }
 }

@@ -491,7 +491,7 @@ impl ChunkIndex {
     ///
     /// # Errors
     ///
-    /// A read of the replay failed, and will be repeated.
+    /// A read of the replay failed, and will be repeated. Or [`Self::look_around`] has given up.
     pub fn on_entries(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,
@@ -502,7 +502,7 @@ impl ChunkIndex {
         if self.is_replaying() {
             return self.on_replayed(result, damaged, ranges, host);
         }
-        for (name, message) in self.forgotten.on_read(result, damaged, ranges, host) {
+        for (name, message) in self.forgotten.on_read(result, damaged, ranges, host)? {
             let is_abandoned = |chunk: &Position| {
                 self.messages
                     .at(*chunk)

@@ -152,9 +152,12 @@ impl LoadedTopic {
         };
         if let Err(error) = index.on_entries(result, damaged, ranges, ctx) {
             let text = format!(
-                "{}: its last chunked messages cannot be read: {error}",
+                "{}: its chunked messages cannot be read: {error}",
                 ctx.config.name
             );
+            if !index.is_replaying() {
+                self.subscriptions.on_scan_failed(&self.ledgers, &text, ctx);
+            }
             return self.reject_pending_admissions(ErrorCode::PersistenceError, &text, ctx);
         }
         if !index.is_replaying() {

@@ -131,6 +131,28 @@ impl Subscriptions {
         true
     }
 
+    /// Fails the seeks that wait for the chunked messages around their targets, which they could cut.
+    /// Whatever else has waited for the scan starts another.
+    pub(crate) fn on_scan_failed(
+        &mut self,
+        ledgers: &Ledgers,
+        reason: &str,
+        ctx: &mut Context<'_>,
+    ) {
+        for name in Vec::from_iter(self.by_name.keys().cloned()) {
+            self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
+                if let Some(seek) = &subscription.seek
+                    && let Stage::Resetting(target, _) = seek.stage
+                    && view
+                        .chunks
+                        .is_some_and(|index| !index.knows(target, view.entry_ranges))
+                {
+                    subscription.end_seek(Err(reason.to_owned()), view, ctx);
+                }
+            });
+        }
+    }
+
     /// Confirms a SEEK on a non-persistent topic without doing anything.
     pub(crate) fn ignore_seek(&self, caller: Caller, ctx: &mut Context<'_>) {
         let (session, consumer_id) = caller.client_key;

@@ -743,6 +743,28 @@ fn a_cumulative_ack_of_an_unread_entry_leaves_forgotten_messages_whole() {
 }
 
 #[test]
+fn a_seek_fails_if_it_cannot_read_the_messages_that_it_might_cut() {
+    let mut fixture = with_forgotten("unload");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.log.reads_to_fail = u32::MAX;
+    fixture.seek(1, SeekTarget::Id(at(44), None));
+    (0..31).for_each(|_| fixture.advance(1000));
+    let response = fixture.take_events_for(1).pop().unwrap();
+    assert_eq!(code(&response), Some(ErrorCode::UnknownError));
+    fixture.log.reads_to_fail = 0;
+    assert_eq!(drain(&mut fixture), forgotten_without(&[]));
+}
+
+#[test]
+fn a_seek_past_a_damaged_entry_cuts_no_other_message() {
+    let mut fixture = with_forgotten("unload");
+    fixture.consumer(1, 1, Exclusive);
+    fixture.log.unreadable = [at(20)].into();
+    fixture.seek(1, SeekTarget::Id(at(44), None));
+    assert_eq!(drain(&mut fixture), after_b());
+}
+
+#[test]
 fn a_seek_drops_the_ack_that_waits_for_forgotten_messages() {
     let mut fixture = with_forgotten("crash");
     fixture.consumer(1, 1, Exclusive);
