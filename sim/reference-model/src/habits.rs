@@ -5,8 +5,9 @@ use crate::{Delivery, Known, MessageId, Model, Position, Session};
 impl Model {
     /// The application has acknowledged messages. Its library sends that later, or never.
     pub fn process(&mut self, session: &Session, deliveries: &[Delivery]) {
-        self.acknowledge(session, deliveries, None, false);
+        // One by one, because the application may have two copies of a message.
         for delivery in deliveries {
+            self.acknowledge(session, &[*delivery], None, false);
             if let Some(ack) = self
                 .progress(session.subscription, delivery.id)
                 .acks

@@ -2,7 +2,6 @@
 
 mod acks;
 mod application;
-mod chunks;
 mod doubts;
 mod redelivery;
 mod requests;
@@ -19,7 +18,6 @@ use crate::switches::Switch;
 use crate::world::{Phase, World};
 use crate::{dice, outcome};
 use acks::{Ack, AckTracker, DUPLICATE_FILTER};
-use chunks::ChunkLimits;
 use doubts::Doubts;
 use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -33,7 +31,7 @@ use hulse_reference_model::{
     acks_in_order,
 };
 use redelivery::Failed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -58,7 +56,8 @@ struct State {
     failed: Vec<Failed>,
     acks: AckTracker,
     doubts: Doubts,
-    chunks: ChunkLimits,
+    /// The uuids of the messages of which the library has only the first chunks.
+    half_joined: BTreeSet<String>,
 }
 
 impl State {
@@ -73,7 +72,7 @@ impl State {
             failed: Vec::new(),
             acks: AckTracker::new(options),
             doubts: Doubts::default(),
-            chunks: ChunkLimits::new(options),
+            half_joined: BTreeSet::new(),
         }
     }
 
@@ -89,13 +88,12 @@ impl State {
     fn on_disconnect(&mut self) {
         self.keep_stale(self.options.library.messages_in_hand());
         self.acks.on_disconnect();
-        self.chunks.on_disconnect();
     }
 
     /// Why the library may never get a backlog acknowledged.
     fn stall(&self) -> Option<Known> {
         let doubt = self.doubts.has_left_any().then_some(ACK_IN_DOUBT);
-        self.chunks.stall().or(self.acks.stall()).or(doubt)
+        self.acks.stall().or(doubt)
     }
 }
 
@@ -243,8 +241,8 @@ impl Consumer<'_> {
             let has_chores = phase == Phase::Faults || !self.uncommitted.is_empty();
             self.receiver.flow(
                 self.state
-                    .chunks
-                    .permits()
+                    .options
+                    .receiver_queue
                     .saturating_sub(self.state.queue.len()),
             );
             if self.state.queue.is_empty() {
@@ -366,8 +364,21 @@ impl Consumer<'_> {
     }
 
     fn enqueue(&mut self, arrival: Arrival) {
-        if let Some(first) = arrival.begun {
-            self.state.chunks.on_first_chunk(first);
+        if let Some(uuid) = arrival.completed {
+            self.state.half_joined.remove(&uuid);
+        }
+        // C++ keeps half a message over a reconnect, and drops the message if it begins again.
+        if let Some(uuid) = arrival.begun
+            && self.client.library == Library::Cpp
+            && !self.state.half_joined.insert(uuid.clone())
+        {
+            outcome::fail(
+                "half a message delivered",
+                format!(
+                    "{} gets the first chunk of {uuid} twice",
+                    self.receiver.name()
+                ),
+            );
         }
         for mut message in arrival.messages {
             let (id, place) = (message.delivery.id, message.delivery.place);
@@ -377,9 +388,7 @@ impl Consumer<'_> {
                 self.state.doubts.on_batch();
             }
             message.is_stale = self.awaits_rewind;
-            if let Some(known) = self.state.chunks.on_complete(&message) {
-                self.give_up(message, known);
-            } else if self.state.acks.filter(place) {
+            if self.state.acks.filter(place) {
                 trace!("{} drops {id} as a duplicate", self.receiver.name());
                 if self.state.acks.has_processed(place) {
                     self.world
@@ -398,28 +407,6 @@ impl Consumer<'_> {
                 }
                 self.state.queue.push(message);
             }
-        }
-    }
-
-    /// The library has failed to join a chunked message.
-    fn give_up(&mut self, message: Received, known: Known) {
-        let (id, options) = (message.delivery.id, self.state.options);
-        trace!("{} gives {id} up: {known}", self.receiver.name());
-        if options.acks_orphan_chunks || self.is_cumulative {
-            self.world
-                .model(|model| model.see_dropped(self.session(), id, known));
-        }
-        if options.acks_orphan_chunks {
-            self.receiver.acknowledge(message.delivery.place.0);
-        } else if let Some(timeout) = options.ack_timeout {
-            // The library cannot move what it has not joined.
-            self.redeliver_after(
-                Received {
-                    redelivery_count: 0,
-                    ..message
-                },
-                timeout,
-            );
         }
     }
 

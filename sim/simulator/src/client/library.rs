@@ -75,10 +75,6 @@ pub struct ConsumerOptions {
     pub ack_group_time: Option<Duration>,
     pub ack_timeout: Option<Duration>,
     pub nack_delay: Duration,
-    /// How many chunked messages it joins at a time.
-    pub pending_chunked_max: usize,
-    /// Whether it acknowledges chunks that it cannot join. Java does that with old ones, and Go as an option.
-    pub acks_orphan_chunks: bool,
 }
 
 impl ConsumerOptions {
@@ -93,11 +89,6 @@ impl ConsumerOptions {
                 .then_some(Duration::from_millis(100)),
             ack_timeout: has_timeout.then_some(Duration::from_secs(1)),
             nack_delay: dice::millis(dice::pick(&[0, 300])),
-            pending_chunked_max: match library {
-                Library::Go => dice::pick(&[100, 100, 100, 2]),
-                _ => dice::pick(&[10, 10, 10, 2]),
-            },
-            acks_orphan_chunks: library != Library::Cpp && dice::one_in(2),
         };
         if library == Library::Careful {
             options.corrected()
@@ -110,7 +101,7 @@ impl ConsumerOptions {
     pub fn corrected(self) -> ConsumerOptions {
         ConsumerOptions {
             has_batch_index_acks: true,
-            pending_chunked_max: usize::MAX,
+
             ..self
         }
     }

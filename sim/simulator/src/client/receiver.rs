@@ -40,8 +40,9 @@ pub struct Received {
 pub struct Arrival {
     /// The messages that it completes.
     pub messages: Vec<Received>,
-    /// The chunked message that it begins, at the place of that chunk.
-    pub begun: Option<Delivery>,
+    /// The uuid of the chunked message that it begins, or completes.
+    pub begun: Option<String>,
+    pub completed: Option<String>,
 }
 
 /// An entry, or the chunks of a message so far.
@@ -237,15 +238,13 @@ impl Receiver {
             self.world
                 .model(|model| model.index_entry(*log, position, index));
         }
-        if metadata.chunk_id == Some(0) && addressee(&metadata).is_none() {
-            arrival.begun = Some(Delivery {
-                id: self.id_of(&metadata.properties, position),
-                place: (position, 0),
-            });
+        if metadata.chunk_id == Some(0) {
+            arrival.begun = metadata.uuid.clone();
         }
         let Some(joined) = self.join(&metadata, position, headers.payload) else {
             return arrival;
         };
+        arrival.completed = metadata.uuid.clone();
         let singles = unpack(&metadata, &joined.payload)
             .unwrap_or_else(|| self.fail("damaged message", position));
         let arrived_at = self.world.now();

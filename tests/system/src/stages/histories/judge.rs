@@ -71,15 +71,7 @@ pub fn judge(history: &History) -> Verdict {
     let excusable = model
         .promised_messages()
         .filter(|message| known::would_explain_loss(&facts, *message));
-    let mut held = tally.held.saturating_sub(excusable.count() as u64);
-    // A stopped application leaves its backlog behind.
-    if findings
-        .iter()
-        .any(|finding| finding.check == STOPPED && finding.known.is_some())
-    {
-        findings.retain(|finding| finding.check != STALLED);
-        held = 0;
-    }
+    let held = tally.held.saturating_sub(excusable.count() as u64);
     Verdict {
         findings,
         confirmed: tally.confirmed,

@@ -1,24 +1,18 @@
 //! The known causes of findings. A rule applies only if the record has the events of its cause for
 //! that message and subscription.
 
-mod chunks;
 mod dead_letters;
 mod redeliveries;
 mod transactions;
 
+use super::LOST;
 use super::facts::{Facts, Message};
-use super::{LOST, STOPPED};
 use crate::stages::histories::application::SubscriptionOptions;
 use crate::stages::histories::library::Library;
 use crate::stages::histories::record::{ConsumerId, Entry, Event, Location};
 use hulse_reference_model::{Finding, Known, MessageId};
 
 const OVERTAKEN: &str = "message overtaken or lost";
-/// The checks that fail if a message does not come.
-const MISSING: &[&str] = &[LOST, OVERTAKEN];
-
-/// Stands for the check that fails when a message crashes Go.
-const GO_STOPPED: &str = "Go stopped";
 
 struct Rule {
     known: Known,
@@ -50,10 +44,6 @@ pub fn explain(facts: &Facts<'_>, finding: &Finding) -> Option<Known> {
     if finding.known.is_some() {
         return finding.known;
     }
-    if finding.check == STOPPED && finding.text.contains("Go ") {
-        return (0..facts.message_count())
-            .find_map(|id| explain_for_any_subscription(facts, id, GO_STOPPED));
-    }
     // A finding about how a message is stored concerns all subscriptions alike.
     let subscription = finding.subscription.unwrap_or(0);
     Case {
@@ -66,25 +56,21 @@ pub fn explain(facts: &Facts<'_>, finding: &Finding) -> Option<Known> {
 
 /// Whether a rule applies to a message for any subscription, even if it has not been lost.
 pub fn would_explain_loss(facts: &Facts<'_>, id: MessageId) -> bool {
-    explain_for_any_subscription(facts, id, LOST).is_some()
-}
-
-fn explain_for_any_subscription(facts: &Facts<'_>, id: MessageId, check: &str) -> Option<Known> {
     let mut subscriptions = 0..facts.application().subscriptions.len();
-    subscriptions.find_map(|subscription| {
+    subscriptions.any(|subscription| {
         Case {
             facts,
             subscription,
             id,
         }
-        .explain(check)
+        .explain(LOST)
+        .is_some()
     })
 }
 
 impl<'a> Case<'a> {
     fn explain(&self, check: &str) -> Option<Known> {
         let all = [
-            chunks::RULES,
             transactions::RULES,
             dead_letters::RULES,
             redeliveries::RULES,

@@ -180,7 +180,7 @@ fn a_changed_payload_is_found() {
 }
 
 #[test]
-fn interleaving_explains_only_the_messages_beyond_the_limit() {
+fn interleaving_explains_no_loss() {
     let mut script = Script::new(Kind::Shared, 11);
     for message in 0..11 {
         script.pass(&[message], 0, 2);
@@ -191,28 +191,19 @@ fn interleaving_explains_only_the_messages_beyond_the_limit() {
             script.process(message, at, content());
         }
     }
-    assert_eq!(
-        script.findings(),
-        [(LOST, 0, Some("InterleavedChunks")), (LOST, 1, None)]
-    );
-    assert_eq!(judge(&script.history).held, 10);
+    assert_eq!(script.findings(), [(LOST, 0, None), (LOST, 1, None)]);
+    assert_eq!(judge(&script.history).held, 11);
 }
 
 #[test]
-fn an_abort_explains_a_loss_only_in_the_batch_of_the_next_commit() {
+fn an_abort_explains_no_loss() {
     let mut script = Script::new(Kind::Exclusive, 3);
     let single = script.pass(&[0], 0, 1);
     let batch = script.pass(&[1, 2], 0, 1);
     script.process_in_transaction(0, single, false);
     script.process_in_transaction(1, batch, false);
     script.process_in_transaction(2, batch, true);
-    assert_eq!(
-        script.findings(),
-        [
-            (LOST, 0, None),
-            (LOST, 1, Some("CumulativeAckTakesAbortedPart"))
-        ]
-    );
+    assert_eq!(script.findings(), [(LOST, 0, None), (LOST, 1, None)]);
 }
 
 #[test]
