@@ -87,10 +87,11 @@ fn a_kill_in_the_middle_of_a_chunked_message_repeats_no_chunk() {
     let (service, relay) = (cloud(&folder, &[DEDUPLICATE]), Relay::start());
     relay.connect(Some(&service));
     let start = || edge(&folder, &relay.url, &["hulse.edge.forwardTopics=t"]);
-    let (broker, sent) = (start(), ["a".repeat(2500), "b".repeat(2500)]);
+    // One chunk fills the window of a link that was idle, so the next waits for its receipt.
+    let (broker, sent) = (start(), ["a".repeat(250_000), "b".repeat(250_000)]);
     let publish = |texts| {
         publish(&broker, "t", texts, |it| {
-            it.batching(None).max_chunk_bytes(1000)
+            it.batching(None).max_chunk_bytes(100_000)
         })
     };
     let stored = || {
@@ -103,9 +104,6 @@ fn a_kill_in_the_middle_of_a_chunked_message_repeats_no_chunk() {
     publish(&sent[..1]);
     wait_for(|| link(&broker, "t")["replicationBacklog"].take(), 0);
 
-    let rate = "namespaces/public/default/replicatorDispatchRate";
-    let one_entry = json!({"dispatchThrottlingRateInMsg": 1, "ratePeriodInSecond": 3600});
-    admin(&broker, "POST", rate, one_entry);
     relay.mute();
     publish(&sent[1..]);
     wait_for(stored, 4);
@@ -113,7 +111,6 @@ fn a_kill_in_the_middle_of_a_chunked_message_repeats_no_chunk() {
 
     relay.connect(Some(&service));
     let broker = start();
-    admin(&broker, "DELETE", rate, ());
     wait_for(|| link(&broker, "t")["replicationBacklog"].take(), 0);
     assert_eq!(stored(), 6);
     assert_eq!(receive_texts(&service, "t", 2), sent);

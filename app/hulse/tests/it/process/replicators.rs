@@ -133,9 +133,9 @@ fn a_backlog_is_explained_and_sent_after_a_kill_without_any_client() {
 }
 
 #[test]
-fn entries_without_a_receipt_are_sent_again_and_deduplicated() {
+fn entries_without_a_receipt_are_sent_again_and_stored_once() {
     let folder = tempfile::tempdir().unwrap();
-    let b = region(&folder, "b", &["brokerDeduplicationEnabled=true"]);
+    let b = region(&folder, "b", &[]);
     let (a, relay) = (region(&folder, "a", &[]), Relay::start());
     relay.connect(Some(&b));
     replicate(&a, "b", json!({"brokerServiceUrl": relay.url}));

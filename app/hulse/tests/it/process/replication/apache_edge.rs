@@ -2,11 +2,9 @@
 
 use super::clients::{finish, producer, subscribe};
 use super::regions::{Mesh, Region, wait_until};
-use crate::process::regions::{
-    RETAIN, Relay, admin, publish, publish_singly, receive_texts, stats,
-};
+use crate::process::regions::{RETAIN, Relay, publish, publish_singly, receive_texts, stats};
 use crate::support::Broker;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 #[test]
 #[ignore = "needs Apache Pulsar"]
@@ -60,18 +58,21 @@ fn lost_receipts_and_a_kill_repeat_no_message_or_chunk_and_pulling_works() {
     }
 
     // A kill in the middle of a message.
-    let rate = "namespaces/public/default/replicatorDispatchRate";
-    let one_entry = json!({"dispatchThrottlingRateInMsg": 1, "ratePeriodInSecond": 3600});
-    admin(&edge, "POST", rate, one_entry);
+    // One chunk fills the window of a link that was idle, so the next waits for its receipt.
+    let large = ["y".repeat(450_000)];
     relay.mute();
-    publish_chunked(&edge, &texts[1..2]);
+    publish(&edge, "t", &large, |producer| {
+        producer
+            .batching(None)
+            .chunking(true)
+            .max_chunk_bytes(100_000)
+    });
     wait_until("Apache Pulsar has a chunk", || stored_entries() == 9);
     edge.kill();
     let edge = start();
-    admin(&edge, "DELETE", rate, ());
     wait_until_forwarded(&edge);
     assert_eq!(stored_entries(), 13);
-    assert_eq!(finish(consumer.receive()).payload(), texts[1].as_bytes());
+    assert_eq!(finish(consumer.receive()).payload(), large[0].as_bytes());
 
     // A size limit between the last chunk and the others.
     edge.signal("TERM");
