@@ -224,14 +224,17 @@ impl Dispatcher {
         delivery_cutoff: u64,
     ) -> Lag {
         let (entry_ranges, message_counts) = (ledgers.entry_ranges(), ledgers.message_counts());
-        if self.is_redrive() {
+        let mut all =
+            self.messages_after(self.cursor().mark_delete(), entry_ranges, message_counts);
+        if let Mode::Redrive(redrive) = &self.mode {
+            let later = self.messages_after(redrive.until, entry_ranges, message_counts);
+            let deliverable = all.messages.saturating_sub(later.messages);
             return Lag {
-                deliverable: self.backlog(entry_ranges),
+                deliverable,
+                estimated: all.estimated.max(later.estimated).min(deliverable),
                 ..Lag::default()
             };
         }
-        let mut all =
-            self.messages_after(self.cursor().mark_delete(), entry_ranges, message_counts);
         let first_entry = self
             .cursor()
             .next_unacked(entry_ranges, self.cursor().mark_delete());

@@ -3,6 +3,7 @@
 use super::admin_ops::assert_done;
 use super::fixture::{Fixture, at, chunk_entry, entry, with_deliver_at};
 use super::replicated_subscriptions::{receive, replicated_to, update};
+use super::subscription_control::redrive;
 use crate::Lag;
 use hulse_events::AdminOp;
 use hulse_events::SubscriptionType::{Exclusive, Shared};
@@ -116,4 +117,13 @@ fn a_chunked_message_is_delayed_once() {
     assert_eq!(counts(lag(&fixture)), (0, 2, 5));
     fixture.advance(10_000);
     assert_eq!(counts(lag(&fixture)), (1, 1, 3));
+}
+
+#[test]
+fn a_redrive_lags_by_the_messages_that_it_has_yet_to_return() {
+    let mut fixture = with_entries("A0 A1 m");
+    assert_done(&mut fixture, redrive());
+    fixture.publish(900, 1, 1);
+    let redrive = fixture.topic.stats().subscriptions.remove(0);
+    assert_eq!((redrive.lag.messages(), redrive.backlog_entries), (2, 3));
 }
