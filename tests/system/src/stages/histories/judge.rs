@@ -18,8 +18,6 @@ const LOST: &str = "message lost";
 /// Replaces [`LOST`] if the message is still in the backlog.
 const STALLED: &str = "message stalled";
 
-const STOPPED: &str = "application stopped";
-
 pub struct Verdict {
     pub findings: Vec<Finding>,
     pub confirmed: u64,

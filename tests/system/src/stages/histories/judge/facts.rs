@@ -203,10 +203,6 @@ impl<'a> Facts<'a> {
         &self.messages[id]
     }
 
-    pub fn message_count(&self) -> usize {
-        self.messages.len()
-    }
-
     /// When the application was told to end.
     pub fn end_of_work(&self) -> usize {
         self.end_of_work
