@@ -139,9 +139,8 @@ impl Dispatcher {
         let position = target.position;
         // Only the ack of its last chunk takes a chunked message.
         if let Some(message) = view.message(position)
-            && message.end() != position
+            && (self.restart_if_given_up(sender, message.end(), now) || message.end() != position)
         {
-            self.on_earlier_chunk_acked(sender, message.end(), now);
             return Ok(AckOutcome::default());
         }
         // A library counts the messages that its copy of a split batch lacks as acknowledged.

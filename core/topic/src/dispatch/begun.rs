@@ -15,6 +15,8 @@ pub(super) struct Attempt {
     /// The consumer's epoch at the first chunk, so that a client drops all chunks or none.
     pub epoch: Option<u64>,
     pub began_at: Instant,
+    /// All chunks go under the id of the last, so that the consumer's ids never fall.
+    pub uses_last_id: bool,
 }
 
 /// The chunks of a message, of which some are sent, and some of the others have been read.

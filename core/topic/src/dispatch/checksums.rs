@@ -92,7 +92,7 @@ impl Dispatcher {
             Damage {
                 consumer,
                 attempts,
-                distrusts_next_ack: entry != position,
+                distrusts_next_ack: view.message(position).is_some(),
             },
         );
         if attempts < ATTEMPTS_MAX {

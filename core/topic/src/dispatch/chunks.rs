@@ -10,6 +10,7 @@
 
 use super::begun::{Attempt, Begun};
 use super::delivery::Outbox;
+use super::links::is_interleaved;
 use super::outstanding::{Row, State};
 use super::permits::{PermitCost, due_time};
 use super::reader::{ReadType, Source};
@@ -254,6 +255,7 @@ impl Dispatcher {
         positions: &[Position],
         last: &StoredEntry,
         row: &Row,
+        view: &TopicView<'_>,
         now: Instant,
     ) {
         let consumer = &mut self.consumers[at];
@@ -261,6 +263,11 @@ impl Dispatcher {
             redeliveries: row.redeliveries,
             epoch: consumer.epoch,
             began_at: now,
+            uses_last_id: !self.mode.is_shared()
+                && consumer.drops_chunks_before_its_ack()
+                && view
+                    .message(last.position)
+                    .is_some_and(|message| is_interleaved(message, view)),
         };
         let mut begun = Begun::new(positions, row.bytes, attempt);
         begun.offer(last.position, &last.body);
@@ -311,6 +318,7 @@ impl Dispatcher {
         let Attempt {
             redeliveries,
             epoch,
+            uses_last_id,
             ..
         } = begun.attempt();
         while self.consumers[at].credit_bytes() > 0
@@ -318,6 +326,9 @@ impl Dispatcher {
         {
             let mut delivery = self.charge(at, entry, PermitCost::chunk(), redeliveries, ctx);
             delivery.epoch = epoch;
+            if uses_last_id {
+                delivery.position = begun.last();
+            }
             outbox.entry(consumer).or_default().push(delivery);
         }
         if begun.is_finished() {
@@ -406,14 +417,14 @@ impl Dispatcher {
         }
     }
 
-    /// Handles the ack of an earlier chunk, which takes nothing. A client that has given a begun
-    /// message up would acknowledge its rest unseen.
-    pub(super) fn on_earlier_chunk_acked(
+    /// Call for the ack of a chunk. A client that has given a begun message up would acknowledge its
+    /// rest unseen, so it begins again. Returns whether it does.
+    pub(super) fn restart_if_given_up(
         &mut self,
         sender: ClientKey,
         last: Position,
         now: Instant,
-    ) {
+    ) -> bool {
         if !self.is_replicator()
             && self
                 .consumers
@@ -425,7 +436,9 @@ impl Dispatcher {
             && now.since(begun.attempt().began_at) >= GIVEN_UP_AFTER
         {
             begun.start_again(now);
+            return true;
         }
+        false
     }
 
     /// Call before the consumers are closed. Returns true while that should wait for begun messages,

@@ -199,6 +199,13 @@ impl Consumer {
             || version.starts_with("Pulsar-Flex")
     }
 
+    /// Expectation: Java drops an entry whose id precedes its last cumulative ack, even a chunk of a
+    /// later message. Its readers make such acks by themselves. Version 2 announces only its number.
+    pub fn drops_chunks_before_its_ack(&self) -> bool {
+        let version = &self.info.client_version;
+        version.starts_with("Pulsar-Java") || version.starts_with("2.")
+    }
+
     pub fn has_got_batches(&self) -> bool {
         self.totals.messages_out > self.totals.entries_out
     }

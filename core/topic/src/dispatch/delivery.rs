@@ -310,7 +310,7 @@ impl Dispatcher {
         }
         match view.message(position) {
             Some(message) => {
-                self.begin_message(at, message.chunks(), &entry, &row, ctx.now.instant);
+                self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now.instant);
                 self.continue_message(at, view, ctx, outbox);
             }
             None => {
@@ -459,7 +459,7 @@ impl Dispatcher {
                 // trimmed ones and wait for the rest.
                 let stored = message.after(view.entry_ranges.start().min(entry.position.before()));
                 let row = Row::read(&cost, entry.body.len(), None);
-                self.begin_message(0, stored, &entry, &row, ctx.now.instant);
+                self.begin_message(0, stored, &entry, &row, view, ctx.now.instant);
                 self.continue_message(0, view, ctx, outbox);
             }
             None => {

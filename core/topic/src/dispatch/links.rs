@@ -133,9 +133,14 @@ fn source_of(position: Position, rewinds: i64, view: &TopicView<'_>) -> Delivery
     }
 }
 
-fn is_interleaved(message: &ChunkedMessage, view: &TopicView<'_>) -> bool {
-    let later_entries = view.entry_ranges.count(message.first(), message.last());
-    message.state() == State::Complete && later_entries >= message.chunks().len() as u64
+/// Whether other entries lie between the chunks of a complete message.
+pub(super) fn is_interleaved(message: &ChunkedMessage, view: &TopicView<'_>) -> bool {
+    let follows = |pair: &[Position]| {
+        pair[0].after() == pair[1]
+            || view.entry_ranges.contains(pair[0])
+                && view.entry_ranges.next_valid(pair[0]) == Some(pair[1])
+    };
+    message.state() == State::Complete && !message.chunks().windows(2).all(follows)
 }
 
 fn swap_ends(position: Position, view: &TopicView<'_>) -> Position {

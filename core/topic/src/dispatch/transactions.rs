@@ -114,6 +114,10 @@ impl Dispatcher {
                 view.message(id.position)
                     .is_none_or(|message| message.end() == id.position)
             });
+            // Java may have got all chunks under that id.
+            ids.dedup_by(|(next, _), (id, _)| {
+                next.position == id.position && view.message(id.position).is_some()
+            });
         }
         for (id, size) in &ids {
             if let (Some(remaining), BatchSize::AtMost(_)) = (&id.remaining, size)

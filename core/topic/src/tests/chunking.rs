@@ -37,6 +37,31 @@ fn interleaved_messages_come_one_after_the_other_and_so_do_their_redeliveries() 
     }
 }
 
+/// Java's reader got 1 of 16 messages when their first chunks had their own ids.
+#[test]
+fn the_ids_never_fall_for_a_java_consumer_that_can_acknowledge_cumulatively() {
+    for (kind, expected) in [
+        (Exclusive, [32, 32, 32, 33, 33, 33]),
+        (Shared, [0, 16, 32, 1, 17, 33]),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.publish_many(0);
+        let client_version = "Pulsar-Java-v4.0.8".to_owned();
+        fixture.subscribe(
+            1,
+            AddConsumer {
+                client_version,
+                ..subscribe(1, kind)
+            },
+        );
+        (0..3).for_each(|chunk| publish_round(&mut fixture, chunk));
+        fixture.flow(1, 1, 6);
+        assert_eq!(fixture.take_entry_ids(1), expected);
+        fixture.ack(1, 1, &[at(32)]);
+        assert_eq!(fixture.backlog(), 45);
+    }
+}
+
 #[test]
 fn one_permit_brings_a_whole_message_and_every_chunk_is_charged() {
     for kind in KINDS {

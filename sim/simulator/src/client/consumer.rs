@@ -388,6 +388,12 @@ impl Consumer<'_> {
                 self.state.doubts.on_batch();
             }
             message.is_stale = self.awaits_rewind;
+            if self.state.acks.drops_first_chunk_only(&message) {
+                outcome::fail(
+                    "half a message delivered",
+                    format!("{} drops the first chunk of {id}", self.receiver.name()),
+                );
+            }
             if self.state.acks.filter(place) {
                 trace!("{} drops {id} as a duplicate", self.receiver.name());
                 if self.state.acks.has_processed(place) {

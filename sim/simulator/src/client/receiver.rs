@@ -383,13 +383,6 @@ impl Receiver {
         let text = format!("{} gets chunk {chunk} of {id} at {position:?}", self.name);
         trace!("{text}");
         let log = self.session.as_ref().map(|(log, _)| *log);
-        if let Some(log) = log
-            && chunk + 1 < count
-            && addressee(metadata).is_none()
-        {
-            self.world
-                .model(|model| model.locate_chunk(id, chunk, log, position));
-        }
         if chunk == 0 {
             joined = Joined {
                 id,
@@ -409,6 +402,20 @@ impl Receiver {
         joined.positions.push(position);
         joined.payload.extend_from_slice(payload);
         if joined.positions.len() == count {
+            if let Some(log) = log
+                && addressee(metadata).is_none()
+            {
+                // Java can get all chunks under the id of the last.
+                for (chunk, &own) in joined
+                    .positions
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, own)| **own != position)
+                {
+                    self.world
+                        .model(|model| model.locate_chunk(id, chunk, log, own));
+                }
+            }
             return Some(joined);
         }
         self.incomplete = Some(joined);

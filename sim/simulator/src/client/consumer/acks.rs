@@ -161,6 +161,16 @@ impl AckTracker {
         place < self.mark || grouped.any(|message| message.delivery.place == place)
     }
 
+    /// Java filters each chunk by its id, before it joins them.
+    pub fn drops_first_chunk_only(&self, message: &Received) -> bool {
+        let first = (message.positions[0], 0);
+        self.options.library == Library::Java
+            && self.filters_duplicates()
+            && message.positions.len() > 1
+            && first < self.mark
+            && self.mark <= message.delivery.place
+    }
+
     /// Whether the application has acknowledged this message outside a transaction.
     pub fn has_processed(&self, place: Place) -> bool {
         self.processed.contains(&place)
