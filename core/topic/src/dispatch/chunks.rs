@@ -7,8 +7,12 @@
 //! Only the connection's speed holds up a [`Begun`] message. Like a batch, it needs one permit and
 //! may overdraw the rest. Libraries drop a message that stays incomplete for a minute, which would
 //! happen whenever a slow application ran out of permits within one.
+//!
+//! The ids of interleaved chunks then fall, which two libraries mind on ordered subscriptions. Java
+//! gets them under one id, and `hulse-client` in the order of the log.
 
 use super::begun::{Attempt, Begun};
+use super::consumer::Consumer;
 use super::delivery::Outbox;
 use super::links::is_interleaved;
 use super::outstanding::{Row, State};
@@ -115,17 +119,33 @@ pub(super) enum Completeness {
     Broken,
 }
 
+/// What becomes of a chunk other than the last at the head of a buffer.
+pub(super) enum EarlierChunk {
+    /// It stays there while the index looks for the rest of its message.
+    Waits,
+    Passed,
+    /// It is delivered like a message, because its consumer needs the order of the log.
+    Delivered,
+}
+
 impl Dispatcher {
-    /// Passes over the chunk at the head of a buffer, which is not its message's last. Returns false
-    /// if it must stay there for now.
-    pub(super) fn pass_chunk(
+    /// Whether the chunks from this buffer are sent one by one, as they are read.
+    pub(super) fn sends_chunks_as_read(&self, source: Source) -> bool {
+        let active = self
+            .mode
+            .active_key()
+            .and_then(|active| self.consumers.find(active));
+        source == Source::New && active.is_some_and(Consumer::needs_rising_ids)
+    }
+
+    pub(super) fn on_earlier_chunk(
         &mut self,
         source: Source,
         position: Position,
         message: &ChunkedMessage,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
-    ) -> bool {
+    ) -> EarlierChunk {
         let is_first = position == message.first();
         let is_first_without_end = is_first
             && matches!(
@@ -139,36 +159,39 @@ impl Dispatcher {
                 .chunks
                 .is_some_and(|index| index.may_precede_copies(position));
         if needs_scan && ctx.must_look_around(position, view.chunks, view.entry_ranges) {
-            return false;
+            return EarlierChunk::Waits;
         }
-        let Some(entry) = self.reader.pop(source) else {
-            return false;
+        let Some(entry) = self.reader.head(source).cloned() else {
+            return EarlierChunk::Waits;
         };
         // The delayed index gives each chunk a row.
         self.set_row(position, None, view.settings);
         if self.cursor.is_acked(message.end(), view) {
             self.discard(position, view, ctx);
-            return true;
+            return EarlierChunk::Passed;
         }
         if is_first_without_end {
             // The delayed index may have the other chunks, which are then not read before their time.
             if self.mode.is_shared() && self.comes_at_due_time(source, &entry, view, ctx) {
-                return true;
+                return EarlierChunk::Passed;
             }
             if message.lacks_start() && !self.is_replicator() {
                 self.discard(position, view, ctx);
-                return true;
+                return EarlierChunk::Passed;
             }
             self.chunks
                 .get_or_insert_default()
                 .without_known_end
                 .insert(position);
         }
+        if self.sends_chunks_as_read(source) {
+            return EarlierChunk::Delivered;
+        }
         self.chunks
             .get_or_insert_default()
             .passed
             .insert(position, entry.body);
-        true
+        EarlierChunk::Passed
     }
 
     /// Leaves an entry to the delayed index, or has it wait if it is early. Returns whether it did.
@@ -190,7 +213,10 @@ impl Dispatcher {
     /// once, when their message is delivered.
     pub(super) fn skip_earlier_chunks(&mut self, view: &TopicView<'_>) {
         // A compacted consumer's cursor passes whatever it has not read.
-        if view.chunks.is_none() || self.cursor.reads_compacted() {
+        if view.chunks.is_none()
+            || self.cursor.reads_compacted()
+            || self.sends_chunks_as_read(Source::New)
+        {
             return;
         }
         while let Some((next, _)) = self.next_to_read(view)

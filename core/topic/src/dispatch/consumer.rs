@@ -206,6 +206,13 @@ impl Consumer {
         version.starts_with("Pulsar-Java") || version.starts_with("2.")
     }
 
+    /// Expectation: on an ordered subscription, `hulse-client` takes an id that does not rise for a
+    /// rewind or a repeat. It joins thousands of messages at a time.
+    pub fn needs_rising_ids(&self) -> bool {
+        let version = &self.info.client_version;
+        version.starts_with("Hulse-client") && !version.ends_with(LINK_VERSION_SUFFIX)
+    }
+
     pub fn has_got_batches(&self) -> bool {
         self.totals.messages_out > self.totals.entries_out
     }

@@ -1,6 +1,6 @@
 //! The dispatch loop: decides for each message whether it is delivered or waits.
 
-use super::chunks::Completeness;
+use super::chunks::{Completeness, EarlierChunk};
 use super::filtering::Filtered;
 use super::mode::Mode;
 use super::outstanding::{Row, State, Wait};
@@ -151,24 +151,46 @@ impl Dispatcher {
         let Some(entry) = self.reader.head(source) else {
             return false;
         };
-        let (position, bytes) = (entry.position, entry.body.len());
+        let position = entry.position;
         if self.cursor.is_acked(position, view) {
             self.pass_over(position, view);
             return self.reader.pop(source).is_some();
         }
-        let message = view.message(position);
-        if let Some(message) = message {
-            if message.state() == MessageState::Abandoned {
+        if let Some(message) = view.message(position) {
+            // Acknowledged entries are not read, so that consumer could only get the rest.
+            let is_cut =
+                self.sends_chunks_as_read(source) && self.cursor.is_acked(message.first(), view);
+            if is_cut || message.state() == MessageState::Abandoned {
                 self.discard(position, view, ctx);
                 return self.reader.pop(source).is_some();
             }
             if position < message.end() {
-                return self.pass_chunk(source, position, message, view, ctx);
+                match self.on_earlier_chunk(source, position, message, view, ctx) {
+                    EarlierChunk::Waits => return false,
+                    EarlierChunk::Passed => return self.reader.pop(source).is_some(),
+                    EarlierChunk::Delivered => {}
+                }
             }
         }
         if self.is_replicator() {
             return self.replicate_head(view, ctx, outbox);
         }
+        self.decide_head(source, view, ctx, outbox)
+    }
+
+    /// Like [`Self::dispatch_head`], for an unacknowledged entry that may be for a consumer.
+    fn decide_head(
+        &mut self,
+        source: Source,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+        outbox: &mut Outbox,
+    ) -> bool {
+        let Some(entry) = self.reader.head(source) else {
+            return false;
+        };
+        let (position, bytes) = (entry.position, entry.body.len());
+        let message = view.message(position);
         let previous = self.outstanding.get(position);
         let is_expected = match (source, previous.map(|row| row.state)) {
             (Source::Replayed, state) => state == Some(State::Ready),
@@ -251,7 +273,8 @@ impl Dispatcher {
             } else if is_held || is_outside {
                 State::Unread
             } else {
-                match message.map(|message| self.completeness(message, view, ctx)) {
+                let ending = message.filter(|message| message.end() == position);
+                match ending.map(|message| self.completeness(message, view, ctx)) {
                     None | Some(Completeness::Whole) => {}
                     Some(Completeness::Unknown) => return false,
                     Some(Completeness::Broken) => {
@@ -309,11 +332,11 @@ impl Dispatcher {
             self.on_sent_to_active(at, source, position, view.settings);
         }
         match view.message(position) {
-            Some(message) => {
+            Some(message) if !self.sends_chunks_as_read(source) => {
                 self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now.instant);
                 self.continue_message(at, view, ctx, outbox);
             }
-            None => {
+            _ => {
                 let delivery = self.charge(at, entry, cost, row.redeliveries, ctx);
                 outbox.entry(consumer).or_default().push(delivery);
             }
