@@ -525,7 +525,9 @@ fn a_clean_close_needs_no_recovery() {
         matches!(
             &opened[0].1,
             LogReply::Opened { entry_ranges, messages, delayed, .. }
-                if entry_ranges == &[(1, 2)] && messages == &[(1, 9)] && delayed == &[(1, 70)]
+                if entry_ranges == &[(1, 2)]
+                    && matches!(messages[..], [hulse_events::log::LedgerMessages { ledger: 1, messages: 9, auxiliary_entries: 0 }])
+                    && delayed == &[(1, 70)]
         ),
         "{opened:?}"
     );

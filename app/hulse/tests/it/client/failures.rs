@@ -156,7 +156,9 @@ fn damaged_batches_neither_stall_the_consumer_nor_close_its_connection() {
         let consumer = consumer.subscription_type(SubscriptionType::Shared);
         let consumer = consumer.subscribe().await.unwrap();
         assert_eq!(consume(&consumer, 5).await, all(0..5));
-        it.wait_for_backlog("t", 0).await;
+        // Hulse sends them again, and keeps them when they are damaged each time.
+        it.wait_for_backlog("t", if it.is_hulse { 3 } else { 0 })
+            .await;
         let permits = || it.subscription("t")["consumers"][0]["availablePermits"].take();
         eventually(|| permits() == 2).await;
         assert_eq!(relay.connections.load(SeqCst), 1);

@@ -158,7 +158,7 @@ impl Topic {
                     error: None,
                 }
             }
-            TopicCommand::Redeliver { .. } => {
+            TopicCommand::Redeliver { .. } | TopicCommand::ChecksumMismatch { .. } => {
                 if let Some(consumer) = &mut self.consumer {
                     consumer.next = 0;
                 }
