@@ -233,7 +233,12 @@ impl Receiver {
         {
             return arrival;
         }
-        if let (Some(index), Some((log, _))) = (broker_entry_metadata(entry).index, &self.session) {
+        // An ordered Java consumer, which has an epoch, can get a chunk under the id of the last.
+        let has_own_id = command.consumer_epoch.is_none()
+            || metadata.chunk_id() + 1 >= metadata.num_chunks_from_msg();
+        if let (Some(index), Some((log, _))) = (broker_entry_metadata(entry).index, &self.session)
+            && has_own_id
+        {
             self.exercised(Switch::EntryMetadata);
             self.world
                 .model(|model| model.index_entry(*log, position, index));
