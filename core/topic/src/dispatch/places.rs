@@ -127,7 +127,7 @@ impl Places {
 
     /// The index after its last message of a batch, unless it has all up to the batch's end.
     pub fn end_within(&self, position: Position) -> Option<u32> {
-        let end = self.0.overlapping(entry(position)).last()?.end;
+        let end = self.0.overlapping(entry(position)).next_back()?.end;
         (end.position == position).then_some(end.index)
     }
 

@@ -147,7 +147,7 @@ fn pulling_resumes_and_a_topic_in_both_directions_does_not_loop() {
     let broker = edge(&folder, &relay.url, &sets);
     assert_eq!(receive_texts(&broker, "prices-eu", 30), prices[..30]);
     broker.kill();
-    // As if the acknowledgements had been lost.
+    // An operator's reset asks for the messages again, although the edge deduplicates.
     let cursor =
         "/admin/v2/persistent/public/shops/prices-eu-partition-1/subscription/shop/resetcursor/0";
     let reset = || {
@@ -162,7 +162,8 @@ fn pulling_resumes_and_a_topic_in_both_directions_does_not_loop() {
         &prices[30..],
     );
     let broker = edge(&folder, &relay.url, &sets);
-    assert_eq!(receive_texts(&broker, "prices-eu", 60), prices);
+    let repeated = [&prices[..30], &prices].concat();
+    assert_eq!(receive_texts(&broker, "prices-eu", 90), repeated);
 
     for (round, (from, to)) in [(&broker, &service), (&service, &broker)]
         .repeat(2)
