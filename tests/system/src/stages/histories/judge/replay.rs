@@ -5,6 +5,7 @@
 
 use super::facts::Facts;
 use crate::stages::histories::application::{FaultKind, Kind};
+use crate::stages::histories::library::Library;
 use crate::stages::histories::record::{
     ConsumerId, Digest, Entry, Event, History, Location, Stored, TransactionId, WireAck, has_bit,
 };
@@ -324,6 +325,12 @@ impl<'a> Replay<'a> {
         let log = self.log(at.partition);
         let subscription = self.facts.consumer(consumer).subscription;
         let policy = self.facts.application().subscriptions[subscription].dead_letters;
+        // An ordered Java consumer can get all chunks under the id of the last.
+        let is_ordered = self.facts.application().subscriptions[subscription]
+            .kind
+            .is_ordered();
+        let has_own_id =
+            !is_ordered || self.facts.consumer(consumer).options.library != Library::Java;
         // The consumers read bytes, so the dead letters that their libraries publish have no schema.
         let keeps_schema =
             entry.returned_to.is_none() || policy.is_some_and(|policy| policy.is_by_broker);
@@ -342,7 +349,7 @@ impl<'a> Replay<'a> {
                 self.model.see_returned_copy(subscription, id, log);
             } else if entry.is_last_chunk() {
                 self.model.see_copy(id, log, (at.position, index));
-            } else {
+            } else if has_own_id {
                 self.model.locate_chunk(id, entry.chunk, log, at.position);
             }
         }
