@@ -211,24 +211,28 @@ impl LoadedTopic {
         Instant::earliest(&[
             self.subscriptions.first_deadline(),
             self.backlog.quota_deadline(),
-            // Nothing can expire or be written while the log is closing, so these timers would fire
-            // endlessly.
-            self.publisher
-                .deduplication()
-                .next_deadline()
-                .filter(|_| self.is_open()),
-            self.backlog.expiry_deadline().filter(|_| self.is_open()),
-            self.replicator_pause.deadline().filter(|_| self.is_open()),
-            self.compaction.next_deadline().filter(|_| self.is_open()),
-            (self.ledgers.chunks().filter(|_| self.is_open()))
-                .and_then(|index| index.next_deadline()),
-            self.transactions_deadline().filter(|_| self.is_open()),
-            self.subscriptions
-                .bucket_retry_deadline()
-                .filter(|_| self.is_open()),
+            self.open_log_deadline(),
             self.publisher.publish_throttle_deadline(ctx.shared, now),
             ctx.in_flight.dead_letter_deadline(now),
             (ctx.shared.snapshots.as_ref()).and_then(|controller| controller.next_deadline()),
+        ])
+    }
+
+    /// Nothing can expire or be written while the log is closing, so these timers would fire endlessly.
+    fn open_log_deadline(&self) -> Option<Instant> {
+        if !self.is_open() {
+            return None;
+        }
+        Instant::earliest(&[
+            self.publisher.deduplication().next_deadline(),
+            self.backlog.expiry_deadline(),
+            self.replicator_pause.deadline(),
+            self.compaction.next_deadline(),
+            self.ledgers
+                .chunks()
+                .and_then(|index| index.next_deadline()),
+            self.transactions_deadline(),
+            self.subscriptions.bucket_retry_deadline(),
         ])
     }
 

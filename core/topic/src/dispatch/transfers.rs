@@ -196,7 +196,7 @@ impl Dispatcher {
     ) {
         let copy = self.dead_letters.as_ref().and_then(|it| it.copy());
         for position in positions {
-            let copied = copy.map_or(position, |it| it.0);
+            let copied = copy.map_or(position, |(message, _)| message);
             let entry = result
                 .as_ref()
                 .map_err(ToString::to_string)
