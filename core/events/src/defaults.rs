@@ -1,7 +1,8 @@
 //! Default `AddProducer` and `AddConsumer` commands, for use with struct update syntax.
 
 use crate::to_topic::{
-    AccessMode, AddConsumer, AddProducer, InitialPosition, KeySharedPolicy, SubscriptionType,
+    AccessMode, AddConsumer, AddProducer, ChunkHabits, InitialPosition, KeySharedPolicy,
+    SubscriptionType,
 };
 use hulse_model::{ConsumerId, ProducerId};
 
@@ -63,6 +64,7 @@ impl AddConsumer {
             is_replicated: false,
             uses_auto_consume: false,
             drops_early_commands: false,
+            chunk_habits: ChunkHabits::default(),
             client_version: String::new(),
             address: String::new(),
         }

@@ -48,7 +48,7 @@ pub use schema::{
 };
 pub use to_session::{ConsumerReport, Delivery, MigratedClient, SessionEvent, ToSession};
 pub use to_topic::{
-    AccessMode, AckId, AckKind, AddConsumer, AddProducer, InitialPosition, KeySharedPolicy,
-    Publish, SeekTarget, SubscriptionType, ToTopic, TopicCommand,
+    AccessMode, AckId, AckKind, AddConsumer, AddProducer, ChunkHabits, InitialPosition,
+    KeySharedPolicy, Publish, SeekTarget, SubscriptionType, ToTopic, TopicCommand,
 };
 pub use topic_list::TopicListRequest;

@@ -371,10 +371,27 @@ pub struct AddConsumer {
     pub uses_auto_consume: bool,
     /// The client drops commands for the consumer until it has sent FLOW.
     pub drops_early_commands: bool,
+    /// What its library does with chunks.
+    #[serde(default)]
+    pub chunk_habits: ChunkHabits,
     /// The client's version string, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.
     pub address: String,
+}
+
+/// How a consumer's library differs from one that just joins the chunks that it gets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChunkHabits {
+    /// It does not join chunks, and acknowledges them one by one.
+    pub acks_each_chunk: bool,
+    /// The application's individual ack names all chunks in one command.
+    pub acks_all_chunks_at_once: bool,
+    /// It drops a chunk whose id precedes its last cumulative ack, or waits in its next group of acks.
+    pub drops_acked_ids: bool,
+    /// On an ordered subscription, it takes an id that does not rise for a rewind or a repeat. It
+    /// joins thousands of messages at a time.
+    pub needs_rising_ids: bool,
 }
 
 /// The target of a SEEK.

@@ -3,6 +3,8 @@
 mod library;
 
 use crate::authorization::Principal;
+use hulse_events::ChunkHabits;
+use hulse_events::replication::LINK_VERSION_SUFFIX;
 use library::{Library, Name};
 
 /// The newest protocol version this broker speaks.
@@ -96,6 +98,19 @@ impl Peer {
     /// message if it begins again under the same uuid. Under another, the old half just expires.
     pub fn keeps_half_messages(&self) -> bool {
         self.library.name == Name::Cpp
+    }
+
+    /// `Expectation:` each habit is as read in the library's source.
+    pub fn chunk_habits(&self) -> ChunkHabits {
+        let name = self.library.name;
+        let is_link = self.client_version.ends_with(LINK_VERSION_SUFFIX);
+        let may_be_old_java = self.library.is_before(Name::Cpp, (2, 8));
+        ChunkHabits {
+            acks_each_chunk: is_link || matches!(name, Name::PulsarRs | Name::PulsarFlex),
+            acks_all_chunks_at_once: name == Name::Java,
+            drops_acked_ids: name == Name::Java || may_be_old_java,
+            needs_rising_ids: name == Name::Hulse && !is_link,
+        }
     }
 
     pub fn supports_active_consumer_change(&self) -> bool {

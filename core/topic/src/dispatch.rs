@@ -13,6 +13,7 @@
 // The steps, each of which involves several parts.
 mod acks;
 mod checksums;
+mod chunk_acks;
 mod chunks;
 mod cumulative;
 mod cursor_ops;

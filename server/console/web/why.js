@@ -10,7 +10,7 @@ import { table } from "./table.js";
 /** @typedef {{topic: string, message: string | null, reason: string, text: string}} Reason */
 
 /** The reasons of `hulse why` that need no attention. */
-const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered", "pending-ack", "aborted", "finishing", "after-abort", "after-redrive"];
+const HEALTHY = ["caught-up", "acknowledged", "delivered", "delayed", "behind", "reading", "filtering", "filtered", "pending-ack", "aborted", "finishing", "after-abort", "after-connect", "after-redrive"];
 
 /**
  * What partitions have in common if they wait for the same reason and consumers: all but the figures.

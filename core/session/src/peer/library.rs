@@ -8,11 +8,12 @@ pub(super) enum Name {
     Cpp,
     Go,
     PulsarRs,
+    PulsarFlex,
     Hulse,
     Other,
 }
 
-const PREFIXES: [(&str, Name); 8] = [
+const PREFIXES: [(&str, Name); 9] = [
     ("Pulsar-Java", Name::Java),
     ("Pulsar-CPP", Name::Cpp),
     ("Pulsar-Go", Name::Go),
@@ -21,6 +22,7 @@ const PREFIXES: [(&str, Name); 8] = [
     ("pulsar-rs", Name::PulsarRs),
     // Up to 6.0.0, whatever its version.
     ("2.0.1-incubating", Name::PulsarRs),
+    ("Pulsar-Flex", Name::PulsarFlex),
     ("Hulse-client", Name::Hulse),
     ("", Name::Other),
 ];

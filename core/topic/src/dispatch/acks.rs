@@ -9,6 +9,7 @@ use crate::context::{ClientKey, Context, broker_error};
 use hulse_cursor::{AckError, AckOutcome};
 use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
 use hulse_model::{AckSet, Instant, Now, Position, WallTime};
+use std::collections::BTreeSet;
 
 /// What becomes of a message that begins before the position that a cursor moves to, and ends after.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +64,11 @@ impl Dispatcher {
         let mark_delete = self.cursor().mark_delete();
         let mut first_error = None;
         let mut count = 0;
-        for id in ids {
+        let unseen = match kind {
+            AckKind::Individual => self.keep_unseen_messages(sender, ids, view, now.instant),
+            AckKind::Cumulative => BTreeSet::new(),
+        };
+        for id in ids.iter().filter(|id| !unseen.contains(&id.position)) {
             match self.apply_ack(sender, kind, id, view, now.instant) {
                 Ok(acked) => count += acked.entries.max(u64::from(acked.messages)),
                 Err(error) => {
@@ -121,7 +126,7 @@ impl Dispatcher {
             }
         }
         match kind {
-            AckKind::Individual => self.ack_individually(sender, target, view, now),
+            AckKind::Individual => self.ack_individually(sender, target, view),
             AckKind::Cumulative => {
                 self.give_back_passed(id.position, None, view, now);
                 self.ack_cumulatively(sender, named, target, view)
@@ -134,18 +139,16 @@ impl Dispatcher {
         sender: ClientKey,
         target: AckTarget<'_>,
         view: &TopicView<'_>,
-        now: Instant,
     ) -> Result<AckOutcome, AckError> {
         let position = target.position;
         // Only the ack of its last chunk takes a chunked message.
         if let Some(message) = view.message(position)
-            && (self.restart_if_given_up(sender, message.end(), now) || message.end() != position)
+            && message.end() != position
         {
             return Ok(AckOutcome::default());
         }
         // A library counts the messages that its copy of a split batch lacks as acknowledged.
-        let is_split = !self.rollbacks.is_empty() && self.end_split(sender, position);
-        if is_split || self.damaged.distrusts_ack(position) {
+        if !self.rollbacks.is_empty() && self.end_split(sender, position) {
             self.send_again(sender, position, view);
             return Ok(AckOutcome::default());
         }

@@ -31,6 +31,8 @@ pub(super) struct Begun {
     /// The largest size that a chunk is known or said to have.
     chunk_bytes: usize,
     attempt: Attempt,
+    /// No chunk is sent before this time.
+    waits_until: Option<Instant>,
     /// A read has found the log trimmed up to here.
     trimmed_to: Position,
     search: Option<BlockSearch>,
@@ -45,6 +47,7 @@ impl Begun {
             bodies: BTreeMap::new(),
             chunk_bytes: (message_bytes as usize).div_ceil(chunks.len()).max(1),
             attempt,
+            waits_until: None,
             trimmed_to: Position::EARLIEST,
             search: None,
         }
@@ -57,6 +60,18 @@ impl Begun {
 
     pub fn attempt(&self) -> Attempt {
         self.attempt
+    }
+
+    pub fn wait_until(&mut self, time: Instant) {
+        self.waits_until = Some(time);
+    }
+
+    pub fn waits_until(&self) -> Option<Instant> {
+        self.waits_until
+    }
+
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.waits_until.take_if(|until| *until <= now);
     }
 
     fn unsent(&self) -> &[Position] {
@@ -86,8 +101,11 @@ impl Begun {
         }
     }
 
-    /// The next chunk, if it has been read.
+    /// The next chunk, if it has been read and may be sent.
     pub fn pop(&mut self) -> Option<StoredEntry> {
+        if self.waits_until.is_some() {
+            return None;
+        }
         loop {
             let position = *self.unsent().first()?;
             let body = self.bodies.remove(&position)?;

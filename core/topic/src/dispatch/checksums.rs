@@ -13,7 +13,7 @@ use hulse_pulsar_wire::entry::EntryHeaders;
 use std::collections::BTreeMap;
 
 /// After this many damaged deliveries, a message waits for a redelivery request or another consumer.
-const ATTEMPTS_MAX: u32 = 4;
+pub(super) const ATTEMPTS_MAX: u32 = 4;
 
 /// The most damaged messages for which a subscription counts attempts.
 const MESSAGES_MAX: usize = 10_000;
@@ -26,7 +26,7 @@ struct Damage {
     distrusts_next_ack: bool,
 }
 
-/// The unacknowledged messages that were damaged on their way.
+/// The unacknowledged messages that were damaged on their way, or arrived too slowly to be joined.
 #[derive(Debug, Default)]
 pub(super) struct Damaged(BTreeMap<Position, Damage>);
 
@@ -74,6 +74,24 @@ impl Dispatcher {
         if !view.entry_ranges.contains(position) || self.cursor.is_acked(position, view) {
             return;
         }
+        let attempts = self.count_drop(consumer, position, view);
+        if attempts < ATTEMPTS_MAX {
+            self.send_again(sender, position, view);
+        } else if attempts == ATTEMPTS_MAX {
+            ctx.report(format!(
+                "{}: subscription '{}': {position} has reached its consumer {attempts} times with a wrong checksum, and stays unacknowledged",
+                view.topic, self.name
+            ));
+        }
+    }
+
+    /// Notes that a consumer's library has dropped a message unseen. Returns how often that has happened.
+    pub(super) fn count_drop(
+        &mut self,
+        consumer: Identity,
+        position: Position,
+        view: &TopicView<'_>,
+    ) -> u32 {
         let Damaged(all) = &mut self.damaged;
         while let Some(first) = all.first_entry()
             && self.cursor.is_acked(*first.key(), view)
@@ -95,18 +113,11 @@ impl Dispatcher {
                 distrusts_next_ack: view.message(position).is_some(),
             },
         );
-        if attempts < ATTEMPTS_MAX {
-            self.send_again(sender, position, view);
-        } else if attempts == ATTEMPTS_MAX {
-            ctx.report(format!(
-                "{}: subscription '{}': {position} has reached its consumer {attempts} times with a wrong checksum, and stays unacknowledged",
-                view.topic, self.name
-            ));
-        }
+        attempts
     }
 
     /// The damaged messages that a cumulative ack of this entry must leave. Their new copies come after
-    /// later messages, and a library drops what precedes its last cumulative ack.
+    /// later messages, and a library drops what precedes its last cumulative ack, even after a reconnect.
     pub(super) fn damaged_before(&self, named: Position) -> Vec<(Position, Part)> {
         let Damaged(all) = &self.damaged;
         let earlier = all.range(..named).map(|(position, _)| *position);

@@ -12,6 +12,7 @@
 //! gets them under one id, and `hulse-client` in the order of the log.
 
 use super::begun::{Attempt, Begun};
+use super::chunk_acks::old_acks_due;
 use super::consumer::Consumer;
 use super::delivery::Outbox;
 use super::links::is_interleaved;
@@ -25,13 +26,9 @@ use bytes::Bytes;
 use hulse_chunks::{ChunkedMessage, State as MessageState};
 use hulse_compaction::decode_block;
 use hulse_events::{LogError, LogRequest, StoredEntry};
-use hulse_model::{Instant, Position};
+use hulse_model::{Instant, Now, Position};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Expectation: clients give up a message that stays incomplete for a minute, and acknowledge its
-/// chunks. Such an ack this long after the first chunk has the message sent again.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
 
 /// How long a seek or an unload waits for begun messages.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,6 +57,15 @@ impl Chunks {
     }
 
     pub fn deadline(&self) -> Option<Instant> {
+        Instant::earliest(&[self.waits_until(), self.closes_at()])
+    }
+
+    /// When the first message that waits for its consumer's old acks is sent.
+    pub fn waits_until(&self) -> Option<Instant> {
+        self.begun.values().filter_map(Begun::waits_until).min()
+    }
+
+    fn closes_at(&self) -> Option<Instant> {
         match self.closing? {
             Closing::WaitsUntil(deadline) => Some(deadline),
             Closing::TimedOut => None,
@@ -67,8 +73,11 @@ impl Chunks {
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.deadline().is_some_and(|deadline| deadline <= now) {
+        if self.closes_at().is_some_and(|deadline| deadline <= now) {
             self.closing = Some(Closing::TimedOut);
+        }
+        for begun in self.begun.values_mut() {
+            begun.handle_timeout(now);
         }
     }
 
@@ -135,7 +144,7 @@ impl Dispatcher {
             .mode
             .active_key()
             .and_then(|active| self.consumers.find(active));
-        source == Source::New && active.is_some_and(Consumer::needs_rising_ids)
+        source == Source::New && active.is_some_and(|active| active.chunk_habits.needs_rising_ids)
     }
 
     pub(super) fn on_earlier_chunk(
@@ -274,6 +283,20 @@ impl Dispatcher {
         }
     }
 
+    /// Whether a consumer gets all chunks of a message under the id of the last.
+    pub(super) fn uses_last_id(
+        &self,
+        consumer: &Consumer,
+        last: Position,
+        view: &TopicView<'_>,
+    ) -> bool {
+        !self.mode.is_shared()
+            && consumer.chunk_habits.drops_acked_ids
+            && view
+                .message(last)
+                .is_some_and(|message| is_interleaved(message, view))
+    }
+
     /// Reserves the consumer at this index for a message, until it has got these chunks.
     pub(super) fn begin_message(
         &mut self,
@@ -282,20 +305,20 @@ impl Dispatcher {
         last: &StoredEntry,
         row: &Row,
         view: &TopicView<'_>,
-        now: Instant,
+        now: Now,
     ) {
+        let uses_last_id = self.uses_last_id(&self.consumers[at], last.position, view);
         let consumer = &mut self.consumers[at];
         let attempt = Attempt {
             redeliveries: row.redeliveries,
             epoch: consumer.epoch,
-            began_at: now,
-            uses_last_id: !self.mode.is_shared()
-                && consumer.drops_chunks_before_its_ack()
-                && view
-                    .message(last.position)
-                    .is_some_and(|message| is_interleaved(message, view)),
+            began_at: now.instant,
+            uses_last_id,
         };
         let mut begun = Begun::new(positions, row.bytes, attempt);
+        if let Some(due) = old_acks_due(consumer, &last.body, now) {
+            begun.wait_until(due);
+        }
         begun.offer(last.position, &last.body);
         let chunks = self.chunks.get_or_insert_default();
         for position in positions {
@@ -443,28 +466,10 @@ impl Dispatcher {
         }
     }
 
-    /// Call for the ack of a chunk. A client that has given a begun message up would acknowledge its
-    /// rest unseen, so it begins again. Returns whether it does.
-    pub(super) fn restart_if_given_up(
-        &mut self,
-        sender: ClientKey,
-        last: Position,
-        now: Instant,
-    ) -> bool {
-        if !self.is_replicator()
-            && self
-                .consumers
-                .find(sender)
-                .is_some_and(|consumer| !consumer.acks_each_chunk())
-            && let Some(chunks) = &mut self.chunks
-            && let Some(begun) = chunks.begun.get_mut(&sender)
-            && begun.last() == last
-            && now.since(begun.attempt().began_at) >= GIVEN_UP_AFTER
-        {
-            begun.start_again(now);
-            return true;
-        }
-        false
+    /// The message that this consumer is being sent, if it has this last chunk.
+    pub(super) fn begun_mut(&mut self, consumer: ClientKey, last: Position) -> Option<&mut Begun> {
+        let begun = self.chunks.as_mut()?.begun.get_mut(&consumer)?;
+        (begun.last() == last).then_some(begun)
     }
 
     /// Call before the consumers are closed. Returns true while that should wait for begun messages,

@@ -3,8 +3,7 @@
 use super::messages_per_entry::MessagesPerEntry;
 use super::permits::PermitCost;
 use crate::context::ClientKey;
-use hulse_events::replication::LINK_VERSION_SUFFIX;
-use hulse_events::{AddConsumer, Delivery, StoredEntry};
+use hulse_events::{AddConsumer, ChunkHabits, Delivery, StoredEntry};
 use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, Now, WallTime};
 
@@ -43,6 +42,8 @@ pub(crate) struct Consumer {
     /// ACTIVE_CONSUMER_CHANGE has been sent at least once.
     pub(super) active_state_sent: bool,
     pub(super) drops_early_commands: bool,
+    pub(super) chunk_habits: ChunkHabits,
+    pub(super) connected_at: Instant,
     /// Available permits. Can be negative by up to one batch or chunked message.
     pub(super) permits: i64,
     /// When the permits ran out, or the consumer connected. Only meaningful while it has none.
@@ -120,6 +121,8 @@ impl Consumer {
             end_of_topic_sent: false,
             active_state_sent: false,
             drops_early_commands: add.drops_early_commands,
+            chunk_habits: add.chunk_habits,
+            connected_at: now.instant,
             permits: 0,
             out_of_permits_since: now.instant,
             permits_while_blocked: 0,
@@ -188,29 +191,6 @@ impl Consumer {
         let is_first = messages == 0 && self.has_capacity_for(bytes as usize);
         let within = self.unwritten_bytes + u64::from(bytes) <= self.unwritten_bytes_max;
         is_first || (self.is_available() && self.permits > i64::from(messages) && within)
-    }
-
-    /// Expectation: the edge link, the `pulsar` crate and pulsar-flex do not join chunks, and
-    /// acknowledge them one by one.
-    pub fn acks_each_chunk(&self) -> bool {
-        let version = &self.info.client_version;
-        version.ends_with(LINK_VERSION_SUFFIX)
-            || version.starts_with("pulsar-rs")
-            || version.starts_with("Pulsar-Flex")
-    }
-
-    /// Expectation: Java drops an entry whose id precedes its last cumulative ack, even a chunk of a
-    /// later message. Its readers make such acks by themselves. Version 2 announces only its number.
-    pub fn drops_chunks_before_its_ack(&self) -> bool {
-        let version = &self.info.client_version;
-        version.starts_with("Pulsar-Java") || version.starts_with("2.")
-    }
-
-    /// Expectation: on an ordered subscription, `hulse-client` takes an id that does not rise for a
-    /// rewind or a repeat. It joins thousands of messages at a time.
-    pub fn needs_rising_ids(&self) -> bool {
-        let version = &self.info.client_version;
-        version.starts_with("Hulse-client") && !version.ends_with(LINK_VERSION_SUFFIX)
     }
 
     pub fn has_got_batches(&self) -> bool {

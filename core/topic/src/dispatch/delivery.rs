@@ -333,7 +333,7 @@ impl Dispatcher {
         }
         match view.message(position) {
             Some(message) if !self.sends_chunks_as_read(source) => {
-                self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now.instant);
+                self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now);
                 self.continue_message(at, view, ctx, outbox);
             }
             _ => {
@@ -482,7 +482,7 @@ impl Dispatcher {
                 // trimmed ones and wait for the rest.
                 let stored = message.after(view.entry_ranges.start().min(entry.position.before()));
                 let row = Row::read(&cost, entry.body.len(), None);
-                self.begin_message(0, stored, &entry, &row, view, ctx.now.instant);
+                self.begin_message(0, stored, &entry, &row, view, ctx.now);
                 self.continue_message(0, view, ctx, outbox);
             }
             None => {

@@ -125,13 +125,23 @@ impl Dispatcher {
         position: Position,
         view: &TopicView<'_>,
     ) {
+        if self.is_at_consumer(consumer, position, view) {
+            self.give_back(position, view.settings);
+        }
+    }
+
+    /// Whether a message has gone to this consumer, and is not acknowledged.
+    pub(super) fn is_at_consumer(
+        &self,
+        consumer: ClientKey,
+        position: Position,
+        view: &TopicView<'_>,
+    ) -> bool {
         let is_at_active =
             self.mode.active_key() == Some(consumer) && position <= self.reader.offered_to();
         let has_it =
             is_at_active || self.outstanding.state(position) == Some(State::Delivered(consumer));
-        if has_it && !self.cursor.is_acked(position, view) {
-            self.give_back(position, view.settings);
-        }
+        has_it && !self.cursor.is_acked(position, view)
     }
 
     /// Makes one delayed or backed-off message due now, or all that are stored.

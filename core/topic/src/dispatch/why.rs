@@ -360,10 +360,15 @@ impl Dispatcher {
     fn why_reader_waits(&self, now: Now) -> Option<Reason> {
         let reads = self.reader.is_reading().0 || self.delayed.is_reading();
         let filters = self.filters.resumes_at().map(|_| Reason::FilterPending);
+        let awaits_acks = self
+            .chunks
+            .as_ref()
+            .is_some_and(|chunks| chunks.waits_until().is_some());
         self.reader
             .why_failed(now.instant)
             .or(filters)
             .or(reads.then_some(Reason::Reading))
+            .or(awaits_acks.then_some(Reason::AfterConnect))
     }
 
     fn why_reading_paused(&self, view: &TopicView<'_>) -> Option<Reason> {

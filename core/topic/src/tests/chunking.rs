@@ -4,7 +4,7 @@ use super::fixture::{Fixture, at, chunk_entry, sized_chunk_entry, subscribe};
 use crate::TopicSettings;
 use hulse_events::SubscriptionType::{self, Exclusive, Failover, KeyShared, Shared};
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
-use hulse_events::{AddConsumer, LogRequest, TopicCommand};
+use hulse_events::{AddConsumer, ChunkHabits, LogRequest, TopicCommand};
 use std::time::Duration;
 
 const KINDS: [SubscriptionType; 4] = [Exclusive, Failover, Shared, KeyShared];
@@ -37,6 +37,21 @@ fn interleaved_messages_come_one_after_the_other_and_so_do_their_redeliveries() 
     }
 }
 
+fn subscribe_java(fixture: &mut Fixture, kind: SubscriptionType) {
+    let chunk_habits = ChunkHabits {
+        acks_all_chunks_at_once: true,
+        drops_acked_ids: true,
+        ..ChunkHabits::default()
+    };
+    fixture.subscribe(
+        1,
+        AddConsumer {
+            chunk_habits,
+            ..subscribe(1, kind)
+        },
+    );
+}
+
 /// Java's reader got 1 of 16 messages when their first chunks had their own ids.
 #[test]
 fn the_ids_never_fall_for_a_java_consumer_that_can_acknowledge_cumulatively() {
@@ -46,18 +61,55 @@ fn the_ids_never_fall_for_a_java_consumer_that_can_acknowledge_cumulatively() {
     ] {
         let mut fixture = Fixture::new();
         fixture.publish_many(0);
-        let client_version = "Pulsar-Java-v4.0.8".to_owned();
-        fixture.subscribe(
-            1,
-            AddConsumer {
-                client_version,
-                ..subscribe(1, kind)
-            },
-        );
+        subscribe_java(&mut fixture, kind);
         (0..3).for_each(|chunk| publish_round(&mut fixture, chunk));
+        fixture.advance(200);
         fixture.flow(1, 1, 6);
         assert_eq!(fixture.take_entry_ids(1), expected);
-        fixture.ack(1, 1, &[at(32)]);
+        fixture.ack(1, 1, &expected.map(at)[..3]);
+        assert_eq!(fixture.backlog(), 45);
+    }
+}
+
+/// Java has subscribed to sixteen interleaved messages, which are over a minute old.
+fn with_old_messages(kind: SubscriptionType) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(0);
+    fixture.consumer(1, 1, kind);
+    (0..3).for_each(|chunk| publish_round(&mut fixture, chunk));
+    fixture.close_consumer(1, 1);
+    fixture.advance(61_000);
+    subscribe_java(&mut fixture, kind);
+    fixture.flow(1, 1, 3);
+    fixture
+}
+
+#[test]
+fn a_message_that_java_has_given_up_while_cut_off_comes_after_that_ack() {
+    for (kind, ids) in [(Exclusive, [32, 32, 32]), (Shared, [0, 16, 32])] {
+        let mut fixture = with_old_messages(kind);
+        fixture.advance(100);
+        assert_eq!(fixture.take_entry_ids(1), NOTHING, "{kind:?}");
+        assert_eq!(fixture.reason(32), "after-connect");
+        fixture.ack(1, 1, &[at(ids[0])]);
+        fixture.advance(100);
+        assert_eq!(fixture.take_entry_ids(1), ids);
+        assert_eq!(fixture.backlog(), 48);
+    }
+}
+
+#[test]
+fn a_message_that_java_gives_up_after_it_was_sent_comes_again() {
+    for (kind, ids) in [(Exclusive, [32, 32, 32]), (Shared, [0, 16, 32])] {
+        let mut fixture = with_old_messages(kind);
+        fixture.advance(60_000);
+        assert_eq!(fixture.take_entry_ids(1), ids);
+        for id in ids {
+            fixture.ack(1, 1, &[at(id)]);
+        }
+        fixture.flow(1, 1, 3);
+        assert_eq!(fixture.take_entry_ids(1), ids);
+        fixture.ack(1, 1, &ids.map(at));
         assert_eq!(fixture.backlog(), 45);
     }
 }

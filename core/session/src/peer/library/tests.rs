@@ -1,4 +1,6 @@
 use crate::peer::Peer;
+use hulse_events::ChunkHabits;
+use hulse_events::replication::LINK_VERSION_SUFFIX;
 
 /// The names are from the history of each client's source.
 #[test]
@@ -36,5 +38,30 @@ fn each_version_gets_the_accommodations_that_it_needs() {
                 .map(|(name, _)| *name),
         );
         assert_eq!(found.join(" "), expected, "{announced}");
+    }
+}
+
+#[test]
+fn each_library_has_its_chunk_habits() {
+    let link = format!("Hulse-client-v0.2.0{LINK_VERSION_SUFFIX}");
+    for (announced, asks_for_entry_metadata, expected) in [
+        ("Pulsar-Java-v4.0.8", true, "at-once drops"),
+        ("2.10.4", true, "at-once drops"),
+        ("2.7.5", false, "drops"),
+        ("2.10.4", false, ""),
+        ("Pulsar-Go-v0.19.0", true, ""),
+        ("2.0.1-incubating", false, "each"),
+        ("Hulse-client-v0.1.0", true, "rising"),
+        (link.as_str(), true, "each"),
+    ] {
+        let mut peer = Peer::new(String::new());
+        peer.set_versions(announced, 21, asks_for_entry_metadata);
+        let expected = ChunkHabits {
+            acks_each_chunk: expected.contains("each"),
+            acks_all_chunks_at_once: expected.contains("at-once"),
+            drops_acked_ids: expected.contains("drops"),
+            needs_rising_ids: expected.contains("rising"),
+        };
+        assert_eq!(peer.chunk_habits(), expected, "{announced}");
     }
 }

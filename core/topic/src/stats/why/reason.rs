@@ -45,6 +45,8 @@ pub(crate) enum Reason {
     AfterAbort {
         left: Duration,
     },
+    /// A chunked message waits for the acks that its consumer has kept over a reconnect.
+    AfterConnect,
     /// It is a dead letter that arrived after the last redrive.
     AfterRedrive,
     /// An open transaction is before it.
@@ -207,6 +209,7 @@ impl Reason {
             Reason::Incomplete => "incomplete",
             Reason::Abandoned => "abandoned",
             Reason::AfterAbort { .. } => "after-abort",
+            Reason::AfterConnect => "after-connect",
             Reason::Finishing => "finishing",
             Reason::AfterRedrive => "after-redrive",
             Reason::Transaction { .. } => "transaction",
@@ -322,6 +325,10 @@ impl Display for Reason {
                 out,
                 "it waits up to {} ms for the consumer to acknowledge the messages that an abort has given back",
                 left.as_millis()
+            ),
+            Reason::AfterConnect => write!(
+                out,
+                "its consumer has just connected, and may still acknowledge chunks of its previous connection"
             ),
             Reason::Finishing => write!(
                 out,

@@ -220,19 +220,21 @@ fn cumulative_id(last: &Received) -> MessageIdData {
 
 /// One id for each entry.
 fn individual_ids(messages: &[Received]) -> Vec<MessageIdData> {
-    let mut entries = BTreeMap::<Position, (Option<u32>, Vec<u32>)>::new();
+    // Chunks that came under one id are named once each.
+    let mut entries = BTreeMap::<(Position, usize), (Option<u32>, Vec<u32>)>::new();
     for message in messages {
-        for position in &message.positions {
-            let entry = entries
-                .entry(*position)
+        for (chunk, position) in message.positions.iter().enumerate() {
+            let (_, indexes) = entries
+                .entry((*position, chunk))
                 .or_insert((message.batch_size, Vec::new()));
-            entry.1.push(message.delivery.place.1);
+            indexes.push(message.delivery.place.1);
         }
     }
-    let id = |(position, (size, indexes)): (_, (_, Vec<u32>))| {
-        batch_id(position, size, |it| indexes.contains(&it))
-    };
-    entries.into_iter().map(id).collect()
+    let mut ids = Vec::new();
+    for ((position, _), (size, indexes)) in entries {
+        ids.push(batch_id(position, size, |index| indexes.contains(&index)));
+    }
+    ids
 }
 
 /// The id of an entry, with a bit for each message of a batch that this does not acknowledge.
