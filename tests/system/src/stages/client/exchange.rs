@@ -68,6 +68,8 @@ struct Pair<'a> {
 
 /// Runs every case on each named broker.
 pub fn run(workspace: &Workspace, brokers: &[(&str, &Endpoints)]) -> Result<()> {
+    /// On a broker that has broken down, each further case would wait for its timeout.
+    const FAILURES_MAX: usize = 5;
     let java = programs::java(workspace, false)?;
     let rust = programs::hulse_client(workspace)?;
     let mut failures = Vec::new();
@@ -82,17 +84,25 @@ pub fn run(workspace: &Workspace, brokers: &[(&str, &Endpoints)]) -> Result<()> 
             java: java.start(workspace, broker)?,
             rust: rust.start(workspace, broker)?,
         };
-        let mut record = |case: &str, result: Result<()>| match result {
-            Ok(()) => println!("{name}: {case}"),
-            Err(error) => failures.push(format!("{name}: {case}: {error:#}")),
+        let mut record = |case: &str, result: Result<()>| {
+            match result {
+                Ok(()) => println!("{name}: {case}"),
+                Err(error) => failures.push(format!("{name}: {case}: {error:#}")),
+            }
+            ensure!(
+                failures.len() < FAILURES_MAX,
+                "the other cases were not tried\n{}",
+                failures.join("\n")
+            );
+            Ok(())
         };
         for (number, case) in CASES.into_iter().enumerate() {
             let (partitions, _, size, options) = case;
             let description = format!("{options}, {size} bytes, {partitions} partitions");
-            record(&description, pair.exchange(number, case));
+            record(&description, pair.exchange(number, case))?;
         }
         for how in ["nack", "retry"] {
-            record(&format!("dead letter after {how}"), pair.dead_letter(how));
+            record(&format!("dead letter after {how}"), pair.dead_letter(how))?;
         }
     }
     ensure!(failures.is_empty(), "\n{}", failures.join("\n"));
