@@ -2,7 +2,7 @@
 
 use super::resume_point::ResumePoint;
 use super::{Dispatcher, TopicView};
-use crate::subscription::latest::leave_unpublished;
+use crate::subscription::latest::{leave_unpublished, seek_by_time};
 use hulse_cursor::{AckError, Cursor, EntryRanges, PositionSet};
 use hulse_events::log::CursorRecord;
 use hulse_model::{AckSet, Position};
@@ -58,11 +58,15 @@ impl Dispatcher {
         self.restart_after_seek(view.settings);
         let ranges = view.entry_ranges;
         let cursor = self.cursor.get_mut();
-        cursor.seek(ranges, target, remaining)?;
-        if target == Position::LATEST {
-            leave_unpublished(cursor, ranges, view.buffer, view.chunks);
-        } else if let Some(index) = view.chunks {
-            index.leave_whole(cursor, ranges);
+        if time_ms.is_some() {
+            seek_by_time(cursor, target, ranges, view.buffer, view.chunks)?;
+        } else {
+            cursor.seek(ranges, target, remaining)?;
+            if target == Position::LATEST {
+                leave_unpublished(cursor, ranges, view.buffer, view.chunks);
+            } else if let Some(index) = view.chunks {
+                index.leave_whole(cursor, ranges);
+            }
         }
         let point = if time_ms.is_some() && target.before() <= ranges.start() {
             // No entry of the log is older, so the target may be among the trimmed ones.

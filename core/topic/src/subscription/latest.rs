@@ -1,13 +1,14 @@
 //! What the latest position means for a new subscription, a reader or a seek.
 //!
 //! A message is published by its last chunk, and by its transaction's commit. So a cursor that is to
-//! get everything from now on needs some entries that are already stored.
+//! get everything from now on, or from some time on, needs some earlier entries.
 
 use super::state::Subscription;
 use hulse_chunks::{ChunkIndex, State};
-use hulse_cursor::{Cursor, EntryRanges};
+use hulse_cursor::{AckError, Cursor, EntryRanges};
 use hulse_model::Position;
 use hulse_transactions::Buffer;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Gives a cursor that has just been placed the earlier entries of open transactions and of
@@ -29,6 +30,38 @@ pub(crate) fn leave_unpublished(
             }
         }
     }
+    give_back(cursor, kept, ranges);
+}
+
+/// Moves a cursor to `target`, the first entry of a publish time. The chunked messages that `target` cuts
+/// and the messages of open transactions stay in the backlog.
+pub(crate) fn seek_by_time(
+    cursor: &mut Cursor,
+    target: Position,
+    ranges: &EntryRanges,
+    buffer: Option<&Buffer>,
+    chunks: Option<&ChunkIndex>,
+) -> Result<(), AckError> {
+    let mut kept = buffer
+        .map(|buffer| buffer.open_entries(target.before()))
+        .unwrap_or_default();
+    // After a crash, a committed and consumed entry counts as open until its coordinator answers.
+    kept.retain(|position| !cursor.is_acked(*position));
+    cursor.seek(ranges, target, None)?;
+    if let Some(index) = chunks {
+        for message in index.cut_at(Position::EARLIEST, cursor.mark_delete()) {
+            if ranges.contains(message.first()) {
+                kept.extend(message.chunks());
+            }
+        }
+    }
+    give_back(cursor, kept, ranges);
+    Ok(())
+}
+
+/// Makes these entries unacknowledged in a cursor that has just been placed.
+fn give_back(cursor: &mut Cursor, mut kept: BTreeSet<Position>, ranges: &EntryRanges) {
+    let start = cursor.mark_delete();
     // A restore may have lost entries.
     kept.retain(|position| ranges.contains(*position));
     if let Some(&first) = kept.first() {

@@ -62,7 +62,11 @@ fn a_commit_that_overtakes_that_abort_has_its_messages() {
 
 #[test]
 fn an_operator_skips_everything_but_open_entries() {
-    let operations: [fn(String, Position) -> AdminOp; 4] = [
+    let operations: [fn(String, Position) -> AdminOp; 5] = [
+        |subscription, _| AdminOp::Seek {
+            subscription,
+            target: SeekTarget::Time(u64::MAX),
+        },
         |subscription, _| AdminOp::Skip {
             subscription,
             entries: None,
