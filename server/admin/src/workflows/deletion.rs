@@ -7,6 +7,7 @@ use hulse_events::topic_state::{Deletion, TopicState};
 use hulse_events::{AdminOp, ErrorCode, SchemaRequest, schema_owner};
 use hulse_model::{Domain, TopicName, paths};
 use hulse_resources::ResourceRequest;
+use hulse_schema_registry::registry::schema_id;
 
 /// When a topic is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,12 +81,13 @@ impl LeasedTopic {
                 .try_each(&self.logs().await?, |log| self.check_unused(log))
                 .await?;
         }
-        // A missing topic may still have schemas. They are deleted, as in Pulsar.
+        // A missing topic may still have schemas and policies. They are deleted, as in Pulsar, unless
+        // partitions use them.
         match (missing, force) {
             (None, true) => self.delete(Condition::Always).await,
             (None, false) => self.delete(Condition::Unused).await,
             (Some(_), _) => {
-                if !self.has_partitions_without_topic().await? {
+                if !self.has_logs_under(topic).await? {
                     self.delete_if(Condition::Empty).await?;
                 }
                 Err(ApiError::topic_not_found(topic))
@@ -93,12 +95,18 @@ impl LeasedTopic {
         }
     }
 
-    /// Whether clients have created partitions of this missing topic. They use its schemas and policies.
-    async fn has_partitions_without_topic(&self) -> ApiResult<bool> {
-        let namespace = self.topic.namespace();
-        let names = self.broker.persistent_topics(namespace, true).await?;
+    /// Whether `base` or any partition of it has a log. Clients can create partitions that no metadata
+    /// counts, so this lists the namespace.
+    async fn has_logs_under(&self, base: &TopicName) -> ApiResult<bool> {
+        let list = ResourceRequest::Topics {
+            namespace: base.namespace().clone(),
+            with_system_topics: true,
+            must_exist: false,
+        };
+        let mut names: Vec<String> = self.broker.metadata(list).await?;
+        names.retain(|name| name.starts_with(base.as_str()));
         let mut topics = names.iter().flat_map(|name| TopicName::parse(name));
-        Ok(topics.any(|topic| topic.base() == self.topic.as_str()))
+        Ok(topics.any(|topic| topic.base() == base.as_str()))
     }
 
     /// Like `delete`, but returns false if the condition does not hold.
@@ -205,7 +213,9 @@ impl LeasedTopic {
             }
         };
         self.broker.try_each(&self.logs().await?, delete).await?;
-        self.delete_schemas().await?;
+        if !self.are_schemas_shared().await? {
+            self.delete_schemas().await?;
+        }
         let grants =
             (!state.inactive).then(|| ResourceRequest::DeleteTopicPermissions { topic: topic() });
         for request in grants.into_iter().chain([
@@ -232,6 +242,19 @@ impl LeasedTopic {
                 count => self.topic.partitions(count).collect(),
             },
         )
+    }
+
+    /// Whether another log has messages that may name the schemas of this deleted topic.
+    async fn are_schemas_shared(&self) -> ApiResult<bool> {
+        let Ok(owner) = schema_owner(&self.topic) else {
+            return Ok(false);
+        };
+        if self.goes_with_namespace {
+            return Ok(false);
+        }
+        let locator = paths::schema(&schema_id(&owner));
+        let has_schemas = self.broker.metadata_value(&locator).await?.is_some();
+        Ok(has_schemas && self.has_logs_under(&owner).await?)
     }
 
     /// A non-persistent topic leaves the schemas to a persistent one of its name.

@@ -95,6 +95,8 @@ pub struct LeasedTopic {
     pub(super) broker: BrokerFacade,
     pub(super) topic: TopicName,
     pub(super) lease: Lease,
+    /// The lease was taken for the deletion of the topic's namespace.
+    pub(super) goes_with_namespace: bool,
 }
 
 impl LeasedTopic {
@@ -116,6 +118,7 @@ impl LeasedTopic {
             lease: Lease::acquire(broker, &paths::topic_leases(topic), namespace, busy).await?,
             broker: broker.clone(),
             topic: topic.clone(),
+            goes_with_namespace: namespace.is_some(),
         })
     }
 

@@ -99,6 +99,11 @@ fn a_producer_creates_a_partition_of_a_topic_that_never_existed() {
     expect(&broker, 200, "POST", schema, r#"{"type":"STRING"}"#);
     expect(&broker, 404, "DELETE", TOPIC, "");
     assert_eq!(get_json(&broker, schema)["type"], "STRING");
+    for namesake in [TOPIC, "non-persistent/public/default/t"] {
+        expect(&broker, 204, "PUT", namesake, "");
+        expect(&broker, 204, "DELETE", namesake, "");
+        assert_eq!(get_json(&broker, schema)["type"], "STRING");
+    }
 
     expect(
         &broker,
