@@ -1,11 +1,15 @@
 //! TC_CLIENT_CONNECT_REQUEST, NEW_TXN, ADD_PARTITION_TO_TXN, ADD_SUBSCRIPTION_TO_TXN and END_TXN.
 //! Each has its own response, which also carries errors.
+//!
+//! While transactions are off, clients can still abort those that are left. Expectation: a library sends
+//! END_TXN only after its coordinator has accepted it, so one with unfinished transactions does that.
 
 use super::parse_topic;
 use crate::authorization::{Action, Principal, Resource};
 use crate::pending::PendingRequest;
 use crate::session::{Context, Session};
 use crate::{CloseReason, error_responses};
+use hulse_events::transaction_reports::{TxnQuery, TxnReport};
 use hulse_events::transactions::{
     Actor, COORDINATOR_TOPIC, Participant, TxnId, TxnReply, TxnRequest, TxnUse, coordinator_topic,
 };
@@ -23,10 +27,7 @@ pub(crate) struct PendingTransaction {
 }
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Cmd) {
-    if let Err(error) = session
-        .authorize(Action::Transact, Resource::Broker)
-        .and_then(|()| check_enabled(session))
-    {
+    if let Err(error) = session.authorize(Action::Transact, Resource::Broker) {
         return session.reject(ctx, error_responses::for_command(&command, error));
     }
     let (request_id, coordinator, sequence) = match &command {
@@ -46,17 +47,53 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Cmd)
         request_id,
         id,
     };
-    match parse(session, id, &command) {
+    let parsed = parse(session, id, &command);
+    if !session.settings.transactions_enabled {
+        return handle_while_off(session, ctx, pending, parsed);
+    }
+    match parsed {
         Ok((topic, request)) => {
             if request == (TxnRequest::Connect { watch: true }) {
                 session.coordinators.insert(topic.clone());
             }
-            let request_id = session.add_pending(PendingRequest::Transaction(pending));
-            let op = Box::new(AdminOp::Transaction(request));
-            session.send_to_topic(ctx, &topic, TopicCommand::Admin { request_id, op });
+            forward(session, ctx, pending, &topic, AdminOp::Transaction(request));
         }
         Err(error) => respond(session, ctx, pending, Err(error)),
     }
+}
+
+fn handle_while_off(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    pending: PendingTransaction,
+    parsed: Result<(TopicName, TxnRequest), BrokerError>,
+) {
+    match parsed {
+        Ok((topic, TxnRequest::Connect { .. })) => {
+            let unfinished = AdminOp::QueryTransactions(TxnQuery::OlderThan(0));
+            forward(session, ctx, pending, &topic, unfinished);
+        }
+        Ok((topic, abort @ TxnRequest::End { commit: false, .. })) => {
+            forward(session, ctx, pending, &topic, AdminOp::Transaction(abort));
+        }
+        // Expectation: once a coordinator has accepted the Java client, that ignores ERROR.
+        Ok((topic, _)) if session.coordinators.contains(&topic) => {
+            respond(session, ctx, pending, Err(not_enabled()));
+        }
+        _ => session.send_error(ctx, pending.request_id, not_enabled()),
+    }
+}
+
+fn forward(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    pending: PendingTransaction,
+    coordinator: &TopicName,
+    op: AdminOp,
+) {
+    let request_id = session.add_pending(PendingRequest::Transaction(pending));
+    let op = Box::new(op);
+    session.send_to_topic(ctx, coordinator, TopicCommand::Admin { request_id, op });
 }
 
 fn parse(
@@ -143,7 +180,9 @@ pub(super) fn use_on(
     id: TxnId,
     is_untagged: bool,
 ) -> Result<TxnUse, BrokerError> {
-    check_enabled(session)?;
+    if !session.settings.transactions_enabled {
+        return Err(not_enabled());
+    }
     check_topic(topic)?;
     Ok(TxnUse {
         id,
@@ -152,11 +191,8 @@ pub(super) fn use_on(
     })
 }
 
-fn check_enabled(session: &Session) -> Result<(), BrokerError> {
-    match session.settings.transactions_enabled {
-        true => Ok(()),
-        false => Err(not_allowed("Transactions are not enabled.")),
-    }
+fn not_enabled() -> BrokerError {
+    not_allowed("Transactions are not enabled.")
 }
 
 fn check_topic(topic: &TopicName) -> Result<(), BrokerError> {
@@ -206,6 +242,16 @@ pub(crate) fn respond(
         request_id,
         mut id,
     } = pending;
+    if command == Type::TcClientConnectRequest && !session.settings.transactions_enabled {
+        match &result {
+            Ok(AdminResult::TxnReport(TxnReport::Unfinished(left))) if !left.is_empty() => {
+                session
+                    .coordinators
+                    .extend(coordinator_topic(id.coordinator));
+            }
+            _ => return session.send_error(ctx, request_id, not_enabled()),
+        }
+    }
     if let Ok(AdminResult::Transaction(TxnReply::Begun(begun))) = result {
         id = begun;
     }
