@@ -55,7 +55,8 @@ pub struct Session {
     pub(crate) segment_watches: commands::scalable_topics::SegmentWatches,
     /// The address selected by the last LOOKUP.
     pub(crate) lookup_address: Option<Arc<ServiceAddress>>,
-    /// The transaction coordinators whose unloading closes the connection.
+    /// The transaction coordinators whose unloading closes the connection. While transactions are off,
+    /// those that have accepted the client.
     pub(crate) coordinators: std::collections::BTreeSet<TopicName>,
     scheduled_deadline: Option<Instant>,
 }
