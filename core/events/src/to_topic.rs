@@ -371,8 +371,8 @@ pub struct AddConsumer {
     pub uses_auto_consume: bool,
     /// The client drops commands for the consumer until it has sent FLOW.
     pub drops_early_commands: bool,
-    /// What its library does with chunks.
-    #[serde(default)]
+    /// What its library does with chunks. Transcripts show only the `client_version` that implies it.
+    #[serde(skip)]
     pub chunk_habits: ChunkHabits,
     /// The client's version string, for statistics.
     pub client_version: String,
@@ -381,7 +381,7 @@ pub struct AddConsumer {
 }
 
 /// How a consumer's library differs from one that just joins the chunks that it gets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChunkHabits {
     /// It does not join chunks, and acknowledges them one by one.
     pub acks_each_chunk: bool,
