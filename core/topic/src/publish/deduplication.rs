@@ -346,7 +346,7 @@ impl Deduplication {
             self.store_reconnect(name, add, ctx);
         }
         if let Some(renumbering) = self.sequences.renumbering_mut(name) {
-            renumbering.on_connected();
+            renumbering.on_connected(add);
         }
         self.sequences.set_disconnected_at(name, None);
     }

@@ -29,6 +29,7 @@ enum Break {
 struct Client {
     fixture: Fixture,
     version: &'static str,
+    has_own_name: bool,
     epoch: u64,
     next_id: u64,
     follows_broker: bool,
@@ -40,9 +41,14 @@ struct Client {
 
 impl Client {
     fn new(version: &'static str) -> Client {
+        Client::start(version, true)
+    }
+
+    fn start(version: &'static str, has_own_name: bool) -> Client {
         let mut client = Client {
             fixture: Fixture::with(|settings| settings.deduplication.is_enabled = true),
             version,
+            has_own_name,
             epoch: 0,
             next_id: 0,
             follows_broker: true,
@@ -57,6 +63,7 @@ impl Client {
     fn connect(&mut self) -> i64 {
         let add = AddProducer {
             name: Some("p".to_owned()),
+            user_provided_name: self.has_own_name,
             epoch: self.epoch,
             client_version: self.version.to_owned(),
             ..add_producer(1)
@@ -130,6 +137,13 @@ impl Client {
         self.pending.drain(..std::mem::take(&mut self.written));
     }
 
+    /// Fails all pending sends. Only those that the broker has got may be in the log.
+    fn time_out(&mut self) {
+        let unwritten = self.pending.len() - std::mem::take(&mut self.written);
+        self.created.truncate(self.created.len() - unwritten);
+        self.pending.clear();
+    }
+
     /// Sends a message with the application's id, and returns whether it is stored.
     fn stores_own(&mut self, id: u64) -> bool {
         let before = self.fixture.log.entries.len();
@@ -171,6 +185,74 @@ fn each_message_is_stored_once_wherever_two_breaks_fall() {
                 );
             }
         }
+    }
+}
+
+#[test]
+fn failed_sends_cost_a_producer_without_a_name_no_other_message() {
+    for shape in [Shape::Single, Shape::Chunked, Shape::Batch { id_offset: 0 }] {
+        for cause in [Break::Connection, Break::Unload, Break::Crash] {
+            for case in 0..16 {
+                let [first_fails, some_arrive, pending_fail, renumbered_fail] =
+                    [1, 2, 4, 8].map(|bit| case & bit != 0);
+                let mut client = Client::start(CPP, false);
+                if first_fails {
+                    client.create(shape, 1);
+                    client.time_out();
+                }
+                client.create(shape, 2);
+                if some_arrive {
+                    client.write(usize::MAX);
+                }
+                if pending_fail {
+                    client.time_out();
+                }
+                client.create(shape, 4);
+                client.reconnect(cause);
+                client.write(usize::MAX);
+                client.take_receipts();
+                if renumbered_fail {
+                    client.create(shape, 2);
+                    client.time_out();
+                    client.reconnect(cause);
+                }
+                client.create(shape, 6);
+                client.write(2);
+                client.reconnect(cause);
+                client.write(usize::MAX);
+                let stored = client.fixture.log.entries.values();
+                assert!(
+                    stored.clone().eq(&client.created),
+                    "{} of {}: {shape:?}, {cause:?}, {case:04b}",
+                    stored.len(),
+                    client.created.len()
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn duplicates_that_no_restart_explains_are_dropped_even_without_a_name() {
+    let mut client = Client::start(CPP, false);
+    assert!((1..5).all(|id| client.stores_own(id)));
+    assert!(!(1..5).any(|id| client.stores_own(id)));
+    client.reconnect(Break::Crash);
+    assert_eq!(
+        [4, 5, 5].map(|id| client.stores_own(id)),
+        [false, true, false]
+    );
+}
+
+#[test]
+fn a_named_producer_that_counts_from_one_may_repeat_its_first_id_after_a_reconnect() {
+    for cause in [Break::Connection, Break::Unload, Break::Crash] {
+        let mut client = Client::new(CPP);
+        assert!(client.stores_own(1));
+        client.reconnect(cause);
+        assert!(client.stores_own(2));
+        client.reconnect(cause);
+        assert!(!client.stores_own(2));
     }
 }
 

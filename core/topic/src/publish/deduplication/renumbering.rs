@@ -12,6 +12,10 @@
 //! The broker cannot report a higher id instead, because applications resume from it. So it notes
 //! where the client may start again, and lets the ids step back to just there. A resent message is
 //! then recognized by its publish time. Only the first producer of a name is affected.
+//!
+//! Sends that fail in the client use up ids which the broker never sees. A restart then looks exactly like an
+//! application that repeats its own ids. Applications that rely on that name their producers, so the entries
+//! of an unnamed one are stored in doubt.
 
 use hulse_checkpoint::RecordNumber;
 use hulse_events::AddProducer;
@@ -19,10 +23,12 @@ use hulse_model::Instant;
 use hulse_pulsar_wire::checksum::crc32c;
 use std::ops::RangeInclusive;
 
+const CPP_PREFIX: &str = "Pulsar-CPP";
+
 /// Whether a producer's library is the C++ client. Up to 3.1 it announces only a number.
 pub(super) fn may_renumber(add: &AddProducer) -> bool {
     let version = &add.client_version;
-    version.starts_with("Pulsar-CPP") || version.starts_with(|first: char| first.is_ascii_digit())
+    version.starts_with(CPP_PREFIX) || version.starts_with(|first: char| first.is_ascii_digit())
 }
 
 /// An entry as its producer has numbered it.
@@ -36,7 +42,7 @@ pub(crate) struct Numbered {
 
 impl Numbered {
     /// Whether it can be the first that a library has numbered.
-    pub fn includes_zero(self) -> bool {
+    fn includes_zero(self) -> bool {
         (0..self.messages).contains(&self.id)
     }
 }
@@ -104,6 +110,8 @@ pub(super) struct Renumbering {
     restart_payload: Option<u32>,
     /// The producer has resent its first entry or a chunk, or may have before the topic was loaded.
     may_lack_receipt: bool,
+    /// The producer is unnamed, so its ids may step back to any that follows a restart.
+    stores_in_doubt: bool,
     /// An entry was accepted since the last connect, so no later one is resent.
     is_past_resends: bool,
     /// The snapshot that has the latest reconnect.
@@ -125,7 +133,10 @@ impl Renumbering {
         true
     }
 
-    pub fn on_connected(&mut self) {
+    pub fn on_connected(&mut self, add: &AddProducer) {
+        // A library that announces only a number may be Java, which never renumbers.
+        self.stores_in_doubt =
+            !add.user_provided_name && add.client_version.starts_with(CPP_PREFIX);
         self.is_past_resends = false;
         self.disconnected_at = None;
     }
@@ -136,7 +147,11 @@ impl Renumbering {
 
     /// Whether the first id shows that the application sets the ids.
     pub fn is_ruled_out(&self, entry: Numbered) -> bool {
-        self.pushed.is_none() && !self.restarts_at_zero && !entry.includes_zero()
+        let first = self
+            .pushed
+            .as_ref()
+            .map_or(entry, |accepted| accepted.first);
+        !self.stores_in_doubt && !self.restarts_at_zero && !first.includes_zero()
     }
 
     /// Looks at a published entry, and returns whether it is new even if its id is not.
@@ -156,6 +171,11 @@ impl Renumbering {
         }
         if accepted.steps_back >= self.reconnects {
             return false;
+        }
+        let follows_restart =
+            self.restarts_at_zero || self.restart.is_some_and(|start| start <= entry.id);
+        if self.stores_in_doubt && follows_restart {
+            return true;
         }
         // The first messages with the new ids may have joined the previous batch.
         let reach = accepted.last.messages + entry.messages - 1;

@@ -289,9 +289,7 @@ impl Sequences {
         }) = Sequenced::parse(entry, metadata.sequence_id)
         {
             // The log does not tell the library. A producer of another one ends this when it connects.
-            if numbered.includes_zero() {
-                self.begin_renumbering(name, now);
-            }
+            self.begin_renumbering(name, now);
             if let Some(renumbering) = self.renumberings.get_mut(name) {
                 renumbering.record_pushed(numbered);
                 renumbering.record_persisted(numbered);
