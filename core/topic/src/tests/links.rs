@@ -7,7 +7,8 @@ use bytes::Bytes;
 use hulse_events::SubscriptionType::{Exclusive, Shared};
 use hulse_events::source_stamp::{STAMP_FOR_PROPERTY, SourceEpoch, SourceStamp};
 use hulse_events::{
-    AddConsumer, AddProducer, AdminOp, Delivery, SeekTarget, SessionEvent, TopicCommand,
+    AddConsumer, AddProducer, AdminOp, ChunkHabits, Delivery, SeekTarget, SessionEvent,
+    TopicCommand,
 };
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -306,5 +307,29 @@ fn an_older_puller_gets_a_first_chunk_under_the_highest_id_and_its_ack_takes_not
     fixture.ack(2, 1, &[at(1), at(2)]);
     assert_ne!(fixture.backlog(), 0);
     fixture.ack(2, 1, &[at(0)]);
+    assert_eq!(fixture.backlog(), 0);
+}
+
+/// It announces itself as `hulse-client`, acknowledges each entry, and drops those whose ids do not rise.
+#[test]
+fn a_puller_of_0_1_0_gets_the_order_of_the_log_also_after_a_reconnect() {
+    let mut fixture = interleaved();
+    for expected in [&[0, 1, 2][..], &[0, 2]] {
+        let add = AddConsumer {
+            client_version: "Hulse-client-v0.1.0".to_owned(),
+            chunk_habits: ChunkHabits {
+                needs_rising_ids: true,
+                ..ChunkHabits::default()
+            },
+            ..subscribe(1, Exclusive)
+        };
+        fixture.subscribe(2, add);
+        fixture.flow(2, 1, 10);
+        assert_eq!(fixture.take_entry_ids(2), expected);
+        for &id in &expected[..2] {
+            fixture.ack(2, 1, &[at(id)]);
+        }
+        fixture.close_consumer(2, 1);
+    }
     assert_eq!(fixture.backlog(), 0);
 }
