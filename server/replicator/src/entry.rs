@@ -11,7 +11,8 @@ use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
 use hulse_pulsar_wire::replication::{
-    OWN_SEQUENCE_ID_PROPERTY, SOURCE_POSITION_PROPERTY, STAMP_FIELD, edge_sequence_id, put_stamp,
+    OWN_SEQUENCE_ID_PROPERTY, SOURCE_POSITION_PROPERTY, STAMP_FIELD, edge_sequence_id,
+    is_edge_link, origin, put_stamp,
 };
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -84,6 +85,15 @@ impl<'a> Entry<'a> {
             }
         }
         Ok(entry)
+    }
+
+    /// The cluster or the edge link that has brought the entry to its topic. `None` if a client has.
+    pub fn link(&self) -> Option<&'a str> {
+        if self.is_replicated {
+            return origin(self.headers.metadata).cluster;
+        }
+        let name = self.metadata.producer_name;
+        is_edge_link(name).then_some(name)
     }
 
     /// Whether `replicate_to` is absent or names the cluster.

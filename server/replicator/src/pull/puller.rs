@@ -18,7 +18,6 @@ use hulse_pulsar_wire::client::{
 };
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandGetSchema, CommandMessage, ServerError};
-use hulse_pulsar_wire::replication::is_edge_link;
 use std::collections::VecDeque;
 
 /// The intended size of the received entries that are not stored yet. The protocol counts messages,
@@ -52,7 +51,7 @@ pub(super) struct Puller {
 #[derive(Clone)]
 struct Receipt {
     position: Position,
-    /// For a held chunk, the entries to acknowledge instead.
+    /// The entries to acknowledge instead, while chunks are held.
     releases: Option<Vec<Position>>,
     incarnation: u64,
     permits: u32,
@@ -320,11 +319,8 @@ impl Puller {
             let stamp = entry
                 .stamp
                 .and_then(|bytes| SourceStamp::decode(bytes, name));
-            if stamp.is_none()
-                && metadata.is_chunk()
-                && (entry.is_replicated || is_edge_link(metadata.producer_name))
-            {
-                receipt.releases = Some(self.held.add(receipt.position, metadata));
+            if stamp.is_none() {
+                receipt.releases = self.held.on_entry(receipt.position, &entry);
             }
             let changes = Changes {
                 // This keeps it from being forwarded.
