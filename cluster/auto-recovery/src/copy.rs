@@ -315,8 +315,8 @@ impl Copier {
         pace.started = Instant::now();
     }
 
-    /// Reads entries from the fragment's bookies other than `target`, and then from all others: the
-    /// metadata may be older than a move of the ledger.
+    /// Reads each entry from the bookies other than `target` that should have it, and then from those that
+    /// should not. The metadata may be older than a move of the ledger, also of a bookie within its ensemble.
     async fn fetch(
         &mut self,
         bookies: &Bookies,
@@ -334,16 +334,16 @@ impl Copier {
             (has_failed, *at <= replica.position)
         });
         let mut copies: Vec<Result<Bytes, Vec<String>>> = vec![Err(Vec::new()); entries.len()];
-        let members = sources
-            .into_iter()
-            .map(|at| (ensemble[at].as_str(), Some(at)));
-        let others = bookies.iter().filter(|(id, bookie)| {
-            bookie.address.is_some() && *id != target && !ensemble.iter().any(|it| it == id)
-        });
-        let others: Vec<_> = others.map(|(id, _)| (id, None)).collect();
-        for (source, position) in Vec::from_iter(members).into_iter().chain(others) {
+        let members = sources.into_iter().map(|at| (ensemble[at].as_str(), true));
+        let running = bookies
+            .iter()
+            .filter(|(_, bookie)| bookie.address.is_some());
+        let others: Vec<_> = running.map(|(id, _)| (id, false)).collect();
+        for (source, is_first_round) in Vec::from_iter(members).into_iter().chain(others) {
+            let position = ensemble.iter().position(|member| member == source);
             let is_wanted = |at: &usize| {
-                copies[*at].is_err() && position.is_none_or(|it| ledger.stores(it, entries[*at]))
+                let should_have = position.is_some_and(|own| ledger.stores(own, entries[*at]));
+                copies[*at].is_err() && should_have == is_first_round
             };
             let wanted: Vec<usize> = (0..entries.len()).filter(is_wanted).collect();
             let ids: Vec<i64> = wanted.iter().map(|at| entries[*at]).collect();
@@ -353,7 +353,7 @@ impl Copier {
             for (at, result) in wanted.into_iter().zip(results) {
                 match (result, &mut copies[at]) {
                     (Ok(stored), copy) => *copy = Ok(stored),
-                    (Err(bad), Err(reasons)) if position.is_some() => reasons.push(bad.reason),
+                    (Err(bad), Err(reasons)) if is_first_round => reasons.push(bad.reason),
                     (Err(_), _) => {}
                 }
             }

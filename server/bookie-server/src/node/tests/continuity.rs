@@ -250,6 +250,32 @@ async fn a_ledger_that_has_moved_since_the_backup_is_marked_and_not_given_up() {
 }
 
 #[tokio::test]
+async fn a_repair_finds_an_entry_on_a_member_that_the_backup_names_for_other_entries() {
+    let cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    cluster.name(1, &["b"], false);
+    b.add(1, 0).await.unwrap();
+    let striped = Quorum {
+        ensemble: 2,
+        write: 1,
+        ack: 1,
+    };
+    let ensemble = vec!["a".to_owned(), "b".to_owned()];
+    let mut restored = metadata::open_ledger(striped, ensemble, DigestType::Crc32c, b"", vec![]);
+    restored.ctime = Some(cluster.time);
+    let restored = metadata::encode(&metadata::closed(restored, 0, 1));
+    cluster.keys.set(&ledger_path(1), Some(restored));
+
+    let (store, settings) = (&cluster.store, &cluster.recovery);
+    let checked = hulse_auto_recovery::check::run(store, settings, true, &mut |_| {}).await;
+    assert_eq!(checked.unwrap().repaired.len(), 1);
+    assert_eq!(a.read(1, 0).await, Ok(()));
+    a.node.stop().await;
+    b.node.stop().await;
+}
+
+#[tokio::test]
 async fn an_open_ledger_is_followed_to_bookies_that_the_backup_does_not_name() {
     let mut cluster = Cluster::new();
     let (a, b) = (
