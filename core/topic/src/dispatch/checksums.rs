@@ -7,7 +7,9 @@ use super::ack_plan::Part;
 use super::consumer::Identity;
 use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, Context};
+use hulse_chunks::ChunkedMessage;
 use hulse_events::StoredEntry;
+use hulse_events::transactions::TxnId;
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use std::collections::BTreeMap;
@@ -24,6 +26,8 @@ struct Damage {
     attempts: u32,
     /// Expectation: without an earlier chunk, Java acknowledges the last one unseen if that is old.
     distrusts_next_ack: bool,
+    /// A cumulative ack of this transaction has named it, so the application has got an intact copy.
+    named_in: Option<TxnId>,
 }
 
 /// The unacknowledged messages that were damaged on their way, or arrived too slowly to be joined.
@@ -34,6 +38,33 @@ impl Damaged {
     /// A new active consumer gets all messages in order, and has dropped none.
     pub fn keep_only_those_of(&mut self, consumer: Identity) {
         self.0.retain(|_, damage| damage.consumer == consumer);
+    }
+
+    /// Call when the last chunk of a message is sent. Returns whether any chunk has been damaged. A consumer
+    /// that gets the order of the log can report that before the last one is stored.
+    pub fn on_last_chunk(&mut self, message: &ChunkedMessage) -> bool {
+        let mut latest = None;
+        for chunk in message.chunks() {
+            latest = self.0.remove(chunk).or(latest);
+        }
+        let Some(damage) = latest else {
+            return false;
+        };
+        self.0.insert(message.last(), damage);
+        true
+    }
+
+    /// A transaction holds a cumulative ack that names this whole entry.
+    pub fn on_named(&mut self, position: Position, transaction: TxnId) {
+        if let Some(damage) = self.0.get_mut(&position) {
+            damage.named_in = Some(transaction);
+        }
+    }
+
+    /// A commit applies only its last cumulative ack, which must take what the earlier ones have named.
+    pub fn on_commit(&mut self, transaction: TxnId) {
+        self.0
+            .retain(|_, damage| damage.named_in != Some(transaction));
     }
 
     /// Returns true once for a message whose next ack may not be the application's.
@@ -75,6 +106,13 @@ impl Dispatcher {
             return;
         }
         let attempts = self.count_drop(consumer, position, view);
+        let is_incomplete = view
+            .message(position)
+            .is_some_and(|message| position < message.end());
+        if is_incomplete {
+            // All its chunks come again with the last one.
+            return;
+        }
         if attempts < ATTEMPTS_MAX {
             self.send_again(sender, position, view);
         } else if attempts == ATTEMPTS_MAX {
@@ -111,6 +149,7 @@ impl Dispatcher {
                 consumer,
                 attempts,
                 distrusts_next_ack: view.message(position).is_some(),
+                named_in: None,
             },
         );
         attempts

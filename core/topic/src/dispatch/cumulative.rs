@@ -34,12 +34,20 @@ impl Dispatcher {
         target: AckTarget<'_>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
-        let mut given_back = self.damaged_before(named.position);
-        if let Some(consumer) = self.consumers.find(sender)
+        let consumer = self.consumers.find(sender);
+        // For an ack within a batch, a library may name the entry before it, even one that it has dropped.
+        let may_precede_batch =
+            named.remaining.is_none() && consumer.is_some_and(Consumer::has_got_batches);
+        let has_next_entry = Some(named.position) < view.entry_ranges.last();
+        let mut given_back = if may_precede_batch && has_next_entry {
+            self.damaged_before(named.position.after())
+        } else {
+            self.damaged_before(named.position)
+        };
+        if let Some(consumer) = consumer
             && let Some(own) = self.rollbacks.get_mut(consumer.identity)
             && let Some(end) = end_of(named, view)
         {
-            let may_precede_batch = consumer.has_got_batches() && named.remaining.is_none();
             own.on_ack(
                 Named {
                     end,
@@ -81,6 +89,9 @@ impl Dispatcher {
             }
         }
         let result = self.hold_unless_given_back(sender, ack, consumer, end, view);
+        if result.is_ok() && target.remaining.is_none() {
+            self.damaged.on_named(target.position, id);
+        }
         if result.is_err() {
             if !is_followed {
                 self.rollback_of(consumer, view)

@@ -331,8 +331,12 @@ impl Dispatcher {
         } else {
             self.on_sent_to_active(at, source, position, view.settings);
         }
-        match view.message(position) {
-            Some(message) if !self.sends_chunks_as_read(source) => {
+        let message = view.message(position);
+        let has_damaged_chunk = message.is_some_and(|message| {
+            position == message.end() && self.damaged.on_last_chunk(message)
+        });
+        match message {
+            Some(message) if has_damaged_chunk || !self.sends_chunks_as_read(source) => {
                 self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now);
                 self.continue_message(at, view, ctx, outbox);
             }

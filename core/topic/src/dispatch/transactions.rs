@@ -216,6 +216,9 @@ impl Dispatcher {
                 self.rollback_of(consumer, view);
             }
             rollbacks::set_holder(None, self.cursor.get_mut());
+            if commit {
+                self.damaged.on_commit(id);
+            }
         }
         let has_failed_cumulative =
             self.rollbacks

@@ -1,8 +1,8 @@
 //! An entry that was damaged on its way to a consumer comes again.
 
-use super::fixture::{Fixture, at, chunk_entry};
+use super::fixture::{Fixture, at, chunk_entry, entry, subscribe};
 use hulse_events::SubscriptionType::{self, Exclusive, KeyShared, Shared};
-use hulse_events::{AckKind, TopicCommand};
+use hulse_events::{AckKind, AddConsumer, ChunkHabits, TopicCommand};
 
 const NOTHING: [i64; 0] = [];
 
@@ -69,4 +69,35 @@ fn the_ack_of_a_last_chunk_that_follows_a_damaged_one_does_not_count() {
         fixture.ack(1, 1, &[at(1)]);
         assert_eq!(fixture.backlog(), backlog);
     }
+}
+
+#[test]
+fn a_chunk_that_is_damaged_before_its_message_is_complete_comes_again_with_the_last() {
+    let mut fixture = Fixture::new();
+    let add = AddConsumer {
+        chunk_habits: ChunkHabits {
+            needs_rising_ids: true,
+            ..ChunkHabits::default()
+        },
+        ..subscribe(1, Exclusive)
+    };
+    fixture.subscribe(1, add);
+    fixture.flow(1, 1, 100);
+    fixture.publish_many(0);
+    fixture.publish_entry(900, 1, 0, chunk_entry("m", 0, 2));
+    assert_eq!(fixture.take_entry_ids(1), [0]);
+    assert_eq!(report(&mut fixture, 0), NOTHING);
+    fixture.publish_entry(900, 1, 0, chunk_entry("m", 1, 2));
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
+    fixture.ack_with(1, 1, None, AckKind::Cumulative, at(1), None);
+    assert_eq!(fixture.backlog(), 0);
+}
+
+#[test]
+fn a_cumulative_ack_that_may_be_for_a_part_of_the_next_batch_leaves_it() {
+    let mut fixture = with_delivered(Exclusive, 1);
+    fixture.publish_entry(900, 1, 1, entry(1, 3));
+    report(&mut fixture, 0);
+    fixture.ack_with(1, 1, None, AckKind::Cumulative, at(0), None);
+    assert_eq!(fixture.backlog(), 2);
 }
