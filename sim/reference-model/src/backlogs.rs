@@ -91,6 +91,7 @@ impl Model {
             let is_acked = acks.any(|ack| {
                 is_earlier(ack.confirmed_at)
                     && ack.transaction.is_none()
+                    && ack.doubt.is_none()
                     && self.ack_holds(subscription, id, ack)
             });
             let is_gone = is_acked && self.is_stored_once(id, log);

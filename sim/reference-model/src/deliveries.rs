@@ -299,7 +299,7 @@ impl Model {
         if let Some(ack) = progress.and_then(|it| it.acks.iter().find(forbids)) {
             let known = self.former_owner(session.log, session.started);
             let known = known.filter(|_| ack.broker != session.broker);
-            let known = known.or(ack.is_in_doubt.then_some(crate::ACK_IN_DOUBT));
+            let known = known.or(ack.doubt);
             let detail = format!(
                 ", after an ack of {:?} (transaction {:?})",
                 ack.sent_at, ack.transaction

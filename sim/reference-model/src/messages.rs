@@ -180,11 +180,6 @@ impl Model {
         })
     }
 
-    /// The position of the last message that is known to be stored.
-    pub fn last_position(&self, log: Log) -> Option<Position> {
-        Some(self.logs.get(&log)?.copies.last_key_value()?.0.0)
-    }
-
     /// A message gets its receipt.
     pub fn confirm(&mut self, id: MessageId, receipt: Receipt) {
         let message = &mut self.messages[id];

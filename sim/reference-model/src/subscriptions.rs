@@ -122,8 +122,8 @@ pub(crate) struct Ack {
     pub broker: std::net::Ipv4Addr,
     pub transaction: Option<usize>,
     pub is_cumulative: bool,
-    /// The broker may take it for the ack of a copy from before an abort.
-    pub is_in_doubt: bool,
+    /// Why the broker may leave the message in spite of it.
+    pub doubt: Option<Known>,
     /// False if only the application has made it so far.
     pub is_sent: bool,
     pub sent_at: Duration,
@@ -259,7 +259,7 @@ impl Model {
                 broker: session.broker,
                 transaction,
                 is_cumulative,
-                is_in_doubt: false,
+                doubt: None,
                 is_sent: true,
                 sent_at: self.now,
                 confirmed_at: None,
@@ -284,12 +284,19 @@ impl Model {
         }
     }
 
-    /// The cumulative ack that was just sent may leave these messages. See [`crate::ACK_IN_DOUBT`].
-    pub fn see_ack_in_doubt(&mut self, session: &Session, ids: &[MessageId]) {
-        let now = self.now;
+    /// The cumulative ack of `sent_at` may leave these messages.
+    pub fn see_ack_in_doubt(
+        &mut self,
+        session: &Session,
+        ids: &[MessageId],
+        sent_at: Duration,
+        cause: Known,
+    ) {
         for id in ids {
             for ack in &mut self.progress(session.subscription, *id).acks {
-                ack.is_in_doubt |= ack.sent_at == now;
+                if ack.sent_at == sent_at {
+                    ack.doubt = Some(cause);
+                }
             }
         }
     }

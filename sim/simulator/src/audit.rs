@@ -15,7 +15,7 @@ mod topics;
 mod trimming;
 
 pub use brokers::watch_brokers;
-pub use cursors::{check_cursors, watch_cursors};
+pub use cursors::{acked_entries, check_cursors, watch_cursors};
 pub use drain::check_drain;
 pub use health::check_health;
 pub use placement::check_placement;

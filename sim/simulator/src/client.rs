@@ -5,6 +5,7 @@ pub mod admin;
 mod connection;
 mod consumer;
 mod entries;
+mod joiner;
 mod library;
 mod producer;
 mod reader;

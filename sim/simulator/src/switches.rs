@@ -65,6 +65,8 @@ switches! {
         DiskReplacement: Cluster, Decommissioning: Cluster, Restore: Cluster, Takeover: Cluster,
         LostBookies: Restore, EdgeRestore: EdgeLink,
     }
+    // A seed throws the switches in this order, so one at the end changes none of its others.
+    Habit { HulseClients, DamagedDeliveries }
 }
 
 impl Switch {

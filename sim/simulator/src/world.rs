@@ -75,6 +75,8 @@ pub struct World {
     pub partitions: [Cell<u32>; TOPICS],
     /// The permits that each attached consumer has left, by its name.
     pub permits: RefCell<BTreeMap<String, i64>>,
+    /// How often consumers have found a message damaged, by its id or its batch's topic and position.
+    pub damaged_deliveries: RefCell<BTreeMap<String, u32>>,
     /// The subscriptions that have been told the end of a terminated log.
     pub ended: RefCell<BTreeSet<(usize, Log)>>,
     /// What the reader that follows each compacted view has got since it began.
@@ -119,6 +121,7 @@ impl World {
             bucket: plan.has(Switch::Offload).then(Bucket::start),
             partitions: std::array::from_fn(|topic| Cell::new(partitions(topic))),
             permits: RefCell::default(),
+            damaged_deliveries: RefCell::default(),
             ended: RefCell::default(),
             unchecked_ledgers: RefCell::default(),
             table_views: RefCell::default(),

@@ -7,8 +7,10 @@ use crate::dice;
 use crate::discards::position_after;
 use crate::world::{Phase, World};
 use hulse_model::TopicName;
-use hulse_reference_model::Log;
+use hulse_reference_model::{Log, Position};
 use hulse_shard::{ShardRequest, ShardResponse};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Runs until the faults end.
 pub async fn watch_cursors(world: &'static World, site: usize) {
@@ -27,8 +29,36 @@ pub async fn check_cursors(world: &World, site: usize) {
 }
 
 async fn check_log(world: &World, broker: &Machine, log: Log) {
-    let topic = TopicName::parse(&format!("persistent://{}", log.name())).expect("a valid name");
     let asked_at = world.now();
+    for (subscription, ranges) in read_cursors(world, broker, log).await {
+        for acked in ranges {
+            world.model(|model| model.see_cursor(subscription, log, acked, asked_at));
+        }
+    }
+}
+
+/// What a subscription has acknowledged, if its topic is loaded.
+pub async fn acked_entries(
+    world: &World,
+    log: Log,
+    subscription: usize,
+) -> Option<Vec<Range<Position>>> {
+    for broker in world.sites[log.site].all(Role::Broker) {
+        if let Some(acked) = read_cursors(world, broker, log).await.remove(&subscription) {
+            return Some(acked);
+        }
+    }
+    None
+}
+
+/// The acknowledged entries of each subscription.
+async fn read_cursors(
+    world: &World,
+    broker: &Machine,
+    log: Log,
+) -> BTreeMap<usize, Vec<Range<Position>>> {
+    let topic = TopicName::parse(&format!("persistent://{}", log.name())).expect("a valid name");
+    let mut cursors = BTreeMap::new();
     for response in ask(broker, |id| ShardRequest::Topic {
         id,
         topic: topic.clone(),
@@ -62,9 +92,9 @@ async fn check_log(world: &World, broker: &Machine, log: Log) {
                     let ledger = run.ledger.cast_unsigned();
                     (ledger, run.first.cast_unsigned())..(ledger, run.last.cast_unsigned() + 1)
                 });
-            for acked in std::iter::once((0, 0)..next).chain(runs) {
-                world.model(|model| model.see_cursor(subscription, log, acked, asked_at));
-            }
+            let acked = std::iter::once((0, 0)..next).chain(runs);
+            cursors.insert(subscription, acked.collect());
         }
     }
+    cursors
 }

@@ -7,7 +7,6 @@ use super::stalls::{self, Backlog};
 use super::topics::{RECOVERY_SECONDS, all_logs, items};
 use super::{all_topics, is_done, stuck};
 use crate::client::{self, Client, admin};
-use crate::discards::position_after;
 use crate::switches::Switch;
 use crate::world::{Activity, World, eventually};
 use crate::{operator, outcome};
@@ -153,16 +152,13 @@ async fn follow_replicated_subscriptions(client: &Rc<Client>, logs: &[Log]) -> R
             .iter()
             .filter(|log| log.topic == subscription.topic && log.site < world.plan.regions())
         {
-            let path = format!("persistent/{}/internalStats", log.name());
-            let stats = admin::get(world, log.site, &path).await?;
-            let mark_delete = &stats["cursors"][&subscription.name]["markDeletePosition"];
-            let Some(next) = mark_delete.as_str().and_then(position_after) else {
-                continue;
-            };
-            // Markers may still be arriving. The check of trimming sees that they are passed.
-            if *mark_delete != stats["lastConfirmedEntry"]
-                && Some(next) <= world.model(|model| model.last_position(*log))
-            {
+            let path = format!("/hulse/lag/persistent/{}", log.name());
+            let lags = admin::get(world, log.site, &path).await?;
+            // The model does not know where a region without a consumer stores the messages of others.
+            // Markers are in no lag, and the check of trimming sees that they are passed.
+            let is_behind =
+                |lag: &Value| lag["subscription"] == *subscription.name && lag["messages"] != 0;
+            if items(&lags).any(is_behind) {
                 behind.push(*log);
             }
         }

@@ -2,13 +2,14 @@
 
 mod acks;
 mod application;
+mod damage;
 mod doubts;
 mod redelivery;
 mod requests;
+mod stalls;
 
 pub use requests::SeekTarget;
 
-use super::admin;
 use super::connection::{Client, Failure, Result};
 use super::entries::property;
 use super::library::{ConsumerOptions, Library};
@@ -18,6 +19,7 @@ use crate::switches::Switch;
 use crate::world::{Phase, World};
 use crate::{dice, outcome};
 use acks::{Ack, AckTracker, DUPLICATE_FILTER};
+use damage::{ACK_PASSES_DAMAGED, Damage};
 use doubts::Doubts;
 use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -27,8 +29,7 @@ use hulse_pulsar_wire::proto::{
     CommandAck, CommandAckResponse, CommandSubscribe, KeyLongValue, ServerError,
 };
 use hulse_reference_model::{
-    ACK_IN_DOUBT, Known, Log, Place, Position, Session, Subscription, SubscriptionKind,
-    acks_in_order,
+    ACK_IN_DOUBT, Log, Place, Position, Session, Subscription, SubscriptionKind, acks_in_order,
 };
 use redelivery::Failed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,7 @@ struct State {
     failed: Vec<Failed>,
     acks: AckTracker,
     doubts: Doubts,
+    damage: Damage,
     /// The uuids of the messages of which the library has only the first chunks.
     half_joined: BTreeSet<String>,
 }
@@ -72,6 +74,7 @@ impl State {
             failed: Vec::new(),
             acks: AckTracker::new(options),
             doubts: Doubts::default(),
+            damage: Damage::default(),
             half_joined: BTreeSet::new(),
         }
     }
@@ -88,12 +91,7 @@ impl State {
     fn on_disconnect(&mut self) {
         self.keep_stale(self.options.library.messages_in_hand());
         self.acks.on_disconnect();
-    }
-
-    /// Why the library may never get a backlog acknowledged.
-    fn stall(&self) -> Option<Known> {
-        let doubt = self.doubts.has_left_any().then_some(ACK_IN_DOUBT);
-        self.acks.stall().or(doubt)
+        self.damage.on_interruption();
     }
 }
 
@@ -186,7 +184,7 @@ pub async fn run(
         if subscription.is_replicated {
             log.site = dice::below(world.plan.regions());
         }
-        if has_left || subscription.is_replicated || client.library == Library::Careful {
+        if has_left || subscription.is_replicated || client.library.is_careful() {
             let options = ConsumerOptions::draw(world, client.library);
             state = State::new(if world.phase() == Phase::Draining {
                 options.corrected()
@@ -250,7 +248,7 @@ impl Consumer<'_> {
             } else if work_due.is_none() {
                 work_due = Some(Instant::now() + dice::millis(if is_slow { 2500 } else { 60 }));
             }
-            if phase != Phase::Draining || self.state.stall().is_none() {
+            if phase != Phase::Draining || !self.may_stall() {
                 stall_due = None;
             } else if stall_due.is_none() {
                 stall_due = Some(Instant::now() + STALL_TIME);
@@ -322,6 +320,7 @@ impl Consumer<'_> {
     fn stand_by(&mut self) {
         self.state.keep_stale(usize::MAX);
         self.state.acks.on_rewind();
+        self.state.damage.on_interruption();
         // The last ack may have crossed this news.
         if let Some(position) = self.last_cumulative_ack.take() {
             self.world
@@ -341,26 +340,6 @@ impl Consumer<'_> {
         };
         outcome::exercised_on(self.log, switch);
         true
-    }
-
-    /// Returns whether the broker has the backlog that the library's state explains.
-    async fn report_stall(&self) -> bool {
-        let path = format!("persistent/{}/stats", self.log.name());
-        let stats = admin::get(self.world, self.log.site, &path)
-            .await
-            .unwrap_or_default();
-        let backlog = &stats["subscriptions"][&self.subscription.name]["msgBacklog"];
-        let has_backlog = backlog.as_u64() > Some(0);
-        if has_backlog {
-            let text = format!(
-                "{} on {} leaves {backlog} entries, with {:?}",
-                self.receiver.name(),
-                self.log,
-                self.state.options
-            );
-            outcome::violated("backlog does not drain", text, self.state.stall());
-        }
-        has_backlog
     }
 
     fn enqueue(&mut self, arrival: Arrival) {
@@ -386,7 +365,13 @@ impl Consumer<'_> {
             self.last_received = place;
             if message.batch_size > Some(1) {
                 self.state.doubts.on_batch();
+                self.state.damage.on_batch();
             }
+            if arrival.is_damaged {
+                self.state.damage.add(message);
+                continue;
+            }
+            self.state.damage.on_intact_copy(place);
             message.is_stale = self.awaits_rewind;
             if self.state.acks.drops_first_chunk_only(&message) {
                 outcome::fail(
@@ -399,14 +384,14 @@ impl Consumer<'_> {
                 if self.state.acks.has_processed(place) {
                     self.world
                         .model(|model| model.process(self.session(), &[message.delivery]));
-                } else {
+                } else if !self.state.damage.has_hit(place.0) {
                     self.world
                         .model(|model| model.see_dropped(self.session(), id, DUPLICATE_FILTER));
                 }
             } else if self.is_exhausted(&message) {
                 self.redeliver_after(message, Duration::ZERO);
             } else {
-                if self.client.library == Library::Careful {
+                if self.client.library.is_careful() {
                     self.state
                         .queue
                         .retain(|queued| queued.delivery.place != place);
@@ -451,7 +436,7 @@ impl Consumer<'_> {
             self.state.acks.add_individual(messages);
         }
         // A cumulative ack of returned messages does not cover an earlier one of later messages.
-        let must_keep_apart = self.is_cumulative && self.client.library == Library::Careful;
+        let must_keep_apart = self.is_cumulative && self.client.library.is_careful();
         if self.state.options.ack_group_time.is_none() || must_keep_apart {
             self.flush_acks();
         } else {
@@ -483,12 +468,7 @@ impl Consumer<'_> {
                 named.0 - u64::from(named.1 == u64::MAX && named.0 > 0),
                 named.1,
             );
-            self.last_cumulative_ack = Some(position);
-            let left = self.state.doubts.on_ack(&ack, number.is_some());
-            world.model(|model| model.see_ack_in_doubt(self.session(), &left));
-            if ack.is_stale {
-                world.model(|model| model.see_stale_cumulative_ack(self.session(), position));
-            }
+            self.on_cumulative_ack(&ack, position, sent_at, number.is_some());
         }
         trace!(
             "{} acks {:?} ({kind:?} {named:?}, {number:?}, stale: {})",
@@ -528,10 +508,35 @@ impl Consumer<'_> {
         }
     }
 
+    /// Tells the model what the ack may leave of its own messages, and take of others.
+    fn on_cumulative_ack(
+        &mut self,
+        ack: &Ack,
+        named: Position,
+        sent_at: Duration,
+        is_in_transaction: bool,
+    ) {
+        self.last_cumulative_ack = Some(named);
+        let in_doubt = self.state.doubts.on_ack(ack, is_in_transaction);
+        let damaged = self.state.damage.on_ack(ack, named, is_in_transaction);
+        let session = self.session();
+        self.world.model(|model| {
+            model.see_ack_in_doubt(session, &in_doubt, sent_at, ACK_IN_DOUBT);
+            model.see_ack_in_doubt(session, &damaged, sent_at, ACK_PASSES_DAMAGED);
+            for (id, known) in self.state.damage.threatened_by(named) {
+                model.see_dropped(session, id, known);
+            }
+            if ack.is_stale {
+                model.see_stale_cumulative_ack(session, named);
+            }
+        });
+    }
+
     fn handle_receipt(&mut self, response: &CommandAckResponse) {
         let Some(ack) = self.sent_acks.remove(&response.request_id()) else {
             return;
         };
+        self.state.damage.on_receipt(ack.sent_at);
         let ids = Vec::from_iter(ack.messages.iter().map(|message| message.delivery.id));
         trace!(
             "{} has the receipt for {ids:?}: {:?}",

@@ -9,9 +9,12 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {
-    /// It speaks as Java, but drops stale copies, joins any number of chunked messages, acknowledges by
-    /// batch index, and never reuses a sequence id. So no habit of a library excuses what it loses.
+    /// It speaks as Java, but drops stale copies, acknowledges by batch index, and never reuses a sequence
+    /// id. So no habit of a library excuses what it loses.
     Careful,
+    /// It is as careful, but has the name of `hulse-client`. So its ordered consumers and its readers get
+    /// chunks in the order of the log.
+    Hulse,
     Java,
     Cpp,
     Go,
@@ -20,7 +23,7 @@ pub enum Library {
 impl Library {
     /// One of those that are switched on.
     pub fn draw(world: &World) -> Library {
-        let mut all = vec![Library::Java, Library::Cpp, Library::Go];
+        let mut all = vec![Library::Java, Library::Cpp, Library::Go, Library::Hulse];
         all.retain(|library| library.switch().is_some_and(|switch| world.has(switch)));
         if all.is_empty() {
             Library::Careful
@@ -32,6 +35,7 @@ impl Library {
     pub fn switch(self) -> Option<Switch> {
         match self {
             Library::Careful => None,
+            Library::Hulse => Some(Switch::HulseClients),
             Library::Java => Some(Switch::JavaClients),
             Library::Cpp => Some(Switch::CppClients),
             Library::Go => Some(Switch::GoClients),
@@ -41,6 +45,7 @@ impl Library {
     pub fn client_version(self) -> &'static str {
         match self {
             Library::Careful | Library::Java => "Pulsar-Java-v4.0.8",
+            Library::Hulse => "Hulse-client-v0.2.0",
             Library::Cpp => "Pulsar-CPP-v4.1.0",
             Library::Go => "Pulsar-Go-v0.19.0",
         }
@@ -48,7 +53,11 @@ impl Library {
 
     /// Whether it has consumer epochs, highest sequence ids and protocol version 21.
     pub fn speaks_as_java(self) -> bool {
-        matches!(self, Library::Careful | Library::Java)
+        self.is_careful() || self == Library::Java
+    }
+
+    pub fn is_careful(self) -> bool {
+        matches!(self, Library::Careful | Library::Hulse)
     }
 
     pub fn has_transactions(self) -> bool {
@@ -58,7 +67,7 @@ impl Library {
     /// How many messages the application still gets when the library clears its receiver queue.
     pub fn messages_in_hand(self) -> usize {
         match self {
-            Library::Careful => 0,
+            Library::Careful | Library::Hulse => 0,
             Library::Java | Library::Cpp => dice::pick(&[0, 1, 1, 5]),
             // Its channel to the application is never cleared.
             Library::Go => 10,
@@ -90,7 +99,7 @@ impl ConsumerOptions {
             ack_timeout: has_timeout.then_some(Duration::from_secs(1)),
             nack_delay: dice::millis(dice::pick(&[0, 300])),
         };
-        if library == Library::Careful {
+        if library.is_careful() {
             options.corrected()
         } else {
             options
@@ -101,7 +110,6 @@ impl ConsumerOptions {
     pub fn corrected(self) -> ConsumerOptions {
         ConsumerOptions {
             has_batch_index_acks: true,
-
             ..self
         }
     }

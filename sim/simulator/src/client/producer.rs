@@ -72,7 +72,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         true => &[Exclusive, ExclusiveWithFencing][..],
         false => &[Exclusive, ExclusiveWithFencing, WaitForExclusive],
     };
-    let is_named = client.library == Library::Careful || dice::one_in(2);
+    let is_named = client.library.is_careful() || dice::one_in(2);
     let codecs = [
         CompressionType::Lz4,
         CompressionType::Zlib,

@@ -36,12 +36,15 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
         &subscription.name
     };
     let mut next = None;
+    // As `hulse-client` does, it goes back to the messages that its last one has interrupted.
+    let mut start = None;
     while world.phase() != Phase::Closed {
         let reading = async {
             if is_table && next.is_none() {
                 world.table_views.borrow_mut().insert(log, Vec::new());
             }
-            let command = subscribe(name, next, is_table);
+            let command = subscribe(name, start, is_table);
+            let repeats = start..next;
             let mut receiver = Receiver::attach(
                 &client,
                 (log.site, &log.name()),
@@ -52,7 +55,12 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             receiver.is_leaving = true;
             while !world.acts(Switch::ConsumerChurn, 40) {
                 for message in receive(&mut receiver).await? {
-                    next = Some(message.delivery.place.0);
+                    let position = Some(message.delivery.place.0);
+                    if repeats.contains(&position) {
+                        continue;
+                    }
+                    next = position;
+                    start = receiver.first_open_chunk().or(position);
                     if is_table {
                         outcome::exercised_on(log, Switch::TableViews);
                         world
@@ -80,7 +88,9 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
         }
         dice::pause(600).await;
         // The application may be restarted, and read everything again.
-        next = next.filter(|_| !dice::one_in(3));
+        if next.is_some() && dice::one_in(3) {
+            (start, next) = (None, None);
+        }
     }
 }
 

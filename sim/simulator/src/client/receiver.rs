@@ -2,6 +2,8 @@
 
 use super::connection::{Client, Failure, Result, Route};
 use super::entries::{self, MOVED_BY_CLIENT, find_property};
+use super::joiner::{Joined, Joiner, Progress};
+use super::library::Library;
 use crate::outcome;
 use crate::switches::Switch;
 use crate::world::World;
@@ -12,12 +14,16 @@ use hulse_pulsar_wire::compression::decompress;
 use hulse_pulsar_wire::entry::{EntryHeaders, broker_entry_metadata};
 use hulse_pulsar_wire::peek::ONLY_FOR_PREFIX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::*;
 use hulse_reference_model::{
     Delivery, Log, MessageId, Path, Place, Position, SchemaFault, Session,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The broker sends a damaged message again this often, and then waits to be asked.
+const DAMAGED_DELIVERIES_MAX: u32 = 3;
 
 /// A whole message.
 #[derive(Clone, Debug)]
@@ -40,18 +46,11 @@ pub struct Received {
 pub struct Arrival {
     /// The messages that it completes.
     pub messages: Vec<Received>,
+    /// Whether the library hides them, because of a wrong checksum.
+    pub is_damaged: bool,
     /// The uuid of the chunked message that it begins, or completes.
     pub begun: Option<String>,
     pub completed: Option<String>,
-}
-
-/// An entry, or the chunks of a message so far.
-#[derive(Default)]
-struct Joined {
-    id: MessageId,
-    uuid: String,
-    positions: Vec<Position>,
-    payload: Vec<u8>,
 }
 
 /// A message of an entry.
@@ -72,8 +71,8 @@ pub struct Receiver {
     pub route: Route,
     /// `None` on a topic that the model does not know, and for a reader of a selection.
     pub session: Option<(Log, Session)>,
-    /// The message whose chunks are arriving. Any other entry ends it.
-    incomplete: Option<Joined>,
+    joiner: Joiner,
+    is_durable: bool,
     /// Deliveries of an earlier epoch are dropped.
     epoch: u64,
     pub is_leaving: bool,
@@ -106,6 +105,8 @@ impl Receiver {
             .consumer_name
             .clone()
             .unwrap_or_else(|| format!("{}-{}", command.subscription(), started.as_nanos()));
+        let is_durable = command.durable != Some(false);
+        let is_ordered = matches!(command.sub_type(), SubType::Exclusive | SubType::Failover);
         let subscribed = connection.request(|id| {
             Cmd::Subscribe(CommandSubscribe {
                 topic: Some(format!("persistent://{topic}")),
@@ -135,7 +136,8 @@ impl Receiver {
         Ok(Receiver {
             route,
             session: of.map(attach),
-            incomplete: None,
+            joiner: Joiner::new(is_ordered && client.library == Library::Hulse),
+            is_durable,
             epoch: 0,
             is_leaving: false,
             is_closed: false,
@@ -174,7 +176,7 @@ impl Receiver {
         if let Some((_, session)) = &mut self.session {
             session.restart();
         }
-        self.incomplete = None;
+        self.joiner.clear();
         self.epoch += 1;
         self.epoch
     }
@@ -250,6 +252,11 @@ impl Receiver {
             return arrival;
         };
         arrival.completed = metadata.uuid.clone();
+        arrival.is_damaged = joined.is_damaged;
+        if joined.is_damaged && addressee(&metadata).is_some() {
+            // The model takes the delivery of a returned dead letter for its ack.
+            return arrival;
+        }
         let singles = unpack(&metadata, &joined.payload)
             .unwrap_or_else(|| self.fail("damaged message", position));
         let arrived_at = self.world.now();
@@ -344,12 +351,16 @@ impl Receiver {
 
     /// For what the application never sees.
     pub fn acknowledge(&self, position: Position) {
-        self.route.connection.send(Cmd::Ack(CommandAck {
+        self.route.connection.send(Cmd::Ack(self.ack_of(position)));
+    }
+
+    fn ack_of(&self, position: Position) -> CommandAck {
+        CommandAck {
             consumer_id: Some(self.route.id),
             ack_type: Some(command_ack::AckType::Individual as i32),
             message_id: vec![message_id(position)],
             ..Default::default()
-        }));
+        }
     }
 
     fn use_permits(&mut self, command: &CommandMessage, cost: usize) {
@@ -365,66 +376,81 @@ impl Receiver {
         self.permits -= cost as i64;
     }
 
-    /// The message or batch that an entry completes. A later chunk must directly follow the one before.
+    /// Now and then, acknowledges an entry as one with a wrong checksum. Returns whether it did.
+    fn report_damage(&self, metadata: &MessageMetadata, position: Position) -> bool {
+        if !self.is_durable || !self.world.acts(Switch::DamagedDeliveries, 12) {
+            return false;
+        }
+        let message = match find_property(&metadata.properties, "id") {
+            Some(id) => id.to_owned(),
+            None => format!("{} {position:?}", self.topic),
+        };
+        let mut counts = self.world.damaged_deliveries.borrow_mut();
+        let count = counts.entry(message).or_default();
+        if *count == DAMAGED_DELIVERIES_MAX {
+            return false;
+        }
+        *count += 1;
+        trace!("{} finds {position:?} damaged", self.name);
+        self.exercised(Switch::DamagedDeliveries);
+        self.route.connection.send(Cmd::Ack(CommandAck {
+            validation_error: Some(command_ack::ValidationError::ChecksumMismatch as i32),
+            ..self.ack_of(position)
+        }));
+        true
+    }
+
+    /// The message or batch that an entry completes.
     fn join(
         &mut self,
         metadata: &MessageMetadata,
         position: Position,
         payload: &[u8],
     ) -> Option<Joined> {
-        let (chunk, count) = (
-            metadata.chunk_id() as usize,
-            metadata.num_chunks_from_msg().max(1) as usize,
-        );
-        let mut joined = self.incomplete.take().unwrap_or_default();
-        if count == 1 {
-            return Some(Joined {
-                positions: vec![position],
-                payload: payload.to_vec(),
-                ..Joined::default()
-            });
+        let entry = Joined {
+            positions: vec![position],
+            payload: payload.to_vec(),
+            is_damaged: self.report_damage(metadata, position),
+        };
+        if metadata.num_chunks_from_msg() <= 1 {
+            self.joiner.on_other_entry();
+            return Some(entry);
         }
-        let id = self.id_of(&metadata.properties, position);
+        let (id, chunk) = (
+            self.id_of(&metadata.properties, position),
+            metadata.chunk_id(),
+        );
         let text = format!("{} gets chunk {chunk} of {id} at {position:?}", self.name);
         trace!("{text}");
         let log = self.session.as_ref().map(|(log, _)| *log);
-        if chunk == 0 {
-            joined = Joined {
-                id,
-                uuid: metadata.uuid().to_owned(),
-                ..Joined::default()
-            };
-        } else if chunk != joined.positions.len()
-            || id != joined.id
-            || metadata.uuid() != joined.uuid
+        let joined = match self.joiner.add(id, metadata, entry) {
+            Progress::Complete(joined) => joined,
+            Progress::Incomplete => return None,
+            Progress::OutOfTurn(earlier) => {
+                let text = format!("{text} after {earlier:?}");
+                self.world
+                    .model(|model| model.deliver_part(id, self.site, log, text));
+                self.acknowledge(position);
+                return None;
+            }
+        };
+        if let Some(log) = log
+            && addressee(metadata).is_none()
         {
-            let text = format!("{text} after {:?}", joined.positions);
-            self.world
-                .model(|model| model.deliver_part(id, self.site, log, text));
-            self.acknowledge(position);
-            return None;
-        }
-        joined.positions.push(position);
-        joined.payload.extend_from_slice(payload);
-        if joined.positions.len() == count {
-            if let Some(log) = log
-                && addressee(metadata).is_none()
-            {
+            for (chunk, &own) in joined.positions.iter().enumerate() {
                 // Java can get all chunks under the id of the last.
-                for (chunk, &own) in joined
-                    .positions
-                    .iter()
-                    .enumerate()
-                    .filter(|(_, own)| **own != position)
-                {
+                if own != position {
                     self.world
                         .model(|model| model.locate_chunk(id, chunk, log, own));
                 }
             }
-            return Some(joined);
         }
-        self.incomplete = Some(joined);
-        None
+        Some(joined)
+    }
+
+    /// The earliest chunk of the messages that are still arriving.
+    pub fn first_open_chunk(&self) -> Option<Position> {
+        self.joiner.first_chunk()
     }
 
     /// The version that a message names is the schema that it was written with.

@@ -148,7 +148,7 @@ impl AckTracker {
     }
 
     fn filters_duplicates(&self) -> bool {
-        self.options.ack_group_time.is_some() && self.options.library != Library::Careful
+        self.options.ack_group_time.is_some() && !self.options.library.is_careful()
     }
 
     /// Whether the library drops this delivery.

@@ -1,7 +1,9 @@
 //! Notices when the broker cannot tell which copy of a message a cumulative ack names.
 
 use super::acks::Ack;
+use crate::client::receiver::Received;
 use hulse_reference_model::{MessageId, Place};
+use std::collections::BTreeMap;
 
 /// What a consumer has done that makes its later acks ambiguous.
 #[derive(Default)]
@@ -11,7 +13,7 @@ pub struct Doubts {
     highest_in_transaction: Option<Place>,
     has_rewound: bool,
     has_batches: bool,
-    has_left_any: bool,
+    left: BTreeMap<Place, Received>,
 }
 
 impl Doubts {
@@ -37,17 +39,18 @@ impl Doubts {
         for message in &ack.messages {
             if is_ambiguous && Some(message.delivery.place) <= self.highest_in_transaction {
                 left.push(message.delivery.id);
+                self.left.insert(message.delivery.place, message.clone());
             }
         }
         if is_in_transaction {
             self.last_in_transaction = named;
             self.highest_in_transaction = self.highest_in_transaction.max(named);
         }
-        self.has_left_any |= !left.is_empty();
         left
     }
 
-    pub fn has_left_any(&self) -> bool {
-        self.has_left_any
+    /// All messages that its acks may have left.
+    pub fn left(&self) -> impl Iterator<Item = &Received> {
+        self.left.values()
     }
 }

@@ -123,7 +123,7 @@ impl Consumer<'_> {
         trace!("{} rejects {positions:?}", self.receiver.name());
         let mut consumer_epoch = None;
         if self.subscription.kind.is_ordered() {
-            if library == Library::Careful {
+            if library.is_careful() {
                 self.flush_acks();
             }
             self.state.acks.on_rewind();
@@ -139,7 +139,7 @@ impl Consumer<'_> {
             if library != Library::Go {
                 positions.clear();
             }
-        } else if library == Library::Careful {
+        } else if library.is_careful() {
             self.state
                 .queue
                 .retain(|message| !positions.contains(&message.delivery.place.0));

@@ -39,7 +39,7 @@ impl SequenceIds {
     /// Numbers `count` messages, which begin with `first_message`.
     pub fn assign(&mut self, first_message: MessageId, count: usize) -> Assigned {
         let first = match self.library {
-            Library::Careful => first_message as u64,
+            Library::Careful | Library::Hulse => first_message as u64,
             _ => self.next,
         };
         self.next = first + count as u64;

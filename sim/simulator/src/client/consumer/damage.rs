@@ -1,0 +1,135 @@
+//! What a consumer's cumulative acks do to the messages that it has got with a wrong checksum.
+
+use super::acks::Ack;
+use crate::client::receiver::Received;
+use hulse_reference_model::{Known, MessageId, Place, Position};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Explains a repeat or a backlog, and never a loss.
+pub const ACK_PASSES_DAMAGED: Known = Known::exception(
+    "AckPassesDamaged",
+    "A library may drop the new copy of a damaged message as a duplicate, so the cumulative ack of a later message leaves it.",
+);
+
+const DAMAGE_REPORT_LOST: Known = Known::exception(
+    "DamageReportLost",
+    "If the report of a wrong checksum is lost with its connection, a cumulative ack on the next one takes the message.",
+);
+
+const DAMAGE_FORGOTTEN: Known = Known::pin(
+    "DamageForgotten",
+    "A load or a change of the active consumer forgets a damaged message, so its consumer's next cumulative ack takes it.",
+);
+
+struct Damaged {
+    message: Received,
+    /// The broker has answered a later command of the connection that had the report.
+    is_reported: bool,
+    /// The consumer has reconnected or stood by since.
+    was_interrupted: bool,
+    /// An intact copy has reached the library.
+    has_returned: bool,
+    /// The application has acknowledged that copy.
+    is_processed: bool,
+}
+
+#[derive(Default)]
+pub struct Damage {
+    messages: BTreeMap<Place, Damaged>,
+    /// Its cumulative acks may have left the damaged entries before this one.
+    passed_to: Position,
+    has_batches: bool,
+}
+
+impl Damage {
+    pub fn add(&mut self, message: Received) {
+        let damaged = Damaged {
+            message,
+            is_reported: false,
+            was_interrupted: false,
+            has_returned: false,
+            is_processed: false,
+        };
+        self.messages
+            .insert(damaged.message.delivery.place, damaged);
+    }
+
+    pub fn on_batch(&mut self) {
+        self.has_batches = true;
+    }
+
+    pub fn has_hit(&self, position: Position) -> bool {
+        let entry = (position, 0)..=(position, u32::MAX);
+        self.messages.range(entry).next().is_some()
+    }
+
+    pub fn on_intact_copy(&mut self, place: Place) {
+        if let Some(damaged) = self.messages.get_mut(&place) {
+            damaged.has_returned = true;
+        }
+    }
+
+    pub fn on_receipt(&mut self, sent_at: Duration) {
+        for damaged in self.messages.values_mut() {
+            damaged.is_reported |= !damaged.was_interrupted && damaged.message.arrived_at < sent_at;
+        }
+    }
+
+    pub fn on_interruption(&mut self) {
+        for damaged in self.messages.values_mut() {
+            damaged.was_interrupted = true;
+        }
+    }
+
+    /// Returns the messages of this cumulative ack that it may leave.
+    pub fn on_ack(
+        &mut self,
+        ack: &Ack,
+        named: Position,
+        is_in_transaction: bool,
+    ) -> Vec<MessageId> {
+        // A plain ack can stand for a part of the next batch, and a commit takes only whole damaged batches.
+        let is_whole = ack.ids[0].ack_set.is_empty();
+        let may_leave_named = if is_in_transaction {
+            !is_whole
+        } else {
+            is_whole && self.has_batches
+        };
+        let end = (named.0, named.1.saturating_add(may_leave_named.into()));
+        self.passed_to = self.passed_to.max(end);
+        let mut left = Vec::new();
+        for Received { delivery, .. } in &ack.messages {
+            if let Some(damaged) = self.messages.get_mut(&delivery.place) {
+                damaged.is_processed |= !is_in_transaction;
+            }
+            let (position, _) = delivery.place;
+            if position < end && self.has_hit(position) {
+                left.push(delivery.id);
+            }
+        }
+        left
+    }
+
+    /// The unprocessed messages that a cumulative ack takes if the broker does not know of their damage.
+    pub fn threatened_by(&self, named: Position) -> Vec<(MessageId, Known)> {
+        let mut threatened = Vec::new();
+        for (_, damaged) in self.messages.range(..=(named, u32::MAX)) {
+            if damaged.was_interrupted && !damaged.is_processed {
+                let known = if damaged.is_reported {
+                    DAMAGE_FORGOTTEN
+                } else {
+                    DAMAGE_REPORT_LOST
+                };
+                threatened.push((damaged.message.delivery.id, known));
+            }
+        }
+        threatened
+    }
+
+    /// The messages that the broker has sent again, and that a cumulative ack has passed.
+    pub fn left(&self) -> impl Iterator<Item = &Received> {
+        let passed = self.messages.range(..(self.passed_to, 0));
+        passed.filter_map(|(_, damaged)| damaged.has_returned.then_some(&damaged.message))
+    }
+}

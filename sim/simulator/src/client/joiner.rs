@@ -1,0 +1,75 @@
+//! Joins the chunks that one consumer gets.
+
+use hulse_pulsar_wire::proto::MessageMetadata;
+use hulse_reference_model::{MessageId, Position};
+use std::collections::BTreeMap;
+
+/// An entry, or the chunks of a message so far.
+#[derive(Default)]
+pub struct Joined {
+    pub positions: Vec<Position>,
+    pub payload: Vec<u8>,
+    /// Whether the library has found a wrong checksum in one of them.
+    pub is_damaged: bool,
+}
+
+/// What a chunk does to its message.
+pub enum Progress {
+    Incomplete,
+    Complete(Joined),
+    /// It does not follow these chunks.
+    OutOfTurn(Vec<Position>),
+}
+
+pub struct Joiner {
+    /// Otherwise any other entry ends a message.
+    allows_interleaving: bool,
+    /// By message and uuid.
+    incomplete: BTreeMap<(MessageId, String), Joined>,
+}
+
+impl Joiner {
+    pub fn new(allows_interleaving: bool) -> Joiner {
+        Joiner {
+            allows_interleaving,
+            incomplete: BTreeMap::new(),
+        }
+    }
+
+    pub fn add(&mut self, id: MessageId, metadata: &MessageMetadata, chunk: Joined) -> Progress {
+        let key = (id, metadata.uuid().to_owned());
+        let mut message = self.incomplete.remove(&key).unwrap_or_default();
+        self.on_other_entry();
+        let index = metadata.chunk_id() as usize;
+        if index == 0 {
+            message = Joined::default();
+        } else if index != message.positions.len() {
+            return Progress::OutOfTurn(message.positions);
+        }
+        message.positions.extend(chunk.positions);
+        message.payload.extend(chunk.payload);
+        message.is_damaged |= chunk.is_damaged;
+        if metadata.chunk_id() + 1 == metadata.num_chunks_from_msg() {
+            return Progress::Complete(message);
+        }
+        self.incomplete.insert(key, message);
+        Progress::Incomplete
+    }
+
+    /// An entry arrives that belongs to none of the incomplete messages.
+    pub fn on_other_entry(&mut self) {
+        if !self.allows_interleaving {
+            self.clear();
+        }
+    }
+
+    pub fn clear(&mut self) {
+        self.incomplete.clear();
+    }
+
+    /// The earliest chunk of all incomplete messages.
+    pub fn first_chunk(&self) -> Option<Position> {
+        let messages = self.incomplete.values();
+        messages.map(|message| message.positions[0]).min()
+    }
+}
