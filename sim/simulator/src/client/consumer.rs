@@ -343,6 +343,9 @@ impl Consumer<'_> {
     }
 
     fn enqueue(&mut self, arrival: Arrival) {
+        if let Some(position) = arrival.reported {
+            self.state.damage.on_report(position);
+        }
         if let Some(uuid) = arrival.completed {
             self.state.half_joined.remove(&uuid);
         }
@@ -371,7 +374,7 @@ impl Consumer<'_> {
                 self.state.damage.add(message);
                 continue;
             }
-            self.state.damage.on_intact_copy(place);
+            self.state.damage.on_intact_copy(&message);
             message.is_stale = self.awaits_rewind;
             if self.state.acks.drops_first_chunk_only(&message) {
                 outcome::fail(

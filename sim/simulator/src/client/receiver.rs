@@ -46,6 +46,8 @@ pub struct Received {
 pub struct Arrival {
     /// The messages that it completes.
     pub messages: Vec<Received>,
+    /// The entry itself, if it was reported as damaged.
+    pub reported: Option<Position>,
     /// Whether the library hides them, because of a wrong checksum.
     pub is_damaged: bool,
     /// The uuid of the chunked message that it begins, or completes.
@@ -248,7 +250,9 @@ impl Receiver {
         if metadata.chunk_id == Some(0) {
             arrival.begun = metadata.uuid.clone();
         }
-        let Some(joined) = self.join(&metadata, position, headers.payload) else {
+        let is_damaged = self.report_damage(&metadata, position);
+        arrival.reported = is_damaged.then_some(position);
+        let Some(joined) = self.join(&metadata, position, headers.payload, is_damaged) else {
             return arrival;
         };
         arrival.completed = metadata.uuid.clone();
@@ -406,11 +410,12 @@ impl Receiver {
         metadata: &MessageMetadata,
         position: Position,
         payload: &[u8],
+        is_damaged: bool,
     ) -> Option<Joined> {
         let entry = Joined {
             positions: vec![position],
             payload: payload.to_vec(),
-            is_damaged: self.report_damage(metadata, position),
+            is_damaged,
         };
         if metadata.num_chunks_from_msg() <= 1 {
             self.joiner.on_other_entry();

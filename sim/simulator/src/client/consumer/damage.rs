@@ -3,7 +3,7 @@
 use super::acks::Ack;
 use crate::client::receiver::Received;
 use hulse_reference_model::{Known, MessageId, Place, Position};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Explains a repeat or a backlog, and never a loss.
@@ -40,6 +40,7 @@ pub struct Damage {
     /// Its cumulative acks may have left the damaged entries before this one.
     passed_to: Position,
     has_batches: bool,
+    reported: BTreeSet<Position>,
 }
 
 impl Damage {
@@ -64,7 +65,20 @@ impl Damage {
         self.messages.range(entry).next().is_some()
     }
 
-    pub fn on_intact_copy(&mut self, place: Place) {
+    pub fn on_report(&mut self, position: Position) {
+        self.reported.insert(position);
+    }
+
+    pub fn on_intact_copy(&mut self, message: &Received) {
+        let place = message.delivery.place;
+        // A chunked message can begin again before its damaged copy is complete.
+        let was_reported = message
+            .positions
+            .iter()
+            .any(|entry| self.reported.contains(entry));
+        if was_reported && !self.messages.contains_key(&place) {
+            self.add(message.clone());
+        }
         if let Some(damaged) = self.messages.get_mut(&place) {
             damaged.has_returned = true;
         }
