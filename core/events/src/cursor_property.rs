@@ -47,6 +47,8 @@ cursor_properties! {
     AcksInOrder = "hulse.acks-in-order",
     /// Which consumer acknowledges cumulatively in transactions, and what aborts have given back to it.
     Rollback = "hulse.rollback.",
+    /// The messages that a consumer has dropped unseen, and that its cumulative acks must leave.
+    Damaged = "hulse.damaged.",
     /// Since when there is no consumer, in Unix milliseconds.
     UnusedSince = "hulse.unused-since",
     /// When the edge link's cursor was created, which tells it from earlier ones.
@@ -79,6 +81,9 @@ impl CursorProperty {
                 "Pulsar will not move its dead letters, and delivers redriven ones to all subscriptions",
             ),
             Self::Backoff => Some("Pulsar will ignore its backoff"),
+            Self::Damaged => Some(
+                "a consumer has dropped messages unseen, and Pulsar will let its next cumulative ack take them",
+            ),
             // The policy or the cursor that these belong to is reported.
             Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => None,
             // Pulsar has equivalents of these.

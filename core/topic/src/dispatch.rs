@@ -34,6 +34,7 @@ mod begun;
 pub(crate) mod consumer;
 mod consumers;
 mod cursor;
+mod damaged;
 pub(crate) mod dead_letters;
 mod delayed;
 pub(crate) mod filtering;
@@ -137,7 +138,7 @@ pub(crate) struct Dispatcher {
     rollbacks: rollbacks::Rollbacks,
     /// The last entry that was sent before the latest rewind. `None` until it is first needed after a load.
     sent_before_rewind: Option<Position>,
-    damaged: checksums::Damaged,
+    damaged: damaged::Damaged,
     ignored_index_acks: index_acks::IgnoredIndexAcks,
     delayed: DelayedTracker,
     filters: Filters,
@@ -167,7 +168,7 @@ impl Dispatcher {
             outstanding: Outstanding::default(),
             rollbacks: Default::default(),
             sent_before_rewind: None,
-            damaged: Default::default(),
+            damaged: damaged::Damaged::load(&cursor),
             ignored_index_acks: Default::default(),
             delayed: DelayedTracker::new(&cursor),
             filters: Filters::default(),
@@ -238,9 +239,6 @@ impl Dispatcher {
             .and_then(|key| self.consumers.find(key));
         self.cursor
             .restart(active.is_some_and(|it| it.read_compacted));
-        if let Some(active) = active {
-            self.damaged.keep_only_those_of(active.identity);
-        }
         if let Some(sent) = &mut self.sent_before_rewind {
             *sent = self.reader.offered_to().max(*sent);
         }
@@ -275,7 +273,7 @@ impl Dispatcher {
         }
         self.delayed.forget_releases(self.cursor.get_mut());
         self.rollbacks.clear(self.cursor.get_mut());
-        self.damaged = Default::default();
+        self.damaged.clear();
         self.rewind(settings);
         if let Some(chunks) = &mut self.chunks {
             chunks.end_closing();

@@ -106,17 +106,17 @@ impl Dispatcher {
         if !named.has_last {
             if is_sent && named.has_first && habits.acks_all_chunks_at_once {
                 // The rest is on its way. Java would drop a new copy that came before its ack.
-                self.count_drop(identity, last, view);
+                self.damaged.add(last, identity);
             }
             return true;
         }
         if must_name_all {
-            if is_sent && self.count_drop(identity, last, view) < ATTEMPTS_MAX {
+            if is_sent && self.damaged.add(last, identity) < ATTEMPTS_MAX {
                 self.send_again(sender, last, view);
             }
             return true;
         }
-        let is_distrusted = self.damaged.distrusts_ack(last);
+        let is_distrusted = self.damaged.distrusts_ack(last, identity);
         if is_distrusted {
             self.send_again(sender, last, view);
         }

@@ -10,7 +10,7 @@ use hulse_model::{Instant, Now, WallTime};
 /// Tells one application's consumer from others, also after a reconnect. It is stored.
 ///
 /// Expectation: a library keeps a consumer's name and id for as long as the consumer exists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Identity(pub i64);
 
 impl Identity {

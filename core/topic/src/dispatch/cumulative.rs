@@ -38,11 +38,12 @@ impl Dispatcher {
         // For an ack within a batch, a library may name the entry before it, even one that it has dropped.
         let may_precede_batch =
             named.remaining.is_none() && consumer.is_some_and(Consumer::has_got_batches);
+        let identity = consumer.map(|consumer| consumer.identity);
         let has_next_entry = Some(named.position) < view.entry_ranges.last();
         let mut given_back = if may_precede_batch && has_next_entry {
-            self.damaged_before(named.position.after())
+            self.damaged_before(named.position.after(), identity)
         } else {
-            self.damaged_before(named.position)
+            self.damaged_before(named.position, identity)
         };
         if let Some(consumer) = consumer
             && let Some(own) = self.rollbacks.get_mut(consumer.identity)
@@ -56,9 +57,7 @@ impl Dispatcher {
                 },
                 named.remaining,
             );
-            // Where the copy is in doubt, a repeat costs less than a message that stays in the backlog.
-            let left_out = own.rollback().given_back().before(end);
-            own.give_back(&left_out);
+            let left_out = own.leave_out(end);
             given_back.extend(self.unacked_among(&left_out, consumer.identity, view));
             let acked = self.take_processed(target, given_back, view);
             self.resend_missing(view);
@@ -90,7 +89,7 @@ impl Dispatcher {
         }
         let result = self.hold_unless_given_back(sender, ack, consumer, end, view);
         if result.is_ok() && target.remaining.is_none() {
-            self.damaged.on_named(target.position, id);
+            self.damaged.on_named(target.position, consumer, id);
         }
         if result.is_err() {
             if !is_followed {
@@ -368,6 +367,10 @@ impl Dispatcher {
     /// The application has closed this consumer, so it acknowledges none of its copies any more.
     pub fn on_closed_by_client(&mut self, client_key: ClientKey) {
         if let Some(consumer) = self.consumers.find(client_key) {
+            // Its cumulative ack can still be committed.
+            if rollbacks::holder(self.cursor.get()) != Some(consumer.identity) {
+                self.damaged.remove_consumer(consumer.identity);
+            }
             self.rollbacks
                 .remove(consumer.identity, self.cursor.get_mut());
         }

@@ -40,6 +40,7 @@ impl Dispatcher {
             }
             self.discard_fragments(view, ctx);
         }
+        self.store_damaged(view);
         let is_polled = self.mode.is_shared() && !self.consumers.is_empty();
         self.delayed
             .update(is_polled, self.cursor.get_mut(), view, ctx.now);
@@ -205,7 +206,7 @@ impl Dispatcher {
         if self.cursor.is_held_cumulatively(position) {
             return false;
         }
-        if self.damaged.is_beyond_repair(entry) {
+        if self.is_beyond_repair(entry) {
             self.discard(position, view, ctx);
             return self.reader.pop(source).is_some();
         }
@@ -333,7 +334,10 @@ impl Dispatcher {
         }
         let message = view.message(position);
         let has_damaged_chunk = message.is_some_and(|message| {
-            position == message.end() && self.damaged.on_last_chunk(message)
+            position == message.end()
+                && self
+                    .damaged
+                    .on_last_chunk(message, self.consumers[at].identity)
         });
         match message {
             Some(message) if has_damaged_chunk || !self.sends_chunks_as_read(source) => {

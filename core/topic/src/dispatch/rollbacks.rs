@@ -121,6 +121,8 @@ pub(super) struct ConsumerRollback {
     /// so only what is missing is sent again.
     split_batches: BTreeSet<Position>,
     waits_until: Option<Instant>,
+    /// The end of the latest plain ack since the latest failure.
+    repeated_for: Option<Place>,
 }
 
 impl ConsumerRollback {
@@ -137,6 +139,7 @@ impl ConsumerRollback {
             batch_sizes: BTreeMap::new(),
             split_batches: BTreeSet::new(),
             waits_until: None,
+            repeated_for: None,
         };
         own.rollback.on_sent(Place::FIRST..sent.before_rewind);
         own.rollback.on_sent(Place::FIRST..sent.since_rewind);
@@ -242,13 +245,20 @@ impl ConsumerRollback {
             self.split_batches.insert(end.position);
         }
         self.waits_until = Some(waits_until);
+        self.repeated_for = None;
         let stale_to = self.stale_to;
         Failure { end, stale_to }.store(self.consumer, cursor);
     }
 
-    /// These messages are to be sent again, whatever the application has done with them.
-    pub fn give_back(&mut self, messages: &Places) {
-        self.rollback.give_back(messages);
+    /// Returns what a plain ack with this end must leave. Where the copy is in doubt, a repeat costs less
+    /// than a message that stays in the backlog, so those messages are to be sent again.
+    pub fn leave_out(&mut self, end: Place) -> Places {
+        let left_out = self.rollback.given_back().before(end);
+        // If the last repeat has only brought the same ack, further ones would use up all permits.
+        if self.repeated_for.replace(end) != Some(end) {
+            self.rollback.give_back(&left_out);
+        }
+        left_out
     }
 
     /// An abort has undone the individual acks of these messages.

@@ -4,6 +4,7 @@
 //! consumer until the transaction ends, and so does its key.
 
 use super::ack_plan::AckTarget;
+use super::consumer::Identity;
 use super::outstanding::{State, Wait};
 use super::places::{Places, entry};
 use super::{Dispatcher, TopicView, rollbacks};
@@ -208,17 +209,16 @@ impl Dispatcher {
             .cursor()
             .pending_acks()
             .and_then(PendingAcks::cumulative);
+        let holder = rollbacks::holder(self.cursor());
         if cumulative.is_some_and(|(holding, _)| holding == id) {
             // A rollback starts from the held ack, so that must still be there.
-            if let Some(consumer) = rollbacks::holder(self.cursor())
+            if let Some(consumer) = holder
                 && !commit
             {
                 self.rollback_of(consumer, view);
             }
             rollbacks::set_holder(None, self.cursor.get_mut());
-            if commit {
-                self.damaged.on_commit(id);
-            }
+            self.damaged.on_ended(id, commit);
         }
         let has_failed_cumulative =
             self.rollbacks
@@ -229,7 +229,7 @@ impl Dispatcher {
         for (kind, hold) in self.cursor.get_mut().release(id) {
             let position = hold.position;
             if commit {
-                self.commit(kind, &hold, view);
+                self.commit(kind, &hold, holder, view);
             } else if kind == AckKind::Individual && view.message_position(position) == position {
                 returned.push(Returned {
                     hold,
@@ -251,14 +251,21 @@ impl Dispatcher {
         }
     }
 
-    fn commit(&mut self, kind: AckKind, hold: &Hold, view: &TopicView<'_>) {
+    /// `holder` is the consumer of a cumulative ack.
+    fn commit(
+        &mut self,
+        kind: AckKind,
+        hold: &Hold,
+        holder: Option<Identity>,
+        view: &TopicView<'_>,
+    ) {
         let mut target = AckTarget::new(hold.position, Some(&hold.remaining));
         target.batch_size = (hold.size > 0).then_some(hold.size);
         // The ack was checked when it arrived. It fails only if its entry has been lost since.
         _ = match kind {
             AckKind::Individual => self.take_message(target, view),
             AckKind::Cumulative => {
-                self.take_processed(target, self.damaged_before(hold.position), view)
+                self.take_processed(target, self.damaged_before(hold.position, holder), view)
             }
         };
     }

@@ -101,3 +101,19 @@ fn a_cumulative_ack_that_may_be_for_a_part_of_the_next_batch_leaves_it() {
     fixture.ack_with(1, 1, None, AckKind::Cumulative, at(0), None);
     assert_eq!(fixture.backlog(), 2);
 }
+
+#[test]
+fn after_a_crash_only_the_consumer_that_has_dropped_it_leaves_it() {
+    for (consumer, backlog) in [(1, 1), (2, 0)] {
+        let mut fixture = with_delivered(Exclusive, 4);
+        report(&mut fixture, 1);
+        fixture.ack_with(1, 1, Some(7), AckKind::Cumulative, at(2), None);
+        fixture.advance(2000);
+        fixture.crash();
+        fixture.consumer(1, consumer, Exclusive);
+        fixture.flow(1, consumer, 100);
+        assert_eq!(fixture.take_entry_ids(1), [1, 3]);
+        fixture.ack_with(1, consumer, None, AckKind::Cumulative, at(3), None);
+        assert_eq!(fixture.backlog(), backlog);
+    }
+}

@@ -19,7 +19,7 @@ use crate::switches::Switch;
 use crate::world::{Phase, World};
 use crate::{dice, outcome};
 use acks::{Ack, AckTracker, DUPLICATE_FILTER};
-use damage::{ACK_PASSES_DAMAGED, Damage};
+use damage::{ACK_PASSES_DAMAGED, DAMAGE_REPORT_LOST, Damage};
 use doubts::Doubts;
 use hulse_pulsar_wire::IN_ORDER_ACK_PROPERTY;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -526,8 +526,8 @@ impl Consumer<'_> {
         self.world.model(|model| {
             model.see_ack_in_doubt(session, &in_doubt, sent_at, ACK_IN_DOUBT);
             model.see_ack_in_doubt(session, &damaged, sent_at, ACK_PASSES_DAMAGED);
-            for (id, known) in self.state.damage.threatened_by(named) {
-                model.see_dropped(session, id, known);
+            for id in self.state.damage.threatened_by(named) {
+                model.see_dropped(session, id, DAMAGE_REPORT_LOST);
             }
             if ack.is_stale {
                 model.see_stale_cumulative_ack(session, named);
@@ -539,7 +539,9 @@ impl Consumer<'_> {
         let Some(ack) = self.sent_acks.remove(&response.request_id()) else {
             return;
         };
-        self.state.damage.on_receipt(ack.sent_at);
+        if response.error.is_none() {
+            self.state.damage.on_receipt(ack.sent_at);
+        }
         let ids = Vec::from_iter(ack.messages.iter().map(|message| message.delivery.id));
         trace!(
             "{} has the receipt for {ids:?}: {:?}",

@@ -12,19 +12,14 @@ pub const ACK_PASSES_DAMAGED: Known = Known::exception(
     "A library may drop the new copy of a damaged message as a duplicate, so the cumulative ack of a later message leaves it.",
 );
 
-const DAMAGE_REPORT_LOST: Known = Known::exception(
+pub const DAMAGE_REPORT_LOST: Known = Known::exception(
     "DamageReportLost",
     "If the report of a wrong checksum is lost with its connection, a cumulative ack on the next one takes the message.",
 );
 
-const DAMAGE_FORGOTTEN: Known = Known::pin(
-    "DamageForgotten",
-    "A load or a change of the active consumer forgets a damaged message, so its consumer's next cumulative ack takes it.",
-);
-
 struct Damaged {
     message: Received,
-    /// The broker has answered a later command of the connection that had the report.
+    /// The broker has stored a later ack of the connection that had the report.
     is_reported: bool,
     /// The consumer has reconnected or stood by since.
     was_interrupted: bool,
@@ -126,16 +121,11 @@ impl Damage {
     }
 
     /// The unprocessed messages that a cumulative ack takes if the broker does not know of their damage.
-    pub fn threatened_by(&self, named: Position) -> Vec<(MessageId, Known)> {
+    pub fn threatened_by(&self, named: Position) -> Vec<MessageId> {
         let mut threatened = Vec::new();
         for (_, damaged) in self.messages.range(..=(named, u32::MAX)) {
-            if damaged.was_interrupted && !damaged.is_processed {
-                let known = if damaged.is_reported {
-                    DAMAGE_FORGOTTEN
-                } else {
-                    DAMAGE_REPORT_LOST
-                };
-                threatened.push((damaged.message.delivery.id, known));
+            if damaged.was_interrupted && !damaged.is_processed && !damaged.is_reported {
+                threatened.push(damaged.message.delivery.id);
             }
         }
         threatened

@@ -93,6 +93,18 @@ fn a_message_from_before_a_rewind_does_not_take_an_aborted_one() {
     }
 }
 
+/// Each ack could also be for the first messages of the batch that follows.
+#[test]
+fn the_same_ack_in_doubt_repeats_its_message_only_once() {
+    let mut cluster = cluster();
+    let first = cluster.put_batch(&["0", "1"]);
+    cluster.put_batch(&["2", "3"]);
+    cluster.connect(Exclusive);
+    cluster.process_to(first, false);
+    assert_eq!(positions(&cluster.send(A, ack_up_to(first))), [first]);
+    assert_eq!(positions(&cluster.send(A, ack_up_to(first))), []);
+}
+
 #[test]
 fn a_new_consumer_has_no_message_from_before_the_abort() {
     let mut cluster = cluster();
