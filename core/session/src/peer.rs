@@ -105,10 +105,9 @@ impl Peer {
         let name = self.library.name;
         let is_link = self.client_version.ends_with(LINK_VERSION_SUFFIX);
         let may_be_old_java = self.library.is_before(Name::Cpp, (2, 8));
-        let is_recent_cpp = name == Name::Cpp && !self.library.is_before(Name::Cpp, (3, 4));
         ChunkHabits {
             acks_each_chunk: is_link || matches!(name, Name::PulsarRs | Name::PulsarFlex),
-            acks_all_chunks_at_once: name == Name::Java || is_recent_cpp,
+            acks_all_chunks_at_once: name == Name::Java,
             drops_acked_ids: name == Name::Java || may_be_old_java,
             needs_rising_ids: name == Name::Hulse && !is_link,
         }

@@ -35,6 +35,7 @@ impl Dispatcher {
             return;
         }
         let attempts = self.damaged.add(position, consumer);
+        self.damaged.distrust_next_ack(position, consumer);
         let is_incomplete = view
             .message(position)
             .is_some_and(|message| position < message.end());

@@ -309,6 +309,9 @@ impl Dispatcher {
     ) {
         let uses_last_id = self.uses_last_id(&self.consumers[at], last.position, view);
         let consumer = &mut self.consumers[at];
+        if uses_last_id {
+            consumer.chunk_acks.on_sent_under_last_id(now.instant);
+        }
         let attempt = Attempt {
             redeliveries: row.redeliveries,
             epoch: consumer.epoch,

@@ -1,5 +1,6 @@
 //! Per-consumer state: permits, unwritten bytes and counters.
 
+use super::chunk_acks::ChunkAcks;
 use super::messages_per_entry::MessagesPerEntry;
 use super::permits::PermitCost;
 use crate::context::ClientKey;
@@ -43,6 +44,7 @@ pub(crate) struct Consumer {
     pub(super) active_state_sent: bool,
     pub(super) drops_early_commands: bool,
     pub(super) chunk_habits: ChunkHabits,
+    pub(super) chunk_acks: ChunkAcks,
     pub(super) connected_at: Instant,
     /// Available permits. Can be negative by up to one batch or chunked message.
     pub(super) permits: i64,
@@ -122,6 +124,7 @@ impl Consumer {
             active_state_sent: false,
             drops_early_commands: add.drops_early_commands,
             chunk_habits: add.chunk_habits,
+            chunk_acks: ChunkAcks::default(),
             connected_at: now.instant,
             permits: 0,
             out_of_permits_since: now.instant,

@@ -34,6 +34,7 @@ impl Dispatcher {
         target: AckTarget<'_>,
         view: &TopicView<'_>,
     ) -> Result<AckOutcome, AckError> {
+        self.note_given_up_before(sender, named.position);
         let consumer = self.consumers.find(sender);
         // For an ack within a batch, a library may name the entry before it, even one that it has dropped.
         let may_precede_batch =
@@ -78,6 +79,7 @@ impl Dispatcher {
         let Some((consumer, target, end)) = self.resolve(sender, ack, view) else {
             return self.hold_checked(ack, view);
         };
+        self.note_given_up_before(sender, target.position);
         let named = Named::in_transaction(end);
         let is_followed = self.rollbacks.get(consumer).is_some();
         if let Some(own) = self.rollbacks.get_mut(consumer) {

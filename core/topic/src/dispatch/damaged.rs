@@ -98,7 +98,7 @@ impl Damaged {
         let damage = self.messages.entry(key).or_default();
         *damage = Damage {
             attempts: damage.attempts.saturating_add(1),
-            distrusts_next_ack: true,
+            distrusts_next_ack: false,
             named_in: None,
         };
         damage.attempts
@@ -158,6 +158,12 @@ impl Damaged {
         }
         for damage in self.messages.values_mut() {
             self.has_changed |= damage.named_in.take_if(|id| *id == transaction).is_some();
+        }
+    }
+
+    pub fn distrust_next_ack(&mut self, position: Position, consumer: Identity) {
+        if let Some(damage) = self.messages.get_mut(&Key { position, consumer }) {
+            damage.distrusts_next_ack = true;
         }
     }
 

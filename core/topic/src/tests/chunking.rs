@@ -4,7 +4,7 @@ use super::fixture::{Fixture, at, chunk_entry, sized_chunk_entry, subscribe};
 use crate::TopicSettings;
 use hulse_events::SubscriptionType::{self, Exclusive, Failover, KeyShared, Shared};
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
-use hulse_events::{AddConsumer, ChunkHabits, LogRequest, TopicCommand};
+use hulse_events::{AckKind, AddConsumer, ChunkHabits, LogRequest, TopicCommand};
 use std::time::Duration;
 
 const KINDS: [SubscriptionType; 4] = [Exclusive, Failover, Shared, KeyShared];
@@ -111,6 +111,57 @@ fn a_message_that_java_gives_up_after_it_was_sent_comes_again() {
         assert_eq!(fixture.take_entry_ids(1), ids);
         fixture.ack(1, 1, &ids.map(at));
         assert_eq!(fixture.backlog(), 45);
+    }
+}
+
+/// Java does not expand an id from `fromByteArrayWithTopic` to all chunks.
+#[test]
+fn acks_by_restored_ids_repeat_at_most_one_message() {
+    for (waited_ms, repeated) in [(1000, &NOTHING[..]), (60_000, &[32, 32, 32])] {
+        let mut fixture = with_old_messages(Exclusive);
+        fixture.flow(1, 1, 100);
+        fixture.advance(200);
+        fixture.advance(waited_ms);
+        fixture.take_events();
+        fixture.ack(1, 1, &Vec::from_iter((32..48).map(at)));
+        assert_eq!(fixture.take_entry_ids(1), repeated);
+        fixture.ack(1, 1, &[at(32)]);
+        assert_eq!(fixture.backlog(), 0);
+    }
+}
+
+#[test]
+fn a_cumulative_ack_leaves_a_given_up_message_unless_a_reconnect_has_brought_it_in_order() {
+    for (reconnects, backlog) in [(false, 3), (true, 0)] {
+        let mut fixture = with_old_messages(Exclusive);
+        fixture.flow(1, 1, 100);
+        fixture.advance(60_000);
+        fixture.ack(1, 1, &[at(32)]);
+        if reconnects {
+            fixture.send(1, TopicCommand::SessionClosed);
+            subscribe_java(&mut fixture, Exclusive);
+            fixture.flow(1, 1, 100);
+            fixture.advance(200);
+        }
+        fixture.ack_with(1, 1, None, AckKind::Cumulative, at(47), None);
+        assert_eq!(fixture.backlog(), backlog);
+    }
+}
+
+/// Go can send the application's ack chunk by chunk, too.
+#[test]
+fn the_rest_of_a_message_is_acknowledged_unseen_if_that_is_long_after_its_first_chunk() {
+    for (gap_ms, backlog) in [(10, 45), (5000, 48)] {
+        let mut fixture = Fixture::new();
+        fixture.publish_many(0);
+        fixture.consumer(1, 1, Shared);
+        fixture.flow(1, 1, 3);
+        (0..3).for_each(|chunk| publish_round(&mut fixture, chunk));
+        fixture.advance(60_000);
+        fixture.ack(1, 1, &[at(0), at(16)]);
+        fixture.advance(gap_ms);
+        fixture.ack(1, 1, &[at(32)]);
+        assert_eq!(fixture.backlog(), backlog);
     }
 }
 

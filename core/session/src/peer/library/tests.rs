@@ -49,7 +49,7 @@ fn each_library_has_its_chunk_habits() {
         ("2.10.4", true, "at-once drops"),
         ("2.7.5", false, "drops"),
         ("2.10.4", false, ""),
-        ("Pulsar-CPP-v4.1.0", true, "at-once"),
+        ("Pulsar-CPP-v4.1.0", true, ""),
         ("Pulsar-Go-v0.19.0", true, ""),
         ("2.0.1-incubating", false, "each"),
         ("Hulse-client-v0.1.0", true, "rising"),
