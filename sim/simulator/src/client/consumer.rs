@@ -29,7 +29,8 @@ use hulse_pulsar_wire::proto::{
     CommandAck, CommandAckResponse, CommandSubscribe, KeyLongValue, ServerError,
 };
 use hulse_reference_model::{
-    ACK_IN_DOUBT, Log, Place, Position, Session, Subscription, SubscriptionKind, acks_in_order,
+    ACK_IN_DOUBT, Log, MessageId, Place, Position, Session, Subscription, SubscriptionKind,
+    acks_in_order,
 };
 use redelivery::Failed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -371,6 +372,7 @@ impl Consumer<'_> {
                 self.state.damage.on_batch();
             }
             if arrival.is_damaged {
+                self.note_overtaken_acks(id);
                 self.state.damage.add(message);
                 continue;
             }
@@ -400,6 +402,22 @@ impl Consumer<'_> {
                         .retain(|queued| queued.delivery.place != place);
                 }
                 self.state.queue.push(message);
+            }
+        }
+    }
+
+    /// A transaction's ack can wait for its coordinator, so the broker may first hear that a later copy is damaged.
+    fn note_overtaken_acks(&self, damaged: MessageId) {
+        for ack in self.sent_acks.values() {
+            if self.is_cumulative && ack.part.is_some() {
+                self.world.model(|model| {
+                    model.see_ack_in_doubt(
+                        self.session(),
+                        &[damaged],
+                        ack.sent_at,
+                        ACK_PASSES_DAMAGED,
+                    );
+                });
             }
         }
     }
