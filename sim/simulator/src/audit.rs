@@ -27,9 +27,9 @@ pub use topics::{check_statistics, check_topics};
 pub use trimming::check_trimming;
 
 use crate::client::{Transaction, admin, coordinator_topic};
+use crate::outcome;
 use crate::switches::Switch;
 use crate::world::{Activity, World};
-use crate::{exceptions, outcome};
 use hulse_reference_model::{TOPICS, topic_name};
 
 /// Fails with what is still under way.
@@ -82,14 +82,7 @@ pub async fn stuck(world: &World, check: &str, mut text: String) -> ! {
             text.extend(error.map(|it| format!("; {it}")));
         }
     }
-    let is_unreadable =
-        |ledger: &u64| text.contains(&format!("no bookie supplied entry {ledger}:"));
-    if !world.unchecked_ledgers.borrow().iter().any(is_unreadable) {
-        outcome::fail(check, text);
-    }
-    outcome::violated(check, text, Some(exceptions::OPEN_LEDGER_NOT_CHECKED));
-    outcome::count("cut short");
-    outcome::finish()
+    outcome::fail(check, text)
 }
 
 fn all_topics(world: &World) -> impl Iterator<Item = (usize, usize)> + use<> {

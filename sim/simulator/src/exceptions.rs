@@ -90,8 +90,3 @@ pub const RESTORED_REBUILD_MARK: Known = Known::pin(
     "RestoredRebuildMark",
     "A restore brings back the mark of a finished rebuild. A bookie that keeps running counts as incomplete until its restart.",
 );
-
-pub const OPEN_LEDGER_NOT_CHECKED: Known = Known::pin(
-    "OpenLedgerNotChecked",
-    "`accept-restore --lost` cannot close a ledger while too few bookies are left. It does not give up its lost entries, so the topic never loads.",
-);

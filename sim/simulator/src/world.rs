@@ -81,8 +81,6 @@ pub struct World {
     pub ended: RefCell<BTreeSet<(usize, Log)>>,
     /// What the reader that follows each compacted view has got since it began.
     pub table_views: RefCell<BTreeMap<Log, Vec<Delivery>>>,
-    /// The ledgers that a restore with several lost bookies has reported as still open.
-    pub unchecked_ledgers: RefCell<Vec<u64>>,
     /// Cleared while the operator prepares a hand-back of the first site.
     pub may_begin_transactions: Cell<bool>,
     pub inherited: RefCell<Inherited>,
@@ -123,7 +121,6 @@ impl World {
             permits: RefCell::default(),
             damaged_deliveries: RefCell::default(),
             ended: RefCell::default(),
-            unchecked_ledgers: RefCell::default(),
             table_views: RefCell::default(),
             may_begin_transactions: Cell::new(true),
             inherited: RefCell::default(),

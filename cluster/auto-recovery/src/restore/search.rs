@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::Status;
 
 use crate::Error;
 use crate::bookies::Bookies;
@@ -14,6 +15,8 @@ use crate::ledger::{End, Ledger};
 pub(super) struct Gap {
     /// The ledger before it.
     pub(super) end: End,
+    /// Every bookie lacks it or is given up, so none has a copy that is only unreadable.
+    pub(super) is_lost: bool,
     /// All bookies have answered that they lack it.
     pub(super) is_absent: bool,
     /// They are also certain that they have not lost it.
@@ -84,13 +87,15 @@ impl Search<'_> {
                     }
                     let faults = || copies().filter_map(|copy| copy.as_ref().err());
                     let is_absent = faults().all(|it| it.is_absent());
-                    let is_lost = |(bookie, copies): (&String, &Vec<Result<Bytes, BadCopy>>)| {
-                        self.is_final && self.inventory.silent.contains(bookie)
+                    let lacks = |(bookie, copies): (&String, &Vec<Result<Bytes, BadCopy>>)| {
+                        self.is_given_up(bookie)
                             || copies[at].as_ref().is_err_and(BadCopy::is_absent)
                     };
-                    if sources.iter().zip(&answers).all(is_lost) || last.is_none() {
+                    let is_lost = sources.iter().zip(&answers).all(lacks);
+                    if is_lost || last.is_none() {
                         return Some(Gap {
                             end: End { entries, length },
+                            is_lost,
                             is_absent,
                             is_denied: faults().all(|it| it.is_denied()),
                         });
@@ -148,13 +153,39 @@ impl Search<'_> {
         self.is_final && silent.count() >= ledger.ack_quorum()
     }
 
-    /// Fences an open ledger on the bookies that answer.
-    pub(super) async fn fence(&mut self, ledger: &Ledger) {
+    /// Whether each confirmed entry at an open ledger's end must be on a bookie that has kept its disk.
+    pub(super) fn has_reliable_end(&self, ledger: &Ledger) -> bool {
+        let last = ledger.ensemble(ledger.fragments().end - 1).iter();
+        let unreliable =
+            last.filter(|bookie| self.is_given_up(bookie) || self.is_rebuilding(bookie));
+        unreliable.count() < ledger.ack_quorum()
+    }
+
+    /// Fences an open ledger on the bookies that answer. Returns whether all others are given up.
+    pub(super) async fn fence(&mut self, ledger: &Ledger) -> bool {
+        let mut is_complete = true;
         for bookie in self.sources(ledger, ledger.fragments().end - 1) {
+            let mut is_fenced = false;
             if self.copier.connections.recent_failure(&bookie).is_none() {
-                _ = self.copier.fence(self.bookies, &bookie, ledger, None).await;
+                let tolerated = self
+                    .is_rebuilding(&bookie)
+                    .then_some(Status::UNKNOWN_LEDGER_STATE);
+                let fence = self.copier.fence(self.bookies, &bookie, ledger, tolerated);
+                is_fenced = fence.await.is_ok();
             }
+            is_complete &= is_fenced || self.is_given_up(&bookie);
         }
+        is_complete
+    }
+
+    fn is_given_up(&self, bookie: &String) -> bool {
+        self.is_final && self.inventory.silent.contains(bookie)
+    }
+
+    fn is_rebuilding(&self, id: &str) -> bool {
+        self.bookies
+            .get(id)
+            .is_some_and(|bookie| bookie.is_rebuilding)
     }
 
     /// Whether each bookie has as many entries as it should, or else its first and last ones.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::json;
 
 use super::Notes;
-use super::search::Search;
+use super::search::{Gap, Search};
 use crate::bookies::Bookies;
 use crate::copy::Copier;
 use crate::inventory::Inventory;
@@ -210,9 +210,7 @@ pub async fn survey(
                 survey.empty.extend(is_empty.then_some(id));
                 continue;
             }
-            let last = ledger.ensemble(ledger.fragments().end - 1);
-            let is_rebuilding = |id: &String| bookies.get(id).is_some_and(|it| it.is_rebuilding);
-            let mut is_certain = !last.iter().all(is_rebuilding);
+            let mut is_certain = search.has_reliable_end(ledger);
             // Recovery would ask only the bookies that the metadata names, and wait for lost ones.
             let needs_search = search.has_moved(ledger) || search.has_lost_end(ledger);
             if ledger.is_closed() {
@@ -225,14 +223,17 @@ pub async fn survey(
                 if let Some(gap) = search.gap(ledger).await {
                     search.check()?;
                     is_certain &= gap.is_absent;
-                    let last_first = ledger.first_entry(ledger.fragments().end - 1);
-                    let entries = gap.end.entries.max(last_first);
-                    ledger.close_at(store, End { entries, ..gap.end }).await?;
+                    close_at_gap(store, ledger, &gap).await?;
                 }
             }
             open.insert(id, is_certain);
         }
-        let mut failures = BTreeMap::from_iter(repairer.close_all(&unmoved).await);
+        let mut failures = BTreeMap::new();
+        for (id, reason) in repairer.close_all(&unmoved).await {
+            if !close_without_recovery(store, search, id).await? {
+                failures.insert(id, reason);
+            }
+        }
         for stored in StoredLedger::read_all(store, batch).await?.iter().flatten() {
             let id = stored.id;
             if let Some(reason) = failures.remove(&id) {
@@ -293,4 +294,36 @@ pub async fn survey(
         unlisted_bookies: inventory.unlisted.clone(),
         ..survey
     })
+}
+
+/// Closes a ledger whose recovery has failed, as it does if too few bookies are left to copy the last
+/// entries. Only a closed ledger is checked for lost entries. Returns false if it must stay open.
+async fn close_without_recovery(
+    store: &Store,
+    search: &mut Search<'_>,
+    id: i64,
+) -> Result<bool, Error> {
+    let Some(stored) = StoredLedger::read(store, id).await? else {
+        return Ok(true);
+    };
+    if stored.is_closed() {
+        return Ok(true);
+    }
+    let mut ledger = stored.decode()?;
+    if !search.fence(&ledger).await {
+        return Ok(false);
+    }
+    let Some(gap) = search.gap(&ledger).await.filter(|gap| gap.is_lost) else {
+        return Ok(false);
+    };
+    search.check()?;
+    close_at_gap(store, &mut ledger, &gap).await?;
+    Ok(true)
+}
+
+/// The earlier fragments stay, so that the comparison reports the entries that they have lost.
+async fn close_at_gap(store: &Store, ledger: &mut Ledger, gap: &Gap) -> Result<(), Error> {
+    let last_first = ledger.first_entry(ledger.fragments().end - 1);
+    let entries = gap.end.entries.max(last_first);
+    ledger.close_at(store, End { entries, ..gap.end }).await
 }

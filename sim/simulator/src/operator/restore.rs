@@ -128,14 +128,6 @@ impl Backup {
             losses::add_report(&mut losses, &report);
         }
         world.model(|model| model.see_restore_losses(change, losses.clone()));
-        if lost.len() > 1 {
-            let ledgers = report["ledgers"].as_array().into_iter().flatten();
-            let still_open = ledgers.filter(|ledger| ledger["kind"] == "stillOpen");
-            world
-                .unchecked_ledgers
-                .borrow_mut()
-                .extend(still_open.filter_map(|ledger| ledger["id"].as_u64()));
-        }
         server.see_acceptance();
         server.delete_backup();
 

@@ -122,6 +122,25 @@ async fn a_restore_closes_an_open_ledger_whose_bookies_are_given_up() {
 }
 
 #[tokio::test]
+async fn a_restore_closes_and_checks_open_ledgers_without_an_ack_quorum() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let b = cluster.start("b", "b").await.unwrap();
+    let whole = cluster.fill(&[("a", &a), ("b", &b)], 3).await;
+    let with_gap = cluster.fill(&[("a", &a), ("b", &b)], 2).await;
+    a.add(with_gap, 3).await.unwrap();
+    b.kill(&cluster.keys).await;
+
+    let lost = cluster.accept_restore().await;
+    assert_eq!(lost, [(with_gap, Loss::Shortened)]);
+    assert_eq!(cluster.last_entry(whole), 2);
+    assert_eq!(cluster.last_entry(with_gap), 1);
+    let marked = marks::list(&cluster.store).await.unwrap();
+    assert_eq!(marked, [whole, with_gap]);
+    a.node.stop().await;
+}
+
+#[tokio::test]
 async fn a_bookie_stays_while_it_has_entries_that_restored_metadata_expects_elsewhere() {
     let cluster = Cluster::new();
     let a = cluster.start("a", "a").await.unwrap();
