@@ -28,9 +28,9 @@ pub struct SourceEpoch {
     pub log_created_ms: u64,
     /// Changes when an operator resets the link's cursor.
     pub rewinds: u64,
-    /// When the log was opened by the broker that wrote the entry. It never falls along a log, and
-    /// is higher for the entries that a restored broker writes in place of those that it has lost.
-    pub log_opened_ms: u64,
+    /// The id of the log's opening during which the entry was written, or 0 if it is unknown. Ids have
+    /// no order. A restored broker uses positions again, but in a new opening.
+    pub opening: u64,
 }
 
 impl SourceStamp {
@@ -43,7 +43,7 @@ impl SourceStamp {
         bytes.put_i64(self.position.entry);
         bytes.put_u64(self.epoch.log_created_ms);
         bytes.put_u64(self.epoch.rewinds);
-        bytes.put_u64(self.epoch.log_opened_ms);
+        bytes.put_u64(self.epoch.opening);
         bytes
     }
 
@@ -57,7 +57,7 @@ impl SourceStamp {
         let epoch = SourceEpoch {
             log_created_ms: bytes.try_get_u64().ok()?,
             rewinds: bytes.try_get_u64().ok()?,
-            log_opened_ms: bytes.try_get_u64().ok()?,
+            opening: bytes.try_get_u64().ok()?,
         };
         Some(SourceStamp { position, epoch })
     }
@@ -73,12 +73,12 @@ pub struct DeliverySource {
     pub is_interleaved: bool,
 }
 
-/// When a log was created and opened, in Unix milliseconds.
+/// When a log was created, and which openings wrote its ledgers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogHistory {
-    /// 0 if it is unknown.
+    /// In Unix milliseconds; 0 if it is unknown.
     pub created_ms: u64,
-    /// The lowest ledger id and the time of each opening that has ledgers, and last of the current one.
+    /// The lowest ledger and the id of each opening that has ledgers, and last of the current one.
     pub openings: Vec<(i64, u64)>,
 }
 
@@ -91,7 +91,7 @@ impl LogHistory {
         SourceEpoch {
             log_created_ms: self.created_ms,
             rewinds,
-            log_opened_ms: opening.map_or(0, |(_, opened_ms)| *opened_ms),
+            opening: opening.map_or(0, |(_, id)| *id),
         }
     }
 }

@@ -231,7 +231,7 @@ impl ManagedLedger {
     /// Lists a new ledger, which becomes the current one once the list is stored.
     fn add_ledger(&mut self, now: Now, ledger: i64, effects: &mut Vec<Effect>) {
         let mut listed = ListedLedger::open(ledger);
-        listed.log_opened_ms = self.opened_ms;
+        listed.opening_id = self.opening_id;
         self.list.ledgers.push(listed);
         if self.settings.entry_metadata.is_enabled() {
             self.list.next_index.get_or_insert(0);

@@ -394,22 +394,23 @@ impl ManagedLedger {
         }
     }
 
-    /// Gives this opening a later time than those of the listed ledgers, even if clocks differ.
+    /// Gives this opening an id that no other has, including those that a restore has lost.
     fn note_opening(&mut self, now: Now) -> LogHistory {
         let listed = self.list.ledgers.iter();
         let mut openings: Vec<(i64, u64)> = listed
-            .filter_map(|listed| Some((listed.ledger, listed.log_opened_ms?)))
+            .filter_map(|listed| Some((listed.ledger, listed.opening_id?)))
             .collect();
-        openings.dedup_by_key(|(_, opened_ms)| *opened_ms);
-        let previous_ms = openings.last().map_or(0, |(_, opened_ms)| *opened_ms);
-        let opened_ms = now.wall.0.max(previous_ms.saturating_add(1));
+        openings.dedup_by_key(|(_, opening_id)| *opening_id);
+        // The list cannot supply a counter, because a restore would turn that back. The nanoseconds tell
+        // openings apart even on a machine whose wall clock starts at the same time after every boot.
+        let opening_id = (now.wall.0.rotate_left(32) ^ now.instant.0).max(1);
         let first_ledger = self
             .list
             .last_sealed_entry()
             .map_or(0, |last| last.ledger + 1);
         openings.retain(|(ledger, _)| *ledger < first_ledger);
-        openings.push((first_ledger, opened_ms));
-        self.opened_ms = Some(opened_ms);
+        openings.push((first_ledger, opening_id));
+        self.opening_id = Some(opening_id);
         LogHistory {
             created_ms: self.list.created_ms,
             openings,

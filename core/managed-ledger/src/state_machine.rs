@@ -51,8 +51,8 @@ pub struct ManagedLedger {
     pub(crate) list_dirty: bool,
     pub(crate) current: Option<CurrentLedger>,
     pub(crate) next_ledger: NextLedger,
-    /// When the log was opened, which is noted with each new ledger.
-    pub(crate) opened_ms: Option<u64>,
+    /// Identifies this opening of the log, and is noted with each new ledger.
+    pub(crate) opening_id: Option<u64>,
     pub(crate) inactivity: InactivityTimer,
     pub(crate) step: Step,
     pub(crate) outage: Outage,
@@ -164,7 +164,7 @@ impl ManagedLedger {
             list_dirty: false,
             current: None,
             next_ledger: NextLedger::NotNeeded,
-            opened_ms: None,
+            opening_id: None,
             inactivity: InactivityTimer::default(),
             step: Step::Idle,
             outage: Outage::default(),

@@ -56,8 +56,8 @@ pub struct ListedLedger {
     /// The latest delivery time of any entry (a Hulse property); `None` if no entry is delayed or
     /// the writer did not seal the ledger.
     pub delayed_until_ms: Option<u64>,
-    /// When its writer opened the log; `None` if Pulsar or an older version wrote the list.
-    pub log_opened_ms: Option<u64>,
+    /// The opening of the log that wrote it; `None` if Pulsar or an older version wrote the list.
+    pub opening_id: Option<u64>,
     /// The copy in an object store, complete or not.
     pub copy: Option<Box<OffloadedCopy>>,
     /// The other stored fields, preserved unchanged, if there are any.
@@ -103,7 +103,7 @@ impl ListedLedger {
             messages: None,
             auxiliary_entries: 0,
             delayed_until_ms: None,
-            log_opened_ms: None,
+            opening_id: None,
             copy: None,
             rest: None,
         }
@@ -309,7 +309,7 @@ fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
         messages,
         auxiliary_entries,
         delayed_until_ms,
-        log_opened_ms: info.hulse_log_opened.take(),
+        opening_id: info.hulse_opening_id.take(),
         copy: None,
         rest: (!info.properties.is_empty() || info.offload_context.is_some())
             .then(|| Box::new(info)),
@@ -357,7 +357,7 @@ fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
         entries: (listed.entries > 0).then_some(listed.entries),
         size: (listed.entries > 0).then_some(listed.size),
         timestamp: Some(listed.closed_at_ms),
-        hulse_log_opened: listed.log_opened_ms,
+        hulse_opening_id: listed.opening_id,
         offload_context: match &listed.copy {
             Some(copy) => Some(copy.encode()),
             None => rest.offload_context,

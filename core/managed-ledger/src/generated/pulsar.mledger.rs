@@ -87,7 +87,7 @@ pub mod managed_ledger_info {
         #[prost(message, repeated, tag = "6")]
         pub properties: ::prost::alloc::vec::Vec<super::KeyValue>,
         #[prost(uint64, optional, tag = "1001")]
-        pub hulse_log_opened: ::core::option::Option<u64>,
+        pub hulse_opening_id: ::core::option::Option<u64>,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -603,3 +603,25 @@ fn a_recovered_ledger_is_stamped_with_the_recovery_time() {
     let closed: Vec<u64> = list.ledgers.iter().map(|l| l.closed_at_ms as u64).collect();
     assert_eq!(closed, [fixture.now().wall.0, 0]);
 }
+
+#[test]
+fn a_restored_log_has_a_new_opening_although_the_clock_is_behind() {
+    let openings_at = |now_ms| {
+        let mut fixture = Fixture::new(1, Settings::default());
+        fixture.now_ms = 5000;
+        let owner = opened(&mut fixture);
+        append(&mut fixture, owner, 0..1);
+        fixture.settle();
+        fixture.crash(owner);
+        fixture.now_ms = now_ms;
+        fixture.open();
+        fixture.settle();
+        match fixture.take_replies().pop() {
+            Some((_, LogReply::Opened { history, .. })) => history.openings,
+            other => panic!("{other:?}"),
+        }
+    };
+    let (lost, restored) = (openings_at(2000), openings_at(1000));
+    assert_eq!(lost[0], restored[0]);
+    assert_ne!(lost[1], restored[1]);
+}

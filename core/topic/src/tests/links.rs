@@ -22,7 +22,7 @@ const EDGE: &str = "shop@1-0123abcd";
 const EPOCH: SourceEpoch = SourceEpoch {
     log_created_ms: 10,
     rewinds: 0,
-    log_opened_ms: 20,
+    opening: 20,
 };
 
 #[derive(Debug, PartialEq)]
@@ -111,12 +111,10 @@ fn positions_are_compared_without_deduplication_and_across_loads() {
 
 #[test]
 fn a_position_is_new_in_another_log_after_a_rewind_and_after_a_restore() {
-    let opened = |log_opened_ms| SourceEpoch {
-        log_opened_ms,
-        ..EPOCH
-    };
+    let opened = |opening| SourceEpoch { opening, ..EPOCH };
     for (ledger, epoch, expected) in [
-        (5, opened(15), Dropped),
+        (5, EPOCH, Dropped),
+        (5, opened(15), Stored),
         (5, opened(25), Stored),
         (7, opened(15), Stored),
         (
@@ -144,6 +142,27 @@ fn a_position_is_new_in_another_log_after_a_rewind_and_after_a_restore() {
             [0, 0].map(|id| send(&mut fixture, stamped(&entry(0, 1), (ledger, id), epoch)));
         assert_eq!(outcomes, [expected, Dropped], "{ledger}, {epoch:?}");
     }
+}
+
+#[test]
+fn the_last_openings_of_a_source_are_remembered_across_loads() {
+    let written_in = |opening: u64, id| {
+        let epoch = SourceEpoch { opening, ..EPOCH };
+        stamped(&entry(0, 1), (opening.cast_signed(), id), epoch)
+    };
+    let mut fixture = linked(false);
+    for opening in 1..=34 {
+        assert_eq!(send(&mut fixture, written_in(opening, 0)), Stored);
+    }
+    fixture.crash();
+    connect(&mut fixture);
+    assert_done(&mut fixture, AdminOp::Unload);
+    connect(&mut fixture);
+    for opening in 2..=34 {
+        assert_eq!(send(&mut fixture, written_in(opening, 0)), Dropped);
+    }
+    assert_eq!(send(&mut fixture, written_in(1, 0)), Stored);
+    assert_eq!(send(&mut fixture, written_in(20, 1)), Stored);
 }
 
 #[test]

@@ -356,9 +356,7 @@ impl Sequences {
             .collect();
         match kind {
             LINKS_NOTE => self.has_links = true,
-            STAMP_NOTE => self
-                .sources_mut()
-                .restore_stamp(subject, numbers.try_into().ok()?),
+            STAMP_NOTE => self.sources_mut().restore_stamp(subject, &numbers)?,
             RENUMBERING_NOTE => {
                 let (highest, numbers) = numbers.split_first()?;
                 // Otherwise an older version has stored entries since.
