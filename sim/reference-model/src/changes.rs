@@ -301,10 +301,15 @@ impl Model {
     /// Apache Pulsar keeps none then.
     pub(crate) fn may_have_forgotten_link(&self, id: MessageId, log: Log) -> bool {
         let message = &self.messages[id];
-        let sites = self.settings.topology.route(message.log.site, log.site);
-        let mut changes = sites.flat_map(|site| self.changes_of(Scope::site(site)));
-        changes.any(|change| change.effect == Effect::HandBack && change.ended > message.sent_at)
+        let mut sites = self.settings.topology.route(message.log.site, log.site);
+        sites.any(|site| self.was_handed_back(site, message.sent_at))
             || self.may_have_forgotten_since(message.sent_at, id, log)
+    }
+
+    /// Whether a site's data may have been in Apache Pulsar's format since then.
+    pub fn was_handed_back(&self, site: usize, since: Duration) -> bool {
+        self.changes_of(Scope::site(site))
+            .any(|change| change.effect == Effect::HandBack && change.ended > since)
     }
 
     /// Whether a topic on that way may have lost what it knew at `time`.

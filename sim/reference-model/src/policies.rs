@@ -12,6 +12,8 @@ pub enum Policy {
     Eviction(usize),
     /// A resent message is stored again.
     NoDeduplication,
+    /// A topic deduplicates although its namespace does not. It knows nothing of earlier messages.
+    Deduplication,
     /// Delayed messages come at once.
     NoDelays,
 }

@@ -1,7 +1,7 @@
 //! The outcome of each transaction. Replies and deliveries must agree on it, and a request, a policy or
 //! the timeout must have caused it.
 
-use crate::{Effect, MessageId, Model, Scope};
+use crate::{Effect, MessageId, Model, Policy, Scope};
 use std::time::Duration;
 
 /// Half of the transactions mark their acks as `hulse-client` marks its cumulative ones.
@@ -101,6 +101,11 @@ impl Model {
         message.content.transaction.is_some_and(is_aborted)
             && !message.places.is_empty()
             && !self.may_have_forgotten(id, message.log)
+            && !self.had_policy(
+                Scope::log(message.log),
+                Policy::Deduplication,
+                message.sent_at,
+            )
     }
 
     /// The earliest time at which a message can be published: when it is sent, or its commit is asked for.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
-use hulse_reference_model::{Content, Log, MessageId, Receipt};
+use hulse_reference_model::{Content, Known, Log, MessageId, Receipt};
 use sequence::SequenceIds;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -21,6 +21,11 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep_until};
 
 const KEYS: usize = 8;
+
+const REUSED_ID_AFTER_HAND_BACK: Known = Known::exception(
+    "ReusedIdAfterHandBack",
+    "Pulsar keeps only a producer's highest sequence id, so an id that the C++ client uses again is a duplicate after a hand-back.",
+);
 
 /// An entry without a receipt.
 struct Pending {
@@ -30,6 +35,7 @@ struct Pending {
     /// It is not a chunk, or is the last one.
     is_complete: bool,
     chunk: usize,
+    has_reused_id: bool,
     part: Option<Part>,
 }
 
@@ -45,6 +51,7 @@ struct Producer {
     sequence_ids: SequenceIds,
     compression: CompressionType,
     access: ProducerAccessMode,
+    created_at: Duration,
     connects: u64,
     epoch: Option<u64>,
     schema: Option<usize>,
@@ -102,6 +109,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         } else {
             Shared
         },
+        created_at: world.now(),
         connects: 0,
         epoch: None,
         schema: world.has(Switch::Schemas).then(|| dice::below(schemas)),
@@ -333,6 +341,16 @@ impl Producer {
         if let Some(switch) = self.client.library.switch() {
             outcome::exercised_on(self.log, switch);
         }
+        if is_duplicate
+            && pending.has_reused_id
+            && self
+                .world
+                .model(|model| model.was_handed_back(self.log.site, self.created_at))
+        {
+            let text = format!("{} may have dropped {:?}", self.log, pending.ids);
+            outcome::violated("false duplicate", text, Some(REUSED_ID_AFTER_HAND_BACK));
+            return;
+        }
         for &id in &pending.ids {
             if !is_duplicate && !pending.is_complete {
                 self.world
@@ -471,6 +489,7 @@ impl Producer {
                 ids: messages.iter().map(|it| it.0).collect(),
                 is_complete,
                 chunk,
+                has_reused_id: assigned.is_reused,
                 part: part.take_if(|_| is_complete),
             });
         }

@@ -59,7 +59,7 @@ pub async fn change(world: &'static World, site: usize, topic: usize) -> Option<
             true => {
                 Setting::new("deduplicationEnabled", json!(false)).with(Policy::NoDeduplication)
             }
-            false => Setting::new("deduplicationEnabled", json!(true)),
+            false => Setting::new("deduplicationEnabled", json!(true)).with(Policy::Deduplication),
         },
     ];
     if world.has(Switch::Delays) {

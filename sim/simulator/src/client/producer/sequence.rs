@@ -6,6 +6,8 @@ use hulse_reference_model::MessageId;
 pub struct SequenceIds {
     library: Library,
     next: u64,
+    /// No message has had this id or a higher one.
+    unused_from: u64,
     /// Whether the next connect takes the broker's last id.
     follows_broker: bool,
 }
@@ -14,6 +16,8 @@ pub struct SequenceIds {
 pub struct Assigned {
     pub first: u64,
     pub last: u64,
+    /// An earlier message has had the first id or a higher one.
+    pub is_reused: bool,
 }
 
 impl SequenceIds {
@@ -21,6 +25,7 @@ impl SequenceIds {
         SequenceIds {
             library,
             next: 0,
+            unused_from: 0,
             follows_broker: true,
         }
     }
@@ -44,9 +49,12 @@ impl SequenceIds {
         };
         self.next = first + count as u64;
         self.follows_broker &= self.library == Library::Cpp;
+        let is_reused = first < self.unused_from;
+        self.unused_from = self.unused_from.max(self.next);
         Assigned {
             first,
             last: self.next - 1,
+            is_reused,
         }
     }
 }
