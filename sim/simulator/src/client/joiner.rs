@@ -17,6 +17,8 @@ pub struct Joined {
 pub enum Progress {
     Incomplete,
     Complete(Joined),
+    /// It is a later entry with a chunk that the message has. `hulse-client` acknowledges and ignores it.
+    Copy,
     /// It does not follow these chunks.
     OutOfTurn(Vec<Position>),
 }
@@ -43,6 +45,12 @@ impl Joiner {
         let index = metadata.chunk_id() as usize;
         if index == 0 {
             message = Joined::default();
+        } else if self.allows_interleaving
+            && index < message.positions.len()
+            && chunk.positions.last() > message.positions.last()
+        {
+            self.incomplete.insert(key, message);
+            return Progress::Copy;
         } else if index != message.positions.len() {
             return Progress::OutOfTurn(message.positions);
         }

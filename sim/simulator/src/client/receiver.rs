@@ -431,6 +431,16 @@ impl Receiver {
         let joined = match self.joiner.add(id, metadata, entry) {
             Progress::Complete(joined) => joined,
             Progress::Incomplete => return None,
+            Progress::Copy => {
+                // A broker stores a resent chunk again only if damage hides the original.
+                if !self.world.has(Switch::BitFlips) {
+                    let text = format!("{text} for the second time");
+                    self.world
+                        .model(|model| model.deliver_part(id, self.site, log, text));
+                }
+                self.acknowledge(position);
+                return None;
+            }
             Progress::OutOfTurn(earlier) => {
                 let text = format!("{text} after {earlier:?}");
                 self.world
