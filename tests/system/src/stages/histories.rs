@@ -161,7 +161,12 @@ fn search(
                 previous = Some(server);
                 let file = directory.join(format!("{name}.jsonl"));
                 history.save(&file)?;
-                check(&history, &file, summary)
+                check(&history, &file, summary)?;
+                // A broker reserves about 300 MB, so a long search would fill the disk.
+                if let Some(Server::Hulse(broker)) = &mut previous {
+                    broker.delete_data()?;
+                }
+                anyhow::Ok(())
             };
             let seed = application.seed;
             report.step(&format!("history {seed}"), || {

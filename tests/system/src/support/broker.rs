@@ -161,6 +161,12 @@ impl RestartableBroker {
         drop(self.running.take());
     }
 
+    /// Kills it and deletes its data. The log stays.
+    pub fn delete_data(&mut self) -> Result<()> {
+        self.kill();
+        Ok(std::fs::remove_dir_all(self.directory.join("data"))?)
+    }
+
     /// Sends SIGKILL and starts it again, with `extra` settings until the next kill.
     pub fn kill_and_start(&mut self, extra: &[&str]) -> Result<()> {
         drop(self.running.take());
