@@ -831,6 +831,7 @@ fn the_ack_of_an_unread_last_chunk_takes_a_forgotten_message() {
     fixture.ack(1, 1, &[at(44)]);
     fixture.close_consumer(1, 1);
     assert_eq!(drain(&mut fixture), forgotten_without(&[0, 44]));
+    assert_eq!(fixture.reason(0), "acknowledged");
 }
 
 #[test]
