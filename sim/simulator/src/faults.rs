@@ -324,12 +324,14 @@ pub async fn slow_down<T>(
 fn flip_markers(broker: &Machine, state: u8, is_chosen: fn() -> bool) -> usize {
     let (disk, mut marker, mut count) =
         (broker.disk(), crate::client::MARKER.as_bytes().to_vec(), 0);
-    marker[0] ^= state;
+    // Not the first byte: a chunk can begin with the rest of a marker, after any byte of its metadata.
+    let middle = marker.len() / 2;
+    marker[middle] ^= state;
     for file in disk.list("log/segments").unwrap_or_default() {
         let path = format!("log/segments/{file}");
         let bytes = disk.bytes_of(&path).unwrap_or_default();
         for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&marker) && is_chosen()) {
-            disk.flip_bits(&path, at as u64, 1);
+            disk.flip_bits(&path, (at + middle) as u64, 1);
             count += 1;
         }
     }

@@ -118,7 +118,8 @@ impl AckTracker {
             return;
         }
         self.mark = mark;
-        self.has_filtered = false;
+        // A stale copy's entry may be lost to a restore, and its ack then covers nothing.
+        self.has_filtered &= last.is_stale;
         let mut messages = self.group.take().map_or(Vec::new(), |ack| ack.messages);
         messages.extend(
             self.withheld
