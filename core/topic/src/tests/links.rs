@@ -109,6 +109,25 @@ fn positions_are_compared_without_deduplication_and_across_loads() {
     assert_eq!(fixture.topic.stats().deduplication, "Disabled");
 }
 
+/// Pulsar's format keeps nothing else of an edge link.
+#[test]
+fn the_sequence_id_of_an_edge_link_follows_its_restore() {
+    let mut sequences = crate::Sequences::default();
+    for (ledger, opening) in [(9, 20), (5, 21)] {
+        let epoch = SourceEpoch { opening, ..EPOCH };
+        sequences.replay(
+            &stamped(&entry(0, 1), (ledger, 0), epoch),
+            hulse_model::Instant(0),
+        );
+    }
+    let last = edge_sequence_id(Position::new(5, 0)).unwrap();
+    let (_, id) = sequences
+        .persisted()
+        .find(|(name, _)| name == EDGE)
+        .unwrap();
+    assert_eq!(id, last.cast_signed());
+}
+
 #[test]
 fn a_position_is_new_in_another_log_after_a_rewind_and_after_a_restore() {
     let opened = |opening| SourceEpoch { opening, ..EPOCH };

@@ -192,7 +192,14 @@ impl Sequences {
                 .stamp
                 .and_then(|stamp| edge_sequence_id(stamp.position))
         {
-            self.record_persisted(source, id.cast_signed(), now);
+            let id = id.cast_signed();
+            // The ids fall if the edge broker has been restored, and the highest would hide its next messages.
+            if let Some(sequence) = self.by_name.get_mut(source) {
+                sequence.pushed = id;
+                sequence.persisted = Some(id);
+            } else {
+                self.record_persisted(source, id, now);
+            }
         }
     }
 
