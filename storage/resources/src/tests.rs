@@ -543,6 +543,18 @@ fn partitioned_and_non_partitioned_creation_conflict() {
 }
 
 #[test]
+fn a_creation_takes_over_only_the_unused_partitions_that_a_failed_one_has_left() {
+    for (ledger_list, count, is_created) in [("", 2, true), ("", 1, false), ("used", 2, false)] {
+        let mut fixture = Fixture::new();
+        fixture.put(
+            "/managed-ledgers/public/default/persistent/t-partition-1",
+            ledger_list,
+        );
+        assert_eq!(fixture.run(partitioned("t", count)).is_ok(), is_created);
+    }
+}
+
+#[test]
 fn no_topic_is_created_during_a_forced_deletion() {
     let mut fixture = Fixture::new();
     let mark = ResourceRequest::SetPolicy {

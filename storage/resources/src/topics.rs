@@ -130,7 +130,8 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
 }
 
 /// Refuses a topic whose partitions are left from a deleted topic: messages published to partitions
-/// beyond the new count would never be consumed.
+/// beyond the new count would never be consumed. A failed creation can also leave partitions, which
+/// have no ledger list yet, and must not refuse its repetition.
 pub(crate) fn create_partitioned(
     view: &mut View,
     topic: &TopicName,
@@ -142,18 +143,26 @@ pub(crate) fn create_partitioned(
     let created = write_partitioned(view, topic, partitions, limit, properties)?;
     if topic.domain() == Domain::Persistent {
         let prefix = format!("{}-partition-", url_encode(topic.local()));
-        let adopted = if adopts_partitions { partitions } else { 0 };
-        let is_left_over = |leaf: &String| {
-            leaf.strip_prefix(&prefix).is_some_and(|index| {
-                (index.parse::<u32>()).is_ok_and(|n| n.to_string() == index && n >= adopted)
-            })
-        };
-        let logs = view.children(&paths::logs_of(topic.namespace()))?;
-        if logs.iter().any(is_left_over) {
-            return reject(ResourceErrorKind::Conflict, TOPIC_EXISTS);
+        let directory = paths::logs_of(topic.namespace());
+        for leaf in view.children(&directory)? {
+            let index = leaf
+                .strip_prefix(&prefix)
+                .and_then(|index| index.parse::<u32>().ok());
+            let Some(index) = index.filter(|index| leaf == format!("{prefix}{index}")) else {
+                continue;
+            };
+            if index >= partitions
+                || !adopts_partitions && has_ledger_list(view, &format!("{directory}/{leaf}"))?
+            {
+                return reject(ResourceErrorKind::Conflict, TOPIC_EXISTS);
+            }
         }
     }
     Ok(created)
+}
+
+fn has_ledger_list(view: &mut View, log: &str) -> Result<bool, Halt> {
+    Ok(view.node(log)?.is_some_and(|(value, _)| !value.is_empty()))
 }
 
 fn write_partitioned(

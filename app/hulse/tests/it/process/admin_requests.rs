@@ -94,6 +94,7 @@ fn a_producer_creates_a_partition_of_a_topic_that_never_existed() {
         get_json(&broker, "persistent/public/default"),
         json!(["persistent://public/default/t-partition-2"])
     );
+    expect(&broker, 409, "PUT", &format!("{TOPIC}/partitions"), "3");
 
     let schema = "schemas/public/default/t/schema";
     expect(&broker, 200, "POST", schema, r#"{"type":"STRING"}"#);
