@@ -73,6 +73,7 @@ use hulse_events::compaction::CompactedLedger;
 use hulse_events::{Rate, SubscriptionType};
 use hulse_model::{Instant, Position, TopicName};
 use hulse_replicated_subscriptions::SnapshotCache;
+use key_shared::KeyShared;
 use mode::Mode;
 use outstanding::{Outstanding, Row, State, Wait};
 use reader::Reader;
@@ -222,11 +223,12 @@ impl Dispatcher {
                 .mode
                 .keys_mut()
                 .is_some_and(|keys| keys.pack(position, &row));
-        self.set_row(
-            position,
-            row.with(State::Ready).filter(|_| !is_packed),
-            settings,
-        );
+        let row = if is_packed {
+            None
+        } else {
+            row.with(State::Ready)
+        };
+        self.set_row(position, row, settings);
     }
 
     /// Restarts delivery after the mark-delete position. Shared and Key_Shared subscriptions rewind
@@ -238,7 +240,7 @@ impl Dispatcher {
             .active_key()
             .and_then(|key| self.consumers.find(key));
         self.cursor
-            .restart(active.is_some_and(|it| it.read_compacted));
+            .restart(active.is_some_and(|active| active.read_compacted));
         if let Some(sent) = &mut self.sent_before_rewind {
             *sent = self.reader.offered_to().max(*sent);
         }
@@ -299,7 +301,15 @@ impl Dispatcher {
     }
 
     pub fn is_key_shared(&self) -> bool {
-        self.mode.keys().is_some() && !self.consumers.is_empty()
+        self.keys_in_use().is_some()
+    }
+
+    /// The assignment of keys, while Key_Shared consumers are connected. The mode outlasts them.
+    fn keys_in_use(&self) -> Option<&KeyShared> {
+        if self.consumers.is_empty() {
+            return None;
+        }
+        self.mode.keys()
     }
 
     pub fn is_paused(&self) -> bool {
@@ -392,14 +402,15 @@ impl Dispatcher {
         if let Some(chunks) = &mut self.chunks {
             chunks.handle_timeout(now);
         }
-        self.dead_letters
-            .iter_mut()
-            .for_each(|it| it.handle_timeout(now));
+        if let Some(dead_letters) = &mut self.dead_letters {
+            dead_letters.handle_timeout(now);
+        }
         self.end_backoffs(now, &ctx.config.settings);
     }
 
     fn end_backoffs(&mut self, until: Instant, settings: &TopicSettings) {
-        while let Some((_, position)) = self.outstanding.first_backoff().filter(|it| it.0 <= until)
+        while let Some((ends_at, position)) = self.outstanding.first_backoff()
+            && ends_at <= until
         {
             self.set_state(position, State::Ready, settings);
         }
@@ -415,7 +426,7 @@ impl Dispatcher {
             self.outstanding.first_backoff().map(|(until, _)| until),
             self.filters.resumes_at(),
             self.chunks.as_ref().and_then(|chunks| chunks.deadline()),
-            self.dead_letters.as_ref().and_then(|it| it.retry_at()),
+            self.dead_letters.as_deref().and_then(DeadLetters::retry_at),
         ])
     }
 

@@ -65,8 +65,14 @@ pub(crate) struct Subscriptions {
     interruptions: Option<Box<Interruptions>>,
 }
 
-/// The subscriptions with a seek, and the event with which all consumers are to be closed.
-type Interruptions = (Vec<Arc<str>>, Option<consumers::CloseEvent>);
+/// What waits until consumers have the rest of their chunked messages.
+#[derive(Debug, Default)]
+pub(crate) struct Interruptions {
+    /// The subscriptions with a seek.
+    pub seeks: Vec<Arc<str>>,
+    /// The event with which all consumers are to be closed.
+    pub close_event: Option<consumers::CloseEvent>,
+}
 
 impl Subscriptions {
     pub(crate) fn get(&self, name: &str) -> Option<&Subscription> {

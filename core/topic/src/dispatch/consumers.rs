@@ -28,6 +28,20 @@ pub(super) struct Consumers {
     share: Option<u64>,
 }
 
+/// What the available consumers can receive together.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Capacity {
+    pub permits: u64,
+    pub bytes: u64,
+}
+
+impl Capacity {
+    pub const UNLIMITED: Capacity = Capacity {
+        permits: u64::MAX,
+        bytes: u64::MAX,
+    };
+}
+
 impl Consumers {
     pub fn index_of(&self, client_key: ClientKey) -> Option<usize> {
         if self.client_keys.get(self.recent.get()) != Some(&client_key) {
@@ -97,15 +111,14 @@ impl Consumers {
         self.is_limit_reached
     }
 
-    /// The permits and bytes that consumers can receive now. Stops summing once a full read is
-    /// covered.
-    pub fn capacity(&self, settings: &TopicSettings) -> (u64, u64) {
-        let mut sum = (0u64, 0u64);
+    /// What consumers can receive now. Stops summing once a full read is covered.
+    pub fn capacity(&self, settings: &TopicSettings) -> Capacity {
+        let mut sum = Capacity::default();
         for consumer in self.iter().filter(|consumer| consumer.is_available()) {
-            sum.0 = sum.0.saturating_add(consumer.permits.unsigned_abs());
-            sum.1 = sum.1.saturating_add(consumer.credit_bytes());
-            if sum.0 >= u64::from(settings.read_entries_max)
-                && sum.1 >= settings.read_bytes_max as u64
+            sum.permits = sum.permits.saturating_add(consumer.permits.unsigned_abs());
+            sum.bytes = sum.bytes.saturating_add(consumer.credit_bytes());
+            if sum.permits >= u64::from(settings.read_entries_max)
+                && sum.bytes >= settings.read_bytes_max as u64
             {
                 break;
             }
@@ -116,20 +129,19 @@ impl Consumers {
     /// Counts a change of the table. A consumer or the subscription is blocked at its limit, and
     /// unblocked at half of it.
     pub fn on_change(&mut self, old: Option<&Row>, new: Option<&Row>, settings: &TopicSettings) {
-        let held = |row: Option<&Row>| Some((row?.holder()?, u64::from(row?.messages)));
-        let (old, new) = (held(old), held(new));
-        let Some(consumer) = new
-            .or(old)
-            .and_then(|(client_key, _)| self.find_mut(client_key))
-        else {
+        let old_holder = old.and_then(Row::holder);
+        let new_holder = new.and_then(Row::holder);
+        let holder = new_holder.or(old_holder);
+        let Some(consumer) = holder.and_then(|client_key| self.find_mut(client_key)) else {
             return;
         };
         // Invariant: a message goes from one consumer to another only through the queue.
         assert!(
-            old.zip(new).is_none_or(|(old, new)| old.0 == new.0),
+            old_holder.is_none() || old_holder == holder,
             "a message is held by two consumers"
         );
-        let [removed, added] = [old, new].map(|held| held.map_or(0, |it| it.1));
+        let removed = old.map_or(0, Row::delivered_messages);
+        let added = new.map_or(0, Row::delivered_messages);
         consumer.unacked = consumer.unacked + added - removed;
         let per_consumer = settings.unacked_per_consumer_max;
         if added > removed {
@@ -165,29 +177,28 @@ impl Consumers {
     /// Applies changed limits. Consumers below them resume immediately instead of at the next ack.
     pub fn apply_limits(&mut self, settings: &TopicSettings) {
         let max = settings.unacked_per_consumer_max;
-        let free = self
-            .consumers
-            .iter_mut()
-            .filter(|it| max == 0 || it.unacked < max);
-        free.for_each(Consumer::unblock);
+        for consumer in &mut self.consumers {
+            if max == 0 || consumer.unacked < max {
+                consumer.unblock();
+            }
+        }
         self.is_limit_reached = self.exceeds_limit(settings);
     }
 
     /// The limit that keeps new messages from being delivered.
     pub fn why_limited(&self, settings: &TopicSettings) -> Option<Reason> {
-        let (messages, limit) = (
-            self.unacked,
-            self.limit(settings).filter(|_| self.is_limit_reached)?,
-        );
-        Some(
-            match limit == settings.unacked_per_subscription_max && limit > 0 {
-                true => Reason::SubscriptionUnackedLimit { messages, limit },
-                false => Reason::BrokerUnackedLimit {
-                    messages,
-                    share: limit,
-                },
-            },
-        )
+        if !self.is_limit_reached {
+            return None;
+        }
+        let messages = self.unacked;
+        let limit = self.limit(settings)?;
+        if limit == settings.unacked_per_subscription_max && limit > 0 {
+            return Some(Reason::SubscriptionUnackedLimit { messages, limit });
+        }
+        Some(Reason::BrokerUnackedLimit {
+            messages,
+            share: limit,
+        })
     }
 
     /// When the backlog is empty, sends REACHED_END_OF_TOPIC once to each consumer that has sent
@@ -225,7 +236,7 @@ impl Consumers {
         assert!(held.is_empty(), "{held:?} are not connected");
         // Invariant: consumers are sorted by priority level.
         assert!(
-            self.is_sorted_by_key(|it| it.priority_level),
+            self.is_sorted_by_key(|consumer| consumer.priority_level),
             "consumers are not in order"
         );
     }

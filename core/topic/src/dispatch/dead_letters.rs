@@ -86,14 +86,15 @@ impl DeadLetters {
         self.last_taken = self
             .copy
             .as_ref()
-            .map(|it| it.message)
+            .map(|copy| copy.message)
             .or(positions.last().copied());
         self.read = Some((op_id, positions));
     }
 
     /// Returns the entries that were asked for, if this is the read in flight.
     pub fn finish_read(&mut self, op_id: u64) -> Option<Vec<Position>> {
-        self.read.take_if(|read| read.0 == op_id).map(|read| read.1)
+        let (_, positions) = self.read.take_if(|(awaited, _)| *awaited == op_id)?;
+        Some(positions)
     }
 
     /// The chunked message that is being copied, and its last chunk that was sent.
@@ -114,7 +115,9 @@ impl DeadLetters {
         if let Some(copy) = self.copy.take() {
             self.sent.retain(|_, (message, _)| *message != copy.message);
             // Its result is of no use, but the next read must wait for it.
-            self.read.iter_mut().for_each(|read| read.1.clear());
+            if let Some((_, positions)) = &mut self.read {
+                positions.clear();
+            }
         }
     }
 
@@ -125,8 +128,8 @@ impl DeadLetters {
         position: Position,
         is_last: bool,
     ) -> Option<DeadLetterChunk> {
-        self.sent
-            .insert(op_id, (self.copy().map_or(position, |it| it.0), is_last));
+        let message = self.copy.as_ref().map_or(position, |copy| copy.message);
+        self.sent.insert(op_id, (message, is_last));
         let copy = self.copy.as_mut()?;
         let is_first = copy.sent_to == Position::EARLIEST;
         copy.sent_to = position;
@@ -202,7 +205,9 @@ pub(crate) fn report_unconfirmed_dead_letters(ctx: &mut Context<'_>) {
 impl InFlight {
     /// How long the log stays open for outstanding dead-letter receipts.
     pub(crate) fn dead_letter_deadline(&self, now: Instant) -> Option<Instant> {
-        let until = self.dead_letters_until.filter(|until| *until > now);
-        until.filter(|_| !self.dead_letters.is_empty())
+        if self.dead_letters.is_empty() {
+            return None;
+        }
+        self.dead_letters_until.filter(|until| *until > now)
     }
 }

@@ -106,15 +106,17 @@ impl DelayedTracker {
         {
             return indexed + self.waiting.len() as u64;
         }
-        let later = self
-            .waiting
-            .iter()
-            .filter(|Reverse(it)| it.due_ms > until_ms && !cursor.is_acked(it.position()));
+        let later = self.waiting.iter().filter(|Reverse(delayed)| {
+            delayed.due_ms > until_ms && !cursor.is_acked(delayed.position())
+        });
         indexed + later.count() as u64
     }
 
     /// The delivery time of a waiting entry. Scans all entries in memory.
     pub fn due(&self, position: Position, index: Option<&DelayedIndex>) -> Option<DueTime> {
+        if self.releases.contains(position) {
+            return None;
+        }
         let mut all = self.waiting.iter();
         let tracked =
             all.find_map(|Reverse(delayed)| (delayed.position() == position).then_some(delayed));
@@ -122,7 +124,6 @@ impl DelayedTracker {
         tracked
             .map(|delayed| DueTime::At(delayed.due_ms))
             .or_else(indexed)
-            .filter(|_| !self.releases.contains(position))
     }
 
     /// Memory usage.
@@ -144,7 +145,9 @@ impl DelayedTracker {
     pub fn next_deadline(&self) -> Option<Instant> {
         Instant::earliest(&[
             self.deadline,
-            self.index_cursor.as_ref().and_then(|it| it.retry_at),
+            self.index_cursor
+                .as_ref()
+                .and_then(|index_cursor| index_cursor.retry_at),
         ])
     }
 
@@ -250,15 +253,14 @@ impl DelayedTracker {
         }
         let settings = &ctx.config.settings;
         let is_early = due_ms > settings.delivery_cutoff(ctx.now.wall);
-        let Some(delayed) = DelayedEntry::new(due_ms, position, bytes as u64).filter(|_| is_early)
-        else {
-            ctx.shared.delivered_until = ctx.shared.delivered_until.max(due_ms);
-            return false;
-        };
-        self.waiting.push(Reverse(delayed));
-        ctx.shared.should_index_delayed |=
-            self.waiting.len() >= self.index_threshold.max(settings.delayed_bucket_entries);
-        true
+        if is_early && let Some(delayed) = DelayedEntry::new(due_ms, position, bytes as u64) {
+            self.waiting.push(Reverse(delayed));
+            ctx.shared.should_index_delayed |=
+                self.waiting.len() >= self.index_threshold.max(settings.delayed_bucket_entries);
+            return true;
+        }
+        ctx.shared.delivered_until = ctx.shared.delivered_until.max(due_ms);
+        false
     }
 
     /// Whether the index brings this entry at its time.
@@ -291,7 +293,7 @@ impl DelayedTracker {
         while let Some(next) = view
             .entry_ranges
             .next_valid(passed)
-            .filter(|it| *it > self.releases.all_to() && *it <= released)
+            .filter(|next| *next > self.releases.all_to() && *next <= released)
         {
             match index
                 .positions()
@@ -308,7 +310,8 @@ impl DelayedTracker {
     /// `by_key`, one after `offered_to` waits for the reader, which may find an earlier one of its key.
     pub fn take_due(
         &mut self,
-        (offered_to, by_key): (Position, bool),
+        offered_to: Position,
+        by_key: bool,
         cursor: &Cursor,
         name: &Arc<str>,
         view: &TopicView<'_>,
@@ -337,8 +340,8 @@ impl DelayedTracker {
                     due.extend((is_wanted && !is_ahead).then_some((position, delayed.bytes)));
                 }
                 NextDelayed::NeedsBlock(bucket, block) => {
-                    if let Some(index_cursor) =
-                        self.index_cursor.as_mut().filter(|it| !it.is_reading())
+                    if let Some(index_cursor) = &mut self.index_cursor
+                        && !index_cursor.is_reading()
                     {
                         let op_id = ctx.read_for(name, |op_id| LogRequest::ReadBlock {
                             op_id,
@@ -359,9 +362,9 @@ impl DelayedTracker {
     /// a consumer and need no timer.
     pub fn update(&mut self, is_polled: bool, cursor: &mut Cursor, view: &TopicView<'_>, now: Now) {
         self.releases.forget(cursor.mark_delete(), cursor);
-        self.index_cursor
-            .iter_mut()
-            .for_each(|it| it.on_mark_delete(cursor.mark_delete()));
+        if let Some(index_cursor) = &mut self.index_cursor {
+            index_cursor.on_mark_delete(cursor.mark_delete());
+        }
         self.deadline = match is_polled.then(|| self.first(view.delayed_index)) {
             Some(NextDelayed::Entry(delayed))
                 if delayed.due_ms > view.settings.delivery_cutoff(now.wall) =>

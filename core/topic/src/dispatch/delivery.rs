@@ -107,10 +107,10 @@ impl Dispatcher {
     /// Updates `throttled_until` and returns whether a dispatch rate limit blocks delivery.
     fn check_throttled(&mut self, ctx: &Context<'_>) -> bool {
         let (now, shared) = (ctx.now.instant, &ctx.shared.dispatch_limiter);
-        let until = self
-            .throttle
-            .blocked_until(now)
-            .max(shared.blocked_until(now).filter(|_| !self.is_replicator()));
+        let mut until = self.throttle.blocked_until(now);
+        if !self.is_replicator() {
+            until = until.max(shared.blocked_until(now));
+        }
         if until.is_some() && self.throttled_until.is_none_or(|before| before <= now) {
             self.throttle
                 .count_blocking(now, &mut self.totals.throttled_by_subscription);
@@ -128,11 +128,16 @@ impl Dispatcher {
         {
             self.reader.advance(passed, []);
         }
-        let reader = (self.reader.offered_to(), self.mode.keys().is_some());
-        for (position, bytes) in
-            self.delayed
-                .take_due(reader, self.cursor.get(), &self.name, view, ctx)
-        {
+        let is_by_key = self.mode.keys().is_some();
+        let due = self.delayed.take_due(
+            self.reader.offered_to(),
+            is_by_key,
+            self.cursor.get(),
+            &self.name,
+            view,
+            ctx,
+        );
+        for (position, bytes) in due {
             let row = self.outstanding.get(position);
             if row.is_none_or(|row| row.state == State::Unread) {
                 self.requeue(position, row.unwrap_or(Row::ready(bytes)), view.settings);
@@ -262,7 +267,10 @@ impl Dispatcher {
         let mut row = Row::read(&cost, bytes, previous);
         let is_outside = hasher.is_some()
             && !self.mode.is_shared()
-            && !self.consumers.iter().any(|it| it.has_hash(cost.hash));
+            && !self
+                .consumers
+                .iter()
+                .any(|consumer| consumer.has_hash(cost.hash));
         if !self.mode.is_shared() {
             row.hash = 0;
         }

@@ -39,8 +39,9 @@ struct Filtering {
     /// Oldest first.
     rejected: VecDeque<Rejected>,
     totals: FilterTotals,
-    /// Work done at the given instant.
-    work: (Instant, usize),
+    /// The work that was done at the instant `work_at`.
+    work: usize,
+    work_at: Instant,
     /// Filtering yields to other work until then.
     yield_until: Option<Instant>,
 }
@@ -195,9 +196,10 @@ impl Filters {
     }
 
     pub fn resume(&mut self) {
-        self.0
-            .iter_mut()
-            .for_each(|own| (own.yield_until, own.work.1) = (None, 0));
+        if let Some(own) = &mut self.0 {
+            own.yield_until = None;
+            own.work = 0;
+        }
     }
 
     pub fn totals(&self) -> FilterTotals {
@@ -218,15 +220,16 @@ impl Filters {
             .0
             .iter()
             .flat_map(|own| &own.rejected)
-            .filter(|it| it.position == position);
-        own.any(|it| match index {
+            .filter(|rejected| rejected.position == position);
+        own.any(|rejected| match index {
             Some(index) => {
-                it.before
+                rejected
+                    .before
                     .as_ref()
                     .is_none_or(|before| before.contains(index))
-                    && !it.remaining.contains(index)
+                    && !rejected.remaining.contains(index)
             }
-            None => it.remaining.is_empty(),
+            None => rejected.remaining.is_empty(),
         })
     }
 
@@ -276,15 +279,18 @@ impl Filters {
 
 impl Filtering {
     fn is_budget_spent(&self, now: Instant) -> bool {
-        self.work.0 == now && self.work.1 >= WORK_BUDGET
+        self.work_at == now && self.work >= WORK_BUDGET
     }
 
     fn count(&mut self, result: &FilterResult, now: Instant) {
         self.totals.evaluated += u64::from(result.evaluated);
         self.totals.rejected += u64::from(result.rejected);
         self.totals.failed += u64::from(result.failed);
-        let before = if self.work.0 == now { self.work.1 } else { 0 };
-        self.work = (now, before + result.work);
+        if self.work_at != now {
+            self.work_at = now;
+            self.work = 0;
+        }
+        self.work += result.work;
     }
 }
 

@@ -81,8 +81,11 @@ impl KeyShared {
     }
 
     fn assign(&mut self, consumers: &Consumers) {
-        let index: BTreeMap<ClientKey, usize> =
-            consumers.iter().map(|it| it.client_key).zip(0..).collect();
+        let index: BTreeMap<ClientKey, usize> = consumers
+            .iter()
+            .map(|consumer| consumer.client_key)
+            .zip(0..)
+            .collect();
         let convert =
             |range: HashRange| Some((range.first, range.last, *index.get(&range.client_key)?));
         let ranges = self.selector.ranges().into_iter().filter_map(convert);
@@ -125,19 +128,20 @@ impl KeyShared {
         consumers: &mut Consumers,
     ) {
         let keeps_order = !self.sharing.out_of_order;
-        let held = |row: Option<&Row>| Some((row?.hash, row.filter(|_| keeps_order)?.holder()?));
+        let held = |row: Option<&Row>| Some((row?.hash, row?.holder()?));
         let mut is_changed = false;
         match (held(old), held(new)) {
+            _ if !keeps_order => {}
             (None, Some((hash, client_key))) => self.pending.hold(hash, client_key),
-            (Some((hash, client_key)), None)
-                if self.pending.release(hash).is_some_and(|it| it.is_draining) =>
-            {
-                is_changed = true;
-                if let Some(consumer) = consumers
-                    .find_mut(client_key)
-                    .filter(|_| self.owners.get(hash).is_some())
-                {
-                    consumer.totals.hashes_drained += 1;
+            (Some((hash, client_key)), None) => {
+                let released = self.pending.release(hash);
+                if released.is_some_and(|released| released.is_draining) {
+                    is_changed = true;
+                    if self.owners.get(hash).is_some()
+                        && let Some(consumer) = consumers.find_mut(client_key)
+                    {
+                        consumer.totals.hashes_drained += 1;
+                    }
                 }
             }
             _ => {}
@@ -276,9 +280,11 @@ impl KeyShared {
                 });
             }
         }
-        stats
-            .iter_mut()
-            .for_each(|it| it.draining.sort_unstable_by_key(|it| it.hash));
+        for consumer in stats {
+            consumer
+                .draining
+                .sort_unstable_by_key(|draining| draining.hash);
+        }
         KeySharedStats {
             is_sticky: self.sharing.is_sticky,
             out_of_order: self.sharing.out_of_order,
@@ -289,16 +295,16 @@ impl KeyShared {
     pub fn check(&self, outstanding: &Outstanding, consumers: &Consumers) {
         let keeps_order = !self.sharing.out_of_order;
         let mut expected = PendingHashes::default();
-        for (_, row) in outstanding.iter().filter(|_| keeps_order) {
-            row.holder()
-                .into_iter()
-                .for_each(|client_key| expected.hold(row.hash, client_key));
+        for (_, row) in outstanding.iter() {
+            if keeps_order && let Some(holder) = row.holder() {
+                expected.hold(row.hash, holder);
+            }
         }
         expected.reassign_all(|hash| Some(consumers.get(self.owners.get(hash)?)?.client_key));
         let list = |all: &PendingHashes| {
             BTreeSet::from_iter(
                 all.iter()
-                    .map(|(hash, it)| (hash, it.client_key, it.entries, it.is_draining)),
+                    .map(|(hash, held)| (hash, held.client_key, held.entries, held.is_draining)),
             )
         };
         // Invariant: a hash is pending where its messages are, and drains if that is not its owner.
@@ -316,9 +322,10 @@ impl KeyShared {
 }
 
 fn recipient(owners: &HashOwners, pending: &PendingHashes, hash: u16) -> Option<usize> {
-    owners
-        .get(hash)
-        .filter(|_| !pending.get(hash).is_some_and(|held| held.is_draining))
+    if pending.get(hash).is_some_and(|held| held.is_draining) {
+        return None;
+    }
+    owners.get(hash)
 }
 
 /// How many messages may wait for their consumers before nothing new is read.

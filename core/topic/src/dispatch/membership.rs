@@ -18,11 +18,7 @@ const WINDOW_ENTRIES_MAX: u32 = 32 * 1024;
 impl Dispatcher {
     /// Checks the keys that a new consumer asks for. `add` must match the subscription's type.
     pub fn check_key_sharing(&self, add: &AddConsumer) -> Result<(), KeySharingError> {
-        check_key_sharing(
-            add,
-            self.mode.keys().filter(|_| !self.consumers.is_empty()),
-            &self.consumers,
-        )
+        check_key_sharing(add, self.keys_in_use(), &self.consumers)
     }
 
     /// Adds an admitted consumer. The first one determines the subscription type.
@@ -69,10 +65,10 @@ impl Dispatcher {
         {
             return self.remove_all_consumers(view.settings);
         }
-        for position in self
-            .outstanding
-            .positions(|row| row.holder().is_some_and(|it| client_keys.contains(&it)))
-        {
+        for position in self.outstanding.positions(|row| {
+            row.holder()
+                .is_some_and(|holder| client_keys.contains(&holder))
+        }) {
             self.give_back(position, view.settings);
         }
         self.consumers.remove(client_keys);
@@ -91,7 +87,9 @@ impl Dispatcher {
         if self.consumers.is_empty() {
             return;
         }
-        if let Some(kind) = self.kind().filter(|_| !self.is_replicator()) {
+        if !self.is_replicator()
+            && let Some(kind) = self.kind()
+        {
             // The indexes by key go at once, rather than row by row.
             self.mode = Mode::Shared(Default::default());
             for position in self
@@ -114,9 +112,11 @@ impl Dispatcher {
         ctx: &mut Context<'_>,
     ) -> Vec<ClientKey> {
         let all = self.consumers.iter().map(|consumer| consumer.client_key);
-        let removed = Vec::from_iter(
-            all.filter(|it| self.mode.active_key().is_none_or(|active| active == *it)),
-        );
+        let removed = Vec::from_iter(all.filter(|consumer| {
+            self.mode
+                .active_key()
+                .is_none_or(|active| active == *consumer)
+        }));
         for (session, consumer_id) in removed.iter().copied() {
             ctx.send_event(session, SessionEvent::CloseConsumer { consumer_id });
         }
@@ -179,10 +179,11 @@ impl Dispatcher {
         self.consumers = Default::default();
         self.chunks = None;
         self.rewind(&ctx.config.settings);
+        let (_, consumer_id) = client_key;
         let add = AddConsumer {
             name: self.name.to_string(),
             uses_auto_consume: true,
-            ..AddConsumer::with_defaults(client_key.1, &self.name, SubscriptionType::Exclusive)
+            ..AddConsumer::with_defaults(consumer_id, &self.name, SubscriptionType::Exclusive)
         };
         let mut consumer = Consumer::new(client_key, add, WINDOW_BYTES_MIN, ctx.now);
         consumer.add_permits(WINDOW_ENTRIES_MAX, ctx.now.wall);

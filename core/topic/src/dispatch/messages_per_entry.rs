@@ -7,28 +7,40 @@ use hulse_model::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct MessagesPerEntry {
     previous: f64,
-    /// The latest dispatch: instant, entries and messages.
-    last: (Instant, u32, u32),
+    latest: Dispatch,
+}
+
+/// What was sent at one instant.
+#[derive(Debug, Default)]
+struct Dispatch {
+    at: Instant,
+    entries: u32,
+    messages: u32,
 }
 
 impl MessagesPerEntry {
     pub fn add(&mut self, messages: u32, now: Instant) {
-        if self.last.0 != now {
+        if self.latest.at != now {
             self.previous = self.average();
-            self.last = (now, 0, 0);
+            self.latest = Dispatch {
+                at: now,
+                ..Dispatch::default()
+            };
         }
-        self.last.1 += 1;
-        self.last.2 = self.last.2.saturating_add(messages);
+        self.latest.entries += 1;
+        self.latest.messages = self.latest.messages.saturating_add(messages);
     }
 
     /// Returns 0 before the first delivery.
     pub fn average(&self) -> f64 {
-        let (_, entries, messages) = self.last;
-        let last = f64::from(messages) / f64::from(entries.max(1));
-        match (entries, self.previous < 1.0) {
-            (0, _) => self.previous,
-            (_, true) => last,
-            (_, false) => 0.9 * self.previous + 0.1 * last,
+        if self.latest.entries == 0 {
+            return self.previous;
+        }
+        let latest = f64::from(self.latest.messages) / f64::from(self.latest.entries);
+        if self.previous < 1.0 {
+            latest
+        } else {
+            0.9 * self.previous + 0.1 * latest
         }
     }
 }

@@ -108,7 +108,7 @@ impl Mode {
             Mode::SingleActive(active) if active.kind() == SubscriptionType::Exclusive => {
                 let has_ranges = consumers
                     .first()
-                    .is_some_and(|it| !it.hash_ranges.is_empty());
+                    .is_some_and(|consumer| !consumer.hash_ranges.is_empty());
                 has_ranges.then_some(KeyHasher::Range)
             }
             _ => None,

@@ -102,6 +102,14 @@ impl Row {
         }
     }
 
+    /// What the row adds to its consumer's unacknowledged messages.
+    pub fn delivered_messages(&self) -> u64 {
+        match self.state {
+            State::Delivered(_) => u64::from(self.messages),
+            _ => 0,
+        }
+    }
+
     /// Whether it has a place in the queue of its key.
     pub fn is_in_key_queue(&self) -> bool {
         self.hash != 0 && matches!(self.state, State::Ready | State::Waiting(Wait::Backoff(_)))

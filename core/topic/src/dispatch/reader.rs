@@ -37,6 +37,14 @@ pub(super) enum ReadType {
     CompactedChunks { consumer: ClientKey },
 }
 
+/// A read whose result has not arrived.
+#[derive(Debug)]
+struct PendingRead {
+    op_id: u64,
+    /// `None` if a rewind has made its result stale.
+    read_type: Option<ReadType>,
+}
+
 /// The read state of a subscription.
 #[derive(Debug)]
 pub(super) struct Reader {
@@ -44,9 +52,8 @@ pub(super) struct Reader {
     read_to: Position,
     new: SmallQueue<StoredEntry>,
     replayed: SmallQueue<StoredEntry>,
-    /// The read in flight. Without a type its result is stale. The next read waits for it, so that
-    /// repeated rewinds cost one read.
-    in_flight: Option<(u64, Option<ReadType>)>,
+    /// The next read waits even for a stale one, so that repeated rewinds cost one read.
+    in_flight: Option<PendingRead>,
     /// The last read was for consumers that were waiting for new entries.
     is_tailing: bool,
     /// When to retry after a failed read.
@@ -75,8 +82,8 @@ impl Reader {
         self.read_to = read_to;
         self.new.clear();
         self.replayed.clear();
-        if let Some((_, read_type)) = &mut self.in_flight {
-            *read_type = None;
+        if let Some(read) = &mut self.in_flight {
+            read.read_type = None;
         }
     }
 
@@ -120,12 +127,13 @@ impl Reader {
         self.in_flight.is_none() && self.retry_at.is_none()
     }
 
-    /// Whether a read is in flight, and whether it is a replay.
-    pub fn is_reading(&self) -> (bool, bool) {
-        (
-            self.in_flight.is_some(),
-            matches!(self.in_flight, Some((_, Some(ReadType::Replay(_))))),
-        )
+    pub fn is_reading(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    pub fn is_replaying(&self) -> bool {
+        let read = self.in_flight.as_ref();
+        read.is_some_and(|read| matches!(read.read_type, Some(ReadType::Replay(_))))
     }
 
     pub fn is_tailing(&self) -> bool {
@@ -133,7 +141,9 @@ impl Reader {
     }
 
     pub fn awaits(&self, op_id: u64) -> bool {
-        self.in_flight.as_ref().is_some_and(|read| read.0 == op_id)
+        self.in_flight
+            .as_ref()
+            .is_some_and(|read| read.op_id == op_id)
     }
 
     /// Starts a read for the subscription `name`.
@@ -144,8 +154,11 @@ impl Reader {
         ctx: &mut Context<'_>,
         request: impl FnOnce(u64) -> LogRequest,
     ) {
-        let op_id = ctx.read_for(name, request);
-        (self.in_flight, self.is_tailing) = (Some((op_id, Some(read_type))), ctx.is_tailing);
+        self.in_flight = Some(PendingRead {
+            op_id: ctx.read_for(name, request),
+            read_type: Some(read_type),
+        });
+        self.is_tailing = ctx.is_tailing;
     }
 
     /// Reads these entries, unless there are none or it cannot start.
@@ -161,10 +174,10 @@ impl Reader {
 
     /// Ends a read. Returns what it was for, unless its result is stale.
     pub fn finish(&mut self, op_id: u64, ctx: &mut Context<'_>) -> Option<ReadType> {
-        let (_, read_type) = self.in_flight.take_if(|read| read.0 == op_id)?;
+        let read = self.in_flight.take_if(|read| read.op_id == op_id)?;
         // Entries that were stored during a tailing read find the same consumers waiting.
         ctx.is_tailing = self.is_tailing;
-        read_type
+        read.read_type
     }
 
     /// Buffers the result of a read. Returns the entries of a replay that are damaged or trimmed.
@@ -174,7 +187,8 @@ impl Reader {
         entries: Vec<StoredEntry>,
         damaged: &[Position],
     ) -> Vec<Position> {
-        (self.failures, self.error) = (0, None);
+        self.failures = 0;
+        self.error = None;
         match read_type {
             ReadType::Compacted | ReadType::Chunks { .. } | ReadType::CompactedChunks { .. } => {}
             ReadType::New { until } => {
@@ -185,7 +199,7 @@ impl Reader {
                 let before = self.read_to;
                 let wanted = entries
                     .into_iter()
-                    .filter(|it| it.position > before && it.position <= until);
+                    .filter(|entry| entry.position > before && entry.position <= until);
                 self.advance(
                     before.max(last.map_or(until, |last| last.min(until))),
                     wanted,
@@ -194,7 +208,7 @@ impl Reader {
             ReadType::Replay(mut positions) => {
                 positions.retain(|position| {
                     entries
-                        .binary_search_by_key(position, |it| it.position)
+                        .binary_search_by_key(position, |entry| entry.position)
                         .is_err()
                 });
                 self.replayed.extend(entries);

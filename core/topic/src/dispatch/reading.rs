@@ -1,5 +1,6 @@
 //! Decides what dispatch reads next, and takes the results.
 
+use super::consumers::Capacity;
 use super::mode::Mode;
 use super::outstanding::State;
 use super::reader::ReadType;
@@ -78,12 +79,14 @@ impl Dispatcher {
         if !self.reader.is_idle() || !has_ready && new.is_none() {
             return;
         }
-        let (permits, credit) = match self.mode {
-            Mode::Redrive(_) => (u64::MAX, u64::MAX),
+        let capacity = match self.mode {
+            Mode::Redrive(_) => Capacity::UNLIMITED,
             _ => self.consumers.capacity(settings),
         };
-        let entries_max = permits.clamp(1, settings.read_entries_max.max(1).into()) as usize;
-        let bytes_max = credit.min(settings.read_bytes_max as u64) as usize;
+        let entries_max = capacity
+            .permits
+            .clamp(1, settings.read_entries_max.max(1).into()) as usize;
+        let bytes_max = capacity.bytes.min(settings.read_bytes_max as u64) as usize;
         let Some((from, until)) = new else {
             let mut ready = Vec::new();
             let mut bytes = 0;
@@ -147,7 +150,7 @@ impl Dispatcher {
         if let Some(positions) = self
             .dead_letters
             .as_mut()
-            .and_then(|it| it.finish_read(op_id))
+            .and_then(|dead_letters| dead_letters.finish_read(op_id))
         {
             self.on_damaged(damaged, view, ctx);
             return self.on_dead_letters_read(positions, result, view, ctx);
@@ -222,8 +225,9 @@ impl Dispatcher {
         damaged.sort_unstable();
         damaged.dedup();
         for run in damaged.chunk_by(|one, next| one.after() == *next) {
-            run.iter()
-                .for_each(|position| self.discard(*position, view, ctx));
+            for position in run {
+                self.discard(*position, view, ctx);
+            }
             let (first, last) = (run[0], run[run.len() - 1]);
             ctx.report(format!(
                 "{topic}: entries {first} to {last} are damaged and lost to subscription '{name}': \

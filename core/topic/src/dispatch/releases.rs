@@ -55,7 +55,10 @@ impl Releases {
     }
 
     pub fn add(&mut self, position: Position, cursor: &mut Cursor) -> Result<(), String> {
-        for acked in Vec::from_iter(self.single.extract_if(.., |it| cursor.is_acked(*it))) {
+        for acked in Vec::from_iter(
+            self.single
+                .extract_if(.., |released| cursor.is_acked(*released)),
+        ) {
             store(acked, None, cursor);
         }
         if self.contains(position) {

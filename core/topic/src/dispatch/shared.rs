@@ -27,7 +27,7 @@ impl RoundRobin {
         let has_capacity = |at: &usize| {
             consumers
                 .get(*at)
-                .is_some_and(|it| it.has_capacity_for(bytes))
+                .is_some_and(|consumer| consumer.has_capacity_for(bytes))
         };
         let level = |at: usize| consumers.get(at).map(|consumer| consumer.priority_level);
         // With a single priority level, skip the scan from the start: the next consumer is nearby.

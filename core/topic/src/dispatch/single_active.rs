@@ -49,7 +49,10 @@ impl SingleActive {
 
     /// The active consumer, unless the failover delay is still running.
     pub fn started(&self) -> Option<ClientKey> {
-        self.client_key.filter(|_| self.starts_at.is_none())
+        match self.starts_at {
+            Some(_) => None,
+            None => self.client_key,
+        }
     }
 
     pub fn starts_at(&self) -> Option<Instant> {
@@ -66,11 +69,12 @@ impl SingleActive {
         let best = consumers.first()?.priority_level;
         let count = consumers.partition_point(|consumer| consumer.priority_level == best);
         let candidates = consumers.get(..count)?;
-        let partition = view.topic.partition();
-        let chosen = match partition.filter(|_| !view.settings.failover_consistent_hashing) {
-            Some(partition) => candidates.get(partition as usize % count),
+        let chosen = match view.topic.partition() {
+            Some(partition) if !view.settings.failover_consistent_hashing => {
+                candidates.get(partition as usize % count)
+            }
             // The later candidate wins a collision.
-            None => candidates
+            _ => candidates
                 .iter()
                 .rev()
                 .min_by_key(|consumer| consumer.ring_distance),
@@ -104,10 +108,11 @@ impl SingleActive {
         let is_due = |at: &mut Instant| *at <= ctx.now.instant;
         let has_started = self.starts_at.take_if(is_due).is_some();
         if self.notify_at.take_if(is_due).is_some() || has_started {
-            let waiting = consumers
-                .iter_mut()
-                .filter(|it| has_started || !it.active_state_sent);
-            waiting.for_each(|consumer| self.notify(consumer, ctx));
+            for consumer in consumers.iter_mut() {
+                if has_started || !consumer.active_state_sent {
+                    self.notify(consumer, ctx);
+                }
+            }
         }
     }
 
@@ -139,7 +144,7 @@ impl SingleActive {
     pub fn check(&self, consumers: &Consumers) {
         let is_connected = self
             .client_key
-            .and_then(|it| consumers.index_of(it))
+            .and_then(|active| consumers.index_of(active))
             .is_some();
         // Invariant: if any consumer is connected, one of the connected consumers is active.
         assert!(is_connected != consumers.is_empty(), "{self:?}");

@@ -71,7 +71,7 @@ impl Dispatcher {
     /// The statistics, without those of cursor persistence.
     pub fn stats(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionStats {
         let mut consumers = Vec::from_iter(self.consumers.iter().map(consumer_stats));
-        let keys = self.mode.keys().filter(|_| !consumers.is_empty());
+        let keys = self.keys_in_use();
         let behind = self.behind_backoff().count();
         SubscriptionStats {
             name: self.name.to_string(),
@@ -130,8 +130,7 @@ impl Dispatcher {
         let cursor = self.cursor();
         let pairs = cursor.string_properties().iter();
         let read_to = self.reader.read_to().max(cursor.mark_delete());
-        let (acked_ranges, (is_reading, is_replaying)) =
-            (cursor.acked_runs().count(), self.reader.is_reading());
+        let acked_ranges = cursor.acked_runs().count();
         SubscriptionDetails {
             name: self.name.to_string(),
             properties: pairs
@@ -147,8 +146,8 @@ impl Dispatcher {
                 0 => 0,
                 _ => cursor.snapshot_bytes().len(),
             },
-            is_reading,
-            is_replaying,
+            is_reading: self.reader.is_reading(),
+            is_replaying: self.reader.is_replaying(),
         }
     }
 
@@ -198,10 +197,11 @@ impl Dispatcher {
         now: WallTime,
     ) -> Option<ConsumerReport> {
         let consumer = self.consumers.find(caller.client_key)?;
+        let (_, consumer_id) = caller.client_key;
         let rate = |count| per_second(count, consumer, now);
         Some(ConsumerReport {
             request_id: caller.request_id,
-            consumer_id: caller.client_key.1,
+            consumer_id,
             name: consumer.name.clone(),
             subscription_type: self.kind()?,
             messages_out_rate: rate(consumer.totals.messages_out),
@@ -280,7 +280,10 @@ impl Dispatcher {
         let retried = self.outstanding.retried().map(|row| row.messages);
         let in_backoff = retried.chain(self.behind_backoff()).map(u64::from).sum();
         let since_ms = oldest.and_then(|oldest| message_counts.store_time_ms(oldest));
-        let estimated_ms = oldest.and_then(|oldest| message_counts.estimated_store_time_ms(oldest));
+        let estimated_ms = match since_ms {
+            Some(_) => None,
+            None => oldest.and_then(|oldest| message_counts.estimated_store_time_ms(oldest)),
+        };
         Lag {
             deliverable: all
                 .messages
@@ -290,7 +293,7 @@ impl Dispatcher {
             in_flight,
             estimated: all.estimated,
             oldest: oldest.map(|oldest| (oldest, since_ms)),
-            oldest_estimated_ms: estimated_ms.filter(|_| since_ms.is_none()),
+            oldest_estimated_ms: estimated_ms,
             oldest_sealed_ms: 0,
             delayed_chunks: delayed_entries.saturating_sub(delayed),
             older_entry: match first_entry {
@@ -376,9 +379,10 @@ impl Dispatcher {
 }
 
 fn consumer_stats(consumer: &Consumer) -> ConsumerStats {
+    let (session, consumer_id) = consumer.client_key;
     ConsumerStats {
-        session: consumer.client_key.0,
-        consumer_id: consumer.client_key.1,
+        session,
+        consumer_id,
         name: consumer.name.clone(),
         priority_level: consumer.priority_level,
         permits: consumer.permits,

@@ -101,8 +101,10 @@ impl Dispatcher {
 
     /// Gives up the copy of a chunked message, which keeps the producer to itself.
     pub fn cancel_copy(&mut self, ctx: &mut Context<'_>) {
-        if let Some((copied, _)) = self.dead_letters.as_ref().and_then(|it| it.copy()) {
-            self.dead_letters.iter_mut().for_each(|it| it.end_copy());
+        if let Some(dead_letters) = &mut self.dead_letters
+            && let Some((copied, _)) = dead_letters.copy()
+        {
+            dead_letters.end_copy();
             self.copy_again(copied, &ctx.config.settings);
             ctx.effects.push(TopicEffect::CancelDeadLetters);
         }
@@ -120,7 +122,9 @@ impl Dispatcher {
             self.cancel_copy(ctx);
         }
         let positions = self.next_to_copy(view, ctx);
-        if let Some(dead_letters) = self.dead_letters.as_mut().filter(|_| !positions.is_empty()) {
+        if !positions.is_empty()
+            && let Some(dead_letters) = &mut self.dead_letters
+        {
             let mut sorted = positions.clone();
             sorted.sort_unstable();
             let op_id = ctx.read_for(&self.name, |op_id| LogRequest::ReadAt {
@@ -132,10 +136,10 @@ impl Dispatcher {
     }
 
     fn next_to_copy(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> Vec<Position> {
-        let dead_letters = self.dead_letters.as_mut();
-        let Some((in_flight, dead_letters)) =
-            dead_letters.and_then(|it| Some((it.in_flight()?, it)))
-        else {
+        let Some(dead_letters) = &mut self.dead_letters else {
+            return Vec::new();
+        };
+        let Some(in_flight) = dead_letters.in_flight() else {
             return Vec::new();
         };
         // Two reads' worth keeps the producer busy.
@@ -159,19 +163,21 @@ impl Dispatcher {
         } else {
             dead_letters.last_taken()
         };
-        let mut queued = self.outstanding.dead_letters(after);
-        let chunked = loop {
-            match queued
-                .next()
-                .filter(|(_, row)| in_flight + chosen.len() < window(row))
-            {
-                Some((position, _)) if view.message(position).is_none() => chosen.push(position),
-                // Its chunks go out together, after everything else has been confirmed.
-                next => break next.filter(|_| in_flight + chosen.len() == 0),
+        let mut chunked = None;
+        for (position, row) in self.outstanding.dead_letters(after) {
+            if in_flight + chosen.len() >= window(&row) {
+                break;
             }
-        };
-        drop(queued);
-        if let Some((copied, _)) = chunked {
+            if view.message(position).is_some() {
+                chunked = Some(position);
+                break;
+            }
+            chosen.push(position);
+        }
+        // The chunks of a message go out together, after everything else has been confirmed.
+        if let Some(copied) = chunked
+            && in_flight + chosen.len() == 0
+        {
             let (source, time, id) = (view.topic, ctx.now.wall.0, ctx.next_op_id());
             dead_letters.begin_copy(
                 copied,
@@ -194,7 +200,7 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
-        let copy = self.dead_letters.as_ref().and_then(|it| it.copy());
+        let copy = self.dead_letters.as_deref().and_then(DeadLetters::copy);
         for position in positions {
             let copied = copy.map_or(position, |(message, _)| message);
             let entry = result
@@ -237,7 +243,7 @@ impl Dispatcher {
         let is_last = !is_chunk
             || view
                 .message(position)
-                .is_none_or(|it| it.last() == position);
+                .is_none_or(|message| message.last() == position);
         let (subscription, is_redrive) = match &self.mode {
             Mode::Redrive(redrive) => (redrive.subscription.clone(), true),
             _ => (self.name.to_string(), false),
@@ -270,7 +276,7 @@ impl Dispatcher {
         // A seek or another kind of consumer has taken the message back.
         let sent = dead_letters.on_response(response.op_id);
         let Some((position, is_last)) =
-            sent.filter(|it| self.outstanding.state(it.0) == Some(COPIED))
+            sent.filter(|(position, _)| self.outstanding.state(*position) == Some(COPIED))
         else {
             return;
         };
@@ -296,10 +302,8 @@ impl Dispatcher {
         ctx: &mut Context<'_>,
     ) {
         self.copy_again(position, view.settings);
-        if self
-            .dead_letters
-            .as_mut()
-            .is_some_and(|it| it.on_failure(reason, ctx.now.instant))
+        if let Some(dead_letters) = &mut self.dead_letters
+            && dead_letters.on_failure(reason, ctx.now.instant)
         {
             let what = match self.mode {
                 Mode::Redrive(_) => "cannot be returned to its subscription",
@@ -329,10 +333,8 @@ impl Dispatcher {
     /// Reports the warning once per policy.
     pub fn report_inactive_policy(&mut self, ctx: &mut Context<'_>) {
         if let Some(text) = self.inactive_policy_warning()
-            && self
-                .dead_letters
-                .as_mut()
-                .is_some_and(|it| it.should_warn())
+            && let Some(dead_letters) = &mut self.dead_letters
+            && dead_letters.should_warn()
         {
             ctx.report(format!(
                 "{}: subscription '{}': {text}",

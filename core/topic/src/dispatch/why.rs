@@ -29,20 +29,10 @@ impl Dispatcher {
             .or_else(|| self.why_chunk_waits(position, view, now))
             .or_else(|| self.why_in_state(message, row, view, now))
             .or_else(|| self.why_not_eligible(message, view, now))
-            .or_else(|| {
-                self.why_delayed(message, view, now)
-                    .filter(|it| it.1)
-                    .map(|it| it.0)
-            })
+            .or_else(|| self.why_early(message, view, now))
             .or_else(|| self.why_key_waits(message, row, view, now))
             .or_else(|| self.why_queued(message, row, view, now))
-            // It is due by the wall clock, but its timer has not fired yet.
-            .or_else(|| {
-                self.delayed
-                    .next_deadline()
-                    .and(self.why_delayed(message, view, now))
-                    .map(|it| it.0)
-            })
+            .or_else(|| self.why_awaits_timer(message, view, now))
             // It is acknowledged when it is read.
             .or_else(|| self.why_queued(position, None, view, now))
             .unwrap_or(Reason::Unknown)
@@ -54,30 +44,7 @@ impl Dispatcher {
             return Some(Reason::NotStored { last });
         }
         if self.cursor().is_acked(position) {
-            return Some(
-                match view.entry_ranges.first().filter(|first| position < *first) {
-                    _ if view
-                        .buffer
-                        .is_some_and(|buffer| buffer.aborted().contains(position)) =>
-                    {
-                        Reason::Aborted
-                    }
-                    _ if view
-                        .chunks
-                        .is_some_and(|index| index.is_abandoned(position)) =>
-                    {
-                        Reason::Abandoned
-                    }
-                    _ if self
-                        .filters
-                        .has_rejected(view.message_position(position), None) =>
-                    {
-                        Reason::Filtered
-                    }
-                    Some(first) => Reason::Trimmed { first },
-                    None => Reason::Acknowledged,
-                },
-            );
+            return Some(self.why_acked(position, view));
         }
         if !view.entry_ranges.contains(position) {
             // The position is in the gap between two ledgers.
@@ -88,11 +55,36 @@ impl Dispatcher {
             .then_some(Reason::Compacted)
     }
 
+    fn why_acked(&self, position: Position, view: &TopicView<'_>) -> Reason {
+        if view
+            .buffer
+            .is_some_and(|buffer| buffer.aborted().contains(position))
+        {
+            return Reason::Aborted;
+        }
+        if view
+            .chunks
+            .is_some_and(|index| index.is_abandoned(position))
+        {
+            return Reason::Abandoned;
+        }
+        if self
+            .filters
+            .has_rejected(view.message_position(position), None)
+        {
+            return Reason::Filtered;
+        }
+        match view.entry_ranges.first() {
+            Some(first) if position < first => Reason::Trimmed { first },
+            _ => Reason::Acknowledged,
+        }
+    }
+
     fn why_held(&self, position: Position, row: Option<Row>) -> Option<Reason> {
         let id = self.cursor().pending_acks()?.holder(position)?;
         let left = self.cursor.free_messages(position);
         let is_whole = left.is_some_and(|left| left.is_empty())
-            || row.is_some_and(|it| it.state == State::Waiting(Wait::Transaction));
+            || row.is_some_and(|row| row.state == State::Waiting(Wait::Transaction));
         (is_whole || self.cursor.is_held_cumulatively(position))
             .then_some(Reason::PendingAck { id })
     }
@@ -151,7 +143,8 @@ impl Dispatcher {
             State::Unread if has_passed => {
                 let active = self.mode.eligible(&self.consumers).first()?;
                 let unacked = self.cursor.unacked_messages(position);
-                let left = unacked.and_then(|it| self.cursor.without_held(position, Some(it)));
+                let left =
+                    unacked.and_then(|unacked| self.cursor.without_held(position, Some(unacked)));
                 match active.hash_ranges.is_empty() {
                     true => delivered(
                         active,
@@ -231,23 +224,23 @@ impl Dispatcher {
         }
     }
 
-    /// Also returns whether it is still too early.
-    fn why_delayed(
+    /// The message's delivery time has not come.
+    fn why_early(&self, position: Position, view: &TopicView<'_>, now: Now) -> Option<Reason> {
+        let due = self.delayed.due(position, view.delayed_index)?;
+        let (DueTime::At(due_ms) | DueTime::NotBefore(due_ms)) = due;
+        (due_ms > view.settings.delivery_cutoff(now.wall)).then(|| delayed(due, now))
+    }
+
+    /// The message is due by the wall clock, but its timer has not fired yet.
+    fn why_awaits_timer(
         &self,
         position: Position,
         view: &TopicView<'_>,
         now: Now,
-    ) -> Option<(Reason, bool)> {
+    ) -> Option<Reason> {
+        self.delayed.next_deadline()?;
         let due = self.delayed.due(position, view.delayed_index)?;
-        let (DueTime::At(due_ms) | DueTime::NotBefore(due_ms)) = due;
-        let (by, is_exact) = (
-            Duration::from_millis(due_ms.saturating_sub(now.wall.0)),
-            matches!(due, DueTime::At(_)),
-        );
-        Some((
-            Reason::Delayed { by, is_exact },
-            due_ms > view.settings.delivery_cutoff(now.wall),
-        ))
+        Some(delayed(due, now))
     }
 
     /// The message is in the queue of its key.
@@ -318,7 +311,7 @@ impl Dispatcher {
             None => {}
             waits => return waits,
         }
-        if let Some(reason) = self.why_reading_paused(view).filter(|_| is_new) {
+        if is_new && let Some(reason) = self.why_reading_paused(view) {
             return Some(reason);
         }
         let head = self
@@ -338,16 +331,14 @@ impl Dispatcher {
             self.mode
                 .eligible(&self.consumers)
                 .iter()
-                .filter(|it| it.is_available())
+                .filter(|consumer| consumer.is_available())
         };
         if !available().any(|consumer| consumer.has_capacity_for(head.body.len())) {
             return Some(Reason::AllConsumersUnavailable {
                 all: available().map(slow_connection).collect(),
             });
         }
-        self.why_held(head.position, None)
-            .filter(|_| head.position >= position)
-            .or(queued(head.position, position, view))
+        queued(head.position, position, view).or_else(|| self.why_held(head.position, None))
     }
 
     fn why_rate_limited(&self, now: Now) -> Option<Reason> {
@@ -358,7 +349,7 @@ impl Dispatcher {
     }
 
     fn why_reader_waits(&self, now: Now) -> Option<Reason> {
-        let reads = self.reader.is_reading().0 || self.delayed.is_reading();
+        let reads = self.reader.is_reading() || self.delayed.is_reading();
         let filters = self.filters.resumes_at().map(|_| Reason::FilterPending);
         let awaits_acks = self
             .chunks
@@ -400,7 +391,7 @@ impl Dispatcher {
         }
         let all = eligible
             .iter()
-            .filter_map(|it| Some((it.name.clone(), unavailability(it, now)?)));
+            .filter_map(|consumer| Some((consumer.name.clone(), unavailability(consumer, now)?)));
         Some(Reason::AllConsumersUnavailable { all: all.collect() })
     }
 
@@ -413,7 +404,7 @@ impl Dispatcher {
                 let unavailable = self
                     .consumers
                     .iter()
-                    .find_map(|it| self.why_unavailable(it, "by its key", now));
+                    .find_map(|consumer| self.why_unavailable(consumer, "by its key", now));
                 unavailable.or(keys.has_unassigned().then_some(Reason::UnassignedKey))
             }
             None if self
@@ -431,15 +422,17 @@ impl Dispatcher {
     /// Whether delivery has stopped at this entry until its transaction ends.
     pub fn has_stopped_at(&self, position: Position) -> bool {
         let head = self.reader.head(Source::New);
-        head.is_some_and(|it| it.position == position) && self.cursor.is_held_cumulatively(position)
+        head.is_some_and(|head| head.position == position)
+            && self.cursor.is_held_cumulatively(position)
     }
 
     /// The next entry in log order that dispatch has not dealt with.
     pub fn next_undecided(&self, view: &TopicView<'_>) -> Option<Position> {
-        self.reader
-            .head(Source::New)
-            .map(|entry| entry.position)
-            .or_else(|| Some(self.next_to_read(view)?.0))
+        if let Some(head) = self.reader.head(Source::New) {
+            return Some(head.position);
+        }
+        let (first, _) = self.next_to_read(view)?;
+        Some(first)
     }
 
     /// What is left although everything is acknowledged.
@@ -463,6 +456,14 @@ impl Dispatcher {
             ),
         ];
         all.into_iter().find(|(_, count)| *count > 0)
+    }
+}
+
+fn delayed(due: DueTime, now: Now) -> Reason {
+    let (DueTime::At(due_ms) | DueTime::NotBefore(due_ms)) = due;
+    Reason::Delayed {
+        by: Duration::from_millis(due_ms.saturating_sub(now.wall.0)),
+        is_exact: matches!(due, DueTime::At(_)),
     }
 }
 

@@ -252,9 +252,11 @@ impl LoadedTopic {
 
     /// Goes on with the seeks and the unload that wait for consumers to get the rest of their messages.
     pub(super) fn continue_interruptions(&mut self, ctx: &mut Context<'_>) {
-        let (seeks, close_event) = self.subscriptions.take_interruptions();
-        seeks.iter().for_each(|name| self.continue_seek(name, ctx));
-        if let Some(close_event) = close_event {
+        let waiting = self.subscriptions.take_interruptions();
+        for name in &waiting.seeks {
+            self.continue_seek(name, ctx);
+        }
+        if let Some(close_event) = waiting.close_event {
             self.subscriptions
                 .close_consumers(&self.ledgers, close_event, ctx);
         }

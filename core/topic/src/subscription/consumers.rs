@@ -263,21 +263,25 @@ impl Subscriptions {
             self.is_terminated,
         );
         for subscription in self.by_name.values_mut() {
-            match subscription.is_dispatching()
+            if subscription.is_dispatching()
                 && subscription.dispatcher.finish_messages(ctx.now.instant)
             {
-                true => self.interruptions.get_or_insert_default().1 = Some(close_event),
-                false => subscription.dispatcher.remove_all_consumers(view.settings),
+                self.interruptions.get_or_insert_default().close_event = Some(close_event);
+            } else {
+                subscription.dispatcher.remove_all_consumers(view.settings);
             }
             self.timers.update(subscription);
         }
-        let is_closed = |name: &Arc<str>| self.get(name).is_none_or(|it| it.consumers().is_empty());
-        for (session, consumer_id) in Vec::from_iter(
-            self.consumers
-                .iter()
-                .filter(|it| is_closed(it.1))
-                .map(|it| *it.0),
-        ) {
+        let mut closed = Vec::new();
+        for (client_key, name) in self.consumers.iter() {
+            if self
+                .get(name)
+                .is_none_or(|found| found.consumers().is_empty())
+            {
+                closed.push(*client_key);
+            }
+        }
+        for (session, consumer_id) in closed {
             self.consumers.remove(&(session, consumer_id));
             ctx.send_event(session, close_event(consumer_id));
         }
@@ -286,9 +290,10 @@ impl Subscriptions {
 
     /// Takes what has waited for the end of chunked messages, to be tried again.
     pub(crate) fn take_interruptions(&mut self) -> Interruptions {
-        self.interruptions
-            .take()
-            .map_or_else(Interruptions::default, |it| *it)
+        match self.interruptions.take() {
+            Some(waiting) => *waiting,
+            None => Interruptions::default(),
+        }
     }
 
     /// A non-persistent topic has no last message. The misleading text is the one Pulsar returns.

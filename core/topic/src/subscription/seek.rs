@@ -121,7 +121,7 @@ impl Subscriptions {
         let Some(removed) = removed.flatten() else {
             self.interruptions
                 .get_or_insert_default()
-                .0
+                .seeks
                 .push(name.into());
             return false;
         };

@@ -276,10 +276,13 @@ impl SubscriptionCursor {
     ) -> Result<(), LogError> {
         let after = reader.read_to().max(self.acked_to());
         let since_ms = self.resume_point().and_then(|point| point.since_ms);
-        let search = self.compacted.as_mut().and_then(|it| it.search.as_mut());
+        let search = self
+            .compacted
+            .as_mut()
+            .and_then(|compacted| compacted.search.as_mut());
         let Some(search) = search.filter(|search| {
             view.compacted
-                .is_some_and(|it| it.ledger == search.ledger())
+                .is_some_and(|current| current.ledger == search.ledger())
         }) else {
             return Ok(());
         };

@@ -64,13 +64,13 @@ impl PackedQueue {
     pub fn pop(&mut self) -> Option<(Position, EntrySize)> {
         let bytes = std::iter::from_fn(|| self.packed.pop_front());
         let previous = self.previous;
-        let first = Decoder { bytes, previous }.next()?;
-        self.previous = first.0;
+        let (position, size) = Decoder { bytes, previous }.next()?;
+        self.previous = position;
         self.len -= 1;
         if self.packed.capacity() > 64 + 4 * self.packed.len() {
             self.packed.shrink_to(2 * self.packed.len());
         }
-        Some(first)
+        Some((position, size))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (Position, EntrySize)> + '_ {

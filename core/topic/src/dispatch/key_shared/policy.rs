@@ -49,7 +49,7 @@ pub(in crate::dispatch) fn check_key_sharing(
     let Some(owner) = keys
         .selector
         .conflict(&add.keys.hash_ranges)
-        .and_then(|it| consumers.find(it))
+        .and_then(|owner| consumers.find(owner))
     else {
         return Ok(());
     };

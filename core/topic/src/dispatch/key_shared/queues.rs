@@ -34,6 +34,14 @@ impl EntrySize {
     }
 }
 
+/// A message in a queue that has a row.
+#[derive(Clone, Copy, Debug)]
+struct Queued {
+    position: Position,
+    size: EntrySize,
+    is_in_backoff: bool,
+}
+
 /// Bounded by the unacknowledged deliveries plus the look-ahead limit.
 #[derive(Debug, Default)]
 pub(in crate::dispatch) struct KeyQueues {
@@ -66,7 +74,8 @@ impl KeyQueues {
 
     /// The messages that are not in backoff. Scans the rows.
     pub fn ready_count(&self) -> usize {
-        self.queued.values().filter(|it| !it.1).count() + self.packed_len
+        let rows = self.queued.values();
+        rows.filter(|(_, is_in_backoff)| !is_in_backoff).count() + self.packed_len
     }
 
     /// Memory usage, in rows.
@@ -75,13 +84,13 @@ impl KeyQueues {
     }
 
     /// The messages with rows of a hash, from a position on.
-    fn rows(
-        &self,
-        hash: u16,
-        from: Position,
-    ) -> impl DoubleEndedIterator<Item = (Position, EntrySize, bool)> {
+    fn rows(&self, hash: u16, from: Position) -> impl DoubleEndedIterator<Item = Queued> {
         let range = self.queued.range((hash, from)..=(hash, Position::LATEST));
-        range.map(|((_, position), (size, is_in_backoff))| (*position, *size, *is_in_backoff))
+        range.map(|(&(_, position), &(size, is_in_backoff))| Queued {
+            position,
+            size,
+            is_in_backoff,
+        })
     }
 
     /// The first waiting message of a hash.
@@ -89,14 +98,16 @@ impl KeyQueues {
         if self.queued.is_empty() {
             return None;
         }
-        self.rows(hash, Position::EARLIEST).next().map(|it| it.0)
+        self.rows(hash, Position::EARLIEST)
+            .next()
+            .map(|row| row.position)
     }
 
     /// The first message of a hash that is in backoff, and holds up those after it.
     pub fn first_in_backoff(&self, hash: u16) -> Option<Position> {
         self.rows(hash, Position::EARLIEST)
-            .find(|it| it.2)
-            .map(|it| it.0)
+            .find(|row| row.is_in_backoff)
+            .map(|row| row.position)
     }
 
     /// The sizes of the ready messages that wait behind one in backoff, among those of `hashes`.
@@ -117,9 +128,9 @@ impl KeyQueues {
             let packed = packed
                 .filter(move |(position, _)| *position > first && !cursor.is_acked(*position));
             self.rows(hash, first)
-                .filter(|it| !it.2)
-                .map(|it| it.1)
-                .chain(packed.map(|it| it.1))
+                .filter(|row| !row.is_in_backoff)
+                .map(|row| row.size)
+                .chain(packed.map(|(_, size)| size))
         })
     }
 
@@ -128,7 +139,7 @@ impl KeyQueues {
         self.packed
             .iter()
             .find(|(_, packed)| packed.contains(position))
-            .map(|it| *it.0)
+            .map(|(hash, _)| *hash)
     }
 
     /// Call [`Self::reassign`] afterwards, as after [`Self::remove`].
@@ -147,7 +158,9 @@ impl KeyQueues {
             None => {
                 let mut rows = self.rows(hash, Position::EARLIEST);
                 self.queued.len() >= self.unpacked_max
-                    && rows.next_back().is_some_and(|last| last.0 < position)
+                    && rows
+                        .next_back()
+                        .is_some_and(|last| last.position < position)
             }
         };
         if is_last {
@@ -168,7 +181,8 @@ impl KeyQueues {
         }
         let packed = self.packed.get_mut(&hash)?;
         let next = packed.pop();
-        (self.packed_len, self.unpacking) = (self.packed_len - 1, self.unpacking - 1);
+        self.packed_len -= 1;
+        self.unpacking -= 1;
         if packed.len() == 0 {
             self.packed.remove(&hash);
             self.unpacking = 0;
@@ -190,7 +204,10 @@ impl KeyQueues {
         let all = std::mem::take(&mut self.packed);
         self.drop_packed();
         for (hash, packed) in all {
-            for (position, size) in packed.iter().filter(|it| !cursor.is_acked(it.0)) {
+            for (position, size) in packed
+                .iter()
+                .filter(|(position, _)| !cursor.is_acked(*position))
+            {
                 self.packed.entry(hash).or_default().push(position, size);
                 self.packed_len += 1;
             }
@@ -202,8 +219,8 @@ impl KeyQueues {
         let first = self
             .rows(hash, Position::EARLIEST)
             .next()
-            .filter(|it| !it.2);
-        let new = recipient.zip(first.map(|it| it.0));
+            .filter(|row| !row.is_in_backoff);
+        let new = recipient.zip(first.map(|row| row.position));
         let old = match new {
             Some(new) => self.indexed.insert(hash, new),
             None => self.indexed.remove(&hash),
@@ -225,7 +242,7 @@ impl KeyQueues {
 
     /// Call after the assignment has changed.
     pub fn reassign_all(&mut self, recipient: impl Fn(u16) -> Option<usize>) {
-        let mut hashes = Vec::from_iter(self.queued.keys().map(|it| it.0));
+        let mut hashes = Vec::from_iter(self.queued.keys().map(|(hash, _)| *hash));
         hashes.dedup();
         hashes
             .into_iter()
@@ -246,12 +263,14 @@ impl KeyQueues {
             let head = heads.next_if(|head| later.peek().is_none_or(|Reverse(other)| head < other));
             let (position, hash) = head.or_else(|| Some(later.pop()?.0))?;
             let mut rows = self.rows(hash, position);
-            let (_, size, _) = rows.next()?;
-            let packed = || self.packed.get(&hash).and_then(PackedQueue::first);
-            let next = rows
-                .next()
-                .filter(|next| !next.2 && packed().is_none_or(|first| next.0 < first));
-            later.extend(next.map(|next| Reverse((next.0, hash))));
+            let size = rows.next()?.size;
+            let first_packed = || self.packed.get(&hash).and_then(PackedQueue::first);
+            if let Some(next) = rows.next()
+                && !next.is_in_backoff
+                && first_packed().is_none_or(|packed| next.position < packed)
+            {
+                later.push(Reverse((next.position, hash)));
+            }
             Some((position, size))
         })
     }
@@ -281,7 +300,9 @@ impl KeyQueues {
                 {
                     break;
                 }
-                (messages, all_bytes, last) = (messages.saturating_add(size.messages), all, at);
+                messages = messages.saturating_add(size.messages);
+                all_bytes = all;
+                last = at;
                 chosen.push(position);
             }
         }
