@@ -276,11 +276,16 @@ impl Dispatcher {
         self.delayed.forget_releases(self.cursor.get_mut());
         self.rollbacks.clear(self.cursor.get_mut());
         self.damaged.clear();
+        self.filters.clear_history();
+        self.resume(settings);
+    }
+
+    /// Delivers from the cursor again after a seek has stopped delivery, whether or not that has succeeded.
+    pub fn resume(&mut self, settings: &TopicSettings) {
         self.rewind(settings);
         if let Some(chunks) = &mut self.chunks {
             chunks.end_closing();
         }
-        self.filters.clear_history();
     }
 
     pub fn name(&self) -> &Arc<str> {

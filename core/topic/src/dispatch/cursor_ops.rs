@@ -1,5 +1,7 @@
 //! What a subscription may do to its cursor besides acks and discards. Of these, only a seek takes messages.
 
+use super::damaged::Damaged;
+use super::delayed::DelayedTracker;
 use super::resume_point::ResumePoint;
 use super::{Dispatcher, TopicView};
 use crate::subscription::latest::{leave_unpublished, seek_by_time};
@@ -82,8 +84,12 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Puts back the cursor from before a seek that could not be stored.
-    pub fn undo_seek(&mut self, before: Cursor) {
+    /// Puts back the cursor from before a failed seek, and reads from it what the seek has cleared, as a load would.
+    pub fn undo_seek(&mut self, before: Cursor, view: &TopicView<'_>) {
+        self.damaged = Damaged::load(&before);
+        self.delayed = DelayedTracker::new(&before);
         *self.cursor.get_mut() = before;
+        self.sent_before_rewind = None;
+        self.restore_rollbacks(view);
     }
 }

@@ -274,6 +274,7 @@ impl Subscription {
             .dispatcher
             .seek(*target, remaining.as_ref(), seek.time_ms, view)
         {
+            self.dispatcher.undo_seek(*before, view);
             return self.end_seek(Err(error.to_string()), view, ctx);
         }
         let Some(record) = self.dispatcher.take_cursor_record(view.entry_ranges) else {
@@ -315,7 +316,7 @@ impl Subscription {
         };
         if let Err(error) = result {
             let wanted = self.dispatcher.cursor().mark_delete();
-            self.dispatcher.undo_seek((**before).clone());
+            self.dispatcher.undo_seek((**before).clone(), view);
             let reason =
                 format!("unable to persist readPosition for cursor reset after {wanted}: {error}");
             return self.end_seek(Err(reason), view, ctx);
@@ -340,7 +341,11 @@ impl Subscription {
         let Some(seek) = self.seek.take() else { return };
         self.retain_for_reconnect(ctx.now.instant.after(view.settings.idle_timeout));
         if !matches!(seek.stage, Stage::Searching(_)) {
-            self.dispatcher.restart_after_seek(view.settings);
+            if result.is_ok() {
+                self.dispatcher.restart_after_seek(view.settings);
+            } else {
+                self.dispatcher.resume(view.settings);
+            }
             self.has_skipped_aborted = false;
         }
         match (result, seek.caller) {

@@ -2,7 +2,7 @@
 
 use super::fixture::{Fixture, at, chunk_entry, entry, subscribe};
 use hulse_events::SubscriptionType::{self, Exclusive, KeyShared, Shared};
-use hulse_events::{AckKind, AddConsumer, ChunkHabits, TopicCommand};
+use hulse_events::{AckKind, AddConsumer, ChunkHabits, SeekTarget, TopicCommand};
 
 const NOTHING: [i64; 0] = [];
 
@@ -116,4 +116,18 @@ fn after_a_crash_only_the_consumer_that_has_dropped_it_leaves_it() {
         fixture.ack_with(1, consumer, None, AckKind::Cumulative, at(3), None);
         assert_eq!(fixture.backlog(), backlog);
     }
+}
+
+#[test]
+fn a_cumulative_ack_leaves_it_after_a_seek_that_could_not_be_stored() {
+    let mut fixture = with_delivered(Exclusive, 3);
+    report(&mut fixture, 1);
+    fixture.advance(2000);
+    fixture.log.saves_to_fail = 1;
+    fixture.seek(1, SeekTarget::Id(at(2), None));
+    fixture.consumer(1, 1, Exclusive);
+    fixture.flow(1, 1, 100);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
+    fixture.ack_with(1, 1, None, AckKind::Cumulative, at(2), None);
+    assert_eq!(fixture.backlog(), 1);
 }

@@ -145,6 +145,16 @@ fn released_messages_are_due_for_this_subscription_alone_and_stay_so() {
 }
 
 #[test]
+fn a_message_stays_released_after_a_seek_that_could_not_be_stored() {
+    let mut fixture = with_delayed(Shared);
+    assert_done(&mut fixture, op(Control::Release(Some(at(1)))));
+    assert_eq!(fixture.take_entry_ids(1), [1]);
+    fixture.log.saves_to_fail = 1;
+    fixture.seek(1, SeekTarget::Id(at(2), None));
+    assert_eq!(connect(&mut fixture, Shared), [1]);
+}
+
+#[test]
 fn a_release_ends_a_backoff() {
     for kind in [Shared, KeyShared] {
         let mut fixture = Fixture::new();
