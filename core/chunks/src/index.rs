@@ -120,6 +120,20 @@ impl ChunkIndex {
         cut.map(|(_, message)| message)
     }
 
+    /// The messages that have begun by `after`, and end after it up to `up_to`.
+    pub fn ending_across(
+        &self,
+        after: Position,
+        up_to: Position,
+    ) -> impl Iterator<Item = &ChunkedMessage> {
+        let chunks = self.messages.between(after, up_to);
+        chunks
+            .filter(move |(position, message)| {
+                *position == message.end() && message.first() <= after
+            })
+            .map(|(_, message)| message)
+    }
+
     /// Whether this entry is a chunk of an abandoned message.
     #[must_use]
     pub fn is_abandoned(&self, position: Position) -> bool {

@@ -22,7 +22,12 @@
 //! A cumulative ack of A names entry 3. Its plan has the range 0 to 3, and two exceptions: entry 0 is
 //! [`Reason::Held`], and entry 2 is a [`Reason::CutMessage`]. So it takes exactly A. If the TTL discards
 //! the same range, there is no exception, and entry 4 goes too, because half of B is of no use.
+//!
+//! Without m, that ack leaves nothing up to entry 3 but chunks of later messages: the cursor is *settled*
+//! up to there. The next plan starts after entry 3, and takes entry 2 along with entry 4. So an ack costs
+//! no more when thousands of earlier messages are incomplete.
 
+use hulse_chunks::ChunkedMessage;
 use hulse_cursor::pending_acks::{PendingAcks, union};
 use hulse_model::{AckSet, Position};
 use std::collections::BTreeMap;
@@ -104,11 +109,22 @@ pub(super) struct CutMessage<'a> {
     pub end: Position,
 }
 
+impl<'a> From<&'a ChunkedMessage> for CutMessage<'a> {
+    fn from(message: &'a ChunkedMessage) -> CutMessage<'a> {
+        CutMessage {
+            chunks: message.chunks(),
+            end: message.end(),
+        }
+    }
+}
+
 /// Everything that can keep an ack from taking a message before its target.
 #[derive(Debug, Default)]
 pub(super) struct Obstacles<'a> {
     pub pending_acks: Option<&'a PendingAcks>,
-    /// The messages that are cut by the target, or by the cumulative ack that a transaction holds.
+    /// An earlier ack has left nothing up to here but chunks of later messages.
+    pub settled_to: Option<Position>,
+    /// The messages that are cut by the target, or by the start of the range.
     pub cut_messages: Vec<CutMessage<'a>>,
     pub given_back: Vec<(Position, Part)>,
 }
@@ -116,7 +132,8 @@ pub(super) struct Obstacles<'a> {
 /// The entries after `after` up to `target`, without the `exceptions`, and with the `other_chunks`.
 #[derive(Debug)]
 pub(super) struct AckPlan<'a> {
-    /// A transaction's cumulative ack holds the entries up to here; otherwise [`Position::EARLIEST`].
+    /// The entries up to here are settled, or held by a transaction's cumulative ack. Usually it is
+    /// [`Position::EARLIEST`].
     pub after: Position,
     pub target: AckTarget<'a>,
     pub exceptions: BTreeMap<Position, Exception>,
@@ -161,6 +178,7 @@ impl<'a> AckPlan<'a> {
     /// The plan of an ack that says that the application has processed everything up to `target`.
     pub fn for_processed(target: AckTarget<'a>, obstacles: Obstacles<'_>) -> AckPlan<'a> {
         let mut plan = AckPlan::up_to(target);
+        plan.after = obstacles.settled_to.unwrap_or(Position::EARLIEST);
         if let Some(pending) = obstacles.pending_acks {
             if let Some((_, held_to)) = pending.cumulative() {
                 // The transaction may hold only the first messages of its last batch.
@@ -209,6 +227,12 @@ impl<'a> AckPlan<'a> {
     /// Whether the plan takes everything up to its target, as most do.
     pub fn is_contiguous(&self) -> bool {
         self.after == Position::EARLIEST && self.exceptions.is_empty()
+    }
+
+    /// Whether nothing of the range stays but chunks of later messages.
+    pub fn leaves_only_cut_messages(&self) -> bool {
+        let mut exceptions = self.exceptions.values();
+        exceptions.all(|exception| exception.reason == Reason::CutMessage)
     }
 
     /// Whether the range has this entry, and nothing of it stays.

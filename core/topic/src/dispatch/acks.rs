@@ -227,14 +227,10 @@ impl Dispatcher {
     ) -> Result<AckOutcome, AckError> {
         let mut obstacles = Obstacles {
             pending_acks: self.cursor().pending_acks(),
-            cut_messages: self.messages_cut_at(target.position, view),
+            settled_to: self.cursor.settled_to(),
+            cut_messages: self.messages_cut_by_ack(target.position, view),
             given_back: Vec::new(),
         };
-        if let Some(held_to) = self.cursor.held_to() {
-            obstacles
-                .cut_messages
-                .extend(self.messages_cut_at(held_to, view));
-        }
         for (position, part) in given_back {
             let entries = view
                 .message(position)
@@ -247,13 +243,30 @@ impl Dispatcher {
         self.take_range(&plan, view)
     }
 
+    /// The messages that are cut by either end of the range of an ack up to `up_to`.
+    fn messages_cut_by_ack<'a>(
+        &self,
+        up_to: Position,
+        view: &TopicView<'a>,
+    ) -> Vec<CutMessage<'a>> {
+        let Some(index) = view.chunks else {
+            return Vec::new();
+        };
+        if let Some(settled_to) = self.cursor.settled_to() {
+            let begun_earlier = index.ending_across(settled_to, up_to);
+            let messages = begun_earlier.chain(index.cut_at(settled_to, up_to));
+            return messages.map(CutMessage::from).collect();
+        }
+        let mut messages = self.messages_cut_at(up_to, view);
+        if let Some(held_to) = self.cursor.held_to() {
+            messages.extend(self.messages_cut_at(held_to, view));
+        }
+        messages
+    }
+
     fn messages_cut_at<'a>(&self, position: Position, view: &TopicView<'a>) -> Vec<CutMessage<'a>> {
         let messages = view.cut_at(self.cursor.acked_to(), position);
-        let cut = messages.map(|message| CutMessage {
-            chunks: message.chunks(),
-            end: message.end(),
-        });
-        cut.collect()
+        messages.map(CutMessage::from).collect()
     }
 
     /// Acknowledges what a plan says, and takes it out of the table.

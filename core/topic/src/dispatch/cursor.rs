@@ -16,6 +16,8 @@ use hulse_model::{AckSet, Position};
 pub(super) struct SubscriptionCursor {
     cursor: Cursor,
     compacted: Option<Box<CompactedReader>>,
+    /// Since the latest rewind, acks have left nothing up to here but chunks of later messages.
+    settled_to: Position,
 }
 
 impl SubscriptionCursor {
@@ -23,6 +25,7 @@ impl SubscriptionCursor {
         SubscriptionCursor {
             cursor,
             compacted: None,
+            settled_to: Position::EARLIEST,
         }
     }
 
@@ -37,6 +40,7 @@ impl SubscriptionCursor {
     /// Call when the reader is rewound.
     pub fn restart(&mut self, reads_compacted: bool) {
         self.compacted = reads_compacted.then(Box::default);
+        self.settled_to = Position::EARLIEST;
     }
 
     pub fn reads_compacted(&self) -> bool {
@@ -52,6 +56,12 @@ impl SubscriptionCursor {
     pub fn acked_to(&self) -> Position {
         self.resume_point()
             .map_or(self.cursor.mark_delete(), |point| point.after)
+    }
+
+    /// Where the next cumulative ack may begin to look, if that is after the mark-delete position.
+    pub fn settled_to(&self) -> Option<Position> {
+        let is_useful = self.settled_to > self.cursor.mark_delete() && self.held_to().is_none();
+        is_useful.then_some(self.settled_to)
     }
 
     /// Whether the whole entry is acknowledged.
@@ -237,6 +247,10 @@ impl SubscriptionCursor {
                 part.batch_size = batch_size;
             }
             self.ack(part, read_to, view)?;
+        }
+        // An ack takes an entry of the compacted ledger only once that has been read, which may be later.
+        if plan.leaves_only_cut_messages() && self.held_to().is_none() && !self.reads_compacted() {
+            self.settled_to = self.settled_to.max(whole_to.min(ranges.end()));
         }
         Ok(AckOutcome {
             entries,

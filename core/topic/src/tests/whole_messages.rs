@@ -159,6 +159,21 @@ fn a_cumulative_ack_leaves_a_message_that_ends_later() {
     }
 }
 
+/// X stays incomplete, so the mark-delete position never moves.
+#[test]
+fn successive_cumulative_acks_take_each_message_at_its_end_also_after_a_seek() {
+    let mut fixture = with_backlog(Fixture::new(), "X0 A0 B0 C0 A1 B1 C1");
+    for _ in 0..2 {
+        fixture.consumer(1, 1, Exclusive);
+        fixture.flow(1, 1, 10);
+        for (end, backlog) in [(4, 5), (5, 3), (6, 1)] {
+            fixture.ack_with(1, 1, None, Cumulative, at(end), None);
+            assert_eq!(fixture.backlog(), backlog);
+        }
+        fixture.seek(1, SeekTarget::Id(at(0), None));
+    }
+}
+
 #[test]
 fn the_ack_of_the_last_chunk_takes_a_message_and_no_other_does() {
     for kind in [Exclusive, Shared, KeyShared] {

@@ -67,6 +67,17 @@ fn an_ack_after_a_held_range_takes_the_first_chunks_of_its_own_messages() {
 }
 
 #[test]
+fn an_ack_after_a_settled_range_takes_only_the_first_chunks_of_its_own_messages() {
+    let obstacles = Obstacles {
+        settled_to: Some(at(3)),
+        cut_messages: vec![B],
+        ..Obstacles::default()
+    };
+    let plan = AckPlan::for_processed(AckTarget::whole(at(5)), obstacles);
+    assert_eq!(taken(&plan), [2, 4, 5]);
+}
+
+#[test]
 fn held_returned_and_later_messages_of_one_batch_all_stay() {
     let set = |bits| AckSet::from_wire(&[bits]);
     let first_message = Hold {

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use hulse_model::SessionId;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_ack::AckType;
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::{
     CommandAck, CommandConnect, CommandFlow, CommandProducer, CommandSend, CommandSubscribe,
-    MessageIdData, MessageMetadata, command_ack,
+    MessageIdData, MessageMetadata,
 };
 
 const ENTRIES: u64 = 100;
@@ -19,10 +20,15 @@ struct Fixture {
     broker: TestBroker,
     client: SessionId,
     sent: u64,
+    ack_type: AckType,
 }
 
 impl Fixture {
     fn new() -> Fixture {
+        Fixture::with(SubType::Shared, AckType::Individual)
+    }
+
+    fn with(sub_type: SubType, ack_type: AckType) -> Fixture {
         let mut broker = TestBroker::new(1);
         broker.open();
         let client = broker.connect();
@@ -30,6 +36,7 @@ impl Fixture {
             broker,
             client,
             sent: 0,
+            ack_type,
         };
         fixture.send(Cmd::Connect(CommandConnect {
             client_version: Some("Pulsar-Java-v4.0.0".to_owned()),
@@ -45,7 +52,7 @@ impl Fixture {
         fixture.send(Cmd::Subscribe(CommandSubscribe {
             topic: Some("t".to_owned()),
             subscription: Some("s".to_owned()),
-            sub_type: Some(SubType::Shared as i32),
+            sub_type: Some(sub_type as i32),
             consumer_id: Some(1),
             request_id: Some(2),
             ..Default::default()
@@ -84,8 +91,35 @@ impl Fixture {
             }
         }
         let (id, payload) = got.expect("the message comes back");
-        self.send(ack(id));
+        self.send(ack(id, self.ack_type));
         payload
+    }
+
+    /// Publishes the first of two chunks of this many messages.
+    fn begin_messages(&mut self, count: u64) {
+        for number in 0..count {
+            let metadata = MessageMetadata {
+                producer_name: Some("p".to_owned()),
+                sequence_id: Some(number),
+                publish_time: Some(1),
+                uuid: Some(format!("p-{number}")),
+                chunk_id: Some(0),
+                num_chunks_from_msg: Some(2),
+                total_chunk_msg_size: Some(2),
+                ..Default::default()
+            };
+            let send = CommandSend {
+                producer_id: Some(1),
+                sequence_id: Some(self.sent),
+                is_chunk: Some(true),
+                ..Default::default()
+            };
+            self.sent += 1;
+            let chunk = encode_entry(&metadata, b"x");
+            self.broker.send(self.client, Cmd::Send(send), Some(chunk));
+        }
+        self.broker.run_until_idle();
+        self.broker.take_received();
     }
 
     /// Allocations per entry of `messages` messages.
@@ -100,10 +134,10 @@ impl Fixture {
     }
 }
 
-fn ack(id: MessageIdData) -> Cmd {
+fn ack(id: MessageIdData, ack_type: AckType) -> Cmd {
     Cmd::Ack(CommandAck {
         consumer_id: Some(1),
-        ack_type: Some(command_ack::AckType::Individual as i32),
+        ack_type: Some(ack_type as i32),
         message_id: vec![id],
         ..Default::default()
     })
@@ -136,4 +170,22 @@ fn a_hundred_messages_in_an_entry_cost_no_more_allocations_than_one() {
     let of_hundred = fixture.allocations(100);
     println!("allocations for an entry, with those of clients and disk: {of_one} and {of_hundred}");
     assert!(of_hundred <= of_one + 2, "{of_hundred} instead of {of_one}");
+}
+
+#[test]
+fn a_thousand_incomplete_messages_cost_others_no_more_allocations_than_one() {
+    for (sub_type, ack_type) in [
+        (SubType::Shared, AckType::Individual),
+        (SubType::Exclusive, AckType::Cumulative),
+    ] {
+        let [with_one, with_thousand] = [1, 1000].map(|incomplete| {
+            let mut fixture = Fixture::with(sub_type, ack_type);
+            fixture.begin_messages(incomplete);
+            fixture.allocations(1)
+        });
+        assert!(
+            with_thousand <= with_one + 2,
+            "{ack_type:?}: {with_thousand} instead of {with_one}"
+        );
+    }
 }
