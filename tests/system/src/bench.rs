@@ -2,6 +2,7 @@
 //! and [`syncs`] the check that both sides of a comparison sync.
 
 mod bookie;
+mod chunks;
 mod client;
 mod cluster;
 mod compaction;
@@ -32,6 +33,7 @@ use xtask::workspace::Workspace;
 #[command(bin_name = "cargo xtask bench", no_binary_name = true)]
 pub enum Benchmark {
     Bookie(bookie::Options),
+    Chunks(chunks::Options),
     Client(client::Options),
     Cluster(cluster::Options),
     Compaction(compaction::Options),
@@ -54,6 +56,7 @@ pub enum Benchmark {
 pub fn run(workspace: &Workspace, benchmark: &Benchmark, report: &mut Report) -> Result<()> {
     match benchmark {
         Benchmark::Bookie(options) => bookie::measure(workspace, options, report),
+        Benchmark::Chunks(options) => chunks::measure(workspace, options),
         Benchmark::Client(options) => client::measure(workspace, options),
         Benchmark::Cluster(options) => cluster::measure(workspace, options, report),
         Benchmark::Compaction(options) => compaction::measure(workspace, options, report),

@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod broker;
+pub mod chunks;
 pub mod cluster;
 pub mod disks;
 pub mod flink;
@@ -10,6 +11,7 @@ pub mod offload;
 pub mod programs;
 pub mod proxy;
 pub mod pulsar;
+pub mod raw_connection;
 pub mod release;
 pub mod secrets;
 

@@ -66,11 +66,12 @@ pub const LONG_ONLY: [&str; 7] = [
 
 /// The name and summary of each benchmark.
 #[rustfmt::skip]
-pub const BENCHMARKS: [(&str, &str); 17] = [
+pub const BENCHMARKS: [(&str, &str); 18] = [
     ("pulsar", "Apache Pulsar and Hulse under the same clients"),
     ("kafka", "Apache Kafka, with and without syncs, and Hulse, each under its own load tool"),
     ("ephemeral", "The start of a throwaway broker beside Apache Pulsar's, and fifty at once"),
     ("compaction", "The time of a compaction beside Apache Pulsar's, and its memory"),
+    ("chunks", "CPU time per plain message beside incomplete chunked ones"),
     ("replication", "CPU time beside Apache Pulsar's, the window and an edge's memory"),
     ("transactions", "CPU time and commit latency beside Apache Pulsar's, and loading a topic"),
     ("websocket", "CPU time per message of the WebSocket API beside Apache Pulsar's"),

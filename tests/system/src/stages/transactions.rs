@@ -1,7 +1,6 @@
 //! `cargo xtask test transactions`: the scenarios in `guests/transactions` with the Java, Go and
 //! Python clients, and Flink's exactly-once sink.
 
-mod chunks;
 mod flink;
 mod player;
 mod script;

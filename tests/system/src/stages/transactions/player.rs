@@ -62,7 +62,7 @@ impl Player {
             )
             .map(drop),
             ["chunks", topic, bytes, ref chunks @ ..] => {
-                super::chunks::publish(&self.broker, topic, bytes.parse()?, chunks)
+                crate::support::chunks::publish(&self.broker, topic, bytes.parse()?, chunks)
             }
             ["stat", topic, subscription, field] => wait_until(TIMEOUT, || {
                 let path = format!("persistent/{topic}/stats?getPreciseBacklog=true");
