@@ -59,8 +59,8 @@ pub mod delivery {}
 /// the [memory] budget and all messages in assembly stay within the larger of a quarter of the
 /// budget and 4 MiB. If interleaved messages of one partition exceed the larger of the budget and
 /// 16 MiB, the consumer drops some and has them redelivered; an Exclusive or Failover subscription
-/// then goes back as after a nack. A reader drops them only above 256 MiB, and reports them as
-/// unreadable.
+/// then goes back as after a nack. A reader drops them only above 256 MiB, and then reads them again.
+/// On a non-persistent topic they are reported as unreadable.
 ///
 /// The id of a received message knows the first chunk of the messages that it interrupted, also in
 /// `to_bytes`, so a reader or a seek that resumes there misses none. From the end, and on Apache

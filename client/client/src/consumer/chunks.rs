@@ -289,7 +289,8 @@ impl Chunks {
 
     /// Drops payloads until the rest fit. The last one stays while it makes progress, and so does
     /// one that was evicted before: on a shared subscription only the first of those, while the
-    /// others wait for their next redelivery.
+    /// others wait for their next redelivery. A reader goes back for one message at a time, and keeps
+    /// that one in any case.
     fn evict(&mut self) {
         let sizes = self.incomplete.iter().map(|it| it.assembly.bytes());
         let mut total: u64 = sizes.sum();
@@ -315,7 +316,7 @@ impl Chunks {
             };
             let is_spared = match message.is_progressing() {
                 true => has_returned || bytes == total,
-                false => has_returned && bytes == total,
+                false => has_returned && (bytes == total || partition.options.is_reader),
             };
             if total > limit && bytes > 0 && !is_spared {
                 total -= bytes;

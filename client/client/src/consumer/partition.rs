@@ -4,6 +4,7 @@ use super::acks::Acks;
 use super::budget::{Budget, Use};
 use super::events::Status;
 use super::hooks::AckKind;
+use super::subscription::seek_target;
 use super::unacked::Unacked;
 use super::window::Load;
 use super::{Delivery, Entry, Options, Queue};
@@ -441,6 +442,14 @@ impl Partition {
             }
             reply.send(Ok(()));
         })
+    }
+
+    /// Has a reader go back to a message that it could not keep, unless a seek has moved it since.
+    pub(super) fn read_again(&self, generation: u64, message: MessageId) {
+        let id = self.id;
+        let target = seek_target(crate::Position::At(message));
+        self.driver
+            .run(move |state| state.read_again(id, generation, target));
     }
 
     pub(super) fn nack(&self, nack: Nack) {

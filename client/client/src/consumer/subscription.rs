@@ -359,7 +359,7 @@ fn sticky(ranges: &[RangeInclusive<u16>]) -> KeySharedMeta {
     }
 }
 
-fn seek_target(position: Position) -> SeekTarget {
+pub(super) fn seek_target(position: Position) -> SeekTarget {
     let (id, messages) = match position {
         Position::Earliest => return SeekTarget::at(EntryPosition::EARLIEST),
         Position::Latest => return SeekTarget::at(EntryPosition::LATEST),

@@ -35,7 +35,7 @@ pub(crate) struct Unpacker {
     /// The next entry, while its writer schema is being fetched.
     waiting: Option<Entry>,
     pub(super) chunks: Chunks,
-    /// Only of ordered subscriptions.
+    /// Only of ordered subscriptions and readers.
     skipped: BTreeMap<ConsumerId, Skipped>,
     decryptor: Option<Decryptor>,
     writer_schemas: Option<WriterSchemas>,
@@ -232,25 +232,25 @@ impl Unpacker {
             return None;
         }
         let skipped = skipped.map(|it| it.position);
-        // These acks fail only if the entry has just become stale.
-        if self.options.is_reader {
-            // The ack lets the broker delete what only this reader held.
-            let _ = partition.ack_cumulative(generation, whole_entry(position), None, None);
-            partition.pass(generation, position);
-        }
+        let Some(received) = entry.received else {
+            pass_if_reader(&partition, generation, position);
+            return None;
+        };
         let Received {
             mut metadata,
             payload,
             ack_set,
             mut redelivery_count,
             ..
-        } = *entry.received?;
+        } = *received;
         let is_opaque = self.options.gateway.is_opaque(&metadata);
         let size = metadata.num_messages_in_batch.map(i32::unsigned_abs);
         let size = size.filter(|_| !is_opaque);
         let is_chunk = metadata.num_chunks_from_msg() > 1 && !is_opaque;
         if skip >= size.unwrap_or(1) && !is_chunk || ack_set.as_ref().is_some_and(AckSet::is_empty)
         {
+            pass_if_reader(&partition, generation, position);
+            // This ack fails only if the entry has just become stale.
             let _ = partition.ack(generation, [whole_entry(position)].into_iter());
             return None;
         }
@@ -269,12 +269,19 @@ impl Unpacker {
                     redelivery_count,
                     is_skipped: skip > 0,
                 };
-                let assembled = self.chunks.add(&chunk, payload)?;
+                let Some(assembled) = self.chunks.add(&chunk, payload) else {
+                    pass_if_reader(&partition, generation, position);
+                    return None;
+                };
                 redelivery_count = assembled.redelivery_count;
                 (assembled.payload, assembled.positions)
             }
             payload => (Some(payload), Vec::new()),
         };
+        // A reader has yet to read an evicted message.
+        if payload.is_some() {
+            pass_if_reader(&partition, generation, position);
+        }
         position = chunks.pop().unwrap_or(position);
         let [incomplete, resume_at] = self.chunks.overtake(partition.id, metadata.publish_time());
         let payload = match is_opaque {
@@ -329,12 +336,23 @@ impl Unpacker {
 
     /// Has a chunked message redelivered for whose payload there was no room.
     fn evicted(&mut self, delivery: &Arc<Delivery>) -> Option<Result<Envelope>> {
-        if !delivery.partition.is_redelivered() {
+        let partition = &delivery.partition;
+        if !partition.is_persistent {
             let text = "the chunked message did not fit beside the others that were incomplete";
             return self.readable(delivery, Err(Error::new(ErrorKind::MessageTooLarge, text)));
         }
-        self.skip(delivery, true);
-        delivery.redeliver(EVICTED_DELAY);
+        if partition.options.is_reader {
+            let skipped = Skipped {
+                generation: delivery.generation,
+                position: delivery.position,
+                is_blocking: true,
+            };
+            self.skipped.insert(partition.id, skipped);
+            partition.read_again(delivery.generation, delivery.id(None));
+        } else {
+            self.skip(delivery, true);
+            delivery.redeliver(EVICTED_DELAY);
+        }
         None
     }
 
@@ -437,6 +455,15 @@ impl OpenBatch {
 impl Drop for OpenBatch {
     fn drop(&mut self) {
         self.delivery.end_unpacking(self.size - self.returned);
+    }
+}
+
+/// Notes that a reader is done with an entry. Its ack lets the broker delete what only that reader held.
+fn pass_if_reader(partition: &Partition, generation: u64, position: Position) {
+    if partition.options.is_reader {
+        // The ack fails only if the entry has just become stale.
+        let _ = partition.ack_cumulative(generation, whole_entry(position), None, None);
+        partition.pass(generation, position);
     }
 }
 

@@ -99,6 +99,16 @@ impl State {
         });
     }
 
+    /// Moves a reader, if its partition is still in this generation.
+    pub fn read_again(&mut self, id: ConsumerId, generation: u64, target: SeekTarget) {
+        if let Some(slot) = self.consumers.slots.get(&id)
+            && slot.partition.generation() == generation
+        {
+            let incarnation = slot.credit.as_ref().map(|credit| credit.incarnation());
+            self.finish_seek(id, target, incarnation);
+        }
+    }
+
     fn finish_seek(&mut self, id: ConsumerId, target: SeekTarget, incarnation: Option<u64>) {
         let Some(slot) = self.consumers.slots.get_mut(&id) else {
             return;
