@@ -36,12 +36,15 @@ impl Baseline {
         }
     }
 
-    /// Makes a cursor's consumers receive at least the tombstones after `position`.
-    pub fn lower(cursor: &mut Cursor, position: Position) {
-        if stored(cursor).is_none_or(|baseline| position < baseline) {
+    /// Makes a cursor's consumers receive at least the tombstones after `position`. Returns whether that
+    /// has changed the cursor.
+    pub fn lower(cursor: &mut Cursor, position: Position) -> bool {
+        let is_lower = stored(cursor).is_none_or(|baseline| position < baseline);
+        if is_lower {
             cursor.set_property(LEDGER, Some(position.ledger));
             cursor.set_property(ENTRY, Some(position.entry));
         }
+        is_lower
     }
 
     /// Call when a cursor is put directly after a position. Unless that is the earliest, its client may be

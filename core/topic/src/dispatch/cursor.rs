@@ -18,6 +18,7 @@ pub(super) struct SubscriptionCursor {
     compacted: Option<Box<CompactedReader>>,
     /// Since the latest rewind, acks have left nothing up to here but chunks of later messages.
     settled_to: Position,
+    has_new_baseline: bool,
 }
 
 impl SubscriptionCursor {
@@ -26,6 +27,7 @@ impl SubscriptionCursor {
             cursor,
             compacted: None,
             settled_to: Position::EARLIEST,
+            has_new_baseline: false,
         }
     }
 

@@ -118,6 +118,11 @@ impl Dispatcher {
         self.reader.awaits(op_id)
     }
 
+    /// Whether a read has lowered the [baseline](crate::compaction::baseline) since the last call.
+    pub fn take_new_baseline(&mut self) -> bool {
+        self.cursor.take_new_baseline()
+    }
+
     /// Handles a block of the compacted ledger.
     pub fn on_compacted_block(
         &mut self,

@@ -40,6 +40,8 @@ pub(crate) struct CursorPersistence {
     /// Number of successful writes. `failed` counts the others.
     pub(super) saved: u64,
     pub(super) failed: u64,
+    /// Nothing is delivered before this many writes have ended.
+    writes_before_delivery: u64,
 }
 
 #[derive(Debug)]
@@ -104,6 +106,7 @@ impl CursorPersistence {
             persisted_mark_delete: mark_delete,
             saved: 0,
             failed: 0,
+            writes_before_delivery: 0,
         }
     }
 
@@ -203,6 +206,29 @@ impl Subscription {
     /// Why acknowledgements are not being stored.
     pub(crate) fn save_error(&self) -> Option<&LogError> {
         self.persistence.error.as_deref()
+    }
+
+    /// The number of writes after which the cursor's present state is stored.
+    pub(super) fn writes_left(&self) -> u64 {
+        u64::from(self.persistence.is_in_flight()) + u64::from(self.cursor().is_dirty())
+    }
+
+    /// Stores the cursor at once, and delivers nothing meanwhile. A failed write ends the wait too,
+    /// because consumers must be able to drain a full disk.
+    pub(super) fn save_before_delivery(&mut self, now: Instant) {
+        let writes_left = self.writes_left();
+        let persistence = &mut self.persistence;
+        if writes_left > 0 {
+            persistence.writes_before_delivery =
+                persistence.saved + persistence.failed + writes_left;
+            persistence.due_at = Some(now);
+        }
+    }
+
+    pub(super) fn is_delivery_waiting(&self) -> bool {
+        let persistence = &self.persistence;
+        persistence.saved + persistence.failed < persistence.writes_before_delivery
+            && self.writes_left() > 0
     }
 
     /// Whether nothing is in flight or still to be written before the log is closed.

@@ -208,7 +208,11 @@ impl Subscription {
         if !self.is_being_reset() {
             self.skip_aborted(view, ctx);
         }
-        if self.is_dispatching() {
+        // After a crash, only the stored baseline shows that a consumer needs later tombstones.
+        if self.dispatcher.take_new_baseline() {
+            self.save_before_delivery(ctx.now.instant);
+        }
+        if self.is_dispatching() && !self.is_delivery_waiting() {
             self.dispatcher.dispatch(view, ctx);
             if !self.persistence.is_flushing() {
                 self.dispatcher.transfer(view, ctx);

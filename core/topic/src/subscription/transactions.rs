@@ -157,10 +157,6 @@ impl Subscriptions {
 }
 
 impl Subscription {
-    fn writes_left(&self) -> u64 {
-        u64::from(self.persistence.is_in_flight()) + u64::from(self.cursor().is_dirty())
-    }
-
     /// Acknowledges all aborted and abandoned entries in a cursor that is new, restored or reset.
     pub(super) fn skip_aborted(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if std::mem::replace(&mut self.has_skipped_aborted, true) {

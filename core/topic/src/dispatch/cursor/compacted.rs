@@ -246,6 +246,11 @@ impl SubscriptionCursor {
         passed.max(Baseline::of(&self.cursor, ranges).position())
     }
 
+    /// Whether a read has lowered the baseline since the last call.
+    pub fn take_new_baseline(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_baseline)
+    }
+
     /// The block to read next, if the consumer is before the horizon.
     pub fn next_block(
         &mut self,
@@ -294,7 +299,8 @@ impl SubscriptionCursor {
             None => view.horizon().max(after),
         };
         let baseline = Baseline::of(&self.cursor, view.entry_ranges);
-        Baseline::lower(&mut self.cursor, baseline.position().min(view.horizon()));
+        self.has_new_baseline |=
+            Baseline::lower(&mut self.cursor, baseline.position().min(view.horizon()));
         let visible = records
             .into_iter()
             .filter_map(|record| baseline.view_of(record));
@@ -326,7 +332,7 @@ impl SubscriptionCursor {
     pub fn track_read(&mut self, entries: &[StoredEntry]) {
         if let Some(reader) = &mut self.compacted {
             if let Some(first) = entries.first() {
-                Baseline::lower(&mut self.cursor, first.position.before());
+                self.has_new_baseline |= Baseline::lower(&mut self.cursor, first.position.before());
             }
             for StoredEntry { position, .. } in entries {
                 if !self.cursor.is_acked(*position) && !reader.unacked.contains_key(position) {

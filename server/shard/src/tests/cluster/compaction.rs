@@ -270,6 +270,20 @@ fn compacted_readers_get_the_latest_values_then_the_tail() {
 }
 
 #[test]
+fn a_subscription_gets_the_tombstone_of_a_value_that_it_read_just_before_a_crash() {
+    let mut cluster = cluster();
+    let [value] = cluster.put(["a=1"]);
+    cluster.compact(A);
+    cluster.attach(A, consumer());
+    assert_eq!(positions(&cluster.send(A, flow(2))), [value]);
+    cluster.crash();
+    cluster.producer(A);
+    let [tombstone] = cluster.put(["a="]);
+    cluster.compact(A);
+    assert_eq!(cluster.read_all(A, consumer()), [tombstone]);
+}
+
+#[test]
 fn the_last_message_id_skips_a_deleted_tail_and_outlives_the_ledgers() {
     let mut cluster = cluster();
     let batch = cluster.put_batch(&["a", "b", "c"]);

@@ -200,7 +200,7 @@ impl Cluster {
     }
 
     /// Drops the topic and the coordinator with their storage calls, as a kill does.
-    fn crash(&mut self) {
+    pub(super) fn crash(&mut self) {
         let owners = [(A, bundle()), (self.coordinator_broker(), system_bundle())];
         for (broker, bundle) in owners.clone() {
             self.brokers[broker].calls.clear();
