@@ -20,7 +20,7 @@ mod stored;
 
 pub use outcomes::{commits_in, is_outcome_entry};
 pub use replay::abort_marker;
-pub use sends::Fingerprint;
+pub use sends::{Fingerprint, LatestSends};
 pub use stored::StoredBuffer;
 
 use crate::Host;

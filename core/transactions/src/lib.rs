@@ -11,8 +11,8 @@ mod resolver;
 mod settings;
 
 pub use buffer::{
-    Buffer, Fingerprint, OpenTransaction, SendState, StoredBuffer, abort_marker, commits_in,
-    is_outcome_entry,
+    Buffer, Fingerprint, LatestSends, OpenTransaction, SendState, StoredBuffer, abort_marker,
+    commits_in, is_outcome_entry,
 };
 pub use coordinator::{Coordinator, StoredCoordinator};
 pub use resolver::{Resolver, Verdict};

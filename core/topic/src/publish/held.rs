@@ -3,7 +3,9 @@
 
 use super::Publisher;
 use crate::context::{ClientKey, Context};
+use hulse_events::transactions::TxnId;
 use hulse_events::{Publish, SessionEvent};
+use hulse_transactions::Fingerprint;
 
 impl Publisher {
     pub(crate) fn hold(&mut self, client_key: ClientKey, publish: Publish) {
@@ -20,6 +22,12 @@ impl Publisher {
     pub(crate) fn pop_held(&mut self, client_key: ClientKey) -> Option<Publish> {
         let producer = self.producers.get_mut(client_key)?;
         producer.held.pop_front().inspect(|_| producer.pending -= 1)
+    }
+
+    /// See [`hulse_transactions::LatestSends::repeats`].
+    pub(crate) fn repeats(&mut self, client_key: ClientKey, id: TxnId, send: Fingerprint) -> bool {
+        let producer = self.producers.get_mut(client_key);
+        producer.is_some_and(|producer| producer.latest_in_transactions.repeats(id, send))
     }
 
     /// The producer must be disconnected, or it would wait for their receipts.

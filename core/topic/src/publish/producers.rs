@@ -9,6 +9,7 @@ use crate::context::ClientKey;
 use hulse_collections::{SmallMap, SmallQueue};
 use hulse_events::{AccessMode, AddProducer};
 use hulse_model::{RequestId, WallTime};
+use hulse_transactions::LatestSends;
 use std::collections::VecDeque;
 
 /// A producer that was admitted.
@@ -24,6 +25,7 @@ pub(super) struct Producer {
     pub pending: u64,
     /// Those of them that wait for a transaction coordinator.
     pub held: VecDeque<hulse_events::Publish>,
+    pub latest_in_transactions: LatestSends,
     /// A CLOSE_PRODUCER that waits for the pending publishes.
     pub close_request: Option<RequestId>,
     /// The broker will close the producer once its pending publishes complete.
@@ -67,6 +69,7 @@ impl Producer {
             access_mode: add.access_mode,
             pending: 0,
             held: VecDeque::new(),
+            latest_in_transactions: LatestSends::default(),
             close_request: None,
             is_disconnecting: false,
             messages_in: 0,

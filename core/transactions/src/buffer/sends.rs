@@ -1,7 +1,7 @@
 //! Recognises a send that its open transaction has already stored, so that a commit delivers it once.
 //!
-//! Expectation: a client resends the same bytes. Any other entry is another message, even if it has
-//! the same sequence id.
+//! Expectation: a client resends the same bytes, and only after its producer has reconnected. Any other
+//! entry is another message, even if it has the same sequence id.
 //!
 //! Nothing of this is stored, because the log keeps all open entries. If a transaction sends again
 //! after a load or a failed append, its entries are read first.
@@ -24,6 +24,9 @@ use std::hash::{DefaultHasher, Hasher};
 
 /// Beyond this many in a topic, the largest transactions forget the older half of their sends.
 const SENDS_MAX: usize = 1_000_000;
+
+/// The most entries in [`LatestSends`].
+const LATEST_SENDS_MAX: usize = 1000;
 
 /// Identifies an entry within its transaction. Older entries come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +54,31 @@ impl Fingerprint {
             sequence_id: metadata.sequence_id,
             hash: hasher.finish(),
         })
+    }
+}
+
+/// What a producer has sent since it connected, as far as its next entry could be the same: the
+/// latest entries with one publish time and sequence id.
+#[derive(Debug, Default)]
+pub struct LatestSends(Vec<(TxnId, Fingerprint)>);
+
+impl LatestSends {
+    /// Notes a send. Returns whether the application has just sent an identical message, so that this
+    /// one is no resend.
+    pub fn repeats(&mut self, id: TxnId, send: Fingerprint) -> bool {
+        if self.0.contains(&(id, send)) {
+            return true;
+        }
+        let has_moved_on = self.0.last().is_some_and(|(_, last)| {
+            last.published_ms != send.published_ms || last.sequence_id != send.sequence_id
+        });
+        if has_moved_on {
+            self.0.clear();
+        } else if self.0.len() == LATEST_SENDS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push((id, send));
+        false
     }
 }
 

@@ -124,7 +124,10 @@ impl LoadedTopic {
             return self.append(client_key, publish, ctx);
         };
         let send = Fingerprint::of(&publish.entry);
-        if send.is_some_and(|send| self.ledgers.buffer_or_create().is_resend(id, send)) {
+        if let Some(send) = send
+            && !self.publisher.repeats(client_key, id, send)
+            && self.ledgers.buffer_or_create().is_resend(id, send)
+        {
             return self.publisher.skip(client_key, publish, None, ctx);
         }
         let is_appended = self.append(client_key, publish, ctx);

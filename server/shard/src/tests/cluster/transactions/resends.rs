@@ -6,7 +6,7 @@ const DUPLICATE: Position = Position::EARLIEST;
 
 /// What can happen to the topic between two sends.
 const INTERRUPTIONS: [fn(&mut Cluster); 4] = [
-    |_| {},
+    reconnect,
     |cluster| {
         cluster.crash();
         cluster.producer(A);
@@ -22,6 +22,11 @@ const INTERRUPTIONS: [fn(&mut Cluster); 4] = [
         cluster.producer(A);
     },
 ];
+
+fn reconnect(cluster: &mut Cluster) {
+    cluster.send(A, TopicCommand::SessionClosed);
+    cluster.producer(A);
+}
 
 fn deduplicating() -> Cluster {
     cluster_with(A, |settings| settings.deduplication.is_enabled = true)
@@ -72,21 +77,48 @@ fn a_resend_is_stored_once_and_another_message_with_its_id_is_stored_too() {
             sent.extend(receipts(&cluster.send(A, keyed(other, "a"))));
             sent.extend(receipts(&cluster.send(A, keyed(id, "b"))));
             interrupt(&mut cluster);
-            for (id, key) in [(id, "a"), (other, "a"), (id, "b"), (id, "c")] {
+            for (id, key) in [(id, "a"), (other, "a"), (id, "b")] {
                 cluster.queue(A, keyed(id, key));
             }
-            // The original of this one is still being appended.
             let again = receipts(&cluster.send(A, keyed(id, "c")));
-            assert_eq!(
-                again,
-                [DUPLICATE, DUPLICATE, DUPLICATE, again[3], DUPLICATE]
-            );
+            assert_eq!(again, [DUPLICATE, DUPLICATE, DUPLICATE, again[3]]);
             sent.push(again[3]);
             cluster.consume(A);
             cluster.end(other, true);
             assert_eq!(cluster.end(id, true), sent);
         }
     }
+}
+
+#[test]
+fn a_resend_is_not_stored_while_its_original_is_being_appended() {
+    let mut cluster = cluster();
+    let id = cluster.open();
+    assert!(cluster.stores(Some(id), 0, 0));
+    cluster.queue(A, numbered(Some(id), 1, 1));
+    let reconnected = AddProducer::with_defaults(7);
+    cluster.queue(A, TopicCommand::AddProducer(Box::new(reconnected)));
+    let mut resend = numbered(Some(id), 1, 1);
+    if let TopicCommand::Publish(publish) = &mut resend {
+        publish.producer_id = 7;
+    }
+    let confirmed = receipts(&cluster.send(A, resend));
+    assert!(
+        confirmed.len() == 2 && confirmed.contains(&DUPLICATE),
+        "{confirmed:?}"
+    );
+}
+
+/// An application that sets a constant sequence id makes them within one millisecond.
+#[test]
+fn identical_sends_on_one_connection_are_all_stored() {
+    let mut cluster = cluster();
+    let id = cluster.open();
+    for _ in 0..3 {
+        assert!(cluster.stores(Some(id), 0, 0));
+    }
+    cluster.consume(A);
+    assert_eq!(cluster.end(id, true).len(), 3);
 }
 
 #[test]
