@@ -3,15 +3,19 @@
 use crate::session::Session;
 use bytes::Bytes;
 use hulse_model::WallTime;
+use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::{
     EntryHeaders, add_checksum, set_metadata_fields, strip_broker_entry_metadata,
 };
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
-use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata};
+use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata};
 use std::num::NonZeroU64;
 
 /// What AES-GCM adds to an encrypted payload.
 const AUTHENTICATION_TAG_BYTES: usize = 16;
+
+/// Added to an empty message for a library that would otherwise drop it.
+const EMPTY_MESSAGE_PROPERTY: &str = "hulse.empty";
 
 /// The first bytes of the protobuf keys of `num_chunks_from_msg` and `encryption_keys`. A search for
 /// them spares most plain entries the decoding of their metadata.
@@ -53,9 +57,11 @@ impl Session {
         } else {
             None
         };
-        if uncompressed_size.is_some() || chunked_delivery.is_some() {
+        let needs_property = self.peer.drops_empty_messages() && is_empty_message(&headers);
+        if uncompressed_size.is_some() || chunked_delivery.is_some() || needs_property {
             let fields = MessageMetadata {
                 uncompressed_size,
+                properties: Vec::from_iter(needs_property.then(empty_message_property)),
                 uuid: chunked_delivery.map(|id| format!("hulse-{}-{}", self.id.0, id.0)),
                 ..MessageMetadata::default()
             };
@@ -78,6 +84,21 @@ pub(crate) fn chunk_id(entry: &[u8]) -> Option<i32> {
         return None;
     }
     peek(metadata).ok().filter(MetadataPeek::is_chunk)?.chunk_id
+}
+
+/// Whether an entry is a single message without payload and properties, as most tombstones are.
+fn is_empty_message(headers: &EntryHeaders<'_>) -> bool {
+    headers.payload.is_empty()
+        && MessageMetadata::decode(headers.metadata).is_ok_and(|metadata| {
+            metadata.properties.is_empty() && metadata.num_messages_in_batch.is_none()
+        })
+}
+
+fn empty_message_property() -> KeyValue {
+    KeyValue {
+        key: Some(EMPTY_MESSAGE_PROPERTY.to_owned()),
+        value: Some("true".to_owned()),
+    }
 }
 
 /// The size of the message that a last chunk or an encrypted entry yields, unless the entry states it.

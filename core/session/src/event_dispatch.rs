@@ -102,12 +102,7 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             error,
         } => {
             let last = highest_sequence_id.map_or(sequence_id, |highest| highest.max(sequence_id));
-            send::on_completed(
-                session,
-                ctx,
-                producer_id,
-                send::error_response(producer_id, last, error),
-            );
+            send::on_not_stored(session, ctx, producer_id, last, error);
         }
         SessionEvent::Dropped { producer_id } => send::on_dropped(session, producer_id),
         SessionEvent::ProducerClosed { request_id, .. } => {

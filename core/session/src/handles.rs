@@ -41,7 +41,7 @@ pub(crate) struct Producer {
 #[derive(Debug)]
 pub(crate) enum PendingSend {
     /// Forwarded to the topic.
-    InFlight { bytes: u64 },
+    InFlight { bytes: u64, is_chunk: bool },
     /// Rejected or dropped by the session. The response waits for all earlier ones.
     LocalResponse { response: Box<Cmd> },
 }
@@ -116,7 +116,7 @@ impl Producers {
         let is_non_persistent = producer.topic.domain() == Domain::NonPersistent;
         for send in producer.sends {
             match send {
-                PendingSend::InFlight { bytes } => {
+                PendingSend::InFlight { bytes, .. } => {
                     self.non_persistent_sends -= usize::from(is_non_persistent);
                     self.orphans.entry(id).or_default().push_back(bytes)
                 }

@@ -94,6 +94,18 @@ impl Peer {
         self.library.name == Name::Go
     }
 
+    /// `Expectation:` the Go client takes a message without payload, properties and batch for a damaged
+    /// one, and acknowledges it unseen.
+    pub fn drops_empty_messages(&self) -> bool {
+        self.library.name == Name::Go
+    }
+
+    /// `Expectation:` the C++ client fails a single send only for `ChecksumError`. After any other error it
+    /// reconnects, and repeats that send and all later ones until they time out.
+    pub fn repeats_refused_sends(&self) -> bool {
+        self.library.name == Name::Cpp
+    }
+
     /// `Expectation:` the C++ client keeps the first chunks of a message over a reconnect, and discards the
     /// message if it begins again under the same uuid. Under another, the old half just expires.
     pub fn keeps_half_messages(&self) -> bool {

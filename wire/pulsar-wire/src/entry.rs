@@ -198,8 +198,8 @@ pub fn add_transaction_id(
     ))
 }
 
-/// Sets single-valued fields in an entry's metadata, and keeps all its other bytes but the checksum. Fails
-/// if the old checksum is wrong, because the new one would hide the damage.
+/// Sets single-valued fields in an entry's metadata and adds to repeated ones. It keeps all other bytes but
+/// the checksum. Fails if the old checksum is wrong, because the new one would hide the damage.
 pub fn set_metadata_fields(entry: &[u8], fields: &MessageMetadata) -> Result<Bytes, EntryError> {
     let headers = EntryHeaders::parse(entry)?;
     headers.verify_checksum()?;

@@ -191,7 +191,10 @@ fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish) {
         return;
     };
     let dropped = std::mem::take(&mut producer.unreported_drops);
-    producer.sends.push_back(PendingSend::InFlight { bytes });
+    producer.sends.push_back(PendingSend::InFlight {
+        bytes,
+        is_chunk: publish.is_chunk,
+    });
     let topic = producer.topic.clone();
     session.producers.non_persistent_sends += usize::from(topic.domain() == Domain::NonPersistent);
     session.backpressure.publishes.increase(1);
@@ -271,6 +274,27 @@ pub(crate) fn on_completed(
     }
 }
 
+/// The topic has refused a producer's oldest SEND.
+pub(crate) fn on_not_stored(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    id: ProducerId,
+    sequence_id: u64,
+    mut error: BrokerError,
+) {
+    let oldest = session
+        .producers
+        .get(id)
+        .and_then(|producer| producer.sends.front());
+    let is_chunk = matches!(oldest, Some(PendingSend::InFlight { is_chunk: true, .. }));
+    // The rest of an abandoned message would be refused however often it came.
+    if is_chunk && error.code == ErrorCode::NotAllowedError && session.peer.repeats_refused_sends()
+    {
+        error.code = ErrorCode::ChecksumError;
+    }
+    on_completed(session, ctx, id, error_response(id, sequence_id, error));
+}
+
 /// The topic dropped a SEND because its producer was removed. Queued local responses are discarded
 /// because they would be out of order; the client resends everything after CLOSE_PRODUCER.
 pub(crate) fn on_dropped(session: &mut Session, id: ProducerId) {
@@ -293,7 +317,7 @@ pub(crate) fn on_dropped(session: &mut Session, id: ProducerId) {
 /// queue.
 fn take_oldest(session: &mut Session, id: ProducerId) -> Option<&mut Producer> {
     let producer = session.producers.get_mut(id)?;
-    let Some(&PendingSend::InFlight { bytes }) = producer.sends.front() else {
+    let Some(&PendingSend::InFlight { bytes, .. }) = producer.sends.front() else {
         return None;
     };
     producer.sends.pop_front();
@@ -331,7 +355,7 @@ pub(crate) fn receipt(
     })
 }
 
-pub(crate) fn error_response(producer_id: ProducerId, sequence_id: u64, error: BrokerError) -> Cmd {
+fn error_response(producer_id: ProducerId, sequence_id: u64, error: BrokerError) -> Cmd {
     Cmd::SendError(CommandSendError {
         producer_id: Some(producer_id),
         sequence_id: Some(sequence_id),

@@ -67,6 +67,18 @@ fn go_gets_the_size_of_a_message_that_it_must_join_or_decrypt() {
 }
 
 #[test]
+fn go_gets_an_empty_message_with_a_property() {
+    let tombstone = encode_entry(&plain(), &[]);
+    let delivered = deliver(GO, &tombstone);
+    let headers = EntryHeaders::parse(&delivered).unwrap();
+    headers.verify_checksum().unwrap();
+    let metadata = MessageMetadata::decode(headers.metadata).unwrap();
+    assert_eq!(metadata.properties.len(), 1);
+    assert_eq!(deliver(GO, &delivered), delivered);
+    assert_eq!(deliver("Pulsar-Java-v4.0.8", &tombstone), tombstone);
+}
+
+#[test]
 fn other_entries_and_other_clients_keep_the_stored_bytes() {
     let last_chunk = encode_entry(&chunk(1), &PAYLOAD);
     for (client_version, entry) in [
@@ -80,7 +92,7 @@ fn other_entries_and_other_clients_keep_the_stored_bytes() {
     }
 }
 
-fn subscribed(client_version: &str, topic: &str) -> Session {
+pub(crate) fn subscribed(client_version: &str, topic: &str) -> Session {
     let mut session = connected(client_version);
     let subscribe = CommandSubscribe {
         topic: Some(topic.to_owned()),

@@ -1,5 +1,5 @@
 //! Entry notation: `"payload"`, `zeros 100` (a payload of that size) or `hex 0e01...`. Optional
-//! flags: `no-checksum`, `bad-checksum`, `batch=3`, `txn`, `marker`, `broker-metadata`.
+//! flags: `no-checksum`, `bad-checksum`, `batch=3`, `chunk`, `txn`, `marker`, `broker-metadata`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
@@ -28,12 +28,16 @@ pub fn parse(line: &str, sequence_id: u64) -> Bytes {
         .iter()
         .find_map(|flag| flag.strip_prefix("batch="))
         .map(|size| size.parse().expect("a size"));
+    let is_chunk = flags.contains(&"chunk");
     let metadata = MessageMetadata {
         producer_name: Some("p".to_owned()),
         sequence_id: Some(sequence_id),
         publish_time: Some(1),
         num_messages_in_batch: batch,
         txnid_most_bits: flags.contains(&"txn").then_some(1),
+        uuid: is_chunk.then(|| "p-0".to_owned()),
+        chunk_id: is_chunk.then_some(1),
+        num_chunks_from_msg: is_chunk.then_some(2),
         marker_type: flags.contains(&"marker").then_some(13),
         ..Default::default()
     };
