@@ -131,6 +131,9 @@ pub enum TopicCommand {
         request_id: RequestId,
         /// The consumer's id.
         consumer_id: ConsumerId,
+        /// The session closes it, as at a shutdown. Its application goes on, and keeps its messages.
+        #[serde(skip)]
+        is_by_broker: bool,
     },
     /// UNSUBSCRIBE. Response: `Unsubscribed` once the deletion is durable, or `RequestRejected`.
     Unsubscribe {

@@ -136,7 +136,13 @@ pub enum TxnRequest {
     /// A topic asks a coordinator about transactions. Reply: `Statuses`, in the same order.
     Status { topic: TopicName, ids: Vec<TxnId> },
     /// A coordinator tells a topic an outcome. Reply: `Done`, which promises nothing.
-    Apply { id: TxnId, outcome: Outcome },
+    Apply {
+        id: TxnId,
+        outcome: Outcome,
+        /// The topic's subscriptions on which the client has announced acks.
+        #[serde(default)]
+        subscriptions: Vec<String>,
+    },
     /// A coordinator has a topic apply and store commits. Reply: `Done`, once durable.
     StoreCommits { ids: Vec<TxnId> },
 }

@@ -66,6 +66,7 @@ pub fn rejection(command: &TopicCommand, error: BrokerError) -> Option<SessionEv
         TopicCommand::CloseConsumer {
             request_id,
             consumer_id,
+            ..
         } => SessionEvent::ConsumerClosed {
             request_id,
             consumer_id,

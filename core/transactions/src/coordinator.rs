@@ -273,7 +273,7 @@ impl Coordinator {
             if let Some(found) = self.table.get(id)
                 && let Some(outcome) = found.outcome
             {
-                self.notifier.notify(id, outcome, found.topics(), host);
+                self.notifier.notify(id, outcome, found, host);
                 self.count_outcome(outcome, now.wall.0.saturating_sub(found.info.opened_at.0));
             }
         }

@@ -57,6 +57,7 @@ fn request_close(
     consumer_id: ConsumerId,
     notification: CloseNotification,
 ) {
+    let is_by_broker = matches!(notification, CloseNotification::Close);
     let op_id = session.add_pending(PendingRequest::CloseConsumer {
         consumer_id,
         notification,
@@ -74,6 +75,7 @@ fn request_close(
         TopicCommand::CloseConsumer {
             request_id: op_id,
             consumer_id,
+            is_by_broker,
         },
     );
 }

@@ -2,6 +2,7 @@
 
 mod any_order;
 mod authentication;
+mod closed_consumers;
 mod conversations;
 mod delivered_entries;
 mod frames_and_waking;

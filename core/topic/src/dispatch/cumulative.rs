@@ -105,6 +105,16 @@ impl Dispatcher {
         result
     }
 
+    /// Call before an abort is applied whose transaction has announced an ack on this subscription.
+    ///
+    /// If a broken connection has lost that ack, nobody knows which messages the abort gives back.
+    /// The next cumulative ack is then refused, which gives back all that it would cover.
+    pub fn expect_acks_of_aborted(&mut self, id: TxnId, view: &TopicView<'_>) {
+        if !self.has_acks_of(id) && !self.mode.is_shared() {
+            rollbacks::set_missing_ack(view.entry_ranges.end(), self.cursor.get_mut());
+        }
+    }
+
     /// Handles a cumulative ack whose transaction has ended.
     pub(super) fn refuse_cumulative(
         &mut self,
@@ -165,6 +175,13 @@ impl Dispatcher {
         {
             return conflict(format!(
                 "Another consumer is active on subscription '{name}'"
+            ));
+        }
+        if let Some(sent_to) = rollbacks::take_missing_ack(self.cursor.get_mut())
+            && end <= Place::after(sent_to)
+        {
+            return conflict(format!(
+                "The ack of an aborted transaction has not reached subscription '{name}', and this ack may cover its messages"
             ));
         }
         if let Some(own) = self.rollbacks.get(consumer)
@@ -368,7 +385,11 @@ impl Dispatcher {
 
     /// The application has closed this consumer, so it acknowledges none of its copies any more.
     pub fn on_closed_by_client(&mut self, client_key: ClientKey) {
-        if let Some(consumer) = self.consumers.find(client_key) {
+        // Expectation: libraries also close a consumer whose SUBSCRIBE has timed out, and then try
+        // again. Such a consumer has granted no permits.
+        if let Some(consumer) = self.consumers.find(client_key)
+            && consumer.totals.granted > 0
+        {
             // Its cumulative ack can still be committed.
             if rollbacks::holder(self.cursor.get()) != Some(consumer.identity) {
                 self.damaged.remove_consumer(consumer.identity);

@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! hulse.rollback.holder                          the consumer whose cumulative ack a transaction holds
+//! hulse.rollback.missing-ack.{ledger,entry}      the end of the log at an abort whose ack never arrived
 //! hulse.rollback.CONSUMER.{ledger,entry,index}   the end of that consumer's latest failed cumulative ack
 //! hulse.rollback.CONSUMER.stale-{ledger,entry}   the end of what it may have got before that failed
 //! ```
@@ -29,6 +30,8 @@ const WAIT_AFTER_ABORT: Duration = Duration::from_secs(1);
 const WAIT_AFTER_REFUSAL: Duration = Duration::from_secs(3);
 
 const PREFIX: &str = CursorProperty::Rollback.key();
+const MISSING_ACK_LEDGER: &str = "hulse.rollback.missing-ack.ledger";
+const MISSING_ACK_ENTRY: &str = "hulse.rollback.missing-ack.entry";
 const FIELDS: [&str; 5] = ["ledger", "entry", "index", "stale-ledger", "stale-entry"];
 
 /// The consumer of the cumulative ack that a transaction holds.
@@ -45,6 +48,20 @@ pub(super) fn set_holder(consumer: Option<Identity>, cursor: &mut Cursor) {
         &format!("{PREFIX}holder"),
         consumer.map(|Identity(number)| number),
     );
+}
+
+pub(super) fn set_missing_ack(log_end: Position, cursor: &mut Cursor) {
+    cursor.set_property(MISSING_ACK_LEDGER, Some(log_end.ledger));
+    cursor.set_property(MISSING_ACK_ENTRY, Some(log_end.entry));
+}
+
+/// Removes and returns what [`set_missing_ack`] has stored.
+pub(super) fn take_missing_ack(cursor: &mut Cursor) -> Option<Position> {
+    let ledger = *cursor.properties().get(MISSING_ACK_LEDGER)?;
+    let entry = *cursor.properties().get(MISSING_ACK_ENTRY)?;
+    cursor.set_property(MISSING_ACK_LEDGER, None);
+    cursor.set_property(MISSING_ACK_ENTRY, None);
+    Some(Position::new(ledger, entry))
 }
 
 fn key(Identity(number): Identity, field: &str) -> String {

@@ -163,6 +163,8 @@ impl Dispatcher {
         view: &TopicView<'_>,
         now: Instant,
     ) {
+        // The ack that an abort has missed was only late.
+        rollbacks::take_missing_ack(self.cursor.get_mut());
         match ack.kind {
             AckKind::Cumulative => self.refuse_cumulative(sender, ack, view, now),
             AckKind::Individual => {

@@ -83,10 +83,13 @@ impl LoadedTopic {
             TopicCommand::CloseConsumer {
                 request_id,
                 consumer_id,
+                is_by_broker,
             } => {
                 confirm_close_consumer(Caller::consumer(session, consumer_id, request_id), ctx);
-                self.subscriptions
-                    .on_closed_by_client((session, consumer_id));
+                if !is_by_broker {
+                    self.subscriptions
+                        .on_closed_by_client((session, consumer_id));
+                }
                 self.remove_consumers(&[(session, consumer_id)], ctx);
             }
             TopicCommand::Unsubscribe {

@@ -7,7 +7,9 @@ use super::{LoadedTopic, Phase};
 use crate::admission_queue::{AdmissionRequest, WaitsFor};
 use crate::context::{Caller, Context, broker_error};
 use crate::transactions::Participation;
-use hulse_events::transactions::{TxnReply, TxnRequest, TxnResult, TxnStatus, coordinator_of};
+use hulse_events::transactions::{
+    Outcome, TxnReply, TxnRequest, TxnResult, TxnStatus, coordinator_of,
+};
 use hulse_events::{
     AdminOp, AdminResult, ErrorCode, LogError, SavedCursor, SessionEvent, StoredEntry,
 };
@@ -139,7 +141,17 @@ impl LoadedTopic {
             return coordinator.handle((caller.client_key.0, caller.request_id), request, ctx);
         }
         match request {
-            TxnRequest::Apply { id, outcome } => {
+            TxnRequest::Apply {
+                id,
+                outcome,
+                subscriptions,
+            } => {
+                if outcome == Outcome::Aborted {
+                    for name in &subscriptions {
+                        self.subscriptions
+                            .expect_acks_of_aborted(&self.ledgers, name, id, ctx);
+                    }
+                }
                 self.on_status(id, TxnStatus::Ended(outcome), ctx);
                 caller.respond(Ok(AdminResult::Transaction(TxnReply::Done)), ctx);
             }

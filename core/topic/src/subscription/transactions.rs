@@ -78,6 +78,19 @@ impl Subscriptions {
         });
     }
 
+    /// Call before an abort is applied whose transaction has announced an ack on this subscription.
+    pub(crate) fn expect_acks_of_aborted(
+        &mut self,
+        ledgers: &Ledgers,
+        name: &str,
+        id: TxnId,
+        ctx: &mut Context<'_>,
+    ) {
+        self.with_subscription(ledgers, name, ctx, |subscription, view, _| {
+            subscription.dispatcher.expect_acks_of_aborted(id, view);
+        });
+    }
+
     /// Whether a seek could still roll back a cursor that has acks of this transaction.
     pub(crate) fn is_resetting_with(&self, id: TxnId) -> bool {
         self.iter()

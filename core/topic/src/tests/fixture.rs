@@ -472,6 +472,7 @@ impl Fixture {
             TopicCommand::CloseConsumer {
                 request_id: 77,
                 consumer_id,
+                is_by_broker: false,
             },
         );
     }

@@ -97,6 +97,7 @@ fn respond_without_log(session: SessionId, command: TopicCommand, ctx: &mut Cont
         TopicCommand::CloseConsumer {
             request_id,
             consumer_id,
+            ..
         } => confirm_close_consumer(caller(consumer_id, request_id), ctx),
         TopicCommand::Unsubscribe {
             request_id,

@@ -3,6 +3,7 @@
 //! Each is told once, which is all that the client waits for. An abort then needs nothing more: a
 //! topic that missed it asks. A commit is repeated, in batches, until the topic has stored it.
 
+use super::table::Transaction;
 use crate::{Host, Requester};
 use hulse_events::log::OpId;
 use hulse_events::transactions::{Outcome, TxnId, TxnReply, TxnRequest, TxnResult};
@@ -64,12 +65,21 @@ impl Notifier {
         &mut self,
         id: TxnId,
         outcome: Outcome,
-        topics: Vec<&TopicName>,
+        transaction: &Transaction,
         host: &mut impl Host,
     ) {
+        let topics = transaction.topics();
         let (count, is_commit) = (topics.len(), outcome == Outcome::Committed);
         for topic in topics {
-            let op_id = host.call(topic.clone(), TxnRequest::Apply { id, outcome });
+            let subscriptions = transaction.subscriptions_of(topic);
+            let op_id = host.call(
+                topic.clone(),
+                TxnRequest::Apply {
+                    id,
+                    outcome,
+                    subscriptions,
+                },
+            );
             self.calls.insert(
                 op_id,
                 (host.time().instant.after(APPLY_TIMEOUT), Call::Apply(id)),

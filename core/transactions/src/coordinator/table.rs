@@ -61,6 +61,16 @@ impl Transaction {
         topics.dedup();
         topics
     }
+
+    /// Those of a topic's subscriptions that are participants.
+    pub fn subscriptions_of(&self, topic: &TopicName) -> Vec<String> {
+        self.participants
+            .range((topic.clone(), None)..)
+            .map(|(participant, _)| participant)
+            .take_while(|(own_topic, _)| own_topic == topic)
+            .filter_map(|(_, subscription)| subscription.clone())
+            .collect()
+    }
 }
 
 #[derive(Debug, Default)]

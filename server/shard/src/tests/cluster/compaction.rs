@@ -164,6 +164,7 @@ impl Cluster {
         let close = TopicCommand::CloseConsumer {
             request_id,
             consumer_id,
+            is_by_broker: false,
         };
         self.send(broker, close);
     }

@@ -14,6 +14,14 @@ impl Cluster {
     }
 }
 
+fn close(is_by_broker: bool) -> TopicCommand {
+    TopicCommand::CloseConsumer {
+        request_id: 5,
+        consumer_id: 2,
+        is_by_broker,
+    }
+}
+
 fn index_ack(position: Position, remaining: i64) -> TopicCommand {
     let remaining = Some(hulse_model::AckSet::from_wire(&[remaining]));
     TopicCommand::Ack {
@@ -69,7 +77,14 @@ fn no_plain_ack_of_that_rest_takes_it() {
 
 #[test]
 fn a_message_from_before_a_rewind_does_not_take_an_aborted_one() {
-    for rewind in ["redelivery", "reconnect", "unload", "crash"] {
+    for rewind in [
+        "redelivery",
+        "reconnect",
+        "shutdown",
+        "timeout",
+        "unload",
+        "crash",
+    ] {
         for waited_ms in [0, 5000] {
             let mut cluster = cluster();
             let sent = cluster.publish_many(A, 3);
@@ -78,6 +93,12 @@ fn a_message_from_before_a_rewind_does_not_take_an_aborted_one() {
             match rewind {
                 "redelivery" => drop(cluster.nack_all()),
                 "reconnect" => drop(cluster.send(A, TopicCommand::SessionClosed)),
+                "shutdown" => drop(cluster.send(A, close(true))),
+                "timeout" => {
+                    cluster.send(A, TopicCommand::SessionClosed);
+                    cluster.subscribe(A, Exclusive);
+                    cluster.send(A, close(false));
+                }
                 "unload" => drop(cluster.admin_op(A, AdminOp::Unload)),
                 _ => cluster.crash(),
             }
@@ -91,6 +112,51 @@ fn a_message_from_before_a_rewind_does_not_take_an_aborted_one() {
             assert_eq!(cluster.backlog_of("sub"), 2, "{rewind}");
         }
     }
+}
+
+/// Aborts a transaction that has announced an ack on the subscription, and whose ack has not arrived.
+fn abort_without_ack(cluster: &mut Cluster) -> TxnId {
+    let id = cluster.begin(3 * HOUR);
+    let participants = vec![(cluster.topic.clone(), Some("sub".to_owned()))];
+    let add = TxnRequest::Add {
+        short_names: Vec::new(),
+        id,
+        actor: alice(),
+        participants,
+    };
+    cluster.result(add).unwrap();
+    cluster.end(id, false);
+    id
+}
+
+#[test]
+fn a_message_from_before_a_reconnect_does_not_take_those_of_a_lost_ack() {
+    for is_unloaded in [false, true] {
+        let mut cluster = cluster();
+        let sent = cluster.publish_many(A, 3);
+        cluster.connect(Exclusive);
+        cluster.send(A, TopicCommand::SessionClosed);
+        abort_without_ack(&mut cluster);
+        if is_unloaded {
+            cluster.admin_op(A, AdminOp::Unload);
+        }
+        cluster.connect(Exclusive);
+        assert_eq!(cluster.process_to(sent[1], true).0, CONFLICT);
+        assert_eq!(cluster.backlog_of("sub"), 3);
+        assert_eq!(cluster.process_to(sent[0], true).0, None);
+        assert_eq!(cluster.backlog_of("sub"), 2);
+    }
+}
+
+#[test]
+fn an_ack_that_arrives_after_its_abort_causes_no_further_conflict() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 3);
+    cluster.connect(Exclusive);
+    let id = abort_without_ack(&mut cluster);
+    let refused = cluster.ack_with(id, Cumulative, &[(sent[0], None)], BatchSize::AtMost(0));
+    assert!(refused.is_some());
+    assert_eq!(cluster.process_to(sent[0], true).0, None);
 }
 
 /// Each ack could also be for the first messages of the batch that follows.
@@ -111,13 +177,7 @@ fn a_new_consumer_has_no_message_from_before_the_abort() {
     let sent = cluster.publish_many(A, 3);
     cluster.connect(Exclusive);
     cluster.process_to(sent[0], false);
-    cluster.send(
-        A,
-        TopicCommand::CloseConsumer {
-            request_id: 5,
-            consumer_id: 2,
-        },
-    );
+    cluster.send(A, close(false));
     assert_eq!(cluster.connect(Exclusive), sent);
     assert_eq!(cluster.process_to(sent[1], true).0, None);
     assert_eq!(cluster.backlog_of("sub"), 1);

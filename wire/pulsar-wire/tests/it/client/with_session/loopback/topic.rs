@@ -167,6 +167,7 @@ impl Topic {
             TopicCommand::CloseConsumer {
                 request_id,
                 consumer_id,
+                ..
             } => {
                 self.consumer = None;
                 SessionEvent::ConsumerClosed {
