@@ -296,7 +296,12 @@ impl Producer {
             Cmd::SendReceipt(receipt) => self.confirm(&receipt),
             Cmd::SendError(error) => {
                 trace!("{} on {}: {error:?}", self.name, self.log);
-                if error.error() != ServerError::NotAllowedError {
+                let fails_one_send = match error.error() {
+                    ServerError::NotAllowedError => true,
+                    ServerError::ChecksumError => self.client.library == Library::Cpp,
+                    _ => false,
+                };
+                if !fails_one_send {
                     return Err(Failure::Refused(error.error(), error.message().to_owned()));
                 }
                 self.pending.retain(|it| {
