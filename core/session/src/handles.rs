@@ -5,7 +5,10 @@ use crate::pending::OpId;
 use hulse_collections::SmallQueue;
 use hulse_model::{ConsumerId, Domain, Instant, ProducerId, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The most closes that a connection keeps for repeating. Beyond that, it forgets the lowest ids.
+const EARLY_CLOSES_MAX: usize = 10_000;
 
 /// The registration state of a producer or consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +62,8 @@ pub(crate) struct Consumer {
     pub chunked_delivery: Option<ChunkedDeliveryId>,
     /// Its last SEEK, which may have ended.
     pub seek: Option<crate::pending::OpId>,
+    /// Its FLOW has shown that the client knows of the SUCCESS.
+    pub has_sent_flow: bool,
 }
 
 #[derive(Debug, Default)]
@@ -161,6 +166,8 @@ pub(crate) struct Consumers {
     /// Total over all open consumers.
     pub metadata_bytes: usize,
     incarnations: u64,
+    /// Consumers that the broker has closed so early that the client may have missed it.
+    early_closes: BTreeSet<ConsumerId>,
 }
 
 impl Consumers {
@@ -199,6 +206,7 @@ impl Consumers {
         op_id: OpId,
     ) {
         self.remove(id);
+        self.early_closes.remove(&id);
         self.incarnations += 1;
         self.metadata_bytes += metadata_bytes;
         self.open.insert(
@@ -211,6 +219,7 @@ impl Consumers {
                 incarnation: self.incarnations,
                 chunked_delivery: None,
                 seek: None,
+                has_sent_flow: false,
             },
         );
     }
@@ -219,5 +228,25 @@ impl Consumers {
         if let Some(consumer) = self.open.remove(&id) {
             self.metadata_bytes -= consumer.metadata_bytes;
         }
+    }
+
+    pub fn note_flow(&mut self, id: ConsumerId) {
+        if let Some(consumer) = self.open.get_mut(&id)
+            && !matches!(consumer.state, HandleState::Pending(_))
+        {
+            consumer.has_sent_flow = true;
+        }
+    }
+
+    pub fn note_early_close(&mut self, id: ConsumerId) {
+        self.early_closes.insert(id);
+        if self.early_closes.len() > EARLY_CLOSES_MAX {
+            self.early_closes.pop_first();
+        }
+    }
+
+    /// Whether this consumer was closed early. Each close is reported once.
+    pub fn take_early_close(&mut self, id: ConsumerId) -> bool {
+        self.early_closes.remove(&id)
     }
 }

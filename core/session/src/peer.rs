@@ -100,6 +100,12 @@ impl Peer {
         self.library.name == Name::Go
     }
 
+    /// `Expectation:` the Go client registers a consumer only after its SUCCESS, and ignores a CLOSE_CONSUMER
+    /// that directly follows. It then sends its first FLOW, and waits for ever.
+    pub fn misses_early_close(&self) -> bool {
+        self.library.name == Name::Go
+    }
+
     /// `Expectation:` the C++ client fails a single send only for `ChecksumError`. After any other error it
     /// reconnects, and repeats that send and all later ones until they time out.
     pub fn repeats_refused_sends(&self) -> bool {

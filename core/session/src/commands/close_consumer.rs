@@ -89,6 +89,9 @@ pub(crate) fn on_closed(session: &mut Session, ctx: &mut Context<'_>, op_id: u64
     else {
         return;
     };
+    if matches!(notification, CloseNotification::Close) {
+        note_if_early(session, consumer_id);
+    }
     if session
         .consumers
         .get(consumer_id)
@@ -117,6 +120,10 @@ pub(crate) fn on_closed_by_topic(
         Some(HandleState::Ready) => {
             let seek = session.consumers.get(id).and_then(|it| it.seek);
             let seek = seek.filter(|_| !session.peer.may_resubscribe_during_seek());
+            // A consumer that has asked for a seek is registered, and its close may have to wait.
+            if seek.is_none() {
+                note_if_early(session, id);
+            }
             session.consumers.remove(id);
             if session.peer.supports_close_consumer() {
                 match seek.and_then(|it| session.pending.get_mut(it)) {
@@ -150,6 +157,21 @@ pub(crate) fn disconnect(
             request_close(session, ctx, id, CloseNotification::Nothing);
         }
         Some(HandleState::Closing(_)) | None => {}
+    }
+}
+
+/// Call before a consumer is removed whose client will be told so.
+fn note_if_early(session: &mut Session, id: ConsumerId) {
+    let consumer = session.consumers.get(id);
+    if session.peer.misses_early_close() && consumer.is_some_and(|it| !it.has_sent_flow) {
+        session.consumers.note_early_close(id);
+    }
+}
+
+/// Handles a FLOW without a consumer, which shows that the client may have missed its close.
+pub(crate) fn repeat_if_early(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
+    if session.consumers.take_early_close(id) {
+        send_close(session, ctx, id, None);
     }
 }
 

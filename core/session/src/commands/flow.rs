@@ -1,5 +1,6 @@
 //! FLOW: grants permits to a consumer. No response.
 
+use super::close_consumer;
 use crate::authorization::{Action, Resource};
 use crate::session::{Context, Session};
 use hulse_events::TopicCommand;
@@ -10,7 +11,9 @@ use hulse_pulsar_wire::proto::CommandFlow;
 /// also ignored: they grant nothing and are harmless.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandFlow) {
     let (consumer_id, permits) = (command.consumer_id(), command.message_permits());
+    session.consumers.note_flow(consumer_id);
     let Some(consumer) = session.consumers.ready(consumer_id) else {
+        close_consumer::repeat_if_early(session, ctx, consumer_id);
         return session.counters.requests_ignored += 1;
     };
     let resource = Resource::Subscription(&consumer.topic, &consumer.subscription);
