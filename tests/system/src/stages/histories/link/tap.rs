@@ -279,8 +279,12 @@ impl Tap {
     }
 }
 
+/// Entry -1, which libraries acknowledge for the first part of a batch in entry 0, precedes its ledger.
 fn position(id: &MessageIdData) -> Position {
-    (id.ledger_id(), id.entry_id())
+    match id.entry_id() {
+        u64::MAX => (id.ledger_id().saturating_sub(1), u64::MAX),
+        entry => (id.ledger_id(), entry),
+    }
 }
 
 /// An entry that cannot be read fails the history.
