@@ -55,18 +55,26 @@ pub fn run(
         bail!("no such mutant");
     }
     let copy = injection::inject_all(workspace, &every)?;
-    let programs = build(workspace, &copy, &chosen)?;
+    let programs = build_tests(workspace, &copy, &chosen)?;
     check_baseline(&programs)?;
+    // The simulator takes longest to build, and only a mutant that passes the tests needs it.
+    let mut simulator = None;
     let mut detected = BTreeMap::new();
     for mutant in chosen {
         let tests = mutant.tests.iter().find_map(|package| {
-            let found = programs.tests.iter().filter(|it| it.package == *package);
+            let found = programs.iter().filter(|it| it.package == *package);
             let mut found = found.map(|program| first_failure(program, &mutant.name));
             found.find_map(Result::transpose)
         });
         let detection = match tests.transpose()? {
             Some(test) => Some(test),
-            None => first_violation(&programs.simulator, mutant)?,
+            None => {
+                let simulator = match &simulator {
+                    Some(built) => built,
+                    None => simulator.insert(build_simulator(workspace, &copy)?),
+                };
+                first_violation(simulator, mutant)?
+            }
         };
         println!(
             "{:<40} {}",
@@ -88,46 +96,45 @@ pub fn run(
     Ok(())
 }
 
-/// The mutated executables.
-struct Programs {
-    tests: Vec<TestProgram>,
-    simulator: PathBuf,
+/// Cargo in the mutated copy.
+fn cargo_in(workspace: &Workspace, copy: &Path) -> Command {
+    let mut command = cargo();
+    command
+        .current_dir(copy)
+        .env("CARGO_TARGET_DIR", &workspace.target);
+    // The libraries are shared with the test build. With equal settings, the mutated crates would
+    // replace the real ones there.
+    command.arg("--config=profile.dev.codegen-units=4");
+    command
 }
 
-fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
-    let cargo = || {
-        let mut command = cargo();
-        command
-            .current_dir(copy)
-            .env("CARGO_TARGET_DIR", &workspace.target);
-        // The libraries are shared with the test build. With equal settings, the mutated crates would
-        // replace the real ones there.
-        command.arg("--config=profile.dev.codegen-units=4");
-        command
-    };
-    run_shown(cargo().args(["build", "--all-targets", "--package", "hulse-simulator"]))?;
+fn build_simulator(workspace: &Workspace, copy: &Path) -> Result<PathBuf> {
+    let build = ["build", "--all-targets", "--package", "hulse-simulator"];
+    run_shown(cargo_in(workspace, copy).args(build))?;
     // Copy the binary, because other builds overwrite it.
     let simulator = workspace.scratch("mutants")?.join("hulse-simulator");
     std::fs::copy(workspace.target.join("debug/hulse-simulator"), &simulator)
         .context("cannot copy the simulator binary")?;
+    Ok(simulator)
+}
+
+fn build_tests(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Vec<TestProgram>> {
     let packages: BTreeSet<&String> = chosen.iter().flat_map(|mutant| &mutant.tests).collect();
     if packages.is_empty() {
-        let tests = Vec::new();
-        return Ok(Programs { tests, simulator });
+        return Ok(Vec::new());
     }
-    let mut command = cargo();
+    let mut command = cargo_in(workspace, copy);
     command.args(["test", "--no-run"]);
     for package in packages {
         command.args(["--package", package]);
     }
-    let tests = Artifacts::build(&mut command)?.tests;
-    Ok(Programs { tests, simulator })
+    Ok(Artifacts::build(&mut command)?.tests)
 }
 
 /// Checks that the tests pass without a mutant. Otherwise a failing or hanging test would count
 /// as a detection.
-fn check_baseline(programs: &Programs) -> Result<()> {
-    for program in &programs.tests {
+fn check_baseline(programs: &[TestProgram]) -> Result<()> {
+    for program in programs {
         if let Some(detected) = first_failure(program, "")? {
             bail!("{} fails without a mutant: {detected}", program.package);
         }
