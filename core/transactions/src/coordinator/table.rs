@@ -25,6 +25,8 @@ const TRANSACTIONS_MAX: usize = 100_000;
 const PARTICIPANTS_MAX: usize = 10_000;
 /// The most memory for the participants of all transactions.
 const PARTICIPANTS_MIB_MAX: usize = 64;
+/// Limits how much further a load puts the ids ahead of a clock that is behind them.
+const SEQUENCE_GAP_MS_MAX: u64 = 10_000;
 
 pub(super) enum Change {
     Begin(TxnInfo),
@@ -156,13 +158,20 @@ impl Table {
             .and_then(|(at, id)| (*at <= now.0).then_some(*id))
     }
 
-    /// The first after loading is at least the time in microseconds, so that even a coordinator
-    /// that was restored from a backup uses no id again.
+    /// The first after loading depends on the time, so that a coordinator that was restored from a
+    /// backup does not repeat the ids that followed that backup.
     pub fn next_sequence(&mut self, now: WallTime) -> u64 {
-        match std::mem::replace(&mut self.has_begun_any, true) {
-            true => self.next_sequence,
-            false => self.next_sequence.max(now.0.saturating_mul(1000)),
+        if std::mem::replace(&mut self.has_begun_any, true) {
+            return self.next_sequence;
         }
+        let now_us = now.0.saturating_mul(1000);
+        if now_us >= self.next_sequence {
+            return now_us;
+        }
+        // The clock was set back. Without a gap, each load of the same state would give the same id.
+        let behind_ms = (self.next_sequence - now_us) / 1000;
+        let gap = behind_ms % SEQUENCE_GAP_MS_MAX * 1000;
+        self.next_sequence.saturating_add(gap)
     }
 
     pub fn check_room_to_begin(&self, open_max: usize) -> Result<(), BrokerError> {
@@ -330,3 +339,6 @@ impl Change {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;
