@@ -26,6 +26,7 @@ impl AddProducer {
             carries_dead_letters: false,
             is_redrive: false,
             uses_source_positions: false,
+            may_double_a_send: false,
             is_aggregated_by_name: false,
             client_version: String::new(),
             address: String::new(),

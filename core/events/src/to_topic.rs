@@ -231,6 +231,10 @@ pub struct AddProducer {
     /// its entries and receipts carry positions in the source cluster.
     #[serde(default)]
     pub uses_source_positions: bool,
+    /// Its library may send a pending entry twice on this connection. Transcripts show only the
+    /// `client_version` and `epoch` that imply it.
+    #[serde(skip)]
+    pub may_double_a_send: bool,
     /// Whether statistics match its partitions by its name.
     #[serde(default)]
     pub is_aggregated_by_name: bool,

@@ -106,6 +106,12 @@ impl Peer {
         self.library.name == Name::Go
     }
 
+    /// `Expectation:` the Go client reconnects beside its loop of sends, and sometimes twice in a row. It
+    /// can then send a pending entry twice on the new connection.
+    pub fn doubles_resends(&self) -> bool {
+        self.library.name == Name::Go
+    }
+
     /// `Expectation:` the C++ client fails a single send only for `ChecksumError`. After any other error it
     /// reconnects, and repeats that send and all later ones until they time out.
     pub fn repeats_refused_sends(&self) -> bool {

@@ -154,11 +154,12 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
     };
     // The other broker has registered the schemas of its dead letters with the topic.
     let carries_dead_letters = carries_dead_letters(session, &command);
+    let epoch = super::non_negative(command.epoch()).unwrap_or(0);
     AddProducer {
         request_id: op_id,
         producer_id: command.producer_id(),
         user_provided_name: command.user_provided_producer_name(),
-        epoch: super::non_negative(command.epoch()).unwrap_or(0),
+        epoch,
         access_mode,
         // `Expectation:` the Go client sends epoch 0 in Shared mode, where the epoch is
         // meaningless.
@@ -178,6 +179,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         initial_subscription: non_empty(command.initial_subscription_name),
         carries_dead_letters,
         uses_source_positions: session.peer.uses_source_positions,
+        may_double_a_send: epoch > 0 && session.peer.doubles_resends(),
         is_aggregated_by_name: session.settings.aggregates_by_producer_name
             && session.peer.supports_partial_producer,
         client_version: session.peer.client_version.clone(),

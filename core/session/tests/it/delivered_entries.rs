@@ -13,7 +13,7 @@ use hulse_session::{Session, SessionEffect, SessionInput};
 const GO: &str = "Pulsar-Go-v0.19.0";
 const PAYLOAD: [u8; 20] = [7; 20];
 
-fn connected(client_version: &str) -> Session {
+pub(crate) fn connected(client_version: &str) -> Session {
     let mut session = session();
     let connect = CommandConnect {
         client_version: Some(client_version.to_owned()),

@@ -69,7 +69,7 @@ impl Producer {
             access_mode: add.access_mode,
             pending: 0,
             held: VecDeque::new(),
-            latest_in_transactions: LatestSends::default(),
+            latest_in_transactions: LatestSends::new(add.may_double_a_send),
             close_request: None,
             is_disconnecting: false,
             messages_in: 0,

@@ -59,25 +59,41 @@ impl Fingerprint {
 
 /// What a producer has sent since it connected, as far as its next entry could be the same: the
 /// latest entries with one publish time and sequence id.
-#[derive(Debug, Default)]
-pub struct LatestSends(Vec<(TxnId, Fingerprint)>);
+#[derive(Debug)]
+pub struct LatestSends {
+    sends: Vec<(TxnId, Fingerprint)>,
+    /// The library may send one entry twice on this connection.
+    may_be_doubled: bool,
+}
 
 impl LatestSends {
+    /// With `may_be_doubled`, the first repeat is the library's, unless the application has already
+    /// given two different entries one sequence id.
+    #[must_use]
+    pub fn new(may_be_doubled: bool) -> LatestSends {
+        LatestSends {
+            sends: Vec::new(),
+            may_be_doubled,
+        }
+    }
+
     /// Notes a send. Returns whether the application has just sent an identical message, so that this
     /// one is no resend.
     pub fn repeats(&mut self, id: TxnId, send: Fingerprint) -> bool {
-        if self.0.contains(&(id, send)) {
-            return true;
+        if self.sends.contains(&(id, send)) {
+            return !std::mem::take(&mut self.may_be_doubled);
         }
-        let has_moved_on = self.0.last().is_some_and(|(_, last)| {
-            last.published_ms != send.published_ms || last.sequence_id != send.sequence_id
-        });
-        if has_moved_on {
-            self.0.clear();
-        } else if self.0.len() == LATEST_SENDS_MAX {
-            self.0.remove(0);
+        if let Some(&(_, last)) = self.sends.last() {
+            let has_same_id = last.sequence_id == send.sequence_id;
+            self.may_be_doubled &= !has_same_id;
+            if !has_same_id || last.published_ms != send.published_ms {
+                self.sends.clear();
+            }
         }
-        self.0.push((id, send));
+        if self.sends.len() == LATEST_SENDS_MAX {
+            self.sends.remove(0);
+        }
+        self.sends.push((id, send));
         false
     }
 }

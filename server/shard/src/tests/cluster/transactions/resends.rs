@@ -122,6 +122,27 @@ fn identical_sends_on_one_connection_are_all_stored() {
 }
 
 #[test]
+fn a_send_that_the_library_doubles_after_a_reconnect_is_stored_once() {
+    for reuses_id in [false, true] {
+        let mut cluster = cluster();
+        let (id, other) = (cluster.open(), cluster.open());
+        cluster.send(A, TopicCommand::SessionClosed);
+        let reconnected = AddProducer {
+            epoch: 1,
+            may_double_a_send: true,
+            ..AddProducer::with_defaults(1)
+        };
+        cluster.send(A, TopicCommand::AddProducer(Box::new(reconnected)));
+        if reuses_id {
+            assert!(cluster.stores(Some(other), 5, 5));
+        }
+        assert!(cluster.stores(Some(id), 5, 5));
+        assert_eq!(cluster.stores(Some(id), 5, 5), reuses_id);
+        assert!(cluster.stores(Some(id), 5, 5));
+    }
+}
+
+#[test]
 fn a_resend_is_stored_if_the_append_of_its_original_has_failed() {
     let mut cluster = cluster();
     let id = cluster.open();
