@@ -1,4 +1,4 @@
-//! FLOW: grants permits to a consumer. No response.
+//! FLOW: grants permits to a consumer. No response, except a CLOSE_CONSUMER that the client has missed.
 
 use super::close_consumer;
 use crate::authorization::{Action, Resource};
