@@ -100,12 +100,6 @@ impl Peer {
         self.library.name == Name::Go
     }
 
-    /// `Expectation:` the Go client registers a consumer only after its SUCCESS, and ignores a CLOSE_CONSUMER
-    /// that directly follows. It then sends its first FLOW, and waits for ever.
-    pub fn misses_early_close(&self) -> bool {
-        self.library.name == Name::Go
-    }
-
     /// `Expectation:` the Go client reconnects beside its loop of sends, and sometimes twice in a row. It
     /// can then send a pending entry twice on the new connection.
     pub fn doubles_resends(&self) -> bool {

@@ -163,7 +163,7 @@ pub(crate) fn disconnect(
 /// Call before a consumer is removed whose client will be told so.
 fn note_if_early(session: &mut Session, id: ConsumerId) {
     let consumer = session.consumers.get(id);
-    if session.peer.misses_early_close() && consumer.is_some_and(|it| !it.has_sent_flow) {
+    if session.peer.drops_early_commands() && consumer.is_some_and(|it| !it.has_sent_flow) {
         session.consumers.note_early_close(id);
     }
 }
