@@ -250,3 +250,6 @@ impl Consumers {
         self.early_closes.remove(&id)
     }
 }
+
+#[cfg(test)]
+mod tests;
