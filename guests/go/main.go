@@ -42,6 +42,7 @@ var visits = []scenario{
 	{"delayed", delayed},
 	{"seek_races_acks", seekRacesAcks},
 	{"producer_crash", producerCrash},
+	{"late_sequence_ids", lateSequenceIDs},
 	{"dead_letters", deadLetters},
 	{"dead_letters_of_subscription", deadLettersOfSubscription},
 	{"dead_letters_of_both", deadLettersOfBoth},

@@ -27,6 +27,7 @@ impl AddProducer {
             is_redrive: false,
             uses_source_positions: false,
             may_double_a_send: false,
+            reorders_ids: false,
             is_aggregated_by_name: false,
             client_version: String::new(),
             address: String::new(),

@@ -235,6 +235,9 @@ pub struct AddProducer {
     /// `client_version` and `epoch` that imply it.
     #[serde(skip)]
     pub may_double_a_send: bool,
+    /// Its library may send a new entry after one with a higher sequence id.
+    #[serde(skip)]
+    pub reorders_ids: bool,
     /// Whether statistics match its partitions by its name.
     #[serde(default)]
     pub is_aggregated_by_name: bool,

@@ -106,6 +106,12 @@ impl Peer {
         self.library.name == Name::Go
     }
 
+    /// `Expectation:` the Go client numbers an unbatched message before it queues it, and sends it ahead
+    /// of a batch that it has begun earlier.
+    pub fn reorders_ids(&self) -> bool {
+        self.library.name == Name::Go
+    }
+
     /// `Expectation:` the C++ client fails a single send only for `ChecksumError`. After any other error it
     /// reconnects, and repeats that send and all later ones until they time out.
     pub fn repeats_refused_sends(&self) -> bool {

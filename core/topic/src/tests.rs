@@ -33,6 +33,7 @@ mod inbound_replication;
 mod key_shared;
 mod lag;
 mod last_message;
+mod late_sequence_ids;
 mod links;
 mod loading;
 mod many_consumers;

@@ -180,6 +180,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         carries_dead_letters,
         uses_source_positions: session.peer.uses_source_positions,
         may_double_a_send: epoch > 0 && session.peer.doubles_resends(),
+        reorders_ids: session.peer.reorders_ids(),
         is_aggregated_by_name: session.settings.aggregates_by_producer_name
             && session.peer.supports_partial_producer,
         client_version: session.peer.client_version.clone(),

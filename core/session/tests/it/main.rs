@@ -5,5 +5,5 @@ mod authentication;
 mod closed_consumers;
 mod conversations;
 mod delivered_entries;
-mod doubled_sends;
 mod frames_and_waking;
+mod producer_habits;

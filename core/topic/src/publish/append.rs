@@ -108,6 +108,9 @@ impl Publisher {
         self.count_chunk(client_key, &publish, ctx);
         let verdict = chunk.map_or(Verdict::New, |it| it.1);
         let mut status = self.evaluate_publish(client_key, &publish, verdict, &mut append, ctx);
+        if matches!(verdict, Verdict::New | Verdict::Next) {
+            status = status.map(|status| self.apply_skipped_ids(status, client_key, &publish));
+        }
         if let Some(buffer) = buffer {
             status = status.and_then(|status| {
                 self.apply_claims(status, client_key, &publish, verdict, buffer)
@@ -129,6 +132,28 @@ impl Publisher {
         }
         append.transaction = publish.transaction;
         self.enqueue(append, publish.entry, ctx)
+    }
+
+    /// Corrects the duplicate check for a producer whose library sends ids out of order.
+    fn apply_skipped_ids(
+        &self,
+        status: DuplicateStatus,
+        client_key: ClientKey,
+        publish: &Publish,
+    ) -> DuplicateStatus {
+        // Without deduplication, this spares each publish the search for its producer.
+        if matches!(status, DuplicateStatus::New(None)) {
+            return status;
+        }
+        match self.producers.get(client_key) {
+            Some(producer) if producer.reorders_ids && producer.relay.is_none() => {
+                let appends = self.producers.pending_appends.iter();
+                let pending = appends.filter_map(|append| append.identity.as_ref());
+                self.deduplication
+                    .check_late(status, &producer.name, publish, pending)
+            }
+            _ => status,
+        }
     }
 
     /// Corrects the duplicate check on a topic with transactions, whose sequence ids count as used only
@@ -398,7 +423,7 @@ impl Publisher {
             }
         }
         match append.identity {
-            Some(EntryIdentity::Claim(ids)) => Some(ids.name),
+            Some(EntryIdentity::Use(ids)) => Some(ids.name),
             Some(EntryIdentity::Sequence { name, .. }) => Some(name),
             Some(EntryIdentity::Source(_)) | None => None,
         }

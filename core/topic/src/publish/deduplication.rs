@@ -13,9 +13,11 @@
 //! reports as an error, therefore cannot occur.
 
 mod claims;
+mod late_entries;
 mod recovery;
 mod renumbering;
 pub(crate) mod sequences;
+mod skipped;
 mod snapshots;
 pub(super) mod sources;
 mod transactions;
@@ -34,6 +36,7 @@ use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::replication::has_own_sequence_id;
 use renumbering::{Numbered, may_renumber};
 use sequences::Sequences;
+use skipped::IdOrder;
 use sources::SourceMark;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,8 +105,9 @@ pub(crate) enum EntryIdentity {
         highest: i64,
         numbered: Numbered,
     },
-    /// The sequence ids of an entry that is in a transaction, or takes the ids of an aborted one.
-    Claim(Box<claims::IdUse>),
+    /// The sequence ids of an entry that is in a transaction, takes the ids of an aborted one, or may be
+    /// out of order.
+    Use(Box<claims::IdUse>),
     /// A source cluster and the entry's place there.
     Source(Box<(Arc<str>, SourceMark)>),
 }
@@ -265,6 +269,7 @@ impl Deduplication {
             kind,
             numbered,
             payload,
+            ..
         }) = Sequenced::parse(entry, sequence_id)
         else {
             return DuplicateStatus::New(None);
@@ -340,6 +345,10 @@ impl Deduplication {
         if add.epoch == 0 || !may_renumber(add) {
             self.sequences.end_renumbering(name);
         }
+        // Only the producer that has skipped an id can still send it.
+        if add.epoch == 0 || !add.reorders_ids {
+            self.sequences.forget_skipped(name);
+        }
         if may_renumber(add) {
             self.sequences.begin_renumbering(name, ctx.now.instant);
             // Only a producer that has waited for exclusive access can have anything new to note.
@@ -385,6 +394,8 @@ enum EntryKind {
 struct Sequenced<'a> {
     kind: EntryKind,
     numbered: Numbered,
+    /// The order that its id has if its library is Go's.
+    order: IdOrder,
     payload: &'a [u8],
 }
 
@@ -406,9 +417,15 @@ impl Sequenced<'_> {
             messages: metadata.message_count().into(),
             published_ms: metadata.publish_time_ms.cast_signed(),
         };
+        let order = if metadata.num_messages_in_batch.is_some() {
+            IdOrder::Batch
+        } else {
+            IdOrder::Single
+        };
         Some(Sequenced {
             kind,
             numbered,
+            order,
             payload: headers.payload,
         })
     }

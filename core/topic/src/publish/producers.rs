@@ -26,6 +26,8 @@ pub(super) struct Producer {
     /// Those of them that wait for a transaction coordinator.
     pub held: VecDeque<hulse_events::Publish>,
     pub latest_in_transactions: LatestSends,
+    /// Its library may send a new entry after one with a higher sequence id.
+    pub reorders_ids: bool,
     /// A CLOSE_PRODUCER that waits for the pending publishes.
     pub close_request: Option<RequestId>,
     /// The broker will close the producer once its pending publishes complete.
@@ -70,6 +72,7 @@ impl Producer {
             pending: 0,
             held: VecDeque::new(),
             latest_in_transactions: LatestSends::new(add.may_double_a_send),
+            reorders_ids: add.reorders_ids,
             close_request: None,
             is_disconnecting: false,
             messages_in: 0,

@@ -24,7 +24,7 @@ const KEYS: usize = 8;
 
 const REUSED_ID_AFTER_HAND_BACK: Known = Known::exception(
     "ReusedIdAfterHandBack",
-    "Pulsar keeps only a producer's highest sequence id, so an id that the C++ client uses again is a duplicate after a hand-back.",
+    "Pulsar keeps only a producer's highest sequence id, so an id that the C++ client uses again, or Go sends late, is a duplicate after a hand-back.",
 );
 
 /// An entry without a receipt.
@@ -58,6 +58,8 @@ struct Producer {
     schema_version: Option<Bytes>,
     schema_asked_at: Duration,
     pending: VecDeque<Pending>,
+    /// The sequence ids of the sends that were refused on this connection.
+    refused: Vec<u64>,
     previous: Option<MessageId>,
     /// The sequence ids that it may use again if their messages are aborted.
     transactional_ids: Vec<(MessageId, u64)>,
@@ -116,6 +118,7 @@ pub async fn run(client: Rc<Client>, transactions: Rc<Pool>, log: Log, number: u
         schema_version: None,
         schema_asked_at: Duration::ZERO,
         pending: VecDeque::new(),
+        refused: Vec::new(),
         previous: None,
         transactional_ids: Vec::new(),
         is_late,
@@ -203,6 +206,7 @@ impl Producer {
 
     async fn send_until_detached(&mut self, route: &mut Route) -> Result<bool> {
         let (world, mut orders) = (self.world, self.world.orders());
+        self.refused.clear();
         for pending in &self.pending {
             send(world, route, pending);
             let ids = pending.ids.iter().filter(|_| pending.is_complete);
@@ -304,6 +308,7 @@ impl Producer {
                 if !fails_one_send {
                     return Err(Failure::Refused(error.error(), error.message().to_owned()));
                 }
+                self.refused.extend(error.sequence_id);
                 self.pending.retain(|it| {
                     it.command.highest_sequence_id.or(it.command.sequence_id) != error.sequence_id
                 });
@@ -322,10 +327,12 @@ impl Producer {
             self.log,
             receipt.sequence_id()
         );
-        // An older one is for a chunk of a message that was given up.
-        let Some(pending) =
-            (self.pending).pop_front_if(|it| it.command.sequence_id <= receipt.sequence_id)
-        else {
+        // An older one is for a chunk of a message that was given up. Go's may be higher than the awaited one.
+        let is_given_up = self.refused.contains(&receipt.sequence_id());
+        let Some(pending) = self.pending.pop_front_if(|awaited| {
+            let id = awaited.command.sequence_id;
+            id == receipt.sequence_id || id < receipt.sequence_id && !is_given_up
+        }) else {
             return;
         };
         if pending.command.sequence_id != receipt.sequence_id {
@@ -449,7 +456,7 @@ impl Producer {
             }
             key = if is_by_key { key } else { dice::below(KEYS) };
         }
-        let assigned = self.sequence_ids.assign(messages[0].0, count);
+        let assigned = self.sequence_ids.assign(messages[0].0, count, is_batch);
         let first = aborted_id.unwrap_or(assigned.first);
         if part.is_some() {
             self.transactional_ids.push((messages[0].0, first));

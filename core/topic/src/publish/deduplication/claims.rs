@@ -13,6 +13,9 @@
 //! claim: <first id>,<last id>[,<coordinator>,<sequence of the transaction>]
 //! ```
 
+use super::highest;
+use super::skipped::IdOrder;
+use hulse_events::Publish;
 use hulse_events::transactions::TxnId;
 use hulse_transactions::SendState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,13 +26,26 @@ const NAME_PREFIX: &str = "\0hulse.claims\0";
 /// The most claims of a topic, besides one for each producer. The lowest are then joined.
 const CLAIMS_MAX: usize = 4096;
 
-/// The sequence ids of an entry that makes or takes a claim.
+/// The sequence ids of an entry that makes or takes a claim, or may be out of order.
 #[derive(Debug)]
 pub(crate) struct IdUse {
     pub name: Arc<str>,
     pub first: i64,
     pub last: i64,
     pub transaction: Option<TxnId>,
+    pub(super) order: IdOrder,
+}
+
+impl IdUse {
+    pub(super) fn of(name: Arc<str>, publish: &Publish, order: IdOrder) -> IdUse {
+        IdUse {
+            name,
+            first: publish.sequence_id as i64,
+            last: highest(publish.sequence_id, publish.highest_sequence_id),
+            transaction: publish.transaction.as_ref().map(|using| using.id),
+            order,
+        }
+    }
 }
 
 /// What a send is if its first id does not exceed its producer's highest.

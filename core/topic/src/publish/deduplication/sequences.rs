@@ -12,6 +12,7 @@
 
 use super::claims::{Claims, IdUse, Reuse};
 use super::renumbering::{Numbered, Renumbering};
+use super::skipped::{IdOrder, SkippedIds};
 use super::sources::{SourceMark, Sources};
 use super::{EntryKind, Sequenced, highest};
 use crate::publish::inbound::ReplicatedEntry;
@@ -30,6 +31,7 @@ const NOTE_PREFIX: char = '\0';
 const LINKS_NOTE: &str = "links";
 const STAMP_NOTE: &str = "stamp";
 const RENUMBERING_NOTE: &str = "renumbering";
+const SKIPPED_NOTE: &str = "skipped";
 
 /// The sequence ids of one producer name.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +55,7 @@ pub struct Sequences {
     /// Another Hulse broker has sent here, so sources are tracked even without deduplication.
     has_links: bool,
     renumberings: BTreeMap<Arc<str>, Renumbering>,
+    skipped: SkippedIds,
 }
 
 impl Sequences {
@@ -78,6 +81,7 @@ impl Sequences {
         self.by_name.clear();
         self.claims = None;
         self.renumberings.clear();
+        self.skipped = SkippedIds::default();
         self.sources_mut().retain_stamped();
     }
 
@@ -97,6 +101,16 @@ impl Sequences {
 
     pub(super) fn end_renumbering(&mut self, name: &str) {
         self.renumberings.remove(name);
+    }
+
+    pub(super) fn forget_skipped(&mut self, name: &str) {
+        self.skipped.forget(name);
+    }
+
+    /// Whether the stored entries have left the id of this send unused.
+    pub(super) fn is_unused(&self, send: &IdUse) -> bool {
+        let highest = self.highest_persisted(&send.name).unwrap_or(-1);
+        self.skipped.is_unused(send, highest)
     }
 
     /// Accepts a publish with these ids and returns the shared name, or `None` if it is a
@@ -156,10 +170,11 @@ impl Sequences {
         );
     }
 
-    /// Like [`Self::record_persisted`], for an entry that may make or take a claim.
+    /// Like [`Self::record_persisted`], for an entry that may make or take a claim, or skip ids.
     pub(super) fn record_use(&mut self, ids: &IdUse, now: Instant) {
+        let highest = self.highest_persisted(&ids.name);
+        self.skipped.record(ids, highest.unwrap_or(-1));
         if ids.transaction.is_some() || self.claims.is_some() {
-            let highest = self.highest_persisted(&ids.name);
             self.claims.get_or_insert_default().record(ids, highest);
         }
         self.record_persisted(&ids.name, ids.last, now);
@@ -244,6 +259,8 @@ impl Sequences {
     /// most `max` remain.
     pub(crate) fn purge_inactive(&mut self, now: Instant, timeout: Duration, max: usize) {
         self.purge_sequences(now, timeout, max);
+        self.skipped
+            .retain_producers(|name| self.by_name.contains_key(name));
         if let Some(claims) = &mut self.claims {
             claims.retain_producers(|name| self.by_name.contains_key(name));
         }
@@ -292,10 +309,12 @@ impl Sequences {
         if let Some(Sequenced {
             kind: EntryKind::Complete,
             numbered,
+            order,
             ..
         }) = Sequenced::parse(entry, metadata.sequence_id)
         {
-            // The log does not tell the library. A producer of another one ends this when it connects.
+            // The log does not tell the library. A producer of another one ends the renumbering, and
+            // forgets the skipped ids, when it connects.
             self.begin_renumbering(name, now);
             if let Some(renumbering) = self.renumberings.get_mut(name) {
                 renumbering.record_pushed(numbered);
@@ -306,6 +325,11 @@ impl Sequences {
                 first: metadata.sequence_id as i64,
                 last: highest(metadata.sequence_id, metadata.highest_sequence_id),
                 transaction: TxnId::from_wire(metadata.txnid_most_bits, metadata.txnid_least_bits),
+                // Go never states a highest id.
+                order: match metadata.highest_sequence_id {
+                    Some(_) => IdOrder::Rising,
+                    None => order,
+                },
             };
             self.record_use(&ids, now);
         }
@@ -350,10 +374,15 @@ impl Sequences {
             numbers.extend(renumbering.to_numbers());
             notes.push(note(RENUMBERING_NOTE, &numbers, name));
         }
+        for (name, skipped) in self.skipped.to_numbers() {
+            let mut numbers = vec![self.highest_persisted(name).unwrap_or(-1)];
+            numbers.extend(skipped);
+            notes.push(note(SKIPPED_NOTE, &numbers, name));
+        }
         notes
     }
 
-    /// Call after all producers are restored. Returns `None` if the note is unknown or malformed.
+    /// Call after all producers are restored. Returns `None` if the note is unknown, outdated or malformed.
     fn restore_note(&mut self, note: &str, now: Instant) -> Option<()> {
         let (kind, rest) = note.split_once(':')?;
         let (numbers, subject) = rest.split_once(':')?;
@@ -365,16 +394,24 @@ impl Sequences {
             LINKS_NOTE => self.has_links = true,
             STAMP_NOTE => self.sources_mut().restore_stamp(subject, &numbers)?,
             RENUMBERING_NOTE => {
-                let (highest, numbers) = numbers.split_first()?;
-                // Otherwise an older version has stored entries since.
-                if *highest == self.highest_persisted(subject).unwrap_or(-1) {
-                    self.renumberings
-                        .insert(subject.into(), Renumbering::from_numbers(numbers, now)?);
-                }
+                let numbers = self.current_numbers(subject, &numbers)?;
+                self.renumberings
+                    .insert(subject.into(), Renumbering::from_numbers(numbers, now)?);
+            }
+            SKIPPED_NOTE => {
+                let numbers = self.current_numbers(subject, &numbers)?;
+                self.skipped.restore(subject, numbers)?;
             }
             _ => return None,
         }
         Some(())
+    }
+
+    /// A note about a producer begins with its highest id. Returns the other numbers, unless an older
+    /// version has stored entries since.
+    fn current_numbers<'a>(&self, name: &str, numbers: &'a [i64]) -> Option<&'a [i64]> {
+        let (highest, others) = numbers.split_first()?;
+        (*highest == self.highest_persisted(name).unwrap_or(-1)).then_some(others)
     }
 
     /// Encodes the persisted ids as a snapshot that covers entries up to `up_to`.

@@ -37,7 +37,7 @@ impl Deduplication {
                 self.sequences
                     .record_persisted(name, *highest, ctx.now.instant);
             }
-            Some(EntryIdentity::Claim(ids)) => self.sequences.record_use(ids, ctx.now.instant),
+            Some(EntryIdentity::Use(ids)) => self.sequences.record_use(ids, ctx.now.instant),
             Some(EntryIdentity::Source(source)) => {
                 let (cluster, mark) = &**source;
                 if self.is_enabled {

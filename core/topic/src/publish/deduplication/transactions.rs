@@ -1,27 +1,18 @@
 //! Corrects the duplicate check by the [claims](super::claims) of transactions.
 
 use super::claims::{IdUse, Reuse};
-use super::{Deduplication, DuplicateStatus, EntryIdentity, EntryKind, Sequenced, highest};
+use super::skipped::IdOrder;
+use super::{Deduplication, DuplicateStatus, EntryIdentity, EntryKind, Sequenced};
 use hulse_chunks::Verdict;
 use hulse_events::{BrokerError, ErrorCode, Publish};
 use hulse_transactions::Buffer;
-use std::sync::Arc;
-
-fn ids_of(name: Arc<str>, publish: &Publish) -> IdUse {
-    IdUse {
-        name,
-        first: publish.sequence_id as i64,
-        last: highest(publish.sequence_id, publish.highest_sequence_id),
-        transaction: publish.transaction.as_ref().map(|using| using.id),
-    }
-}
 
 impl EntryIdentity {
     /// The identity of a new entry, which claims its ids if it is in a transaction.
     pub(in crate::publish) fn with_claim(self, publish: &Publish) -> EntryIdentity {
         match self {
             EntryIdentity::Sequence { name, .. } if publish.transaction.is_some() => {
-                EntryIdentity::Claim(Box::new(ids_of(name, publish)))
+                EntryIdentity::Use(Box::new(IdUse::of(name, publish, IdOrder::Rising)))
             }
             other => other,
         }
@@ -42,7 +33,7 @@ impl Deduplication {
         if !self.has_accepted(name, publish) {
             return Ok(DuplicateStatus::Duplicate);
         }
-        let send = ids_of(name.into(), publish);
+        let send = IdUse::of(name.into(), publish, IdOrder::Rising);
         let reuse = match verdict {
             Verdict::Duplicate | Verdict::Orphan | Verdict::Gap => Reuse::Duplicate,
             // The first chunk of its message has been accepted.
@@ -67,7 +58,7 @@ impl Deduplication {
             Reuse::Free => {
                 // A batch may end with new ids.
                 self.sequences.try_push(name, last, last);
-                return Ok(DuplicateStatus::New(Some(EntryIdentity::Claim(Box::new(
+                return Ok(DuplicateStatus::New(Some(EntryIdentity::Use(Box::new(
                     send,
                 )))));
             }
@@ -93,7 +84,7 @@ fn reuse_of_pending<'a>(
     pending: impl Iterator<Item = &'a EntryIdentity>,
 ) -> Option<Reuse> {
     for identity in pending {
-        let EntryIdentity::Claim(other) = identity else {
+        let EntryIdentity::Use(other) = identity else {
             continue;
         };
         if other.last < send.first || send.last < other.first || other.name != send.name {

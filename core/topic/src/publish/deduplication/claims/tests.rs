@@ -6,6 +6,7 @@ fn ids(first: i64, last: i64, transaction: Option<u64>) -> IdUse {
         first,
         last,
         transaction: TxnId::from_wire(None, transaction),
+        order: IdOrder::Rising,
     }
 }
 
