@@ -278,3 +278,56 @@ fn format_6_directory_has_its_commits_in_the_log() {
     });
     assert_eq!(table, [("k".to_owned(), "second".into())].into());
 }
+
+#[test]
+fn format_8_directory_knows_which_ids_and_names_are_free() {
+    use hulse_pulsar_wire::proto::{CommandSend, MessageMetadata};
+    let folder = unpack("format-8.tar.gz");
+    let sets = [
+        "brokerDeduplicationEnabled=true",
+        "transactionCoordinatorEnabled=true",
+    ];
+    let broker = Broker::start(&folder.path().join("data"), &sets);
+    let mut peer = Peer::without_handshake(&broker);
+    peer.expect(
+        r#"CONNECT client_version="Pulsar Go 0.19.0" protocol_version=20"#,
+        "CONNECTED",
+    );
+    peer.expect(
+        r#"PRODUCER topic="ids" producer_id=1 request_id=1 producer_name="go" epoch=1"#,
+        "PRODUCER_SUCCESS",
+    );
+    for id in 0..=5 {
+        let metadata = MessageMetadata {
+            producer_name: Some("go".to_owned()),
+            sequence_id: Some(id),
+            publish_time: Some(1),
+            ..Default::default()
+        };
+        let send = CommandSend {
+            producer_id: Some(1),
+            sequence_id: Some(id),
+            ..Default::default()
+        };
+        let payload = format!("new{id}");
+        let entry = hulse_pulsar_wire::entry::encode_entry(&metadata, payload.as_bytes());
+        peer.publish(send, &entry);
+        assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
+    }
+    assert_eq!(
+        broker.consume("ids", 6, &["-s", "s"]),
+        ["id0", "id2", "id4", "new1", "new3", "new5"]
+    );
+
+    peer.expect(
+        r#"PRODUCER topic="gone-partition-0" producer_id=2 request_id=2"#,
+        "TopicNotFound",
+    );
+
+    peer.expect(
+        r#"PRODUCER topic="typed" producer_id=3 request_id=3 schema={name="s" schema_data="" type=Int32}"#,
+        "PRODUCER_SUCCESS",
+    );
+    let (_, schema) = broker.get("/admin/v2/schemas/public/default/typed/schema");
+    assert!(schema.contains(r#""version":2"#), "{schema}");
+}
