@@ -321,7 +321,7 @@ fn format_8_directory_knows_which_ids_and_names_are_free() {
 
     peer.expect(
         r#"PRODUCER topic="gone-partition-0" producer_id=2 request_id=2"#,
-        "TopicNotFound",
+        "Partition metadata not found",
     );
 
     peer.expect(
