@@ -864,6 +864,25 @@ fn a_creation_that_loses_keeps_the_winners_partitions() {
 }
 
 #[test]
+fn a_creation_whose_record_is_lost_leaves_no_partitions() {
+    let mut fixture = Fixture::new();
+    let mut op = ResourceOp::new(partitioned("t", 2));
+    let mut replies = Vec::new();
+    let mut writes = loop {
+        let Step::Send(requests) = op.advance(replies) else {
+            panic!("the creation has written nothing");
+        };
+        if requests[0].is_change() {
+            break requests;
+        }
+        replies = fixture.step(requests);
+    };
+    writes.retain(|write| !write.path().starts_with("/admin"));
+    assert_eq!(fixture.step(writes).len(), 2);
+    assert_eq!(fixture.run(topics_of("public/default")), Ok(json!([])));
+}
+
+#[test]
 fn a_policy_change_during_a_creation_loses_no_partitions() {
     let mut fixture = Fixture::new();
     let is_record = |path: &str| path.starts_with("/admin");

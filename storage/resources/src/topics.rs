@@ -7,6 +7,7 @@ use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject,
 use bytes::Bytes;
 use hulse_events::TOO_MANY_TOPICS;
 use hulse_events::transactions::COORDINATOR_TOPIC;
+use hulse_metadata_store::{Condition, Expect};
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Domain, NamespaceName, TopicName, deleted_topics};
 use serde_json::{Value, json};
@@ -130,7 +131,7 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
 }
 
 /// Refuses a topic whose partitions are left from a deleted topic: messages published to partitions
-/// beyond the new count would never be consumed. A failed creation can also leave partitions, which
+/// beyond the new count would never be consumed. A failed creation by an older version can leave some, which
 /// have no ledger list yet, and must not refuse its repetition.
 pub(crate) fn create_partitioned(
     view: &mut View,
@@ -186,7 +187,7 @@ fn write_partitioned(
         crate::policies::put_field(&mut record, "properties", properties.clone());
     }
     // Guard against concurrent creation of a non-partitioned topic and deletion of the namespace.
-    let only_if = vec![
+    let mut only_if = vec![
         view.unchanged(paths::policies(topic.namespace()))?,
         view.unchanged(paths::log(topic))?,
         topic_state::check_open(view, topic)?,
@@ -195,6 +196,11 @@ fn write_partitioned(
         only_if: only_if.clone(),
         ..Write::new(paths::partitioned(topic), Bytes::from(record.to_string()))
     }];
+    // A batch is not atomic. Without its topic, a partition that a client has used would refuse every retry.
+    only_if.push(Condition::Key(
+        paths::partitioned(topic),
+        Expect::Version(0),
+    ));
     let partitions = logs(topic, 0..partitions);
     writes.extend(partitions.map(|log| Write {
         only_if: only_if.clone(),
