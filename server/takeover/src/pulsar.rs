@@ -2,6 +2,7 @@
 
 pub(crate) mod buffer;
 pub(crate) mod cursor;
+mod sequences;
 pub(crate) mod system_topic;
 pub(crate) mod transaction_logs;
 
@@ -15,15 +16,14 @@ use bytes::Bytes;
 use hulse_cursor::{Cursor, EntryRanges, PositionSet, Run};
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::cursor_role::{CursorRole, DEDUPLICATION_CURSOR};
-use hulse_events::replication::{REPLICATOR_PREFIX, remote_of_cursor};
+use hulse_events::replication::remote_of_cursor;
 use hulse_managed_ledger::Settings;
 use hulse_managed_ledger::formats::compressed;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_managed_ledger::formats::proto::ManagedLedgerInfo;
 use hulse_managed_ledger::offload::{Driver, Location};
+use hulse_model::Position;
 use hulse_model::name::{url_decode, url_encode};
-use hulse_model::{Instant, Position};
-use hulse_topic::Sequences;
 use prost::Message;
 use std::sync::Arc;
 
@@ -38,9 +38,6 @@ const COMPACTED_LEDGER: &str = "CompactedTopicLedger";
 /// Text properties of a cursor that are the broker's. Each bucket of delayed messages has one, with its ledger.
 const INTERNAL_PREFIX: &str = "#pulsar.internal.";
 const BUCKET_PREFIX: &str = "#pulsar.internal.delayed.bucket";
-
-/// Deduplication keeps a source cluster's position under its replicator's name and these.
-const SOURCE_SUFFIXES: [&str; 2] = ["_LID", "_EID"];
 
 /// Reads a topic, without its transactions.
 pub(crate) async fn read(
@@ -132,25 +129,7 @@ pub(crate) async fn add_cursor(
         );
     }
     if name == DEDUPLICATION_CURSOR {
-        let mut sequences = Sequences::default();
-        for (name, id) in cursor.properties() {
-            let source = source_of(name);
-            sequences.restore(
-                &source.map_or(name.clone(), |(cluster, part)| {
-                    format!("{REPLICATOR_PREFIX}{cluster}{part}")
-                }),
-                *id,
-                Instant(0),
-            );
-            // What was replicated so far has been published by now.
-            if let Some((cluster, _)) = source {
-                sequences.restore(
-                    &format!("{REPLICATOR_PREFIX}{cluster}_TIME"),
-                    pass.now.0.cast_signed(),
-                    Instant(0),
-                );
-            }
-        }
+        let sequences = sequences::from_properties(cursor.properties(), pass.now);
         log.sequences = Some((mark_delete, sequences));
         return Ok(());
     }
@@ -207,15 +186,6 @@ pub(crate) async fn add_cursor(
     }
     log.cursors.insert(name.to_owned(), cursor);
     Ok(())
-}
-
-/// The cluster and the suffix in `pulsar.repl.CLUSTER`, optionally `-->` and this cluster, and a suffix.
-fn source_of(name: &str) -> Option<(&str, &'static str)> {
-    let name = name.strip_prefix(REPLICATOR_PREFIX)?;
-    let (rest, suffix) = SOURCE_SUFFIXES
-        .into_iter()
-        .find_map(|it| Some((name.strip_suffix(it)?, it)))?;
-    Some((rest.split_once("-->").map_or(rest, |it| it.0), suffix))
 }
 
 /// Plans the removal of a log that only Pulsar's brokers use.
@@ -370,18 +340,8 @@ pub(crate) async fn write(pass: &Pass<'_>, topic: &str, log: &Log) -> Result<Nod
     }
     if let Some((up_to, sequences)) = &log.sequences {
         let mut cursor = Cursor::at(*up_to);
-        for (name, id) in sequences.persisted() {
-            match source_of(&name) {
-                Some((cluster, part)) => cursor.set_property(
-                    &format!(
-                        "{REPLICATOR_PREFIX}{cluster}-->{}{part}",
-                        pass.broker().cluster
-                    ),
-                    Some(id),
-                ),
-                None if name.starts_with(REPLICATOR_PREFIX) && name.ends_with("_TIME") => {}
-                None => cursor.set_property(&name, Some(id)),
-            }
+        for (name, value) in sequences::to_properties(sequences, &pass.broker().cluster) {
+            cursor.set_property(&name, Some(value));
         }
         let node = cursor::write(
             pass,
