@@ -21,9 +21,41 @@ impl Model {
         let may_go_back = self
             .changes_of_subscription(subscription)
             .any(|change| change.is_seek() || change.is_restore());
-        if is_earlier && !was_open && !may_go_back {
+        if is_earlier && !was_open && !may_go_back && !self.may_be_copy(session, start) {
             self.find_for("delivered before the start", subscription, id, "", None);
         }
+    }
+
+    /// Partitions are being added to a topic. Returns the time, which identifies this growth.
+    pub fn begin_growth(&mut self, topic: usize) -> Duration {
+        for subscription in &mut self.subscriptions {
+            if subscription.settings.topic == topic {
+                subscription.growths.insert(self.now, Duration::MAX);
+            }
+        }
+        self.now
+    }
+
+    /// A site has the added partitions.
+    pub fn end_growth(&mut self, site: usize, began_at: Duration) {
+        for subscription in &mut self.subscriptions {
+            if subscription.settings.site == site
+                && let Some(ended_at) = subscription.growths.get_mut(&began_at)
+            {
+                *ended_at = self.now;
+            }
+        }
+    }
+
+    /// Whether a growth can have created a subscription on this log before its consumer did. As in Pulsar, that
+    /// copies the first partition's subscriptions to every other, at the earliest position.
+    fn may_be_copy(&self, session: &Session, start: Duration) -> bool {
+        let existed = self.exists_on_since(session.subscription, Some(session.log));
+        let mut growths = self.subscriptions[session.subscription].growths.iter();
+        session.log.partition.is_some_and(|index| index > 0)
+            && growths.any(|(&began_at, &ended_at)| {
+                start <= ended_at && existed.is_none_or(|since| began_at <= since)
+            })
     }
 
     /// A consumer that asked for the last message id at `asked_at` has got `last`.

@@ -68,6 +68,8 @@ pub struct Subscription {
 pub(crate) struct SubscriptionState {
     pub settings: Subscription,
     existed: Vec<Existence>,
+    /// When each growth of its topic has begun, and when it has ended or else `Duration::MAX`.
+    pub growths: BTreeMap<Duration, Duration>,
     /// The cumulative acks in transactions.
     pub holds: Vec<Hold>,
     pub messages: BTreeMap<MessageId, Progress>,
@@ -136,6 +138,7 @@ impl Model {
         self.subscriptions.push(SubscriptionState {
             settings,
             existed: Vec::new(),
+            growths: BTreeMap::new(),
             holds: Vec::new(),
             messages: BTreeMap::new(),
             sessions: BTreeMap::new(),

@@ -48,6 +48,7 @@ async fn act_on(world: &'static World, site: usize, topic: usize, action: Switch
         Switch::PartitionGrowth => {
             let wanted = &world.partitions[topic];
             wanted.set((wanted.get() + 1).min(5));
+            let began_at = world.model(|model| model.begin_growth(topic));
             let has_grown = async || {
                 logs(world, site, topic)
                     .await
@@ -55,7 +56,9 @@ async fn act_on(world: &'static World, site: usize, topic: usize, action: Switch
                     .filter(|it| it.len() > all.len())
                     .ok_or(())
             };
-            eventually(5, has_grown).await.ok().map(drop)
+            eventually(5, has_grown).await.ok()?;
+            world.model(|model| model.end_growth(site, began_at));
+            Some(())
         }
         Switch::RateLimits => policies::limit_rate(world, site, topic).await,
         Switch::PolicyChanges => policies::change(world, site, topic).await,
