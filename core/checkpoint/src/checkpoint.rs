@@ -126,6 +126,11 @@ impl Checkpoint {
         }
     }
 
+    /// Lets the snapshot that replaces a refused delta start at once. An unload waits only for a write in flight.
+    pub fn end_pacing(&mut self) {
+        self.writer.end_pacing();
+    }
+
     /// Ends the pause after a failed read or write.
     pub fn retry_now(&mut self) {
         self.writer.retry_now();

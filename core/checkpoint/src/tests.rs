@@ -318,6 +318,8 @@ fn without_a_ledger_only_snapshots_that_replace_deltas_are_paced() {
         let later = topic.now.instant.after(Duration::from_millis(100));
         assert_eq!(checkpoint.retry_at(), is_delta.then_some(later));
         assert!(topic.warnings.is_empty());
+        checkpoint.end_pacing();
+        assert_eq!(checkpoint.retry_at(), None);
     }
 }
 

@@ -104,6 +104,12 @@ impl Writer {
         self.retry_at = None;
     }
 
+    pub(crate) fn end_pacing(&mut self) {
+        if !self.has_failed {
+            self.retry_at = None;
+        }
+    }
+
     /// Asks for a record with all changes so far. Once stored, it also proves that no other broker
     /// had taken over the topic.
     pub fn request(&mut self) -> RecordNumber {

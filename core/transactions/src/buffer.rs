@@ -295,6 +295,7 @@ impl Buffer {
     /// Call before closing. Asks for a record if anything has changed, and logs the aborts, so that a
     /// replay needs no coordinator for them.
     pub fn flush(&mut self) {
+        self.checkpoint.end_pacing();
         if self.commit_log.renew_summary() {
             let record = self.save();
             self.commit_log.want(record);
