@@ -41,6 +41,9 @@ pub(super) struct Chunks {
     passed: BTreeMap<Position, Bytes>,
     /// The first chunks of passed messages of which the index does not know whether they have an end.
     without_known_end: BTreeSet<Position>,
+    /// The first chunks of messages of which a consumer that gets chunks as they are read has missed one, as when
+    /// a transaction held it. If such a message is delivered, it comes in one piece.
+    withheld: BTreeSet<Position>,
     closing: Option<Closing>,
 }
 
@@ -147,6 +150,25 @@ impl Dispatcher {
         source == Source::New && active.is_some_and(|active| active.chunk_habits.needs_rising_ids)
     }
 
+    /// Whether the next chunk of this message is sent alone, as all earlier ones were.
+    pub(super) fn continues_as_read(&self, source: Source, message: &ChunkedMessage) -> bool {
+        let chunks = self.chunks.as_ref();
+        self.sends_chunks_as_read(source)
+            && chunks.is_none_or(|chunks| !chunks.withheld.contains(&message.first()))
+    }
+
+    /// Call when an earlier chunk that was to be sent alone is passed instead.
+    pub(super) fn on_chunk_withheld(&mut self, message: &ChunkedMessage, view: &TopicView<'_>) {
+        let withheld = &mut self.chunks.get_or_insert_default().withheld;
+        // No chunk of these is still to be read.
+        let read_to = self.reader.offered_to();
+        withheld.retain(|first| {
+            view.message(*first)
+                .is_some_and(|other| other.end() > read_to)
+        });
+        withheld.insert(message.first());
+    }
+
     pub(super) fn on_earlier_chunk(
         &mut self,
         source: Source,
@@ -193,7 +215,14 @@ impl Dispatcher {
                 .without_known_end
                 .insert(position);
         }
-        if self.sends_chunks_as_read(source) {
+        if is_first
+            && source == Source::New
+            && let Some(chunks) = &mut self.chunks
+        {
+            // The subscription has rewound.
+            chunks.withheld.remove(&position);
+        }
+        if self.continues_as_read(source, message) {
             return EarlierChunk::Delivered;
         }
         self.chunks

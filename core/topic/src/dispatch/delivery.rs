@@ -296,6 +296,11 @@ impl Dispatcher {
                 }
                 State::Waiting(Wait::DeadLetter)
             };
+        if let Some(message) = message
+            && position < message.end()
+        {
+            self.on_chunk_withheld(message, view);
+        }
         self.set_row(position, row.with(waits), view.settings);
         self.reader.pop(source).is_some()
     }
@@ -348,7 +353,7 @@ impl Dispatcher {
                     .on_last_chunk(message, self.consumers[at].identity)
         });
         match message {
-            Some(message) if has_damaged_chunk || !self.sends_chunks_as_read(source) => {
+            Some(message) if has_damaged_chunk || !self.continues_as_read(source, message) => {
                 self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now);
                 self.continue_message(at, view, ctx, outbox);
             }

@@ -239,6 +239,32 @@ fn an_ack_of_the_last_chunk_takes_the_whole_message() {
 }
 
 #[test]
+fn a_consumer_that_gets_chunks_as_they_are_read_gets_a_whole_message_after_an_abort() {
+    let mut cluster = cluster();
+    let id = cluster.open();
+    let [first, plain, last] = [Some(0), None, Some(1)].map(|chunk| {
+        let message = message(0, |metadata| {
+            if chunk.is_some() {
+                metadata.uuid = Some("u".to_owned());
+                (metadata.chunk_id, metadata.num_chunks_from_msg) = (chunk, Some(2));
+            }
+        });
+        receipts(&cluster.send(A, message))[0]
+    });
+    let mut add = AddConsumer::with_defaults(2, "sub", Exclusive);
+    add.chunk_habits.needs_rising_ids = true;
+    cluster.send(A, TopicCommand::AddConsumer(Box::new(add)));
+    assert_eq!(cluster.ack_in(id, &[last]), None);
+    let one_permit = TopicCommand::Flow {
+        consumer_id: 2,
+        permits: 1,
+    };
+    assert_eq!(positions(&cluster.send(A, one_permit)), [plain]);
+    assert_eq!(cluster.end(id, false), []);
+    assert_eq!(positions(&cluster.send(A, flow(2))), [first, last]);
+}
+
+#[test]
 fn a_cumulative_ack_takes_a_whole_message_that_began_before_a_pending_one() {
     for commit in [true, false] {
         let mut cluster = cluster();
