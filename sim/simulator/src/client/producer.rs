@@ -328,7 +328,8 @@ impl Producer {
             receipt.sequence_id()
         );
         // An older one is for a chunk of a message that was given up. Go's may be higher than the awaited one.
-        let is_given_up = self.refused.contains(&receipt.sequence_id());
+        let is_given_up =
+            self.client.library == Library::Go && self.refused.contains(&receipt.sequence_id());
         let Some(pending) = self.pending.pop_front_if(|awaited| {
             let id = awaited.command.sequence_id;
             id == receipt.sequence_id || id < receipt.sequence_id && !is_given_up
