@@ -3,7 +3,7 @@
 mod incomplete;
 mod replay;
 
-use crate::chunk::Chunk;
+use crate::chunk::{Chunk, Sender};
 use crate::forgotten::Forgotten;
 use crate::format;
 use crate::message::{ChunkedMessage, State};
@@ -45,7 +45,7 @@ pub trait Host: hulse_checkpoint::Host {
 /// What becomes of a published chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It begins a message, or the chunks before it may be older than the index.
+    /// It begins a message, or the chunks before it may be older than the index and still waited for.
     New,
     /// It is the next chunk of an open message.
     Next,
@@ -278,7 +278,12 @@ impl ChunkIndex {
     }
 
     /// Judges a published chunk. `pending` are those that are being appended, in order.
-    pub fn check<'a>(&self, chunk: &Chunk, pending: impl Iterator<Item = &'a Chunk>) -> Verdict {
+    pub fn check<'a>(
+        &self,
+        chunk: &Chunk,
+        pending: impl Iterator<Item = &'a Chunk>,
+        host: &impl Host,
+    ) -> Verdict {
         let stored = self
             .messages
             .latest(chunk.name, Position::LATEST)
@@ -315,9 +320,22 @@ impl ChunkIndex {
             Some((id, _, State::Open | State::PartlyRead)) if chunk.id <= id => Verdict::Duplicate,
             Some((id, _, State::Open | State::PartlyRead)) if chunk.id == id + 1 => Verdict::Next,
             Some((.., State::Open)) => Verdict::Gap,
-            _ if chunk.published_ms < self.since_ms => Verdict::New,
+            // Subscriptions skip a fragment, after which its chunks can be trimmed.
+            Some((.., State::Fragment)) if chunk.sender == Sender::Client => Verdict::Orphan,
+            _ if self.may_continue_older_message(chunk, host) => Verdict::New,
             _ => Verdict::Unknown,
         }
+    }
+
+    /// Whether the chunks before this one may be older than the index, and no subscription has skipped them.
+    fn may_continue_older_message(&self, chunk: &Chunk, host: &impl Host) -> bool {
+        if chunk.published_ms >= self.since_ms {
+            return false;
+        }
+        // A load forgets which messages were fragments. None is one sooner than a timeout after the index
+        // has begun. Another site would not send its message again, and is waited for longer.
+        let age = Duration::from_millis(host.time().wall.0.saturating_sub(self.since_ms));
+        chunk.sender != Sender::Client || age < host.timeout()
     }
 
     /// Whether one of the last messages with the chunk's name is its own, and complete. A producer

@@ -57,6 +57,15 @@ impl ChunkedMessage {
         self.chunks.insert(at, position);
     }
 
+    /// Removes and returns the chunks after `end`, and waits for them again. The first must be up to `end`.
+    pub(crate) fn reopen_after(&mut self, end: Position) -> Vec<Position> {
+        let kept = self.chunks.partition_point(|chunk| *chunk <= end);
+        let removed = self.chunks.split_off(kept);
+        self.ids.1 = self.ids.1.saturating_sub(removed.len() as u32);
+        self.state = State::Open;
+        removed
+    }
+
     /// How much of it the log has.
     #[must_use]
     pub fn state(&self) -> State {

@@ -102,6 +102,19 @@ impl Messages {
         Some(key)
     }
 
+    /// Removes the chunks after `end` from the messages that have begun by then, which are open again.
+    /// Abandoned messages stay as they are.
+    pub fn reopen_after(&mut self, end: Position) {
+        for message in self.by_key.values_mut() {
+            let is_cut = message.first() <= end && end < message.last();
+            if is_cut && message.state != State::Abandoned {
+                for position in message.reopen_after(end) {
+                    self.by_position.remove(&position);
+                }
+            }
+        }
+    }
+
     pub fn retain(&mut self, mut keep: impl FnMut(&ChunkedMessage) -> bool) {
         self.by_key.retain(|_, message| keep(message));
         self.by_position

@@ -46,6 +46,8 @@ impl ChunkIndex {
             }
             stays
         });
+        // An acceptance of the restore may yet bring the end of the log back, and a replay then completes these.
+        index.messages.reopen_after(ranges.end());
         let open = index
             .messages
             .iter()

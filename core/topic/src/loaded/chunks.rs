@@ -28,7 +28,8 @@ impl LoadedTopic {
                 } else {
                     found.sent_by_client()
                 };
-                chunk = Some((found, index.check(&found, self.publisher.pending_chunks())));
+                let verdict = index.check(&found, self.publisher.pending_chunks(), ctx);
+                chunk = Some((found, verdict));
             }
         }
         self.publisher

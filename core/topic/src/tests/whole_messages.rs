@@ -605,6 +605,20 @@ fn a_restore_abandons_no_message_that_the_compacted_ledger_has() {
 }
 
 #[test]
+fn a_message_is_whole_again_when_a_restore_brings_its_end_back() {
+    let mut fixture = Fixture::new();
+    fixture.log.entries_per_ledger = 2;
+    let mut fixture = with_backlog(fixture, "A0 B0 A1 B1");
+    reload(&mut fixture, "unload");
+    let newer = fixture.log.entries.split_off(&Position::new(2, 0));
+    assert_eq!(drain(&mut fixture), NOTHING);
+    fixture.advance(20_000);
+    reload(&mut fixture, "unload");
+    fixture.log.entries.extend(newer);
+    assert_eq!(drain(&mut fixture), [0, 0, 1, 1]);
+}
+
+#[test]
 fn a_replicated_message_from_before_the_index_is_given_up_too() {
     let mut fixture = Fixture::new();
     fixture.consumer(1, 1, Shared);
@@ -898,6 +912,30 @@ fn an_old_message_without_an_end_is_skipped_once_the_whole_log_is_read() {
     assert_eq!(fixture.backlog(), 42);
     fixture.flow(1, 1, 100);
     assert_eq!(fixture.backlog(), 41);
+}
+
+#[test]
+fn an_old_message_is_continued_only_until_it_may_have_been_skipped() {
+    for how in ["reconnect", "unload", "clock step"] {
+        for (timeouts, is_confirmed) in [(0, true), (2, false)] {
+            let mut fixture = with_old_message("B0 B1");
+            // The chunks were published before the index begins.
+            fixture.wall_ms = 1_000_000;
+            fixture.consumer(1, 1, Exclusive);
+            fixture.flow(1, 1, 100);
+            // This stores the index, which then has the time at which it began.
+            fixture.publish_many(0);
+            publish(&mut fixture, "C0 C1");
+            (0..timeouts).for_each(|_| fixture.advance(300_000));
+            if how == "clock step" {
+                fixture.wall_ms -= timeouts * 300_000;
+            }
+            reload(&mut fixture, how);
+            fixture.publish_many(0);
+            let result = send(&mut fixture, chunk_entry("A", 1, 2));
+            assert_eq!(result.is_ok(), is_confirmed, "{how}: {result:?}");
+        }
+    }
 }
 
 #[test]
