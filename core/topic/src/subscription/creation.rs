@@ -113,6 +113,9 @@ impl Subscriptions {
             }
         };
         cursor.clamp(ledgers.entry_ranges());
+        if CursorRole::of(&saved.name) == CursorRole::Compaction {
+            rewind_to_horizon(&mut cursor, ledgers);
+        }
         let mark_delete = cursor.mark_delete();
         let mut subscription = Subscription::new(
             saved.name.as_str().into(),
@@ -173,5 +176,16 @@ impl Subscriptions {
             subscription.on_cursor_saved(op_id, result, view, ctx)
         });
         CursorSave::Handled
+    }
+}
+
+/// Takes `__compaction` back to the horizon. After a restore of the metadata store, it can be ahead of
+/// the compacted ledger, and would let entries be trimmed that the view lacks.
+fn rewind_to_horizon(cursor: &mut Cursor, ledgers: &Ledgers) {
+    let ranges = ledgers.entry_ranges();
+    let compacted_to = ledgers.horizon().max(ranges.start());
+    if ranges.count(compacted_to, cursor.mark_delete()) > 0 {
+        *cursor = Cursor::at(compacted_to);
+        cursor.save_failed();
     }
 }

@@ -1,9 +1,12 @@
 //! Topic loading and unloading: the log opens for the first client and closes when the topic is
 //! idle.
 
+use super::admin_ops::assert_done;
 use super::fixture::{Fixture, at, code, subscribe};
+use hulse_events::compaction::{CompactedLedger, CompactedSummary};
 use hulse_events::{
-    ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
+    AdminOp, ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType,
+    TopicCommand,
 };
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{MarkerType, MessageMetadata};
@@ -570,5 +573,34 @@ fn a_topic_with_an_unfinished_replay_stays_loaded_or_is_loaded_again() {
             (1, is_stuck),
             "{has_transactions}"
         );
+    }
+}
+
+#[test]
+fn entries_that_a_restored_compacted_ledger_lacks_are_retained() {
+    let compacted_to = |horizon| {
+        let summary = CompactedSummary {
+            last_tombstone: None,
+            horizon,
+            blocks: 1,
+            entries: 1,
+            bytes: 1,
+            last: None,
+        };
+        Some(CompactedLedger { ledger: 9, summary })
+    };
+    for (restored, trimmed_to) in [(compacted_to(at(1)), at(1)), (None, at(-1))] {
+        let mut fixture = Fixture::new();
+        fixture.publish_many(5);
+        fixture.log.compacted = compacted_to(at(4));
+        fixture.crash();
+        fixture.publish_many(0);
+        assert_done(&mut fixture, AdminOp::Unload);
+        assert_eq!(fixture.log.trims.last(), Some(&at(4)));
+
+        fixture.log.compacted = restored;
+        fixture.log.trims.clear();
+        fixture.publish_many(0);
+        assert_eq!(fixture.log.trims, [trimmed_to]);
     }
 }
