@@ -70,28 +70,41 @@ impl CursorProperty {
         }
     }
 
-    /// The warning about a subscription with this property when it is handed back to Apache Pulsar.
+    /// What this property means for a subscription that is handed back to Apache Pulsar.
     #[must_use]
-    pub fn on_hand_back(self) -> Option<&'static str> {
+    pub fn on_hand_back(self) -> OnHandBack {
+        use OnHandBack::{Ignore, Refuse, Warn};
         match self {
-            Self::Paused => Some("it is paused, and Pulsar will deliver to it"),
-            Self::Released => Some("Pulsar will delay the messages again that were released early"),
-            Self::Filter => Some("Pulsar will ignore its filter, and deliver all messages"),
-            Self::DeadLetterPolicy => Some(
+            Self::Paused => Warn("it is paused, and Pulsar will deliver to it"),
+            Self::Released => Warn("Pulsar will delay the messages again that were released early"),
+            Self::Filter => Warn("Pulsar will ignore its filter, and deliver all messages"),
+            Self::DeadLetterPolicy => Warn(
                 "Pulsar will not move its dead letters, and delivers redriven ones to all subscriptions",
             ),
-            Self::Backoff => Some("Pulsar will ignore its backoff"),
-            Self::Damaged => Some(
-                "a consumer has dropped messages unseen, and Pulsar will let its next cumulative ack take them",
+            Self::Backoff => Warn("Pulsar will ignore its backoff"),
+            Self::Damaged => Refuse(
+                "a consumer has dropped messages unseen, and Pulsar would let its next cumulative ack take them: \
+                 let a broker run until they are acknowledged, or skip them",
             ),
             // The policy or the cursor that these belong to is reported.
-            Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => None,
+            Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => Ignore,
             // Pulsar has equivalents of these.
-            Self::CompactedProgress | Self::Replicated => None,
+            Self::CompactedProgress | Self::Replicated => Ignore,
             // A hand-back needs transactional applications to have stopped.
-            Self::Rollback => None,
+            Self::Rollback => Ignore,
             // These change no delivery.
-            Self::AcksInOrder | Self::LinkRewinds | Self::UnusedSince => None,
+            Self::AcksInOrder | Self::LinkRewinds | Self::UnusedSince => Ignore,
         }
     }
+}
+
+/// What a hand-back does about a cursor property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnHandBack {
+    /// Nothing needs to be said.
+    Ignore,
+    /// It goes on, with this warning.
+    Warn(&'static str),
+    /// It would lose messages, for this reason.
+    Refuse(&'static str),
 }

@@ -31,7 +31,7 @@ pub mod transactions;
 pub use admin::{
     AdminOp, AdminResult, BacklogAnalysis, Control, EntrySelector, Expiry, Explanation,
 };
-pub use cursor_property::CursorProperty;
+pub use cursor_property::{CursorProperty, OnHandBack};
 pub use cursor_role::CursorRole;
 pub use dead_letter::{
     DEAD_LETTER_TOPIC, DeadLetterChunk, DeadLetterError, DeadLetterRequest, DeadLetterResponse,

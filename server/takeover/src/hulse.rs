@@ -17,7 +17,7 @@ use hulse_events::cursor_role::{CHUNKS_CURSOR, DEDUPLICATION_CURSOR};
 use hulse_events::dead_letter::DEAD_LETTERS_PROPERTY;
 use hulse_events::replication::{EDGE_REMOTE, remote_of_cursor};
 use hulse_events::transactions::CURSOR_NAME as TRANSACTIONS_CURSOR;
-use hulse_events::{AckKind, CursorProperty, CursorRole, SavedCursor};
+use hulse_events::{AckKind, CursorProperty, CursorRole, OnHandBack, SavedCursor};
 use hulse_managed_ledger::Settings;
 use hulse_managed_ledger::formats::compacted;
 use hulse_managed_ledger::formats::cursor_node::CursorNode;
@@ -221,10 +221,13 @@ async fn add_cursor(
             let mut names = Vec::from_iter(cursor.properties().keys().cloned());
             for property in CursorProperty::ALL {
                 let mut keys = names.iter().chain(cursor.string_properties().keys());
-                if let Some(text) = property.on_hand_back()
-                    && keys.any(|key| property.matches(key))
-                {
-                    warn(text);
+                if !keys.any(|key| property.matches(key)) {
+                    continue;
+                }
+                match property.on_hand_back() {
+                    OnHandBack::Ignore => {}
+                    OnHandBack::Warn(text) => warn(text),
+                    OnHandBack::Refuse(reason) => bail!(reason),
                 }
             }
             log.compacted_readers

@@ -1,7 +1,9 @@
 //! Refusals, and the other findings.
 
 use crate::cluster::{Cluster, PLAIN, RELEASES};
-use hulse_managed_ledger::formats::proto::{KeyValue, ManagedLedgerInfo};
+use hulse_cursor::Cursor;
+use hulse_managed_ledger::formats::proto::{KeyValue, ManagedCursorInfo, ManagedLedgerInfo};
+use hulse_model::Position;
 use hulse_takeover::Command::{Check, HandBack, Run};
 use hulse_takeover::FindingKind::{Deletion, Unenforced};
 use serde_json::{Value, json};
@@ -308,6 +310,14 @@ fn a_hand_back_names_what_prevents_it() {
     );
     assert_refused(&[TOPIC, "no edge link"], &|it| {
         it.set(&edge, it.get(&format!("{PLAIN}/cumulative")))
+    });
+    assert_refused(&[TOPIC, "dropped messages unseen"], &|it| {
+        let mut cursor = Cursor::at(Position::EARLIEST);
+        cursor.set_property("hulse.damaged.1.2.3", Some(1));
+        it.edit(
+            &format!("{PLAIN}/cumulative"),
+            |it: &mut ManagedCursorInfo| it.hulse_snapshot = Some(cursor.snapshot_bytes()),
+        );
     });
     assert_refused(
         &[
