@@ -125,8 +125,16 @@ impl LedgerList {
             Some(listed) if listed.copy.as_ref().is_none_or(|copy| !copy.is_complete) => {
                 (listed.entries, listed.size, listed.messages) = (entries, size, None);
             }
-            // An offloaded copy has all entries, and a part of a compacted view is of no use.
-            _ => self.remove_lost(&[ledger].into()),
+            // The offloaded copy has all entries. Nothing else would delete what is left on the bookies.
+            Some(listed) => {
+                let was_local = listed.is_local();
+                self.remove_lost(&[ledger].into());
+                if was_local {
+                    dropped_ledgers::add_to(self, ledger);
+                }
+            }
+            // A part of a compacted view is of no use.
+            None => self.remove_lost(&[ledger].into()),
         }
     }
 }

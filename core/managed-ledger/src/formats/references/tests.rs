@@ -1,4 +1,5 @@
 use super::super::ledger_list::ListedLedger;
+use super::super::offloaded_copy::{Driver, Location, OffloadedCopy};
 use super::*;
 
 #[test]
@@ -31,4 +32,32 @@ fn a_kept_compacted_ledger_is_no_longer_dropped() {
     assert!(list.replace_compacted(4, last_entry.as_bytes()));
     assert_eq!(list.compacted_ledger(), Some(4));
     assert_eq!(dropped_ledgers::listed_in(&list), [1]);
+}
+
+#[test]
+fn a_shortened_ledger_that_is_offloaded_is_read_from_its_copy_and_deleted() {
+    let copy = OffloadedCopy {
+        id: (1, 2),
+        location: Location {
+            driver: Driver::S3,
+            bucket: "bucket".to_owned(),
+            region: String::new(),
+            endpoint: None,
+            broker_endpoint: None,
+            is_written_as_broker: true,
+        },
+        is_complete: true,
+        is_local_deleted: false,
+        timestamp_ms: 0,
+    };
+    let mut list = LedgerList::default();
+    let mut listed = ListedLedger::open(3);
+    (listed.entries, listed.copy) = (10, Some(Box::new(copy)));
+    list.ledgers.push(listed);
+    // An acceptance can be repeated.
+    list.shorten(3, 8, 80);
+    list.shorten(3, 8, 80);
+    assert_eq!(list.ledgers[0].entries, 10);
+    assert!(!list.ledgers[0].is_local());
+    assert_eq!(dropped_ledgers::listed_in(&list), [3]);
 }
