@@ -141,6 +141,17 @@ pub(crate) async fn directories(store: &Store) -> Result<Vec<i64>, Error> {
     Ok(level.iter().map(|(_, id)| id.cast_signed()).collect())
 }
 
+/// Deletes the locks of all tasks. Call only while auto-recovery is suspended.
+pub(crate) async fn delete_locks(store: &Store) -> Result<(), Error> {
+    let directory = store.recovery_path("locks");
+    for name in store.children(&directory).await? {
+        store
+            .delete(&format!("{directory}/{name}"), Expect::Anything)
+            .await?;
+    }
+    Ok(())
+}
+
 /// The locks of one task. They only prevent duplicate work: a lock can expire unnoticed, so every
 /// change of a ledger is conditional on the ledger's own version.
 pub struct Locks {

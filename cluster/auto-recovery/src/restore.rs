@@ -90,6 +90,8 @@ pub async fn accept(store: &Store, survey: &Survey) -> Result<i64, Error> {
     for (ledger, bookies) in &survey.incomplete {
         marks::mark(store, *ledger, bookies).await?;
     }
+    // The backup can have a lock that was released since, of a process whose session lives on.
+    marks::delete_locks(store).await?;
     // A new generator leaves behind every id that the lost history has used.
     let in_use = generator_number(&store.children(&long_ids(store.root())).await?);
     let number = in_use.max(survey.highest_ledger >> 32) + 1;

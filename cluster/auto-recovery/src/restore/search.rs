@@ -125,7 +125,13 @@ impl Search<'_> {
             None => self.gap(ledger).await?.end.entries,
         };
         let last = [Some(entries - 1).filter(|it| *it >= 0)?];
-        for (bookie, _) in copies {
+        let mut holders = Vec::from_iter(copies.iter().map(|(bookie, _)| bookie));
+        // Apache's bookies do not list their ledgers.
+        for fragment in ledger.fragments().rev() {
+            let members = ledger.ensemble(fragment).iter();
+            holders.extend(members.filter(|it| self.inventory.unlisted.contains(it)));
+        }
+        for bookie in holders {
             if let Ok(stored) = self.read(bookie, ledger, &last).await.remove(0) {
                 let length = ledger.verify(&stored)?.length;
                 return Some((End { entries, length }, ledger.body(stored)?));

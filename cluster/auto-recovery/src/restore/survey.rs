@@ -106,6 +106,20 @@ impl Survey {
         });
     }
 
+    /// Offers a ledger for keeping, unless it is empty or has lost entries.
+    async fn add_salvage(&mut self, search: &mut Search<'_>, ledger: Ledger, label: String) {
+        let found = search.last_entry(&ledger).await;
+        if let Some((end, body)) = found.filter(|_| !self.ends.contains_key(&ledger.id)) {
+            let salvage = Salvage {
+                label,
+                body,
+                end,
+                ledger,
+            };
+            self.salvage.insert(salvage.ledger.id, salvage);
+        }
+    }
+
     /// Compares a closed ledger with the bookies. `was_open` tells whether its end was certain.
     async fn compare(
         &mut self,
@@ -240,9 +254,16 @@ pub async fn survey(
                 survey.report(id, stored.label(), Loss::StillOpen(reason), None);
             } else if !reused.contains(&id) {
                 survey.compare(search, stored, open.get(&id).copied()).await;
+                // A topic creates its next ledger before it lists it, so the backup can have only its metadata.
+                let is_unlabelled = inventory.summary(id).label.is_empty();
+                if open.contains_key(&id) && is_unlabelled && is_wanted(id, &stored.label(), true) {
+                    let (ledger, label) = (stored.decode()?, stored.label());
+                    survey.add_salvage(search, ledger, label).await;
+                }
             }
         }
     }
+    let newest_of_backup = note_newest(store, newest_intact, is_dry_run).await?;
     let unusable = survey.unusable();
     for held in inventory
         .ids()
@@ -251,7 +272,7 @@ pub async fn survey(
     {
         let is_listed = listed.binary_search(&held.id).is_ok();
         // Unlisted ledgers with lower ids were deleted before the backup.
-        let is_newer = !is_listed && held.id > newest_intact;
+        let is_newer = !is_listed && held.id > newest_of_backup;
         // A bookie that has only fenced it has no fingerprint.
         let fingerprints = || inventory.copies(held.id).iter().map(|it| it.1.fingerprint);
         let created = fingerprints()
@@ -267,19 +288,7 @@ pub async fn survey(
             if !is_dry_run && !is_listed {
                 search.fence(&ledger).await;
             }
-            let found = search.last_entry(&ledger).await;
-            if let Some((end, body)) = found.filter(|_| !survey.ends.contains_key(&held.id)) {
-                let label = held.label.clone();
-                survey.salvage.insert(
-                    held.id,
-                    Salvage {
-                        label,
-                        body,
-                        end,
-                        ledger,
-                    },
-                );
-            }
+            survey.add_salvage(search, ledger, held.label.clone()).await;
         }
         if is_newer && held.entries > 0 {
             survey.report(held.id, held.label, Loss::Newer, Some(held.entries));
@@ -294,6 +303,19 @@ pub async fn survey(
         unlisted_bookies: inventory.unlisted.clone(),
         ..survey
     })
+}
+
+/// The newest ledger that the first attempt has found in the metadata. An interrupted acceptance has added
+/// newer ones, and those in between would look as if they had been deleted before the backup.
+async fn note_newest(store: &Store, newest: i64, is_dry_run: bool) -> Result<i64, Error> {
+    let mut notes = Notes::read(store, "newest").await?;
+    if let Some(noted) = notes.ledgers().first() {
+        return Ok(*noted);
+    }
+    notes
+        .add(store, [json!({"id": newest})], is_dry_run)
+        .await?;
+    Ok(newest)
 }
 
 /// Closes a ledger whose recovery has failed, as it does if too few bookies are left to copy the last

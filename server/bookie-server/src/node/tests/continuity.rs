@@ -247,6 +247,60 @@ async fn a_restore_reports_ledgers_deleted_since_and_lets_a_newer_bookie_join() 
 }
 
 #[tokio::test]
+async fn a_repeated_acceptance_keeps_the_newer_ledgers_below_one_that_it_has_kept() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    cluster.fill(&[("a", &a)], 1).await;
+    let backup = cluster.keys.back_up();
+    let lower = cluster.fill(&[("a", &a)], 1).await;
+    let higher = cluster.fill(&[("a", &a)], 1).await;
+    cluster.keys.restore(backup);
+    let (store, settings) = (&cluster.store, &cluster.recovery);
+    restore::suspend(store, "test", None).await.unwrap();
+
+    let is_wanted = |ledger, _: &str, is_current| ledger >= lower && is_current;
+    let attempt = || restore::survey(store, settings, false, is_wanted, |_| Ok(true));
+    let interrupted = attempt().await.unwrap();
+    interrupted.salvage[&higher].keep(store).await.unwrap();
+    let repeated = attempt().await.unwrap();
+    assert_eq!(
+        Vec::from_iter(repeated.salvage.into_keys()),
+        [lower, higher]
+    );
+    a.node.stop().await;
+}
+
+#[tokio::test]
+async fn an_open_ledger_without_a_label_on_its_bookies_is_kept_by_the_one_in_its_metadata() {
+    let mut cluster = Cluster::new();
+    let a = cluster.start("a", "a").await.unwrap();
+    let ledger = cluster.fill(&[("a", &a)], 3).await;
+    let (path, label) = (ledger_path(ledger), "managed-ledger t/n/persistent/orders");
+    let mut stored = metadata::decode(&cluster.keys.get(&path).unwrap()).unwrap();
+    stored.custom_metadata = metadata::custom_of_label(label);
+    cluster.keys.set(&path, Some(metadata::encode(&stored)));
+
+    let (store, settings) = (&cluster.store, &cluster.recovery);
+    let is_wanted = |_, found: &str, _| found == label;
+    let survey = restore::survey(store, settings, false, is_wanted, |_| Ok(true));
+    assert_eq!(survey.await.unwrap().salvage[&ledger].end.entries, 3);
+    a.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_lock_in_the_backup_does_not_outlast_the_restore() {
+    let cluster = Cluster::new();
+    let store = &cluster.store;
+    marks::prepare(store).await.unwrap();
+    let earlier = marks::Locks::new(store, "worker");
+    assert_eq!(earlier.acquire(1).await, Ok(true));
+    restore::suspend(store, "test", None).await.unwrap();
+    cluster.accept_restore().await;
+    let later = marks::Locks::new(store, "worker");
+    assert_eq!(later.acquire(1).await, Ok(true));
+}
+
+#[tokio::test]
 async fn a_ledger_that_has_moved_since_the_backup_is_marked_and_not_given_up() {
     let cluster = Cluster::new();
     let (a, b) = (
