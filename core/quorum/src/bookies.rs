@@ -106,6 +106,8 @@ impl Bookie {
             address, identity, ..
         } = Registration::decode(value);
         if is_new || identity != self.identity {
+            // Otherwise its next failure would keep it out of new ledgers for the longest backoff.
+            self.failures = 0;
             self.retry_at = Instant::default();
         }
         self.address = address.or_else(|| Address::from_bookie_id(&self.id));
@@ -242,5 +244,27 @@ impl std::ops::Index<BookieIndex> for Bookies {
 impl std::ops::IndexMut<BookieIndex> for Bookies {
     fn index_mut(&mut self, index: BookieIndex) -> &mut Bookie {
         &mut self.bookies[index.0]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backoff_starts_again_with_a_new_registration() {
+        let (mut bookie, settings) = (Bookie::default(), Settings::default());
+        let mut now = Instant::default();
+        for _ in 0..4 {
+            bookie.on_failed(now, &settings, "refused".to_owned());
+            now = now.after(Duration::from_secs(60));
+        }
+        bookie.register(b"", true);
+        bookie.on_failed(now, &settings, "reset".to_owned());
+        assert_eq!(bookie.health(now), Health::BackingOff);
+        assert_eq!(
+            bookie.health(now.after(Duration::from_secs(1))),
+            Health::Good
+        );
     }
 }
