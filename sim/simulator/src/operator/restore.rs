@@ -251,15 +251,20 @@ async fn replace_lost(world: &'static World, site: &'static Site, lost: &[&'stat
 }
 
 /// A schema that has lost all its versions still lists them, and refuses producers until it is deleted.
-async fn delete_lost_schema(world: &World, site: &Site, topic: usize, ledger: i64) {
+async fn delete_lost_schema(world: &'static World, site: &'static Site, topic: usize, ledger: i64) {
     let request = format!("DELETE schemas/{}/schema?force=true", topic_name(topic));
     let delete = async || {
         let keys = site.metadata_keys();
         let exists = stored_keys::ledgers(&keys).any(|found| found.id == ledger);
         if !exists && stored_keys::listed_ledgers(&keys).contains(&ledger) {
-            call(world, site.number, &request, Value::Null)
-                .await
-                .accept(&[])?;
+            let answer = call(world, site.number, &request, Value::Null).await;
+            if let Err(error) = answer.accept(&[]) {
+                // The backup may be from before the end of a takeover.
+                if error.contains("until 'hulse takeover finish'") {
+                    super::takeover::end_hold(world, site).await;
+                }
+                return Err(error);
+            }
         }
         Ok(())
     };

@@ -23,7 +23,8 @@ use tokio::time::{sleep, timeout};
 const STEP_SECONDS: u64 = 150;
 
 /// The refusals of a hand-back that only a running broker can clear.
-const INTENDED_REFUSALS: [&str; 4] = [
+const INTENDED_REFUSALS: [&str; 5] = [
+    "a consumer has dropped messages unseen",
     "it is open: let a broker run",
     "its deletion or expansion is unfinished",
     "its deletion is unfinished",
@@ -108,6 +109,11 @@ pub async fn finish(world: &'static World, site: &'static Site) {
     let Ok(_maintenance) = eventually(STEP_SECONDS, has_started).await else {
         outcome::fail("no recovery", "no broker starts after a takeover".into());
     };
+    end_hold(world, site).await;
+}
+
+/// Like [`finish`], for a caller that has the maintenance lock and has seen a broker serve.
+pub async fn end_hold(world: &'static World, site: &'static Site) {
     if phase(site).is_some() {
         audit::check_hold(world, site);
         world.inherited.borrow_mut().held.clear();
