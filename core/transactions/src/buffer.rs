@@ -354,3 +354,6 @@ impl Buffer {
         ])
     }
 }
+
+#[cfg(test)]
+mod tests;

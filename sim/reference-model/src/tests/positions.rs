@@ -87,3 +87,37 @@ fn a_seek_by_time_repeats_the_later_messages_and_no_earlier_one() {
         ["acknowledged message delivered"]
     );
 }
+
+#[test]
+fn only_a_growth_that_has_not_ended_before_can_copy_a_subscription_to_the_earliest_position() {
+    for (partition, ends_before, is_right) in
+        [(1, false, true), (1, true, false), (0, false, false)]
+    {
+        let log = Log {
+            partition: Some(partition),
+            ..LOG
+        };
+        let mut history = History(Model::new(Settings::default()));
+        history.next().add_subscription(Subscription::default());
+        let id = history.next().send(log, PLAIN, None);
+        let place = ((1, 0), 0);
+        let receipt = Receipt {
+            place: Some(place),
+            epoch: None,
+        };
+        history.next().confirm(id, receipt);
+        let growth = history.next().begin_growth(0);
+        if ends_before {
+            history.next().end_growth(0, growth);
+        }
+        let start = history.next().now();
+        history.0.subscriptions[0].settings.latest_from = Some(start);
+        let mut session = history.next().attach(0, log, Ipv4Addr::LOCALHOST, start);
+        let found = history.deliver(&mut session, Delivery { id, place });
+        assert_eq!(
+            found.is_empty(),
+            is_right,
+            "{partition} {ends_before}: {found:?}"
+        );
+    }
+}
