@@ -43,6 +43,8 @@ cursor_properties! {
     Redrive = "hulse.redrive.",
     /// What has been read of the compacted view, where the topic's own entries are trimmed.
     CompactedProgress = "hulse.compacted.",
+    /// The id of the compacted ledger whose horizon `__compaction` has followed.
+    CompactedLedger = "hulse.compacted-ledger",
     /// The consumer acknowledges messages in the order in which it received them.
     AcksInOrder = "hulse.acks-in-order",
     /// Which consumer acknowledges cumulatively in transactions, and what aborts have given back to it.
@@ -89,7 +91,7 @@ impl CursorProperty {
             // The policy or the cursor that these belong to is reported.
             Self::DeadLetterRole | Self::Redrive | Self::EdgeCursorId => Ignore,
             // Pulsar has equivalents of these.
-            Self::CompactedProgress | Self::Replicated => Ignore,
+            Self::CompactedProgress | Self::CompactedLedger | Self::Replicated => Ignore,
             // A hand-back needs transactional applications to have stopped.
             Self::Rollback => Ignore,
             // These change no delivery.

@@ -7,10 +7,32 @@ use crate::dispatch::Cut;
 use crate::ledgers::Ledgers;
 use bytes::Bytes;
 use hulse_cursor::Cursor;
-use hulse_events::LogError;
 use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::cursor_role::CursorRole;
+use hulse_events::{CursorProperty, LogError};
 use hulse_model::Position;
+
+const LEDGER_PROPERTY: &str = CursorProperty::CompactedLedger.key();
+
+/// Takes a stored `__compaction` back if it has followed a newer compacted ledger than the topic has.
+/// A restore of the metadata store can leave it so, and entries would be trimmed that the view lacks.
+pub(super) fn rewind_to_horizon(cursor: &mut Cursor, ledgers: &Ledgers) {
+    let followed = cursor.properties().get(LEDGER_PROPERTY).copied();
+    if followed > compacted_ledger_id(ledgers) {
+        *cursor = cursor_at_horizon(ledgers);
+        cursor.save_failed();
+    }
+}
+
+fn cursor_at_horizon(ledgers: &Ledgers) -> Cursor {
+    let mut cursor = Cursor::at(ledgers.horizon().max(ledgers.entry_ranges().start()));
+    cursor.set_property(LEDGER_PROPERTY, compacted_ledger_id(ledgers));
+    cursor
+}
+
+fn compacted_ledger_id(ledgers: &Ledgers) -> Option<i64> {
+    ledgers.compacted().map(|compacted| compacted.ledger)
+}
 
 impl Subscriptions {
     pub(crate) fn compaction_subscription(&self) -> Option<&Subscription> {
@@ -37,15 +59,20 @@ impl Subscriptions {
 
     /// Moves `__compaction` to the horizon. Returns true if it had to be created.
     pub(crate) fn follow_horizon(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) -> bool {
-        let horizon = ledgers.horizon();
         let Some(found) = self.compaction_subscription() else {
-            let cursor = Cursor::at(horizon.max(ledgers.entry_ranges().start()));
+            let cursor = cursor_at_horizon(ledgers);
             return self.create_subscription_at(COMPACTION_SUBSCRIPTION, cursor, ctx);
         };
-        if !found.is_halted()
-            && let Some(Err(error)) =
-                self.ack_up_to(ledgers, COMPACTION_SUBSCRIPTION, horizon, Cut::Leave, ctx)
-        {
+        if found.is_halted() {
+            return false;
+        }
+        let name = COMPACTION_SUBSCRIPTION;
+        let result = self.with_subscription(ledgers, name, ctx, |subscription, view, _| {
+            let dispatcher = &mut subscription.dispatcher;
+            dispatcher.set_cursor_property(LEDGER_PROPERTY, compacted_ledger_id(ledgers));
+            dispatcher.ack_to(ledgers.horizon(), Cut::Leave, view)
+        });
+        if let Some(Err(error)) = result {
             ctx.report(format!("{}: compaction: {error}", ctx.config.name));
         }
         false

@@ -2,6 +2,7 @@
 
 use super::Subscriptions;
 use super::admission::is_reserved;
+use super::compaction::rewind_to_horizon;
 use super::cursor_persistence::{CursorPersistence, CursorSave};
 use super::state::Subscription;
 use crate::admission_queue::WaitsFor;
@@ -176,16 +177,5 @@ impl Subscriptions {
             subscription.on_cursor_saved(op_id, result, view, ctx)
         });
         CursorSave::Handled
-    }
-}
-
-/// Takes `__compaction` back to the horizon. After a restore of the metadata store, it can be ahead of
-/// the compacted ledger, and would let entries be trimmed that the view lacks.
-fn rewind_to_horizon(cursor: &mut Cursor, ledgers: &Ledgers) {
-    let ranges = ledgers.entry_ranges();
-    let compacted_to = ledgers.horizon().max(ranges.start());
-    if ranges.count(compacted_to, cursor.mark_delete()) > 0 {
-        *cursor = Cursor::at(compacted_to);
-        cursor.save_failed();
     }
 }

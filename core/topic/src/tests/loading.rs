@@ -578,7 +578,7 @@ fn a_topic_with_an_unfinished_replay_stays_loaded_or_is_loaded_again() {
 
 #[test]
 fn entries_that_a_restored_compacted_ledger_lacks_are_retained() {
-    let compacted_to = |horizon| {
+    let compacted_to = |horizon, ledger| {
         let summary = CompactedSummary {
             last_tombstone: None,
             horizon,
@@ -587,12 +587,17 @@ fn entries_that_a_restored_compacted_ledger_lacks_are_retained() {
             bytes: 1,
             last: None,
         };
-        Some(CompactedLedger { ledger: 9, summary })
+        Some(CompactedLedger { ledger, summary })
     };
-    for (restored, trimmed_to) in [(compacted_to(at(1)), at(1)), (None, at(-1))] {
+    for (restored, trimmed_to) in [
+        (compacted_to(at(1), 8), at(1)),
+        (None, at(-1)),
+        // The cursor is past the horizon of its own ledger, as after a skip.
+        (compacted_to(at(1), 9), at(4)),
+    ] {
         let mut fixture = Fixture::new();
         fixture.publish_many(5);
-        fixture.log.compacted = compacted_to(at(4));
+        fixture.log.compacted = compacted_to(at(4), 9);
         fixture.crash();
         fixture.publish_many(0);
         assert_done(&mut fixture, AdminOp::Unload);
