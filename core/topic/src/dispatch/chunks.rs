@@ -223,7 +223,11 @@ impl Dispatcher {
             chunks.withheld.remove(&position);
         }
         if self.continues_as_read(source, message) {
-            return EarlierChunk::Delivered;
+            if !message.lacks_start() {
+                return EarlierChunk::Delivered;
+            }
+            // Its first chunks are trimmed, unless a scan around the last one finds them.
+            self.on_chunk_withheld(message, view);
         }
         self.chunks
             .get_or_insert_default()

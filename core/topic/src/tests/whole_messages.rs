@@ -605,6 +605,28 @@ fn a_restore_abandons_no_message_that_the_compacted_ledger_has() {
 }
 
 #[test]
+fn a_consumer_that_gets_chunks_as_read_gets_none_of_a_message_whose_start_is_trimmed() {
+    let mut fixture = Fixture::new();
+    fixture.log.entries_per_ledger = 3;
+    let mut fixture = with_backlog(fixture, "B0 B1");
+    for chunk in 0..3 {
+        send(&mut fixture, chunk_entry("A", chunk, 3)).unwrap();
+    }
+    fixture.publish_many(1);
+    reload(&mut fixture, "unload");
+    fixture.log.entries.retain(|it, _| it.ledger != 1);
+    fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+    // From this subscription's reads, the index learns that the message has an end.
+    assert_eq!(drain(&mut fixture), [2]);
+    let mut add = AddConsumer::with_defaults(1, "other", Exclusive);
+    add.initial_position = hulse_events::InitialPosition::Earliest;
+    add.chunk_habits.needs_rising_ids = true;
+    fixture.subscribe(1, add);
+    fixture.flow(1, 1, 100);
+    assert_eq!(fixture.take_entry_ids(1), [2]);
+}
+
+#[test]
 fn a_message_is_whole_again_when_a_restore_brings_its_end_back() {
     let mut fixture = Fixture::new();
     fixture.log.entries_per_ledger = 2;
