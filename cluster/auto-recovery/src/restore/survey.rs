@@ -109,7 +109,8 @@ impl Survey {
     /// Offers a ledger for keeping, unless it is empty or has lost entries.
     async fn add_salvage(&mut self, search: &mut Search<'_>, ledger: Ledger, label: String) {
         let found = search.last_entry(&ledger).await;
-        if let Some((end, body)) = found.filter(|_| !self.ends.contains_key(&ledger.id)) {
+        let has_lost_entries = self.ends.contains_key(&ledger.id);
+        if !has_lost_entries && let Some((end, body)) = found {
             let salvage = Salvage {
                 label,
                 body,
