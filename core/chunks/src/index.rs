@@ -332,9 +332,10 @@ impl ChunkIndex {
         if chunk.published_ms >= self.since_ms {
             return false;
         }
-        // A load forgets which messages were fragments. None is one sooner than a timeout after the index
-        // has begun. Another site would not send its message again, and is waited for longer.
-        let age = Duration::from_millis(host.time().wall.0.saturating_sub(self.since_ms));
+        // A load forgets which messages were fragments, and damage starts the index again. But no message is a
+        // fragment sooner than a timeout after it was published. Another site would not send its message again,
+        // and is waited for longer.
+        let age = Duration::from_millis(host.time().wall.0.saturating_sub(chunk.published_ms));
         chunk.sender != Sender::Client || age < host.timeout()
     }
 
