@@ -1,8 +1,12 @@
 //! An entry that was damaged on its way to a consumer comes again.
 
+use super::admin_ops::assert_done;
 use super::fixture::{Fixture, at, chunk_entry, entry, subscribe};
+use hulse_cursor::Cursor;
 use hulse_events::SubscriptionType::{self, Exclusive, KeyShared, Shared};
-use hulse_events::{AckKind, AddConsumer, ChunkHabits, SeekTarget, TopicCommand};
+use hulse_events::{
+    AckKind, AddConsumer, AdminOp, ChunkHabits, Control, CursorProperty, SeekTarget, TopicCommand,
+};
 
 const NOTHING: [i64; 0] = [];
 
@@ -130,4 +134,30 @@ fn a_cumulative_ack_leaves_it_after_a_seek_that_could_not_be_stored() {
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
     fixture.ack_with(1, 1, None, AckKind::Cumulative, at(2), None);
     assert_eq!(fixture.backlog(), 1);
+}
+
+/// A hand-back refuses a cursor that has the note, and advises a skip.
+#[test]
+fn a_skip_removes_its_note_from_the_stored_cursor() {
+    let has_note = |fixture: &Fixture| {
+        let saved = &fixture.log.cursors["sub"];
+        let cursor = Cursor::restore(&saved.snapshot, &saved.deltas).unwrap();
+        let mut keys = cursor.properties().keys();
+        keys.any(|key| CursorProperty::Damaged.matches(key))
+    };
+    let by_count = |entries| AdminOp::Skip {
+        subscription: "sub".to_owned(),
+        entries,
+    };
+    let by_id = super::subscription_control::op(Control::Skip(at(1), None));
+    for skip in [by_count(Some(2)), by_count(None), by_id] {
+        let mut fixture = with_delivered(Exclusive, 3);
+        report(&mut fixture, 1);
+        fixture.advance(2000);
+        fixture.crash();
+        assert!(has_note(&fixture));
+        assert_done(&mut fixture, skip);
+        assert_done(&mut fixture, AdminOp::Unload);
+        assert!(!has_note(&fixture));
+    }
 }

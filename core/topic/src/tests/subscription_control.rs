@@ -13,7 +13,7 @@ use hulse_pulsar_wire::proto::MessageMetadata;
 const NOTHING: [i64; 0] = [];
 const DAY_MS: u64 = 86_400_000;
 
-fn op(control: Control) -> AdminOp {
+pub fn op(control: Control) -> AdminOp {
     AdminOp::Control {
         subscription: "sub".to_owned(),
         control,
