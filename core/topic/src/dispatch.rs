@@ -264,6 +264,9 @@ impl Dispatcher {
             self.set_state(position, State::Unread, settings);
         }
         self.reader.rewind(self.cursor.acked_to());
+        if let Some(chunks) = &mut self.chunks {
+            chunks.on_rewind();
+        }
         self.delayed.restart();
         self.filters.forget_result();
     }

@@ -41,9 +41,8 @@ pub(super) struct Chunks {
     passed: BTreeMap<Position, Bytes>,
     /// The first chunks of passed messages of which the index does not know whether they have an end.
     without_known_end: BTreeSet<Position>,
-    /// The first chunks of messages of which a consumer that gets chunks as they are read has missed one, as when
-    /// a transaction held it. If such a message is delivered, it comes in one piece.
-    withheld: BTreeSet<Position>,
+    /// The latest chunk of each message that the active consumer is getting as it is read.
+    sent_as_read: BTreeSet<Position>,
     closing: Option<Closing>,
 }
 
@@ -91,6 +90,10 @@ impl Chunks {
     pub fn remove_consumers(&mut self, client_keys: &BTreeSet<ClientKey>) {
         self.begun
             .retain(|consumer, _| !client_keys.contains(consumer));
+    }
+
+    pub fn on_rewind(&mut self) {
+        self.sent_as_read.clear();
     }
 
     pub fn drop_passed(&mut self) {
@@ -150,23 +153,61 @@ impl Dispatcher {
         source == Source::New && active.is_some_and(|active| active.chunk_habits.needs_rising_ids)
     }
 
-    /// Whether the next chunk of this message is sent alone, as all earlier ones were.
-    pub(super) fn continues_as_read(&self, source: Source, message: &ChunkedMessage) -> bool {
-        let chunks = self.chunks.as_ref();
-        self.sends_chunks_as_read(source)
-            && chunks.is_none_or(|chunks| !chunks.withheld.contains(&message.first()))
+    /// Whether this chunk is sent alone, as all earlier ones were. If the consumer has missed one, because a
+    /// transaction held it or it was trimmed, the message comes in one piece with its last chunk, or not at all.
+    pub(super) fn continues_as_read(
+        &self,
+        source: Source,
+        position: Position,
+        message: &ChunkedMessage,
+        view: &TopicView<'_>,
+    ) -> bool {
+        if !self.sends_chunks_as_read(source) || message.lacks_start() {
+            return false;
+        }
+        let Some(previous) = self.unacked_chunk_before(position, message, view) else {
+            return true;
+        };
+        self.chunks
+            .as_ref()
+            .is_some_and(|chunks| chunks.sent_as_read.contains(&previous))
     }
 
-    /// Call when an earlier chunk that was to be sent alone is passed instead.
-    pub(super) fn on_chunk_withheld(&mut self, message: &ChunkedMessage, view: &TopicView<'_>) {
-        let withheld = &mut self.chunks.get_or_insert_default().withheld;
-        // No chunk of these is still to be read.
-        let read_to = self.reader.offered_to();
-        withheld.retain(|first| {
-            view.message(*first)
-                .is_some_and(|other| other.end() > read_to)
-        });
-        withheld.insert(message.first());
+    /// Call when a chunk is sent alone.
+    pub(super) fn on_sent_as_read(
+        &mut self,
+        position: Position,
+        message: &ChunkedMessage,
+        view: &TopicView<'_>,
+    ) {
+        let previous = self.unacked_chunk_before(position, message, view);
+        let sent = &mut self.chunks.get_or_insert_default().sent_as_read;
+        if let Some(previous) = previous {
+            sent.remove(&previous);
+        }
+        // A message that is abandoned, skipped or finished in one piece leaves its chunk behind.
+        while let Some(&oldest) = sent.first()
+            && self.cursor.is_acked(oldest, view)
+        {
+            sent.remove(&oldest);
+        }
+        if position < message.end() {
+            sent.insert(position);
+        }
+    }
+
+    /// Pulsar and older versions stored a resent chunk again, and let the consumer acknowledge that copy alone.
+    fn unacked_chunk_before(
+        &self,
+        position: Position,
+        message: &ChunkedMessage,
+        view: &TopicView<'_>,
+    ) -> Option<Position> {
+        let mut previous = message.before(position)?;
+        while self.cursor.is_acked(previous, view) {
+            previous = message.before(previous)?;
+        }
+        Some(previous)
     }
 
     pub(super) fn on_earlier_chunk(
@@ -215,19 +256,8 @@ impl Dispatcher {
                 .without_known_end
                 .insert(position);
         }
-        if is_first
-            && source == Source::New
-            && let Some(chunks) = &mut self.chunks
-        {
-            // The subscription has rewound.
-            chunks.withheld.remove(&position);
-        }
-        if self.continues_as_read(source, message) {
-            if !message.lacks_start() {
-                return EarlierChunk::Delivered;
-            }
-            // Its first chunks are trimmed, unless a scan around the last one finds them.
-            self.on_chunk_withheld(message, view);
+        if self.continues_as_read(source, position, message, view) {
+            return EarlierChunk::Delivered;
         }
         self.chunks
             .get_or_insert_default()

@@ -296,11 +296,6 @@ impl Dispatcher {
                 }
                 State::Waiting(Wait::DeadLetter)
             };
-        if let Some(message) = message
-            && position < message.end()
-        {
-            self.on_chunk_withheld(message, view);
-        }
         self.set_row(position, row.with(waits), view.settings);
         self.reader.pop(source).is_some()
     }
@@ -345,23 +340,19 @@ impl Dispatcher {
         } else {
             self.on_sent_to_active(at, source, position, view.settings);
         }
-        let message = view.message(position);
-        let has_damaged_chunk = message.is_some_and(|message| {
-            position == message.end()
-                && self
-                    .damaged
-                    .on_last_chunk(message, self.consumers[at].identity)
-        });
-        match message {
-            Some(message) if has_damaged_chunk || !self.continues_as_read(source, message) => {
+        if let Some(message) = view.message(position) {
+            let identity = self.consumers[at].identity;
+            let has_damaged_chunk =
+                position == message.end() && self.damaged.on_last_chunk(message, identity);
+            if has_damaged_chunk || !self.continues_as_read(source, position, message, view) {
                 self.begin_message(at, message.chunks(), &entry, &row, view, ctx.now);
                 self.continue_message(at, view, ctx, outbox);
+                return true;
             }
-            _ => {
-                let delivery = self.charge(at, entry, cost, row.redeliveries, ctx);
-                outbox.entry(consumer).or_default().push(delivery);
-            }
+            self.on_sent_as_read(position, message, view);
         }
+        let delivery = self.charge(at, entry, cost, row.redeliveries, ctx);
+        outbox.entry(consumer).or_default().push(delivery);
         true
     }
 

@@ -3,6 +3,7 @@
 use super::log::MemoryLog;
 use crate::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
 use bytes::Bytes;
+use hulse_events::compaction::{CompactedLedger, CompactedSummary};
 use hulse_events::{
     AckId, AckKind, AddConsumer, AddProducer, DeadLetterError, DeadLetterRequest,
     DeadLetterResponse, Delivery, ErrorCode, LogReply, LogRequest, Publish, SeekTarget,
@@ -630,6 +631,19 @@ pub fn sized_chunk_entry(uuid: &str, chunk_id: i32, chunks: i32, bytes: usize) -
         ..metadata(0)
     };
     encode_entry(&metadata, &vec![b'c'; bytes])
+}
+
+/// A compacted ledger for tests that do not read it.
+pub fn compacted_ledger(ledger: i64, horizon: Position) -> CompactedLedger {
+    let summary = CompactedSummary {
+        last_tombstone: None,
+        horizon,
+        blocks: 1,
+        entries: 1,
+        bytes: 1,
+        last: None,
+    };
+    CompactedLedger { ledger, summary }
 }
 
 /// A server-only marker entry.

@@ -2,8 +2,7 @@
 //! idle.
 
 use super::admin_ops::assert_done;
-use super::fixture::{Fixture, at, code, subscribe};
-use hulse_events::compaction::{CompactedLedger, CompactedSummary};
+use super::fixture::{Fixture, at, code, compacted_ledger, subscribe};
 use hulse_events::{
     AdminOp, ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType,
     TopicCommand,
@@ -578,17 +577,7 @@ fn a_topic_with_an_unfinished_replay_stays_loaded_or_is_loaded_again() {
 
 #[test]
 fn entries_that_a_restored_compacted_ledger_lacks_are_retained() {
-    let compacted_to = |horizon, ledger| {
-        let summary = CompactedSummary {
-            last_tombstone: None,
-            horizon,
-            blocks: 1,
-            entries: 1,
-            bytes: 1,
-            last: None,
-        };
-        Some(CompactedLedger { ledger, summary })
-    };
+    let compacted_to = |horizon, ledger| Some(compacted_ledger(ledger, horizon));
     for (restored, trimmed_to) in [
         (compacted_to(at(1), 8), at(1)),
         (None, at(-1)),

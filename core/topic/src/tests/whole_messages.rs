@@ -1,13 +1,14 @@
 //! A chunked message is stored once, taken or left whole, finished if possible, and else abandoned.
 
 use super::admin_ops::{assert_done, submit};
-use super::fixture::{Fixture, add_producer, at, chunk_entry, code, sized_chunk_entry, subscribe};
+use super::fixture::{
+    Fixture, add_producer, at, chunk_entry, code, compacted_ledger, sized_chunk_entry, subscribe,
+};
 use super::inbound_replication::connect_replicator;
 use super::subscription_control::{redrive, returned};
 use bytes::Bytes;
 use hulse_events::AckKind::{Cumulative, Individual};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use hulse_events::compaction::{CompactedLedger, CompactedSummary};
 use hulse_events::dead_letter::COPY_UUID_PREFIX;
 use hulse_events::{
     AddConsumer, AdminOp, BacklogQuota, BacklogQuotaPolicy, Control, ErrorCode, Expiry, SeekTarget,
@@ -585,15 +586,7 @@ fn a_restore_abandons_no_message_that_the_compacted_ledger_has() {
         let mut fixture = with_backlog(fixture, "A0 A1 B0 B1 C0 C1");
         reload(&mut fixture, "unload");
         fixture.log.entries.retain(|it, _| it.ledger != 2);
-        let summary = CompactedSummary {
-            last_tombstone: None,
-            horizon,
-            blocks: 1,
-            entries: 1,
-            bytes: 1,
-            last: None,
-        };
-        fixture.log.compacted = Some(CompactedLedger { ledger: 9, summary });
+        fixture.log.compacted = Some(compacted_ledger(9, horizon));
         assert_eq!(drain(&mut fixture), [0, 1, 0, 1]);
         fixture
             .reports
@@ -624,6 +617,55 @@ fn a_consumer_that_gets_chunks_as_read_gets_none_of_a_message_whose_start_is_tri
     fixture.subscribe(1, add);
     fixture.flow(1, 1, 100);
     assert_eq!(fixture.take_entry_ids(1), [2]);
+}
+
+#[test]
+fn a_consumer_that_gets_chunks_as_read_gets_none_after_one_that_is_being_trimmed() {
+    for (received, reconnects) in [(0, false), (1, false), (2, true)] {
+        let mut fixture = Fixture::new();
+        fixture.log.entries_per_ledger = 2;
+        fixture.publish_many(0);
+        for chunk in 0..4 {
+            send(&mut fixture, chunk_entry("A", chunk, 4)).unwrap();
+        }
+        fixture.publish_many(1);
+        let mut add = subscribe(1, Exclusive);
+        add.initial_position = hulse_events::InitialPosition::Earliest;
+        add.chunk_habits.needs_rising_ids = true;
+        fixture.subscribe(1, add.clone());
+        fixture.flow(1, 1, received);
+        assert_eq!(fixture.take_entry_ids(1).len(), received as usize);
+        // The log skips a ledger as soon as it trims it, and tells the topic once that is stored.
+        fixture.log.entries.retain(|entry, _| entry.ledger != 1);
+        if reconnects {
+            fixture.close_consumer(1, 1);
+            fixture.subscribe(1, add);
+        }
+        fixture.flow(1, 1, 100);
+        assert_eq!(fixture.take_entry_ids(1), [0], "{received}");
+        fixture.ack(1, 1, &[Position::new(3, 0)]);
+        assert_eq!(fixture.backlog(), 0);
+    }
+}
+
+#[test]
+fn a_consumer_that_gets_chunks_as_read_does_not_miss_an_acknowledged_copy() {
+    let mut fixture = with_backlog(Fixture::new(), "B0 B1 C0 C1");
+    reload(&mut fixture, "unload");
+    fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+    for (entry, chunk) in [(0, 0), (1, 1), (2, 1), (3, 2)] {
+        fixture
+            .log
+            .entries
+            .insert(at(entry), chunk_entry("A", chunk, 3));
+    }
+    let mut add = subscribe(1, Exclusive);
+    add.chunk_habits.needs_rising_ids = true;
+    fixture.subscribe(1, add);
+    // Without an index, the broker takes this ack as an older version did.
+    fixture.ack(1, 1, &[at(2)]);
+    fixture.flow(1, 1, 100);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 3]);
 }
 
 #[test]
@@ -938,11 +980,14 @@ fn an_old_message_without_an_end_is_skipped_once_the_whole_log_is_read() {
 
 #[test]
 fn an_old_message_is_continued_only_until_it_may_have_been_skipped() {
-    for how in ["reconnect", "unload", "clock step"] {
+    for how in ["reconnect", "unload", "clock step", "lost index"] {
         for (timeouts, is_confirmed) in [(0, true), (2, false)] {
             let mut fixture = with_old_message("B0 B1");
             // The chunks were published before the index begins.
             fixture.wall_ms = 1_000_000;
+            let last = changed(&chunk_entry("A", 1, 2), |it| {
+                it.publish_time = Some(999_000)
+            });
             fixture.consumer(1, 1, Exclusive);
             fixture.flow(1, 1, 100);
             // This stores the index, which then has the time at which it began.
@@ -952,9 +997,14 @@ fn an_old_message_is_continued_only_until_it_may_have_been_skipped() {
             if how == "clock step" {
                 fixture.wall_ms -= timeouts * 300_000;
             }
-            reload(&mut fixture, how);
+            if how == "lost index" {
+                reload(&mut fixture, "unload");
+                fixture.log.cursors.remove(hulse_chunks::CURSOR_NAME);
+            } else {
+                reload(&mut fixture, how);
+            }
             fixture.publish_many(0);
-            let result = send(&mut fixture, chunk_entry("A", 1, 2));
+            let result = send(&mut fixture, last);
             assert_eq!(result.is_ok(), is_confirmed, "{how}: {result:?}");
         }
     }
