@@ -61,14 +61,19 @@ pub fn once(work: impl FnOnce(&mut Round<'_>) -> Result<()>) -> Result<()> {
 }
 
 impl Runner {
-    /// Gives each side a turn in each round, so that a change in the machine's speed affects all.
+    /// Gives each side a turn in each round, so that a change in the machine's speed affects all. The sides
+    /// after the first go backwards in every second round, so that none always follows the same other side.
     pub fn alternate(
         &mut self,
         rounds: RangeInclusive<u32>,
         mut turn: impl FnMut(&mut Round<'_>) -> Result<()>,
     ) -> Result<()> {
         for number in rounds {
-            for side in 0..self.sides.len() {
+            let mut order = Vec::from_iter(0..self.sides.len());
+            if number.is_multiple_of(2) {
+                order[1..].reverse();
+            }
+            for side in order {
                 self.alone(side, number..=number, &mut turn)?;
             }
         }

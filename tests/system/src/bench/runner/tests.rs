@@ -32,3 +32,16 @@ fn a_ratio_is_to_the_lowest_baseline() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn two_builds_take_turns_in_following_the_peer() -> Result<()> {
+    let mut order = Vec::new();
+    compare(&["peer", "new", "old"], |runner| {
+        runner.alternate(1..=2, |round| {
+            order.push(round.side);
+            Ok(())
+        })
+    })?;
+    assert_eq!(order, [0, 1, 2, 0, 2, 1]);
+    Ok(())
+}
