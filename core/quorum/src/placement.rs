@@ -81,6 +81,19 @@ pub(crate) fn replacement(
     choose(ctx, quorum, affinity, &slots, position, &candidates)
 }
 
+/// Whether more copies would share a rack with `bookie` at `position` than with the present member.
+pub(crate) fn spreads_worse(
+    ctx: &Context,
+    quorum: Quorum,
+    ensemble: &[BookieIndex],
+    position: usize,
+    bookie: BookieIndex,
+) -> bool {
+    let slots: Vec<_> = ensemble.iter().copied().map(Some).collect();
+    let spread_with = |bookie| spread(ctx, quorum, &slots, position, bookie);
+    spread_with(bookie) > spread_with(ensemble[position])
+}
+
 /// A position whose bookie shares its rack, and a bookie that would spread the copies better. That one
 /// must have worked for a while, because the ledger does not need it.
 pub(crate) fn improvement(

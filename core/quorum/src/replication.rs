@@ -7,7 +7,8 @@
 //! continue while the metadata store is unavailable. The new bookie must then confirm the rest again:
 //! if its disk was replaced meanwhile, its rebuild did not know of this ledger.
 //!
-//! A failed bookie without a replacement is skipped for as long as the ack quorum can be met.
+//! A failed bookie without a replacement is skipped for as long as the ack quorum can be met. One that has
+//! recovered while the ledger was idle gets another try if its replacement would put the copies on fewer racks.
 //!
 //! A working bookie is replaced in the same way if that puts the copies on more racks, such as after a
 //! rack has returned.
@@ -59,6 +60,8 @@ pub(crate) struct Replication {
     /// The entries after `confirmed`.
     pending: VecDeque<PendingEntry>,
     failed: Positions,
+    /// The bookies that were tried again for the sake of their racks, and have confirmed nothing since.
+    on_trial: Positions,
     /// The replaced positions of a fragment that is not in the metadata yet.
     uncommitted: Positions,
     repair_at: Instant,
@@ -79,6 +82,7 @@ impl Replication {
             confirmed,
             pending: VecDeque::new(),
             failed: Positions::default(),
+            on_trial: Positions::default(),
             uncommitted: Positions::default(),
             repair_at: Instant::default(),
             spread_at: Instant::default(),
@@ -161,7 +165,10 @@ impl Replication {
                 self.failed.insert(position);
                 self.repair_at = Instant::default();
             }
-        } else if let Ok(offset) = usize::try_from(entry - self.confirmed - 1)
+            return;
+        }
+        self.on_trial.remove(position);
+        if let Ok(offset) = usize::try_from(entry - self.confirmed - 1)
             && let Some(pending) = self.pending.get_mut(offset)
             && write_set(self.quorum, entry).contains(position)
         {
@@ -279,17 +286,23 @@ impl Replication {
         position: usize,
     ) {
         let ensemble = &self.fragment.ensemble;
-        if let Some(bookie) =
-            placement::replacement(ctx, self.quorum, &self.affinity, ensemble, position)
-        {
-            self.replace(position, bookie);
-        } else {
-            let bookie = &ctx.bookies[ensemble[position]];
-            if bookie.mode() != Mode::Writable
-                || bookie.health(ctx.now.instant) == Health::BackingOff
+        let replacement =
+            placement::replacement(ctx, self.quorum, &self.affinity, ensemble, position);
+        let member = &ctx.bookies[ensemble[position]];
+        let is_writable = member.mode() == Mode::Writable;
+        let health = member.health(ctx.now.instant);
+        if let Some(bookie) = replacement {
+            let may_have_recovered =
+                is_writable && health == Health::Good && !self.on_trial.contains(position);
+            if may_have_recovered
+                && placement::spreads_worse(ctx, self.quorum, ensemble, position, bookie)
             {
-                return;
+                self.on_trial.insert(position);
+            } else {
+                self.replace(position, bookie);
             }
+        } else if !is_writable || health == Health::BackingOff {
+            return;
         }
         self.failed.remove(position);
         self.resend(ctx, connections, position);
@@ -299,6 +312,7 @@ impl Replication {
         self.fragment.ensemble[position] = bookie;
         self.fragment.first = self.confirmed + 1;
         self.uncommitted.insert(position);
+        self.on_trial.remove(position);
         for pending in &mut self.pending {
             pending.acks.remove(position);
             // A recovery commits with its result, and confirms nothing new.

@@ -246,6 +246,24 @@ fn an_open_ledger_returns_to_a_rack_and_then_survives_the_loss_of_another() {
 }
 
 #[test]
+fn an_idle_ledger_tries_a_failed_bookie_once_more_before_it_leaves_that_rack() {
+    for (later, stays) in [(Condition::Up, true), (Condition::Paused, false)] {
+        let mut cluster = Cluster::new(4);
+        set_racks(&mut cluster, &["a", "a", "b", "c"]);
+        let ledger = cluster.filled(quorum(3, 3, 2), 1);
+        let conditions = [Condition::Paused, later, Condition::Paused, later];
+        for (entry, condition) in (1..).zip(conditions) {
+            cluster.conditions[3] = condition;
+            cluster.append_all(ledger, entry..entry + 1);
+            // A paused bookie times out and its backoff ends, while the ledger has nothing to write.
+            cluster.wait(100 * SECOND);
+        }
+        assert_eq!(cluster.fragments(ledger).len() == 1, stays);
+        assert_eq!(cluster.stored(3, ledger).contains(&4), stays);
+    }
+}
+
+#[test]
 fn a_move_to_a_better_rack_does_not_stall_a_ledger_during_a_metadata_outage() {
     for outage in [Condition::Down, Condition::Paused] {
         let mut cluster = Cluster::new(2);
