@@ -153,6 +153,26 @@ impl Dispatcher {
         source == Source::New && active.is_some_and(|active| active.chunk_habits.needs_rising_ids)
     }
 
+    /// The chunked message of this entry, unless the entry is sent without regard to its message.
+    ///
+    /// Expectation: a reader of `hulse-client` keeps half a message over a reconnect, and resumes at the next
+    /// chunk. In the log, its cursor goes back to the first one. That is not possible in the compacted ledger,
+    /// which has only whole messages, so the reader gets the rest as it is.
+    pub(super) fn message_to_join<'a>(
+        &self,
+        source: Source,
+        position: Position,
+        view: &TopicView<'a>,
+    ) -> Option<&'a ChunkedMessage> {
+        let message = view.message(position)?;
+        let is_compacted = self.cursor.reads_compacted() && position <= view.horizon();
+        let has_resumed_within = is_compacted
+            && !self.cursor().is_durable()
+            && self.sends_chunks_as_read(source)
+            && (message.lacks_start() || self.cursor.is_acked(message.first(), view));
+        (!has_resumed_within).then_some(message)
+    }
+
     /// Whether this chunk is sent alone, as all earlier ones were. If the consumer has missed one, because a
     /// transaction held it or it was trimmed, the message comes in one piece with its last chunk, or not at all.
     pub(super) fn continues_as_read(

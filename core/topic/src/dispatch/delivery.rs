@@ -162,7 +162,7 @@ impl Dispatcher {
             self.pass_over(position, view);
             return self.reader.pop(source).is_some();
         }
-        if let Some(message) = view.message(position) {
+        if let Some(message) = self.message_to_join(source, position, view) {
             // Acknowledged entries are not read, so that consumer could only get the rest.
             let is_cut =
                 self.sends_chunks_as_read(source) && self.cursor.is_acked(message.first(), view);
@@ -196,7 +196,7 @@ impl Dispatcher {
             return false;
         };
         let (position, bytes) = (entry.position, entry.body.len());
-        let message = view.message(position);
+        let message = self.message_to_join(source, position, view);
         let previous = self.outstanding.get(position);
         let is_expected = match (source, previous.map(|row| row.state)) {
             (Source::Replayed, state) => state == Some(State::Ready),
@@ -253,7 +253,7 @@ impl Dispatcher {
                 return true;
             }
         };
-        if cost.is_chunk && message.is_none() {
+        if cost.is_chunk && view.message(position).is_none() {
             ctx.shared.unknown_chunk = Some(Box::new(entry.clone()));
             return false;
         }
@@ -340,7 +340,7 @@ impl Dispatcher {
         } else {
             self.on_sent_to_active(at, source, position, view.settings);
         }
-        if let Some(message) = view.message(position) {
+        if let Some(message) = self.message_to_join(source, position, view) {
             let identity = self.consumers[at].identity;
             let has_damaged_chunk =
                 position == message.end() && self.damaged.on_last_chunk(message, identity);

@@ -36,9 +36,10 @@ impl Subscriptions {
             _ => cursor.mark_delete(),
         });
         cursor.clamp(ledgers.entry_ranges());
-        if start.is_some_and(|start| start <= ledgers.entry_ranges().end()) {
+        // Expectation: a reader of `hulse-client` that has got every entry resumes beyond the last one.
+        if start.is_some_and(|start| start != Position::LATEST) {
             ledgers.leave_whole(&mut cursor);
-        } else if start.is_none_or(|start| start == Position::LATEST) {
+        } else {
             leave_unpublished(
                 &mut cursor,
                 ledgers.entry_ranges(),

@@ -2,7 +2,8 @@
 
 use super::connection::{Client, Failure, Result};
 use super::entries::property;
-use super::receiver::{Received, Receiver, message_id};
+use super::library::Library;
+use super::receiver::{Bookmark, Received, Receiver, message_id};
 use super::{DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC, admin};
 use crate::switches::Switch;
 use crate::world::Phase;
@@ -36,14 +37,20 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
         &subscription.name
     };
     let mut next = None;
-    // As `hulse-client` does, it goes back to the messages that its last one has interrupted.
+    // As with a stored id of `hulse-client`, it goes back to the messages that its last one has interrupted.
     let mut start = None;
+    // That library's own reconnect goes on at the next entry instead, even within a message.
+    let mut bookmark: Option<Bookmark> = None;
+    let is_hulse = client.library == Library::Hulse;
     while world.phase() != Phase::Closed {
         let reading = async {
             if is_table && next.is_none() {
                 world.table_views.borrow_mut().insert(log, Vec::new());
             }
-            let command = subscribe(name, start, is_table);
+            let mut command = subscribe(name, start, is_table);
+            if let Some(bookmark) = &bookmark {
+                command.start_message_id = Some(message_id(bookmark.next_entry()));
+            }
             let repeats = start..next;
             let mut receiver = Receiver::attach(
                 &client,
@@ -53,6 +60,11 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
             )
             .await?;
             receiver.is_leaving = true;
+            if let Some(bookmark) = &bookmark {
+                receiver.resume(bookmark.clone());
+            } else if is_hulse && is_table && start.is_some() {
+                receiver.allow_missing_starts();
+            }
             while !world.acts(Switch::ConsumerChurn, 40) {
                 for message in receive(&mut receiver).await? {
                     let position = Some(message.delivery.place.0);
@@ -78,6 +90,9 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
                         world.model(|it| it.acknowledge(session, &[message.delivery], None, true));
                     }
                 }
+                if is_hulse {
+                    bookmark = receiver.bookmark();
+                }
             }
             Ok::<_, Failure>(())
         };
@@ -89,7 +104,9 @@ pub async fn run(client: Rc<Client>, number: usize, subscription: Subscription, 
         dice::pause(600).await;
         // The application may be restarted, and read everything again.
         if next.is_some() && dice::one_in(3) {
-            (start, next) = (None, None);
+            (start, next, bookmark) = (None, None, None);
+        } else if bookmark.is_some() && dice::one_in(3) {
+            bookmark = None;
         }
     }
 }

@@ -55,6 +55,21 @@ pub struct Arrival {
     pub completed: Option<String>,
 }
 
+/// What a reader of `hulse-client` keeps over a reconnect.
+#[derive(Clone)]
+pub struct Bookmark {
+    last_entry: Position,
+    joiner: Joiner,
+}
+
+impl Bookmark {
+    /// The entry at which it subscribes again, which may not exist.
+    pub fn next_entry(&self) -> Position {
+        let (ledger, entry) = self.last_entry;
+        (ledger, entry + 1)
+    }
+}
+
 /// A message of an entry.
 struct Single {
     index: u32,
@@ -74,6 +89,8 @@ pub struct Receiver {
     /// `None` on a topic that the model does not know, and for a reader of a selection.
     pub session: Option<(Log, Session)>,
     joiner: Joiner,
+    /// The highest entry that it has got.
+    last_entry: Option<Position>,
     is_durable: bool,
     /// Deliveries of an earlier epoch are dropped.
     epoch: u64,
@@ -139,6 +156,7 @@ impl Receiver {
             route,
             session: of.map(attach),
             joiner: Joiner::new(is_ordered && client.library == Library::Hulse),
+            last_entry: None,
             is_durable,
             epoch: 0,
             is_leaving: false,
@@ -208,6 +226,7 @@ impl Receiver {
     pub async fn receive(&mut self, command: &CommandMessage, entry: &Bytes) -> Arrival {
         let position =
             (command.message_id.as_ref()).map_or((0, 0), |id| (id.ledger_id(), id.entry_id()));
+        self.last_entry = self.last_entry.max(Some(position));
         let headers = EntryHeaders::parse(entry)
             .ok()
             .filter(|headers| headers.verify_checksum().is_ok());
@@ -430,7 +449,7 @@ impl Receiver {
         let log = self.session.as_ref().map(|(log, _)| *log);
         let joined = match self.joiner.add(id, metadata, entry) {
             Progress::Complete(joined) => joined,
-            Progress::Incomplete => return None,
+            Progress::Incomplete | Progress::Passed => return None,
             Progress::Copy => {
                 // A broker stores a resent chunk again only if damage hides the original.
                 if !self.world.has(Switch::BitFlips) {
@@ -461,6 +480,22 @@ impl Receiver {
             }
         }
         Some(joined)
+    }
+
+    pub fn bookmark(&self) -> Option<Bookmark> {
+        Some(Bookmark {
+            last_entry: self.last_entry?,
+            joiner: self.joiner.resumed(),
+        })
+    }
+
+    pub fn resume(&mut self, bookmark: Bookmark) {
+        self.last_entry = Some(bookmark.last_entry);
+        self.joiner = bookmark.joiner;
+    }
+
+    pub fn allow_missing_starts(&mut self) {
+        self.joiner.allow_missing_starts();
     }
 
     /// The earliest chunk of the messages that are still arriving.
