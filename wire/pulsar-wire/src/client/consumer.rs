@@ -39,6 +39,8 @@ pub struct Consumer {
     epoch: u64,
     acks: AckTracker,
     early_active_change: Option<bool>,
+    /// The start is still the one that the application has chosen.
+    is_at_chosen_start: bool,
 }
 
 impl Consumer {
@@ -55,6 +57,7 @@ impl Consumer {
             epoch: 0,
             acks: AckTracker::default(),
             early_active_change: None,
+            is_at_chosen_start: true,
         }
     }
 
@@ -253,6 +256,10 @@ impl Consumer {
     /// Whether an entry is not before a reader's start, which it then advances unless the
     /// application decides which entries to keep.
     fn accept(&mut self, command: &CommandMessage) -> bool {
+        // Hulse begins with the earlier chunks of the messages that span a start.
+        if self.options.whole_entries && self.is_at_chosen_start {
+            return true;
+        }
         // The entries of a non-persistent topic have no positions.
         if let Some(start) = &mut self.options.start
             && let Some(id) = &command.message_id
@@ -343,6 +350,7 @@ impl Consumer {
     /// Changes [`Consumer::start`] for the next incarnation. A durable subscription has none.
     pub fn set_start(&mut self, position: Position) {
         self.options.start = self.options.start.map(|_| position);
+        self.is_at_chosen_start = false;
     }
 
     /// Moves `Subscribe::non_durable_start`, if that is set.
@@ -360,6 +368,7 @@ impl Consumer {
     ) {
         self.options.subscription = subscription;
         self.set_start(position);
+        self.is_at_chosen_start = true;
         if matches!(self.stage(), Stage::Open | Stage::Opening(_)) {
             self.lifecycle.reopen(ctx, connection);
         }

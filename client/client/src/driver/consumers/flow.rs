@@ -178,6 +178,9 @@ impl State {
             && let Some(next) = slot.intake.next_position()
         {
             (self.pool).with_consumer(self.now, id, |consumer, _, _| consumer.set_start(next));
+            if let Some(skip) = &mut slot.skip {
+                skip.extend_back_to(position);
+            }
         }
         if !is_kept {
             match partition.is_persistent {

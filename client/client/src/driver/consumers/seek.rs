@@ -28,6 +28,13 @@ pub(crate) struct Skip {
 }
 
 impl Skip {
+    /// Call with each entry of a reader. The broker may begin before `first`, with the chunks of messages that end later.
+    pub(super) fn extend_back_to(&mut self, position: Position) {
+        if self.first != Position::LATEST {
+            self.first = self.first.min(position);
+        }
+    }
+
     /// How many messages of an entry to leave out.
     pub(super) fn count(self, position: Position) -> u32 {
         match () {
