@@ -151,6 +151,20 @@ impl ChunkIndex {
             .map(|(position, _)| position)
     }
 
+    /// The chunks so far of the messages that will be confirmed if their senders finish them within the timeout.
+    /// A relay's are left out, because they may stay incomplete until an operator removes them.
+    pub fn chunks_in_progress(&self) -> impl Iterator<Item = Position> {
+        let waiting = self
+            .incomplete
+            .keys()
+            .filter_map(|key| self.messages.get(*key));
+        waiting
+            .filter(|message| {
+                message.state == State::Open && !matches!(message.sender, Sender::Relay(_))
+            })
+            .flat_map(|message| message.chunks.iter().copied())
+    }
+
     /// The messages that count as acknowledged.
     pub fn abandoned(&self) -> impl Iterator<Item = &ChunkedMessage> {
         let all = self.messages.iter().map(|(_, message)| message);

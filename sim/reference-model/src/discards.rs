@@ -3,7 +3,8 @@
 //! No client sees that happen, so the broker's log says which entries went and when. The model does not
 //! take the broker's word for the cause. A discard excuses only those of its messages that a policy in
 //! force or a request under way allowed it to take at that time. It never excuses the message of an
-//! open transaction, which a policy must abort instead.
+//! open transaction, which a policy must abort instead. Clearing a backlog excuses no chunked message that
+//! is confirmed at a later entry.
 
 use crate::duty::Event;
 use crate::{Effect, Log, MessageId, Model, Policy, Position, Scope};
@@ -41,6 +42,16 @@ struct Cause {
     name: &'static str,
     /// It takes only messages of at least this age.
     age: Duration,
+    /// It takes a chunked message that its producer is still sending.
+    takes_incomplete: bool,
+}
+
+/// A discard that may have taken a message.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Excuse {
+    event: Event,
+    /// It holds only if the message ends before this entry, which its receipt may show much later.
+    ends_before: Option<Position>,
 }
 
 impl Model {
@@ -50,6 +61,7 @@ impl Model {
         let causes = self.causes_of(&discard);
         let cause = causes.iter().min_by_key(|cause| cause.age)?;
         let is_by_policy = causes.iter().any(|cause| cause.name != "skip");
+        let takes_incomplete = causes.iter().any(|cause| cause.takes_incomplete);
         // Brokers count whole milliseconds.
         let broker_time = discard.at + self.settings.clock_skew + Duration::from_millis(1);
         let event = Event {
@@ -62,6 +74,8 @@ impl Model {
                 continue;
             }
             let message = &self.messages[id];
+            let must_be_complete =
+                !takes_incomplete && message.content.chunks > 1 && message.log == discard.log;
             if let Some(number) = message.content.transaction {
                 if is_by_policy && message.log == discard.log {
                     self.ask_to_end(number, false);
@@ -71,7 +85,11 @@ impl Model {
                 }
             }
             let key = (discard.log.site, discard.cursor);
-            self.messages[id].discarded.entry(key).or_insert(event);
+            let ends_before = must_be_complete.then_some(discard.entries.end);
+            let excuses = self.messages[id].discarded.entry(key).or_default();
+            if excuses.iter().all(|earlier| earlier.ends_before.is_some()) {
+                excuses.push(Excuse { event, ends_before });
+            }
         }
         self.discards.push(discard);
         Some(cause.name)
@@ -87,20 +105,32 @@ impl Model {
         let message = &self.messages[id];
         let route = self.rest_of_route(id, site);
         let replicators = route.clone().zip(route.skip(1).map(Cursor::Replicator));
-        let mut cursors = replicators.chain([(site, Cursor::Subscription(subscription))]);
-        cursors.find_map(|key| message.discarded.get(&key).copied())
+        let cursors = replicators.chain([(site, Cursor::Subscription(subscription))]);
+        let mut excuses = cursors
+            .filter_map(|key| message.discarded.get(&key))
+            .flatten();
+        let may_end_before = |end| {
+            let earliest = self.positions_of(id, message.log).min();
+            earliest.is_none_or(|position| position < end)
+        };
+        let excuse = excuses.find(|excuse| excuse.ends_before.is_none_or(may_end_before))?;
+        Some(excuse.event)
     }
 
     /// The policies and requests that allow this discard.
     fn causes_of(&self, discard: &Discard) -> Vec<Cause> {
         let scope = Scope::log(discard.log);
         let mut causes = Vec::new();
-        let mut allow = |name, age| causes.push(Cause { name, age });
+        let cause = |name, age| Cause {
+            name,
+            age,
+            takes_incomplete: true,
+        };
         for policy in self.policies_since(scope, discard.at) {
             match policy {
-                Policy::Ttl(age) => allow("expiry", age),
+                Policy::Ttl(age) => causes.push(cause("expiry", age)),
                 Policy::Eviction(limit) if self.may_need_eviction(discard, limit) => {
-                    allow("eviction", Duration::ZERO)
+                    causes.push(cause("eviction", Duration::ZERO))
                 }
                 _ => {}
             }
@@ -109,12 +139,15 @@ impl Model {
             for change in self.changes_of(scope.of(subscription)) {
                 match change.effect {
                     _ if change.ended < discard.at => {}
-                    Effect::Expire(age) => allow("skip", age),
-                    Effect::ClearBacklog => allow("skip", Duration::ZERO),
+                    Effect::Expire(age) => causes.push(cause("skip", age)),
+                    Effect::ClearBacklog => causes.push(Cause {
+                        takes_incomplete: false,
+                        ..cause("skip", Duration::ZERO)
+                    }),
                     Effect::Skip(count)
                         if self.untouched_entries(subscription, discard) <= count =>
                     {
-                        allow("skip", Duration::ZERO)
+                        causes.push(cause("skip", Duration::ZERO))
                     }
                     _ => {}
                 }

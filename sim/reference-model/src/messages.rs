@@ -1,6 +1,6 @@
 //! What producers have sent, and where it is stored.
 
-use crate::duty::Event;
+use crate::discards::Excuse;
 use crate::{Cursor, Delivery, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub(crate) struct Message {
     pub confirmed_at: Option<Duration>,
     pub places: Vec<(Log, Place)>,
     /// The first discard that may have taken it, by site and cursor.
-    pub discarded: BTreeMap<(usize, Cursor), Event>,
+    pub discarded: BTreeMap<(usize, Cursor), Vec<Excuse>>,
 }
 
 #[derive(Default)]

@@ -103,12 +103,18 @@ impl BacklogManager<'_> {
         ignore_retention: bool,
         ctx: &mut Context<'_>,
     ) {
-        let up_to = match self.view().dead_letters_retained_after() {
+        let mut up_to = match self.view().dead_letters_retained_after() {
             Some(_) if ignore_retention => (self.view().persisted_mark_deletes())
                 .fold(self.view().compacted_to(), Position::min)
                 .min(self.ledgers.trim_limit()),
             _ => self.view().trim_position(self.publisher),
         };
+        // A message that is confirmed after a truncation must be whole.
+        if let Some(index) = self.ledgers.chunks()
+            && let Some(first) = index.chunks_in_progress().min()
+        {
+            up_to = up_to.min(first.before());
+        }
         let op_id = ctx.next_op_id();
         ctx.in_flight
             .pending_ops

@@ -89,8 +89,8 @@ pub(super) enum Reason {
     CutMessage,
     /// An abort has given them back, and the application has not received them again.
     GivenBack,
-    /// They were sent in a transaction that is still open, and its commit must deliver them.
-    Uncommitted,
+    /// The commit of their transaction, or their last chunk, is still to come and must deliver them.
+    Unpublished,
 }
 
 /// What stays of an entry within a plan's range.
@@ -155,11 +155,11 @@ impl<'a> AckPlan<'a> {
     pub fn for_discard(
         up_to: Position,
         cut_messages: &[CutMessage<'_>],
-        uncommitted: impl IntoIterator<Item = Position>,
+        unpublished: impl IntoIterator<Item = Position>,
     ) -> AckPlan<'a> {
         let mut plan = AckPlan::up_to(AckTarget::whole(up_to));
-        for position in uncommitted {
-            plan.keep(position, Part::Whole, Reason::Uncommitted);
+        for position in unpublished {
+            plan.keep(position, Part::Whole, Reason::Unpublished);
         }
         for message in cut_messages {
             if message

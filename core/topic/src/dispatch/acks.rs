@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 pub(crate) enum Cut {
     /// It is acknowledged, because the entries are to be discarded.
     Take,
+    /// As with `Take`, but it stays while its producer is still sending it, because it will be confirmed later.
+    TakePublished,
     /// It stays, because the position only says what has been processed. So does what a transaction
     /// holds, or has given back.
     Leave,
@@ -309,13 +311,16 @@ impl Dispatcher {
         }
         match cut {
             Cut::Leave => _ = self.take_processed(AckTarget::whole(up_to), Vec::new(), view)?,
-            Cut::Take => {
+            Cut::Take | Cut::TakePublished => {
                 let uncommitted = view.buffer.map(|buffer| buffer.open_entries(up_to));
-                let plan = AckPlan::for_discard(
-                    up_to,
-                    &self.messages_cut_at(up_to, view),
-                    uncommitted.unwrap_or_default(),
-                );
+                let mut unpublished = uncommitted.unwrap_or_default();
+                if cut == Cut::TakePublished
+                    && let Some(index) = view.chunks
+                {
+                    unpublished.extend(index.chunks_in_progress().filter(|chunk| *chunk <= up_to));
+                }
+                let plan =
+                    AckPlan::for_discard(up_to, &self.messages_cut_at(up_to, view), unpublished);
                 self.take_range(&plan, view)?;
                 // No client sees a discard. The simulator reads this line, and checks its cause.
                 let (topic, subscription) = (view.topic, &self.name);

@@ -273,11 +273,14 @@ impl Subscriptions {
         ctx: &mut Context<'_>,
     ) {
         self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
-            if entries.is_none() {
+            let cut = if entries.is_some() {
+                Cut::Take
+            } else {
                 subscription.dispatcher.discard_trimmed();
-            }
+                Cut::TakePublished
+            };
             match subscription.nth_unacked(entries, view) {
-                Some(last) => subscription.dispatcher.ack_to(last, Cut::Take, view),
+                Some(last) => subscription.dispatcher.ack_to(last, cut, view),
                 None => Ok(()),
             }
         });

@@ -100,6 +100,20 @@ fn a_skip_excuses_no_more_entries_than_it_asks_for() {
 }
 
 #[test]
+fn a_cleared_backlog_excuses_no_chunked_message_that_ends_later() {
+    for (effect, lost) in [(Effect::ClearBacklog, &[1][..]), (Effect::Skip(1), &[])] {
+        let mut history = History::with_backlog(0);
+        for _ in 0..2 {
+            history.store(Content { chunks: 2, ..PLAIN });
+        }
+        let change = history.next().begin_change(Scope::log(LOG).of(0), effect);
+        history.discard(1);
+        history.next().end_change(change, Answer::Done);
+        assert_eq!(history.lost_ids(), lost);
+    }
+}
+
+#[test]
 fn a_cursor_shows_a_loss_before_a_deletion_excuses_it() {
     let mut history = History::with_backlog(1);
     let now = history.next().now();
