@@ -197,25 +197,43 @@ fn refuse_partition(api: &Api, name: &TopicName) -> Result<()> {
 
 /// Whether each topic of a namespace is partitioned, by its name. `all` includes the system topics.
 pub fn names(api: &Api, namespace: &NamespaceName, all: bool) -> Result<BTreeMap<String, bool>> {
+    Ok(fetch_names(api, namespace, all)?.topics)
+}
+
+struct Names {
+    /// Whether each is partitioned.
+    topics: BTreeMap<String, bool>,
+    /// The indexes of the partitions that exist, by their partitioned topic.
+    indexes: BTreeMap<String, Vec<u32>>,
+}
+
+fn fetch_names(api: &Api, namespace: &NamespaceName, all: bool) -> Result<Names> {
     let namespace = encoded(namespace)?;
     let mut topics = BTreeMap::new();
+    let mut indexes = BTreeMap::<String, Vec<u32>>::new();
     for domain in ["persistent", "non-persistent"] {
         let path = format!("{domain}/{namespace}/partitioned?includeSystemTopic={all}");
         topics.extend(api.names(&path)?.into_iter().map(|name| (name, true)));
     }
     let path = format!("namespaces/{namespace}/topics?mode=ALL&includeSystemTopic={all}");
     for name in api.names(&path)? {
-        let base = name.rsplit_once("-partition-");
-        let base = base.filter(|(_, index)| index.parse::<u32>().is_ok());
-        if base.is_none_or(|(base, _)| topics.get(base) != Some(&true)) {
+        if let Some((base, index)) = name.rsplit_once("-partition-")
+            && let Ok(index) = index.parse()
+            && topics.get(base) == Some(&true)
+        {
+            indexes.entry(base.to_owned()).or_default().push(index);
+        } else {
             topics.entry(name).or_insert(false);
         }
     }
-    Ok(topics)
+    Ok(Names { topics, indexes })
 }
 
 fn list(api: &Api, listing: &Listing) -> Result<Report> {
-    let mut topics = names(api, &listing.namespace, listing.all)?;
+    let Names {
+        mut topics,
+        indexes,
+    } = fetch_names(api, &listing.namespace, listing.all)?;
     let filter = listing.filter.as_deref().unwrap_or_default();
     let after = listing.after.as_ref().map_or("", TopicName::as_str);
     let is_wanted = |name: &str| {
@@ -243,7 +261,15 @@ fn list(api: &Api, listing: &Listing) -> Result<Report> {
         let metadata = is_partitioned.then(|| counts.next()).flatten();
         // It may have been deleted meanwhile.
         if let Some(metadata) = unless(exit::NOT_FOUND, metadata.unwrap_or(Ok(Value::Null)))? {
-            rows.push((name, partition_count(&metadata)));
+            let count = partition_count(&metadata);
+            let existing = indexes.get(&name).into_iter().flatten();
+            for index in existing.filter(|index| count > 0 && **index >= count) {
+                let partition = format!("{name}-partition-{index}");
+                tracing::warn!(
+                    "{partition:?} exists too, but its topic's consumers read only {count} partitions"
+                );
+            }
+            rows.push((name, count));
         }
     }
     let json = rows

@@ -23,7 +23,7 @@ fn output(it: &Fixture, line: &str) -> Output {
     support::run(&mut command(it, line))
 }
 
-fn ok(it: &Fixture, line: &str) -> String {
+pub fn ok(it: &Fixture, line: &str) -> String {
     text(output(it, line))
 }
 
@@ -63,6 +63,28 @@ fn topics_are_created_listed_in_pages_and_deleted_only_with_consent() {
         ok(it, "topics delete NS/a_b?c --yes");
         assert_eq!(json(it, "topics list NS"), json!([]));
         assert_eq!(code(it, "topics list --url http://127.0.0.1:1"), Some(6));
+    });
+}
+
+#[test]
+fn a_list_warns_of_a_partition_beyond_its_topics_count() {
+    run(async |it| {
+        // From 4.1 on, Apache Pulsar creates no partition without its topic.
+        if !it.is_hulse {
+            return;
+        }
+        it.publish("t-partition-2", 0..1, 1).await;
+        let policy =
+            r#"{"allowAutoTopicCreation":true,"topicType":"partitioned","defaultNumPartitions":2}"#;
+        it.admin(
+            "POST",
+            &format!("namespaces/{}/autoTopicCreation", it.namespace),
+            policy,
+        );
+        it.publish("t", 0..1, 1).await;
+        let warnings = String::from_utf8(output(it, "topics list NS").stderr).unwrap();
+        assert!(warnings.contains("t-partition-2"), "{warnings}");
+        assert_eq!(warnings.lines().count(), 1);
     });
 }
 
