@@ -15,6 +15,7 @@ mod consumers;
 mod failover;
 mod failures;
 mod fault_proxy;
+mod interleaved;
 #[cfg(target_os = "linux")]
 mod memory;
 mod messages;

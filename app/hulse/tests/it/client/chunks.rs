@@ -2,15 +2,11 @@
 
 use crate::client::fault_proxy::FaultProxy;
 use crate::client::support::*;
-use crate::peer::Peer;
 use futures_util::future::{join_all, try_join_all};
 use hulse_client::{
     CoverageState, Memory, MemoryUsage, MessageId, Position, ProducerBuilder, Staging,
     SubscriptionType,
 };
-use hulse_pulsar_wire::entry::encode_entry;
-use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{CommandSend, MessageMetadata};
 use std::time::Duration;
 
 fn chunked(it: &Fixture, bytes: usize) -> ProducerBuilder {
@@ -179,46 +175,6 @@ fn interleaved_messages_that_exceed_the_budget_together_are_all_delivered() {
             numbers.push(number(&message));
         }
         assert_eq!(sorted(numbers), all(0..4));
-    });
-}
-
-/// The size that message 9 declares fills the reader's room, so that the two around it are dropped.
-#[test]
-fn a_reader_goes_back_for_the_interleaved_messages_that_it_has_dropped() {
-    run(async |it| {
-        let mut peer = Peer::connected_to(it.url.trim_start_matches("pulsar://"));
-        let producer = format!(
-            r#"PRODUCER topic="{}" producer_id=1 request_id=1"#,
-            it.topic("t")
-        );
-        peer.expect(&producer, "PRODUCER_SUCCESS");
-        let mut send_chunk = |number: u32, id: i32, message_bytes: i32| {
-            let metadata = MessageMetadata {
-                producer_name: Some(format!("p{number}")),
-                sequence_id: Some(0),
-                publish_time: Some(4_000_000_000_000),
-                uuid: Some(format!("p{number}-0")),
-                chunk_id: Some(id),
-                num_chunks_from_msg: Some(2),
-                total_chunk_msg_size: Some(message_bytes),
-                ..MessageMetadata::default()
-            };
-            let send = CommandSend {
-                producer_id: Some(1),
-                sequence_id: Some(0),
-                ..CommandSend::default()
-            };
-            peer.publish(send, &encode_entry(&metadata, &padded(number, 10)));
-            assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
-        };
-        send_chunk(2, 0, 20);
-        send_chunk(1, 0, 20);
-        send_chunk(9, 0, 256 << 20);
-        it.publish("t", 0..1, 1).await;
-        send_chunk(1, 1, 20);
-        send_chunk(2, 1, 20);
-        let numbers = Vec::from_iter(it.read_all("t").await.iter().map(number));
-        assert_eq!(numbers, [0, 1, 2]);
     });
 }
 
