@@ -4,11 +4,15 @@
 //! deterministically finds some entry whose predecessor is older. Like Pulsar, it probes the first
 //! and last entries before bisecting.
 //!
+//! A later chunk has the time of its message's first, so newer entries can precede it. If a seek's search ends
+//! after one, it looks back for an entry that has a time of its own, and bisects again if that is newer.
+//!
 //! That is not enough to discard entries: a resent or replicated message, or one from a slow clock,
 //! makes newer ones before it look old. So such a search then reads all that it would discard and that
 //! may have been stored after the time, and ends before the first newer one.
 
 use super::Ledgers;
+use hulse_chunks::Chunk;
 use hulse_cursor::EntryRanges;
 use hulse_events::{LogRequest, StoredEntry};
 use hulse_model::Position;
@@ -24,6 +28,10 @@ pub(crate) struct TimeSearch {
     time_ms: u64,
     /// Entries up to here are older.
     older_to: Position,
+    /// Like `older_to`, without trusting later chunks.
+    surely_older_to: Position,
+    /// The entry being read while the search looks back from `older_to`.
+    looking_at: Option<Position>,
     /// Entries from here on are not older, or were stored after the search began.
     until: Position,
     steps: u32,
@@ -85,6 +93,8 @@ impl TimeSearch {
         TimeSearch {
             time_ms,
             older_to: after,
+            surely_older_to: after,
+            looking_at: None,
             until,
             steps: 0,
             checked_to,
@@ -123,13 +133,35 @@ impl TimeSearch {
                 Step::Read
             }
             None if self.probe.is_some() => Step::Read,
+            None if self.checked_to.is_none() => self.look_back(entry_ranges),
             None => Step::Found(self.older_to),
+        }
+    }
+
+    fn look_back(&mut self, entry_ranges: &EntryRanges) -> Step {
+        let from = self.looking_at.unwrap_or(self.older_to);
+        let previous = entry_ranges.at_or_before(from.before());
+        self.looking_at = previous.filter(|previous| *previous > self.surely_older_to);
+        self.requested = Vec::from_iter(self.looking_at);
+        match self.looking_at {
+            Some(_) => Step::Read,
+            None => Step::Found(self.older_to),
+        }
+    }
+
+    fn on_looked_back(&mut self, entry: &StoredEntry) {
+        if !is_older(&entry.body, self.time_ms) {
+            self.until = entry.position;
+            self.older_to = self.surely_older_to;
+            self.looking_at = None;
+        } else if has_own_time(&entry.body) {
+            self.surely_older_to = self.older_to;
         }
     }
 
     /// The read that [`Self::step`] has asked for.
     pub fn request(&self, op_id: u64) -> LogRequest {
-        match (self.probe, self.requested.first()) {
+        match (self.probe.or(self.looking_at), self.requested.first()) {
             (None, Some(from)) => LogRequest::Read {
                 op_id,
                 from: *from,
@@ -162,11 +194,22 @@ impl TimeSearch {
 
     /// Consumes the readable entries of the last read, in order, trusting their publish times.
     pub fn advance_by_publish_time(&mut self, entries: &[StoredEntry]) {
+        if self.looking_at.is_some() {
+            if let Some(entry) = entries.first() {
+                self.on_looked_back(entry);
+            }
+            return;
+        }
         let time_ms = self.time_ms;
         self.advance(entries, |entry| match is_older(&entry.body, time_ms) {
             true => Age::Older,
             false => Age::Newer,
         });
+        for entry in entries {
+            if entry.position <= self.older_to && has_own_time(&entry.body) {
+                self.surely_older_to = entry.position;
+            }
+        }
     }
 
     /// Consumes the readable entries of the last read, classifying them with `age_of`.
@@ -216,6 +259,11 @@ impl TimeSearch {
 /// An entry without a publish time is never older, as in Pulsar.
 fn is_older(entry: &[u8], time_ms: u64) -> bool {
     publish_time(entry).is_some_and(|published_ms| published_ms < time_ms)
+}
+
+fn has_own_time(entry: &[u8]) -> bool {
+    broker_entry_metadata(entry).broker_timestamp.is_some()
+        || Chunk::of(entry).is_none_or(|chunk| chunk.is_first())
 }
 
 /// An entry's publish time in Unix milliseconds: by the broker's clock if it has recorded that, or

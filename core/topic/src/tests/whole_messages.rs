@@ -541,6 +541,82 @@ fn a_replicated_message_is_waited_for_until_its_source_has_moved_on() {
     );
 }
 
+#[test]
+fn a_truncation_leaves_a_clients_incomplete_message_and_takes_a_relays() {
+    for (is_relayed, backlog) in [(false, 1), (true, 0)] {
+        let mut fixture = Fixture::new();
+        fixture.consumer(1, 1, Shared);
+        let mut chunk = chunk_entry("A", 0, 2);
+        if is_relayed {
+            connect_replicator(&mut fixture, 900, "east", false);
+            chunk = changed(&chunk, |it| it.replicated_from = Some("east".to_owned()));
+        } else {
+            fixture.publish_many(0);
+        }
+        send(&mut fixture, chunk).unwrap();
+        // The index retains the chunk too, until its next snapshot.
+        fixture.advance(20_000);
+        let subscription = "sub".to_owned();
+        assert_done(
+            &mut fixture,
+            AdminOp::Skip {
+                subscription: subscription.clone(),
+                entries: None,
+            },
+        );
+        assert_eq!(fixture.backlog(), backlog);
+        assert_done(
+            &mut fixture,
+            AdminOp::Unsubscribe {
+                subscription,
+                force: true,
+            },
+        );
+        assert_done(
+            &mut fixture,
+            AdminOp::Trim {
+                ignore_retention: true,
+            },
+        );
+        assert_eq!(fixture.log.trims.last() >= Some(&at(0)), is_relayed);
+    }
+}
+
+#[test]
+fn a_seek_by_time_passes_no_newer_message_between_the_chunks_of_an_older_one() {
+    // After the first chunk, each bit says whether an entry is a plain message, whose time is its entry id.
+    for layout in 0..64_u32 {
+        let is_plain = |id: &i64| layout << 1 >> id & 1 == 1;
+        let mut chunks = 0..7 - layout.count_ones().cast_signed();
+        let mut fixture = Fixture::new();
+        fixture.publish_many(0);
+        for id in 0..7 {
+            let (entry, time_ms) = if is_plain(&id) {
+                (super::fixture::entry(0, 1), id.unsigned_abs())
+            } else {
+                (chunk_entry("A", chunks.next().unwrap(), chunks.end), 0)
+            };
+            send(
+                &mut fixture,
+                changed(&entry, |it| it.publish_time = Some(time_ms)),
+            )
+            .unwrap();
+        }
+        for time in 1..8_i64 {
+            fixture.consumer(1, 1, Exclusive);
+            fixture.seek(1, SeekTarget::Time(time.unsigned_abs()));
+            fixture.take_events();
+            let mut plain = drain(&mut fixture);
+            plain.retain(is_plain);
+            assert_eq!(
+                plain,
+                Vec::from_iter((time..7).filter(is_plain)),
+                "{layout:b}"
+            );
+        }
+    }
+}
+
 /// An entry's producer name and `replicated_from`.
 type Route = (&'static str, Option<&'static str>);
 
@@ -621,7 +697,7 @@ fn a_consumer_that_gets_chunks_as_read_gets_none_of_a_message_whose_start_is_tri
 
 #[test]
 fn a_consumer_that_gets_chunks_as_read_gets_none_after_one_that_is_being_trimmed() {
-    for (received, reconnects) in [(0, false), (1, false), (2, true)] {
+    for (received, rewinds) in [(0, false), (1, false), (2, true)] {
         let mut fixture = Fixture::new();
         fixture.log.entries_per_ledger = 2;
         fixture.publish_many(0);
@@ -632,14 +708,13 @@ fn a_consumer_that_gets_chunks_as_read_gets_none_after_one_that_is_being_trimmed
         let mut add = subscribe(1, Exclusive);
         add.initial_position = hulse_events::InitialPosition::Earliest;
         add.chunk_habits.needs_rising_ids = true;
-        fixture.subscribe(1, add.clone());
+        fixture.subscribe(1, add);
         fixture.flow(1, 1, received);
         assert_eq!(fixture.take_entry_ids(1).len(), received as usize);
         // The log skips a ledger as soon as it trims it, and tells the topic once that is stored.
         fixture.log.entries.retain(|entry, _| entry.ledger != 1);
-        if reconnects {
-            fixture.close_consumer(1, 1);
-            fixture.subscribe(1, add);
+        if rewinds {
+            fixture.redeliver(1, 1, &[], None);
         }
         fixture.flow(1, 1, 100);
         assert_eq!(fixture.take_entry_ids(1), [0], "{received}");
