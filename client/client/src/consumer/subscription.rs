@@ -29,6 +29,8 @@ const BATCH_SIZE_MAX: u32 = 16 * 1024 * 1024;
 const LAST_CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 const LAST_CHUNK_TICK: Duration = Duration::from_millis(20);
 
+const BEFORE_ALL_LEDGERS: EntryPosition = EntryPosition::new(0, -1);
+
 pub(crate) struct Subscription {
     pub client: Client,
     pub options: Arc<Options>,
@@ -286,10 +288,16 @@ impl Subscription {
                     "the id {id} is from another cluster"
                 )));
             }
-            (driver.ask(move |state, reply| state.seek(id, target, reply))).await
+            (driver.ask(move |state, reply| state.seek(id, target, reply))).await?;
+            self.fix_reader_start(partition, position).await?;
+            if let SeekTarget::Time(_) = target {
+                driver
+                    .ask(move |state, reply| reply.send(state.check_time_seek(id)))
+                    .await?;
+            }
+            Ok(())
         };
-        self.client.retry(seek).await?;
-        self.fix_reader_start(partition, position).await
+        self.client.retry(seek).await
     }
 
     /// Records the entry that precedes a reader's first.
@@ -297,14 +305,18 @@ impl Subscription {
         if self.options.is_durable() || !partition.is_persistent {
             return Ok(());
         }
-        let id = partition.id;
+        let (id, generation) = (partition.id, partition.generation());
         let passed = match seek_target(start) {
             SeekTarget::Entry(skip) if start != Position::Latest => skip.first.before(),
             _ => {
-                let Some(passed) = self.client.last_positions(id).await?.mark_delete else {
-                    return Ok(());
+                let positions = self.client.last_positions(id).await?;
+                let passed = match positions.mark_delete {
+                    Some(mark_delete) => mark_delete,
+                    // A topic that has never had an entry has no position to report.
+                    None if positions.last.entry < 0 => BEFORE_ALL_LEDGERS,
+                    None => return Ok(()),
                 };
-                (self.client.driver()).run(move |state| state.resume_after(id, passed));
+                (self.client.driver()).run(move |state| state.resume_after(id, generation, passed));
                 passed
             }
         };

@@ -19,7 +19,7 @@ use crate::util::{lock, random};
 use crate::{Error, ErrorKind, SubscriptionType};
 use acks::Outbox;
 use flow::{Promise, Waiting};
-use hulse_model::{ConsumerId, Instant};
+use hulse_model::{ConsumerId, Instant, Position};
 use hulse_pulsar_wire::client::{ClientError, ClientRequest, Handle, Stage, Subscribe};
 use intake::Intake;
 use placeholders::Placeholders;
@@ -52,8 +52,10 @@ struct Slot {
     /// Whether it may have a permit until the next entry, whatever the budget.
     has_turn: bool,
     promise: Option<Promise>,
-    /// A copy of `Partition::skip`.
+    /// Begins as a copy of `Partition::skip`.
     skip: Option<Skip>,
+    /// How often a reader has subscribed at the earliest entry since its last seek.
+    starts_at_earliest: u32,
     is_seeking: bool,
     is_draining: bool,
     has_warned: bool,
@@ -100,6 +102,7 @@ impl State {
             has_turn: false,
             promise: None,
             skip,
+            starts_at_earliest: 0,
             is_seeking: false,
             is_draining: false,
             has_warned: false,
@@ -161,6 +164,10 @@ impl State {
         slot.partition
             .is_on_hulse
             .store(is_hulse == Some(true), Relaxed);
+        let start = self.pool.consumer(id).and_then(|consumer| consumer.start());
+        if start == Some(Position::EARLIEST) {
+            slot.starts_at_earliest = slot.starts_at_earliest.saturating_add(1);
+        }
         slot.intake = Intake::new(&slot.partition);
         slot.has_warned = false;
         if slot.is_draining {

@@ -353,6 +353,13 @@ impl Consumer {
         self.is_at_chosen_start = false;
     }
 
+    /// Like [`Consumer::set_start`], for a reader that has no earlier entry. With `Subscribe::whole_entries`, it
+    /// then takes whichever entry the broker begins with.
+    pub fn choose_start(&mut self, position: Position) {
+        self.set_start(position);
+        self.is_at_chosen_start = true;
+    }
+
     /// Moves `Subscribe::non_durable_start`, if that is set.
     pub fn set_non_durable_start(&mut self, position: Position) {
         self.options.non_durable_start = self.options.non_durable_start.map(|_| position);
@@ -367,8 +374,7 @@ impl Consumer {
         position: Position,
     ) {
         self.options.subscription = subscription;
-        self.set_start(position);
-        self.is_at_chosen_start = true;
+        self.choose_start(position);
         if matches!(self.stage(), Stage::Open | Stage::Opening(_)) {
             self.lifecycle.reopen(ctx, connection);
         }

@@ -1,6 +1,7 @@
 //! What happens between two chunks of a message: other messages, reconnects and an operator's commands.
 
 use crate::client::commands::ok;
+use crate::client::fault_proxy::FaultProxy;
 use crate::client::support::*;
 use crate::peer::Peer;
 use hulse_client::{Position, Reader};
@@ -84,6 +85,29 @@ fn a_reader_that_reconnects_at_the_end_gets_the_message_that_was_incomplete() {
         assert_eq!(next_number(&reader).await, 1);
         assert_eq!(next_number(&reader).await, 2);
     });
+}
+
+/// The first chunk reaches the reader after or before it learns where the end was.
+#[test]
+fn a_reader_at_the_end_gets_the_incomplete_message_and_none_that_has_overtaken_it() {
+    for rule in ["drop FLOW times=1", "delay GET_LAST_MESSAGE_ID time=200ms"] {
+        run(async |it| {
+            // Only Hulse promises the messages that span a start.
+            if !it.is_hulse {
+                return;
+            }
+            send_chunk(it, 1, 0, MESSAGE_BYTES);
+            it.publish("t", 0..1, 1).await;
+            let proxy = FaultProxy::start(it, rule, 0);
+            let client = proxy.client().connect().await.unwrap();
+            let reader = client.reader(it.topic("t")).start(Position::Latest);
+            let reader = reader.open().await.unwrap();
+            reconnect_reader(it).await;
+            send_chunk(it, 1, 1, MESSAGE_BYTES);
+            it.publish("t", 2..3, 1).await;
+            assert_eq!(next_number(&reader).await, 1, "{rule}");
+        });
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Readers and table views.
 
+use crate::client::fault_proxy::FaultProxy;
+use crate::client::relay::Relay;
 use crate::client::support::*;
 use hulse_client::schema::Utf8;
 use hulse_client::{ErrorKind, MessageId, Position, Reader};
@@ -124,5 +126,37 @@ fn a_table_view_and_a_consumer_read_a_compacted_topic() {
             consume(&consumer.subscribe().await.unwrap(), 3).await,
             [2, 3, 4]
         );
+    });
+}
+
+#[test]
+fn a_reader_at_the_end_of_a_new_topic_gets_what_is_stored_while_it_is_away() {
+    run(async |it| {
+        let relay = Relay::start(it).await;
+        let client = relay.client().connect().await.unwrap();
+        let reader = client.reader(it.topic("t")).start(Position::Latest);
+        let reader = reader.open().await.unwrap();
+        relay.set_down(true);
+        eventually(|| !it.stats("t").to_string().contains("reader-")).await;
+        it.publish("t", 0..1, 1).await;
+        relay.set_down(false);
+        eventually(|| it.stats("t").to_string().contains("reader-")).await;
+        it.publish("t", 1..2, 1).await;
+        assert_eq!(number(&reader.receive().await.unwrap()), 0);
+    });
+}
+
+#[test]
+fn a_reader_that_is_cut_off_just_after_a_seek_by_time_seeks_again() {
+    run(async |it| {
+        it.publish("t", 0..2, 1).await;
+        let time = SystemTime::now() + SOON / 2;
+        eventually(|| SystemTime::now() > time).await;
+        let proxy = FaultProxy::start(it, "cut GET_LAST_MESSAGE_ID times=1", 0);
+        let client = proxy.client().connect().await.unwrap();
+        let reader = client.reader(it.topic("t")).start(Position::Time(time));
+        let reader = reader.open().await.unwrap();
+        it.publish("t", 2..3, 1).await;
+        assert_eq!(number(&reader.receive().await.unwrap()), 2);
     });
 }

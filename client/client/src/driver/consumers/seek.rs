@@ -1,10 +1,10 @@
 //! Moves a partition's consumer.
 
 use super::{State, reader_subscription};
-use crate::Error;
 use crate::driver::Reply;
 use crate::message_id::to_wire;
 use crate::util::lock;
+use crate::{Error, ErrorKind, Result};
 use hulse_model::{ConsumerId, Position};
 use hulse_pulsar_wire::proto::CommandSeek;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -125,6 +125,7 @@ impl State {
         slot.partition.set_ended(false);
         slot.has_unconfirmed_acks = false;
         slot.partition.has_lost_acks.store(false, Relaxed);
+        slot.starts_at_earliest = 0;
         slot.skip = target.skip();
         *lock(&slot.partition.skip) = slot.skip;
         let is_reader = slot.partition.options.is_reader;
@@ -147,16 +148,48 @@ impl State {
         });
     }
 
-    /// Fixes where a reader resumes that has received nothing since it started at the end or at a
-    /// time, so that a reconnect neither skips nor repeats messages.
-    pub fn resume_after(&mut self, id: ConsumerId, position: Position) {
+    /// Fixes where a reader resumes that has started at the end or at a time, so that a reconnect
+    /// neither skips nor repeats messages. Its first message ends after `passed`.
+    pub fn resume_after(&mut self, id: ConsumerId, generation: u64, passed: Position) {
+        let Some(slot) = self.consumers.slots.get_mut(&id) else {
+            return;
+        };
+        if !slot.partition.options.is_reader || slot.partition.generation() != generation {
+            return;
+        }
+        // Hulse begins earlier, with the chunks of incomplete messages. A reconnect among those would
+        // also bring the messages that have overtaken them.
+        let may_begin_earlier = slot.partition.is_on_hulse.load(Relaxed);
+        if may_begin_earlier {
+            slot.skip = Some(Skip {
+                first: Position::EARLIEST,
+                last: passed.after(),
+                messages: 0,
+            });
+        }
         self.pool.with_consumer(self.now, id, |consumer, _, _| {
-            if matches!(
+            let has_no_entry = matches!(
                 consumer.start(),
                 Some(Position::EARLIEST | Position::LATEST)
-            ) {
-                consumer.set_start(position.after());
+            );
+            if has_no_entry && may_begin_earlier {
+                consumer.choose_start(passed.after());
+            } else if has_no_entry {
+                consumer.set_start(passed.after());
             }
         });
+    }
+
+    /// Fails if a reconnect has undone a reader's seek by time. The broker keeps that cursor only for the
+    /// first subscribe after the seek, and a second one starts at the earliest entry.
+    pub fn check_time_seek(&self, id: ConsumerId) -> Result<()> {
+        let slot = self.consumers.slots.get(&id);
+        if slot.is_some_and(|slot| slot.starts_at_earliest > 1) {
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                "the connection was lost during the seek",
+            ));
+        }
+        Ok(())
     }
 }
