@@ -130,7 +130,7 @@ impl Subscription {
                 Position::Time(_) => self.seek_partition(partition, start).await,
                 // The topic has migrated, so it starts at the oldest message.
                 Position::At(_) | Position::After(_) if partition.cluster() != cluster => Ok(()),
-                _ => self.fix_reader_start(partition, start).await,
+                _ => self.fix_reader_start(partition, start).await.map(drop),
             };
         };
         let is_exclusive = self.options.subscription_type == SubscriptionType::Exclusive;
@@ -289,21 +289,32 @@ impl Subscription {
                 )));
             }
             (driver.ask(move |state, reply| state.seek(id, target, reply))).await?;
-            self.fix_reader_start(partition, position).await?;
+            let passed = self.fix_reader_start(partition, position).await?;
             if let SeekTarget::Time(_) = target {
                 driver
                     .ask(move |state, reply| reply.send(state.check_time_seek(id)))
                     .await?;
             }
-            Ok(())
+            Ok(passed)
         };
-        self.client.retry(seek).await
+        let passed = self.client.retry(seek).await?;
+        // An unload or a restart can drop a reader's cursor unnoticed, between the seek and the next
+        // subscribe. The reader is then at the earliest entry, so that result needs a second seek.
+        let may_be_earliest = passed.is_some_and(|it| it.entry < 0);
+        if may_be_earliest && matches!(target, SeekTarget::Time(_)) {
+            self.client.retry(seek).await?;
+        }
+        Ok(())
     }
 
-    /// Records the entry that precedes a reader's first.
-    async fn fix_reader_start(&self, partition: &Partition, start: Position) -> Result<()> {
+    /// Records and returns the entry that precedes a reader's first.
+    async fn fix_reader_start(
+        &self,
+        partition: &Partition,
+        start: Position,
+    ) -> Result<Option<EntryPosition>> {
         if self.options.is_durable() || !partition.is_persistent {
-            return Ok(());
+            return Ok(None);
         }
         let (id, generation) = (partition.id, partition.generation());
         let passed = match seek_target(start) {
@@ -314,14 +325,14 @@ impl Subscription {
                     Some(mark_delete) => mark_delete,
                     // A topic that has never had an entry has no position to report.
                     None if positions.last.entry < 0 => BEFORE_ALL_LEDGERS,
-                    None => return Ok(()),
+                    None => return Ok(None),
                 };
                 (self.client.driver()).run(move |state| state.resume_after(id, generation, passed));
                 passed
             }
         };
         partition.pass(partition.generation(), passed);
-        Ok(())
+        Ok(Some(passed))
     }
 
     /// The last entry of each partition that has any.

@@ -148,15 +148,21 @@ fn a_reader_at_the_end_of_a_new_topic_gets_what_is_stored_while_it_is_away() {
 
 #[test]
 fn a_reader_that_is_cut_off_just_after_a_seek_by_time_seeks_again() {
-    run(async |it| {
-        it.publish("t", 0..2, 1).await;
-        let time = SystemTime::now() + SOON / 2;
-        eventually(|| SystemTime::now() > time).await;
-        let proxy = FaultProxy::start(it, "cut GET_LAST_MESSAGE_ID times=1", 0);
-        let client = proxy.client().connect().await.unwrap();
-        let reader = client.reader(it.topic("t")).start(Position::Time(time));
-        let reader = reader.open().await.unwrap();
-        it.publish("t", 2..3, 1).await;
-        assert_eq!(number(&reader.receive().await.unwrap()), 2);
-    });
+    // The third SUCCESS answers the SUBSCRIBE that follows the seek.
+    for fault in [
+        "cut GET_LAST_MESSAGE_ID times=1",
+        "cut SUCCESS after=2 times=1",
+    ] {
+        run(async |it| {
+            it.publish("t", 0..2, 1).await;
+            let time = SystemTime::now() + SOON / 2;
+            eventually(|| SystemTime::now() > time).await;
+            let proxy = FaultProxy::start(it, fault, 0);
+            let client = proxy.client().connect().await.unwrap();
+            let reader = client.reader(it.topic("t")).start(Position::Time(time));
+            let reader = reader.open().await.unwrap();
+            it.publish("t", 2..3, 1).await;
+            assert_eq!(number(&reader.receive().await.unwrap()), 2, "{fault}");
+        });
+    }
 }
