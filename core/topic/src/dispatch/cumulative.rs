@@ -8,7 +8,7 @@ use super::ack_plan::{AckTarget, Part};
 use super::consumer::{Consumer, Identity};
 use super::places::{Place, Places};
 use super::rollback::Named;
-use super::rollbacks::{self, ConsumerRollback, Sent};
+use super::rollbacks::{ConsumerRollback, Sent, stored};
 use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, broker_error};
 use hulse_cursor::cursor::BATCH_MESSAGES_MAX;
@@ -111,7 +111,7 @@ impl Dispatcher {
     /// The next cumulative ack is then refused, which gives back all that it would cover.
     pub fn expect_acks_of_aborted(&mut self, id: TxnId, view: &TopicView<'_>) {
         if !self.has_acks_of(id) && !self.mode.is_shared() {
-            rollbacks::set_missing_ack(view.entry_ranges.end(), self.cursor.get_mut());
+            stored::set_missing_ack(view.entry_ranges.end(), self.cursor.get_mut());
         }
     }
 
@@ -177,7 +177,7 @@ impl Dispatcher {
                 "Another consumer is active on subscription '{name}'"
             ));
         }
-        if let Some(sent_to) = rollbacks::take_missing_ack(self.cursor.get_mut())
+        if let Some(sent_to) = stored::take_missing_ack(self.cursor.get_mut())
             && end <= Place::after(sent_to)
         {
             return conflict(format!(
@@ -197,7 +197,7 @@ impl Dispatcher {
             ));
         }
         self.hold_checked(ack, view)?;
-        rollbacks::set_holder(Some(consumer), self.cursor.get_mut());
+        stored::set_holder(Some(consumer), self.cursor.get_mut());
         Ok(())
     }
 
@@ -391,7 +391,7 @@ impl Dispatcher {
             && consumer.totals.granted > 0
         {
             // Its cumulative ack can still be committed.
-            if rollbacks::holder(self.cursor.get()) != Some(consumer.identity) {
+            if stored::holder(self.cursor.get()) != Some(consumer.identity) {
                 self.damaged.remove_consumer(consumer.identity);
             }
             self.rollbacks

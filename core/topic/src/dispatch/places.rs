@@ -121,6 +121,16 @@ impl Places {
         self.0.is_empty()
     }
 
+    /// The highest entry of which it has a message.
+    pub fn last_entry(&self) -> Option<Position> {
+        let end = self.0.last()?.end;
+        if end.is_within_batch() {
+            Some(end.position)
+        } else {
+            Some(end.position.before())
+        }
+    }
+
     pub fn has_any_of(&self, position: Position) -> bool {
         self.0.overlaps(&entry(position))
     }

@@ -65,6 +65,8 @@ struct Progress {
     /// The runs of copies after that place, in the order in which they were sent.
     ahead: VecDeque<Range<Place>>,
     given_back: Places,
+    /// Those of them whose next copy may be from before the abort, so that only a further one counts.
+    with_old_copy: Places,
     /// What the latest ack has passed.
     passed: Places,
     /// What the acks of the open transaction have passed.
@@ -86,7 +88,10 @@ impl Progress {
             if run.start == Place::FIRST {
                 next.passed = Places::default();
             }
-            next.given_back.remove(run.clone());
+            for new_copies in next.with_old_copy.gaps(&run) {
+                next.given_back.remove(new_copies);
+            }
+            next.with_old_copy.remove(run.clone());
             next.passed.insert(run);
         }
         next
@@ -94,6 +99,7 @@ impl Progress {
 
     fn merge(&mut self, other: &Progress) {
         self.given_back.insert_all(&other.given_back);
+        self.with_old_copy.insert_all(&other.with_old_copy);
         self.passed.insert_all(&other.passed);
         self.uncommitted.insert_all(&other.uncommitted);
     }
@@ -227,9 +233,18 @@ impl Rollback {
         }
     }
 
+    /// It is not known which of these messages are given back, so an ack can still name the old copy of any.
+    pub fn give_back_some_of(&mut self, messages: &Places) {
+        self.give_back(messages);
+        for progress in &mut self.possibilities {
+            progress.with_old_copy.insert_all(messages);
+        }
+    }
+
     /// Forgets the copies of messages that an individual ack has named.
     pub fn drop_copies(&mut self, messages: &Places) {
         for mut progress in std::mem::take(&mut self.possibilities) {
+            progress.with_old_copy.remove_all(messages);
             progress.ahead = progress
                 .ahead
                 .iter()

@@ -1,24 +1,16 @@
-//! The [`Rollback`] of each consumer that has had an abort, and what of it survives a load.
-//!
-//! An application keeps the messages in its hands when its consumer reconnects. So the cursor has
-//! these numbers, which are stored together with the abort:
-//!
-//! ```text
-//! hulse.rollback.holder                          the consumer whose cumulative ack a transaction holds
-//! hulse.rollback.missing-ack.{ledger,entry}      the end of the log at an abort whose ack never arrived
-//! hulse.rollback.CONSUMER.{ledger,entry,index}   the end of that consumer's latest failed cumulative ack
-//! hulse.rollback.CONSUMER.stale-{ledger,entry}   the end of what it may have got before that failed
-//! ```
+//! The [`Rollback`] of each consumer that has had an abort.
+
+pub(super) mod stored;
 
 use super::consumer::Identity;
 use super::places::{Place, Places, entry};
 use super::rollback::{Named, Rollback};
 use hulse_cursor::Cursor;
-use hulse_events::CursorProperty;
 use hulse_events::transactions::TxnId;
 use hulse_model::{AckSet, Instant, Position};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use stored::Failures;
 
 /// Beyond this many consumers, the one with the oldest abort is forgotten.
 const CONSUMERS_MAX: usize = 8;
@@ -28,86 +20,6 @@ const CONSUMERS_MAX: usize = 8;
 /// shows that the application is working through the queue, so it gets more time.
 const WAIT_AFTER_ABORT: Duration = Duration::from_secs(1);
 const WAIT_AFTER_REFUSAL: Duration = Duration::from_secs(3);
-
-const PREFIX: &str = CursorProperty::Rollback.key();
-const MISSING_ACK_LEDGER: &str = "hulse.rollback.missing-ack.ledger";
-const MISSING_ACK_ENTRY: &str = "hulse.rollback.missing-ack.entry";
-const FIELDS: [&str; 5] = ["ledger", "entry", "index", "stale-ledger", "stale-entry"];
-
-/// The consumer of the cumulative ack that a transaction holds.
-pub(super) fn holder(cursor: &Cursor) -> Option<Identity> {
-    cursor
-        .properties()
-        .get(&format!("{PREFIX}holder"))
-        .copied()
-        .map(Identity)
-}
-
-pub(super) fn set_holder(consumer: Option<Identity>, cursor: &mut Cursor) {
-    cursor.set_property(
-        &format!("{PREFIX}holder"),
-        consumer.map(|Identity(number)| number),
-    );
-}
-
-pub(super) fn set_missing_ack(log_end: Position, cursor: &mut Cursor) {
-    cursor.set_property(MISSING_ACK_LEDGER, Some(log_end.ledger));
-    cursor.set_property(MISSING_ACK_ENTRY, Some(log_end.entry));
-}
-
-/// Removes and returns what [`set_missing_ack`] has stored.
-pub(super) fn take_missing_ack(cursor: &mut Cursor) -> Option<Position> {
-    let ledger = *cursor.properties().get(MISSING_ACK_LEDGER)?;
-    let entry = *cursor.properties().get(MISSING_ACK_ENTRY)?;
-    cursor.set_property(MISSING_ACK_LEDGER, None);
-    cursor.set_property(MISSING_ACK_ENTRY, None);
-    Some(Position::new(ledger, entry))
-}
-
-fn key(Identity(number): Identity, field: &str) -> String {
-    format!("{PREFIX}{number}.{field}")
-}
-
-/// A consumer's latest failed cumulative ack, as it is stored.
-#[derive(Clone, Copy)]
-struct Failure {
-    end: Place,
-    stale_to: Place,
-}
-
-impl Failure {
-    fn stored(consumer: Identity, cursor: &Cursor) -> Option<Failure> {
-        let values = FIELDS.map(|field| cursor.properties().get(&key(consumer, field)).copied());
-        let [ledger, entry, index, stale_ledger, stale_entry] = values;
-        Some(Failure {
-            end: Place {
-                position: Position::new(ledger?, entry?),
-                index: u32::try_from(index?).ok()?,
-            },
-            stale_to: Place::before(Position::new(stale_ledger?, stale_entry?)),
-        })
-    }
-
-    fn store(self, consumer: Identity, cursor: &mut Cursor) {
-        let (end, stale) = (self.end.position, self.stale_to.position);
-        let values = [
-            end.ledger,
-            end.entry,
-            self.end.index.into(),
-            stale.ledger,
-            stale.entry,
-        ];
-        for (field, value) in FIELDS.into_iter().zip(values) {
-            cursor.set_property(&key(consumer, field), Some(value));
-        }
-    }
-
-    fn remove(consumer: Identity, cursor: &mut Cursor) {
-        for field in FIELDS {
-            cursor.set_property(&key(consumer, field), None);
-        }
-    }
-}
 
 /// What a consumer was sent before its first abort.
 #[derive(Clone, Copy, Debug)]
@@ -160,16 +72,21 @@ impl ConsumerRollback {
         };
         own.rollback.on_sent(Place::FIRST..sent.before_rewind);
         own.rollback.on_sent(Place::FIRST..sent.since_rewind);
+        let failures = Failures::of(consumer, cursor);
+        if let Some(highest) = failures.and_then(|failures| failures.highest_returned) {
+            let candidates = Places::of(Place::FIRST..Place::after(highest));
+            own.rollback.give_back_some_of(&candidates);
+        }
         let held = cursor
             .pending_acks()
             .and_then(|pending| pending.cumulative_hold());
         if let Some((id, hold)) = held
-            && holder(cursor) == Some(consumer)
+            && stored::holder(cursor) == Some(consumer)
         {
             let end = Place::of_ack(hold.position, Some(&hold.remaining));
             own.on_ack(Named::in_transaction(end), Some(&hold.remaining));
             own.on_held(id, end);
-        } else if let Some(Failure { end, .. }) = Failure::stored(consumer, cursor) {
+        } else if let Some(end) = failures.and_then(|failures| failures.cumulative_end) {
             own.on_ack(Named::in_transaction(end), None);
             own.rollback.on_refused();
         }
@@ -263,8 +180,7 @@ impl ConsumerRollback {
         }
         self.waits_until = Some(waits_until);
         self.repeated_for = None;
-        let stale_to = self.stale_to;
-        Failure { end, stale_to }.store(self.consumer, cursor);
+        Failures::add_cumulative(self.consumer, end, self.stale_to, cursor);
     }
 
     /// Returns what a plain ack with this end must leave. Where the copy is in doubt, a repeat costs less
@@ -283,8 +199,13 @@ impl ConsumerRollback {
         &mut self,
         messages: &Places,
         batch_sizes: &BTreeMap<Position, u32>,
+        cursor: &mut Cursor,
     ) {
-        self.stale_to = self.stale_to.max(self.sent_to);
+        let Some(last) = messages.last_entry() else {
+            return;
+        };
+        self.stale_to = self.stale_to.max(self.sent_to).max(Place::after(last));
+        Failures::add_individual(self.consumer, last, self.stale_to, cursor);
         self.batch_sizes.extend(batch_sizes);
         self.rollback.drop_copies(messages);
         self.rollback.give_back(messages);
@@ -321,22 +242,10 @@ pub(super) struct Rollbacks(Vec<ConsumerRollback>);
 impl Rollbacks {
     /// Call once after a load, before anything is sent. The log ends before `end`.
     pub fn restore(&mut self, end: Place, cursor: &mut Cursor) {
-        let consumer = |key: &String| {
-            key.strip_prefix(PREFIX)?
-                .strip_suffix(".index")?
-                .parse()
-                .ok()
-        };
-        for consumer in Vec::from_iter(
-            cursor
-                .properties()
-                .keys()
-                .filter_map(consumer)
-                .map(Identity),
-        ) {
-            let before_rewind = match Failure::stored(consumer, cursor) {
-                // A held ack is later than the failure, and can still be aborted.
-                Some(failure) if holder(cursor) != Some(consumer) => failure.stale_to,
+        for consumer in stored::consumers(cursor) {
+            let before_rewind = match Failures::of(consumer, cursor) {
+                // A held ack is later than the failures, and can still be aborted.
+                Some(failures) if stored::holder(cursor) != Some(consumer) => failures.stale_to,
                 _ => end,
             };
             self.get_or_start(
@@ -373,7 +282,7 @@ impl Rollbacks {
             None => ConsumerRollback::new(consumer, sent, cursor),
         };
         if self.0.len() == CONSUMERS_MAX {
-            Failure::remove(self.0.remove(0).consumer, cursor);
+            Failures::remove(self.0.remove(0).consumer, cursor);
         }
         self.0.push_mut(own)
     }
@@ -381,22 +290,19 @@ impl Rollbacks {
     /// Call when an application has closed its consumer.
     pub fn remove(&mut self, consumer: Identity, cursor: &mut Cursor) {
         self.0.retain(|own| own.consumer != consumer);
-        Failure::remove(consumer, cursor);
-        if holder(cursor) == Some(consumer) {
-            set_holder(None, cursor);
+        Failures::remove(consumer, cursor);
+        if stored::holder(cursor) == Some(consumer) {
+            stored::set_holder(None, cursor);
+        }
+        if stored::individual_holder(cursor) == Some(consumer) {
+            stored::set_individual_holder(None, cursor);
         }
     }
 
     /// Call for a seek, after which the application starts anew.
     pub fn clear(&mut self, cursor: &mut Cursor) {
         self.0.clear();
-        let keys = cursor
-            .properties()
-            .keys()
-            .filter(|key| key.starts_with(PREFIX));
-        for key in Vec::from_iter(keys.cloned()) {
-            cursor.set_property(&key, None);
-        }
+        stored::clear(cursor);
     }
 
     pub fn on_rewind(&mut self) {
@@ -410,7 +316,7 @@ impl Rollbacks {
         self.0.retain_mut(|own| {
             let is_over = own.on_acked_before(first_unacked);
             if is_over {
-                Failure::remove(own.consumer, cursor);
+                Failures::remove(own.consumer, cursor);
             }
             !is_over
         });

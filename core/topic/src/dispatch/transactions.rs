@@ -7,7 +7,8 @@ use super::ack_plan::AckTarget;
 use super::consumer::Identity;
 use super::outstanding::{State, Wait};
 use super::places::{Places, entry};
-use super::{Dispatcher, TopicView, rollbacks};
+use super::rollbacks::stored;
+use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, broker_error};
 use hulse_cursor::pending_acks::{Hold, PendingAckError, PendingAcks};
 use hulse_events::transactions::{BatchSize, TxnAck, TxnId};
@@ -59,6 +60,10 @@ impl Dispatcher {
                     .refuse(id, view.message_position(named.position), sender, limit);
             }
             return Err(error);
+        } else if self.mode.is_single_active()
+            && let Some(consumer) = self.consumers.find(sender)
+        {
+            stored::set_individual_holder(Some(consumer.identity), self.cursor.get_mut());
         }
         self.count_acks(sender, ack.ids.len() as u64, now.wall);
         Ok(())
@@ -164,7 +169,7 @@ impl Dispatcher {
         now: Instant,
     ) {
         // The ack that an abort has missed was only late.
-        rollbacks::take_missing_ack(self.cursor.get_mut());
+        stored::take_missing_ack(self.cursor.get_mut());
         match ack.kind {
             AckKind::Cumulative => self.refuse_cumulative(sender, ack, view, now),
             AckKind::Individual => {
@@ -211,7 +216,7 @@ impl Dispatcher {
             .cursor()
             .pending_acks()
             .and_then(PendingAcks::cumulative);
-        let holder = rollbacks::holder(self.cursor());
+        let holder = stored::holder(self.cursor());
         if cumulative.is_some_and(|(holding, _)| holding == id) {
             // A rollback starts from the held ack, so that must still be there.
             if let Some(consumer) = holder
@@ -219,7 +224,7 @@ impl Dispatcher {
             {
                 self.rollback_of(consumer, view);
             }
-            rollbacks::set_holder(None, self.cursor.get_mut());
+            stored::set_holder(None, self.cursor.get_mut());
             self.damaged.on_ended(id, commit);
         }
         let has_failed_cumulative =
@@ -296,7 +301,8 @@ impl Dispatcher {
         }
     }
 
-    /// The active consumer has got later messages, whose cumulative acks must not take these.
+    /// The active consumer has got later messages, whose cumulative acks must not take these. So has the one
+    /// that acknowledged them, if it is away or no longer active.
     fn return_to_active(&mut self, returned: &[Returned], view: &TopicView<'_>) {
         let mut messages = Places::default();
         let mut batch_sizes = BTreeMap::new();
@@ -316,11 +322,16 @@ impl Dispatcher {
                 self.give_back(hold.position, view.settings);
             }
         }
-        if !messages.is_empty()
-            && let Some(active) = self.active_identity()
-        {
-            self.rollback_of(active, view)
-                .on_individual_acks_aborted(&messages, &batch_sizes);
+        if messages.is_empty() {
+            return;
+        }
+        let active = self.active_identity();
+        let other = stored::individual_holder(self.cursor()).filter(|it| Some(*it) != active);
+        for consumer in other.into_iter().chain(active) {
+            self.rollback_of(consumer, view);
+            if let Some(own) = self.rollbacks.get_mut(consumer) {
+                own.on_individual_acks_aborted(&messages, &batch_sizes, self.cursor.get_mut());
+            }
         }
     }
 }

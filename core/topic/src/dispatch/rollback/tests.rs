@@ -56,6 +56,26 @@ impl Run {
         self.sent = self.acked;
     }
 
+    /// Aborts the individual acks of some prefetched messages, and loads the topic again. The broker then
+    /// knows only the highest of them, and the application still has the others in hand.
+    fn abort_individual_acks_and_load(&mut self, is_aborted: &[bool]) {
+        self.dispatch();
+        let mut is_aborted = is_aborted.iter();
+        let (aborted, in_hand): (VecDeque<_>, _) = self
+            .queue
+            .iter()
+            .partition(|_| is_aborted.next() == Some(&true));
+        self.queue = in_hand;
+        self.rollback = Rollback::new();
+        self.rollback
+            .on_sent(Place::FIRST..Place::before(at(self.sent)));
+        if let Some(&highest) = aborted.back() {
+            let candidates = Places::of(Place::FIRST..Place::after(at(highest)));
+            self.rollback.give_back_some_of(&candidates);
+        }
+        self.rewind(PREFETCH);
+    }
+
     /// Processes a group in a transaction, and acknowledges its last message.
     fn process(&mut self, count: usize, commits: bool) {
         self.dispatch();
@@ -112,6 +132,19 @@ proptest! {
                 run.dispatch();
                 run.rewind(in_hand);
             }
+        }
+        run.finish();
+    }
+
+    #[test]
+    fn no_message_is_lost_whichever_individual_acks_abort_before_a_load(
+        is_aborted in prop::collection::vec(any::<bool>(), PREFETCH),
+        groups in prop::collection::vec((1..7usize, any::<bool>()), 0..10),
+    ) {
+        let mut run = Run::new();
+        run.abort_individual_acks_and_load(&is_aborted);
+        for (count, commits) in groups {
+            run.process(count, commits);
         }
         run.finish();
     }

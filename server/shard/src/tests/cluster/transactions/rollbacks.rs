@@ -114,6 +114,49 @@ fn a_message_from_before_a_rewind_does_not_take_an_aborted_one() {
     }
 }
 
+#[test]
+fn a_message_from_before_a_reconnect_does_not_take_one_whose_individual_ack_has_aborted() {
+    let interrupt = |cluster: &mut Cluster, how| match how {
+        "reconnect" => drop(cluster.send(A, TopicCommand::SessionClosed)),
+        "unload" => drop(cluster.admin_op(A, AdminOp::Unload)),
+        _ => cluster.crash(),
+    };
+    for how in ["reconnect", "unload", "crash"] {
+        for (is_away_at_abort, is_plain) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let case = format!("{how}, away: {is_away_at_abort}, plain: {is_plain}");
+            let mut cluster = cluster();
+            let sent = cluster.publish_many(A, 5);
+            cluster.connect(Exclusive);
+            let id = cluster.open();
+            assert_eq!(cluster.ack_in(id, &[sent[0], sent[2]]), None);
+            if is_away_at_abort {
+                interrupt(&mut cluster, how);
+            }
+            cluster.end(id, false);
+            interrupt(&mut cluster, how);
+            cluster.connect(Exclusive);
+            // The application still has the second and the fourth message.
+            for stale in [sent[1], sent[3]] {
+                if is_plain {
+                    cluster.send(A, ack_up_to(stale));
+                } else {
+                    assert_eq!(cluster.process_to(stale, true).0, CONFLICT, "{case}");
+                }
+            }
+            cluster.send(A, close(false));
+            let again = cluster.connect(Exclusive);
+            assert!(
+                again.contains(&sent[0]) && again.contains(&sent[2]),
+                "{case}"
+            );
+            assert_eq!(cluster.process_to(sent[4], true).0, None, "{case}");
+            assert_eq!(cluster.backlog_of("sub"), 0, "{case}");
+        }
+    }
+}
+
 /// Aborts a transaction that has announced an ack on the subscription, and whose ack has not arrived.
 fn abort_without_ack(cluster: &mut Cluster) -> TxnId {
     let id = cluster.begin(3 * HOUR);
