@@ -73,10 +73,6 @@ impl ConsumerRollback {
         own.rollback.on_sent(Place::FIRST..sent.before_rewind);
         own.rollback.on_sent(Place::FIRST..sent.since_rewind);
         let failures = Failures::of(consumer, cursor);
-        if let Some(highest) = failures.and_then(|failures| failures.highest_returned) {
-            let candidates = Places::of(Place::FIRST..Place::after(highest));
-            own.rollback.give_back_some_of(&candidates);
-        }
         let held = cursor
             .pending_acks()
             .and_then(|pending| pending.cumulative_hold());
@@ -89,6 +85,11 @@ impl ConsumerRollback {
         } else if let Some(end) = failures.and_then(|failures| failures.cumulative_end) {
             own.on_ack(Named::in_transaction(end), None);
             own.rollback.on_refused();
+        }
+        // The individual acks may have been for copies that came after the cumulative ack.
+        if let Some(highest) = failures.and_then(|failures| failures.highest_returned) {
+            let candidates = Places::of(Place::FIRST..Place::after(highest));
+            own.rollback.give_back_some_of(&candidates);
         }
         own
     }

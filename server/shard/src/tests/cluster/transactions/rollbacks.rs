@@ -157,6 +157,22 @@ fn a_message_from_before_a_reconnect_does_not_take_one_whose_individual_ack_has_
     }
 }
 
+#[test]
+fn an_earlier_cumulative_abort_does_not_hide_an_individual_one_after_a_load() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 2);
+    cluster.connect(Exclusive);
+    assert_eq!(cluster.process_to(sent[1], false).1, sent);
+    let id = cluster.open();
+    assert_eq!(cluster.ack_in(id, &sent[..1]), None);
+    cluster.end(id, false);
+    cluster.admin_op(A, AdminOp::Unload);
+    cluster.connect(Exclusive);
+    // The application still has the second copy of the second message.
+    assert_eq!(cluster.process_to(sent[1], true).0, CONFLICT);
+    assert_eq!(cluster.backlog_of("sub"), 2);
+}
+
 /// Aborts a transaction that has announced an ack on the subscription, and whose ack has not arrived.
 fn abort_without_ack(cluster: &mut Cluster) -> TxnId {
     let id = cluster.begin(3 * HOUR);
