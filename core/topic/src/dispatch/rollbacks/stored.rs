@@ -38,9 +38,7 @@ pub fn individual_holder(cursor: &Cursor) -> Option<Identity> {
 }
 
 pub fn set_individual_holder(consumer: Option<Identity>, cursor: &mut Cursor) {
-    if individual_holder(cursor) != consumer {
-        cursor.set_property(INDIVIDUAL_HOLDER, consumer.map(|Identity(number)| number));
-    }
+    cursor.set_property(INDIVIDUAL_HOLDER, consumer.map(|Identity(number)| number));
 }
 
 pub fn set_missing_ack(log_end: Position, cursor: &mut Cursor) {
