@@ -173,6 +173,23 @@ fn an_earlier_cumulative_abort_does_not_hide_an_individual_one_after_a_load() {
     assert_eq!(cluster.backlog_of("sub"), 2);
 }
 
+#[test]
+fn a_later_abort_of_an_earlier_message_does_not_hide_the_first_after_a_load() {
+    let mut cluster = cluster();
+    let sent = cluster.publish_many(A, 4);
+    cluster.connect(Exclusive);
+    for aborted in [sent[2], sent[0]] {
+        let id = cluster.open();
+        assert_eq!(cluster.ack_in(id, &[aborted]), None);
+        cluster.end(id, false);
+    }
+    cluster.admin_op(A, AdminOp::Unload);
+    cluster.connect(Exclusive);
+    cluster.send(A, ack_up_to(sent[3]));
+    cluster.send(A, close(false));
+    assert!(cluster.connect(Exclusive).contains(&sent[2]));
+}
+
 /// Aborts a transaction that has announced an ack on the subscription, and whose ack has not arrived.
 fn abort_without_ack(cluster: &mut Cluster) -> TxnId {
     let id = cluster.begin(3 * HOUR);
