@@ -18,7 +18,7 @@ use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::pulsar::{self, Endpoints, Pulsar};
 use crate::support::secrets::Secrets;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use hulse_test_servers::{free_port, wait_until};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -140,6 +140,16 @@ impl<'a> Target<'a> {
         let url = format!("https://{}/admin/v2/{path}", self.web);
         let response = secrets.request(method, &url, body)?;
         Ok(serde_json::from_str(&response.body).unwrap_or_default())
+    }
+
+    /// The messages that a topic has received plus those that it has delivered.
+    fn count_messages(&self, topic_path: &str) -> Result<u64> {
+        let stats = self.call("GET", &format!("{topic_path}/stats"), "")?;
+        let counter = |name: &str| {
+            let count = stats[name].as_u64();
+            count.with_context(|| format!("the stats of {topic_path} lack {name}"))
+        };
+        Ok(counter("msgInCounter")? + counter("msgOutCounter")?)
     }
 
     /// Records the peak memory since the broker's start, and frees the disk.
@@ -284,6 +294,7 @@ fn perf(
             command.args(["-ioThreads", "2", "-m", &messages.to_string(), &topic]);
             run_checked(&mut command, LONG_TIMEOUT).map(drop)
         };
+        let before = target.count_messages(&path)?;
         let monitor = Monitor::start(target.pid);
         let outcome = std::thread::scope(|scope| {
             let threads = Vec::from_iter(clients.iter().map(|it| scope.spawn(|| run(it))));
@@ -291,15 +302,24 @@ fn perf(
         });
         let usage = monitor.finish();
         outcome?;
+        // pulsar-perf sends more than it is asked to, by an amount that depends on timing. A phase with
+        // two clients counts each message twice, on its way in and out.
+        let counted = (target.count_messages(&path)? - before) / clients.len() as u64;
+        ensure!(
+            counted >= messages,
+            "the broker counted {counted} of {messages} messages in {name} {phase}"
+        );
         // Ignore the rate that pulsar-perf reports: it checks for completion only every ten seconds
         // and includes the wait.
-        let rate = messages as f64 * usage.share_per_second;
+        let rate = counted as f64 * usage.share_per_second;
         let mut add = |what: &str, value: f64, unit: &str| {
             round.add(&format!("pulsar-perf, {name} {phase}{what}"), value, unit);
         };
         add("", rate, "messages/s");
-        let each = usage.micros_each(messages);
+        let each = usage.micros_each(counted);
         add(", broker CPU", each, "µs/message");
+        let excess = (counted - messages) as f64 / messages as f64;
+        add(", messages beyond those asked for", excess * 100.0, "%");
         add(", both cores busy", usage.busy * 100.0, "%");
         add(
             ", broker share of both cores",
