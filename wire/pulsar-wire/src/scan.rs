@@ -115,6 +115,8 @@ impl<'a> Fields<'a> {
         self.rest
     }
 
+    // As a call, the scan of each field costs several times as much as its decoding.
+    #[inline(always)]
     fn read_field(&mut self) -> Result<Field<'a>, Malformed> {
         let key = take_varint(&mut self.rest)?;
         let number = u32::try_from(key).map_err(|_| Malformed::Key { key })? >> 3;
@@ -148,6 +150,7 @@ impl<'a> Fields<'a> {
 impl<'a> Iterator for Fields<'a> {
     type Item = Result<Field<'a>, Malformed>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
             None
@@ -157,7 +160,19 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
+/// Nearly all keys and lengths have one byte.
+#[inline(always)]
 fn take_varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
+    if let Some((&byte, rest)) = bytes.split_first()
+        && byte < 0x80
+    {
+        *bytes = rest;
+        return Ok(byte.into());
+    }
+    take_long_varint(bytes)
+}
+
+fn take_long_varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = bytes.split_first().ok_or(Malformed::Varint)?;
