@@ -84,9 +84,11 @@ impl KeyQueues {
     }
 
     /// The messages with rows of a hash, from a position on.
-    fn rows(&self, hash: u16, from: Position) -> impl DoubleEndedIterator<Item = Queued> {
-        let range = self.queued.range((hash, from)..=(hash, Position::LATEST));
-        range.map(|(&(_, position), &(size, is_in_backoff))| Queued {
+    fn rows(&self, hash: u16, from: Position) -> impl Iterator<Item = Queued> {
+        // An upper bound would cost a second search of the tree.
+        let later = self.queued.range((hash, from)..);
+        let of_hash = later.take_while(move |((other, _), _)| *other == hash);
+        of_hash.map(|(&(_, position), &(size, is_in_backoff))| Queued {
             position,
             size,
             is_in_backoff,
@@ -156,11 +158,9 @@ impl KeyQueues {
         let is_last = match self.packed.get(&hash) {
             Some(packed) => packed.ends_before(position),
             None => {
-                let mut rows = self.rows(hash, Position::EARLIEST);
                 self.queued.len() >= self.unpacked_max
-                    && rows
-                        .next_back()
-                        .is_some_and(|last| last.position < position)
+                    && self.first_of(hash).is_some()
+                    && self.rows(hash, position).next().is_none()
             }
         };
         if is_last {
