@@ -118,10 +118,23 @@ fn origin_topic(properties: &[KeyValue]) -> Option<TopicName> {
     TopicName::parse(property(properties, "REAL_TOPIC")?).ok()
 }
 
-/// Whether a broker or a client has moved this entry's message from another topic.
+/// The topic from which a broker or a client has moved this entry's first message, as its properties say.
 #[must_use]
-pub fn is_dead_letter(entry: &[u8]) -> bool {
-    metadata_of(entry).is_some_and(|it| origin_topic(&it.properties).is_some())
+pub fn moved_from(entry: &Bytes) -> Option<TopicName> {
+    let metadata = metadata_of(entry)?;
+    if let Some(origin) = origin_topic(&metadata.properties) {
+        return Some(origin);
+    }
+    // Expectation: Python and C++ batch their dead letters, and a batch of theirs has no properties.
+    let count = u32::try_from(metadata.num_messages_in_batch?).ok()?;
+    let is_small =
+        count <= BATCH_MESSAGES_MAX && metadata.uncompressed_size() as usize <= BATCH_BYTES_MAX;
+    if !is_small || !metadata.encryption_keys.is_empty() {
+        return None;
+    }
+    let payload = entry.slice_ref(EntryHeaders::parse(entry).ok()?.payload);
+    let messages = unpack_batch(&metadata, &payload)?;
+    origin_topic(&messages.first()?.metadata.properties)
 }
 
 /// Whether a message is for the target. A dead letter returns only to the subscription it came from.

@@ -15,6 +15,6 @@ mod producer;
 mod session_id;
 mod target;
 
-pub use entry::is_dead_letter;
+pub use entry::moved_from;
 pub use producer::{BYTES_MAX, DeadLetterEffect, DeadLetterInput, DeadLetterProducer};
 pub use session_id::{session_of, shard_of};

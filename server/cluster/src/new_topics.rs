@@ -4,7 +4,7 @@
 use crate::references::References;
 use hulse_auto_recovery::restore::Survey;
 use hulse_auto_recovery::{Error, Store};
-use hulse_dead_letter::is_dead_letter;
+use hulse_dead_letter::moved_from;
 use hulse_events::dead_letter::{DEAD_LETTERS_PROPERTY, is_dead_letter_or_retry_topic};
 use hulse_events::transactions::coordinator_of;
 use hulse_managed_ledger::formats::label::{Contents, Label};
@@ -43,7 +43,7 @@ pub async fn keep(
             created_ms,
             ..LedgerList::default()
         };
-        if is_dead_letter_or_retry_topic(&topic) || is_dead_letter(&salvage.body) {
+        if is_dead_letter_or_retry_topic(&topic) || moved_from(&salvage.body).is_some() {
             list.properties
                 .push((DEAD_LETTERS_PROPERTY.to_owned(), "true".to_owned()));
         } else if coordinator_of(&topic).is_none() {

@@ -81,8 +81,8 @@ impl BacklogView<'_> {
 }
 
 impl BacklogManager<'_> {
-    /// Called when the broker's dead-letter producer connects, so that topics with custom names
-    /// also retain messages. If the property is not persisted, later dead letters set it again.
+    /// Called for each producer of dead letters, so that topics with custom names also retain
+    /// messages. If the property is not persisted, the next such producer after a load sets it again.
     pub(crate) fn mark_as_dead_letter_topic(
         &mut self,
         properties: &mut TopicProperties,

@@ -106,17 +106,21 @@ impl LoadedTopic {
                 let carries_dead_letters = add.carries_dead_letters && !add.is_redrive;
                 self.publisher.connect_producer(client_key, name, *add, ctx);
                 if carries_dead_letters {
-                    self.backlog
-                        .manager(
-                            &mut self.subscriptions,
-                            &mut self.ledgers,
-                            &self.publisher,
-                            ctx.config,
-                        )
-                        .mark_as_dead_letter_topic(&mut self.properties, ctx);
+                    self.mark_as_dead_letter_topic(ctx);
                 }
             }
         }
+    }
+
+    fn mark_as_dead_letter_topic(&mut self, ctx: &mut Context<'_>) {
+        self.backlog
+            .manager(
+                &mut self.subscriptions,
+                &mut self.ledgers,
+                &self.publisher,
+                ctx.config,
+            )
+            .mark_as_dead_letter_topic(&mut self.properties, ctx);
     }
 
     /// Handles SEND.
@@ -130,6 +134,13 @@ impl LoadedTopic {
         let client_key = (session, producer_id);
         if !self.publisher.accepts_publish(ctx.config, client_key) {
             return ctx.send_event(session, SessionEvent::Dropped { producer_id });
+        }
+        // A library has a producer of its own for dead letters, so the first entry shows what it is for.
+        if self.publisher.note_send(client_key)
+            && let Some(origin) = hulse_dead_letter::moved_from(&publish.entry)
+            && origin.base() != ctx.config.name.base()
+        {
+            self.mark_as_dead_letter_topic(ctx);
         }
         match self
             .publisher

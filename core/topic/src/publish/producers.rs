@@ -21,6 +21,7 @@ pub(super) struct Producer {
     /// Counts the client's (re)connects.
     pub epoch: u64,
     pub access_mode: AccessMode,
+    pub has_sent: bool,
     /// Number of publishes without a response.
     pub pending: u64,
     /// Those of them that wait for a transaction coordinator.
@@ -69,6 +70,7 @@ impl Producer {
             user_provided_name: add.user_provided_name,
             epoch: add.epoch,
             access_mode: add.access_mode,
+            has_sent: false,
             pending: 0,
             held: VecDeque::new(),
             latest_in_transactions: LatestSends::new(add.may_double_a_send),

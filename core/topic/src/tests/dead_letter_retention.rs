@@ -2,12 +2,16 @@
 
 use super::fixture::{Fixture, add_producer, at, entry, subscribe};
 use crate::TopicSettings;
+use bytes::Bytes;
 use hulse_events::InitialPosition::{Earliest, Latest};
 use hulse_events::SubscriptionType::Shared;
 use hulse_events::{
     AdminOp, BacklogQuota, BacklogQuotaPolicy, LogRequest, SeekTarget, TopicCommand,
 };
 use hulse_model::Position;
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata, SingleMessageMetadata};
 use std::time::Duration;
 
 const NAME: &str = "persistent://public/default/t-sub-DLQ";
@@ -72,6 +76,57 @@ fn broker_dead_letters_are_retained_under_any_topic_name() {
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_deliveries(1).len(), 1);
+}
+
+/// A message with the property that every library gives its dead letters.
+fn moved_from(origin: &str, is_batched: bool) -> Bytes {
+    let properties = vec![KeyValue {
+        key: Some("REAL_TOPIC".to_owned()),
+        value: Some(format!("persistent://public/default/{origin}")),
+    }];
+    let mut metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        ..MessageMetadata::default()
+    };
+    if !is_batched {
+        metadata.properties = properties;
+        return encode_entry(&metadata, b"x");
+    }
+    let mut batch = BatchBuilder::new();
+    let single = SingleMessageMetadata {
+        properties,
+        ..SingleMessageMetadata::default()
+    };
+    batch.push(single, b"x");
+    metadata.num_messages_in_batch = Some(1);
+    encode_entry(&metadata, &batch.finish())
+}
+
+#[test]
+fn the_dead_letters_of_a_client_are_retained_under_any_topic_name() {
+    for is_batched in [false, true] {
+        let mut fixture = Fixture::named("persistent://public/default/failed-dlq", |_| {});
+        // Another producer has used the topic before.
+        fixture.publish_many(1);
+        fixture.producer(2, 1, None);
+        fixture.publish_entry(2, 1, 0, moved_from("orders", is_batched));
+        fixture.crash();
+        fixture.producer(3, 1, None);
+        assert!(trimmed(&fixture) < Some(at(1)), "{:?}", fixture.log.trims);
+        fixture.consumer(1, 1, Shared);
+        fixture.flow(1, 1, 10);
+        assert!(fixture.take_entry_ids(1).contains(&1), "{is_batched}");
+    }
+}
+
+#[test]
+fn a_dead_letter_that_returns_does_not_make_its_topic_retain_messages() {
+    let mut fixture = Fixture::named("persistent://public/default/orders-partition-0", |_| {});
+    fixture.producer(2, 1, None);
+    fixture.publish_entry(2, 1, 0, moved_from("orders-partition-1", false));
+    assert_eq!(trimmed(&fixture), Some(Position::LATEST));
 }
 
 #[test]
